@@ -311,7 +311,7 @@ async fn perform(
 ) -> Result<(), ActError> {
     let result = if ctx.leadership.is_valid() {
         match effect {
-            Effect::Order(order) => nodes::send(ctx, observation, order).await,
+            Effect::Order(command) => nodes::send(ctx, observation, command).await,
             other => kube::perform(ctx, observation, other).await,
         }
     } else {

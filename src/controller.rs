@@ -131,7 +131,7 @@ pub async fn run_with_policy(
         metrics.leader.set(1);
         let ended = tokio::select! {
             why = leadership.keep() => Some(why),
-            () = lead(&client, &options, &certificates, &metrics, &leadership) => None,
+            () = run_as_leader(&client, &options, &certificates, &metrics, &leadership) => None,
             _ = stopped.wait_for(|stop| *stop) => None,
         };
         metrics.leader.set(0);
@@ -155,21 +155,21 @@ async fn release_lease(leadership: &lease::Leadership) {
 }
 
 /// Watches and reconciles; everything that it started ends with it.
-async fn lead(
+async fn run_as_leader(
     client: &Client,
     options: &Options,
     certificates: &CertificatePolicy,
     metrics: &Arc<Metrics>,
     leadership: &Arc<lease::Leadership>,
 ) {
-    let shelves = Arc::new(Caches::default());
+    let caches = Arc::new(Caches::default());
     let (wake, woken) = mpsc::unbounded_channel();
     let mut watches = JoinSet::new();
     let namespaces = match &options.namespaces {
         Namespaces::All => vec![None],
         Namespaces::These(names) => names.iter().map(|name| Some(name.as_str())).collect(),
     };
-    let watch = |namespace| start(client, namespace, &shelves, &wake, &mut watches);
+    let watch = |namespace| start(client, namespace, &caches, &wake, &mut watches);
     let lists: Vec<FirstLists> = namespaces.into_iter().map(watch).collect();
     let is_openshift = match options.openshift {
         Some(is_openshift) => is_openshift,
@@ -177,7 +177,7 @@ async fn lead(
     };
     let ctx = Arc::new(OperatorContext {
         client: client.clone(),
-        shelves,
+        shelves: caches,
         links: Arc::new(Links::new(wake.clone())),
         leadership: Arc::clone(leadership),
         defaults: options.defaults.clone(),

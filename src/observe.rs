@@ -151,7 +151,7 @@ pub async fn observe(
     observed.objects.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));
     let ended = kube::ended_pods(&ctx.shelves, key);
     history.digest(&mut observed, ended);
-    observed.machines = kube::machines(ctx, &observed).await;
+    observed.machines = kube::kube_nodes(ctx, &observed).await;
     history.placement.observe(ctx, key, &object, &mut observed, has_time).await;
     let mut all = Observation { key: key.clone(), object, observed, control_password };
     all.observed.backups = history.backups.observe(ctx, &all, has_time).await;

@@ -167,7 +167,7 @@ enum Command {
         pod: Option<String>,
         /// Command to run, for example `-- GET greeting`.
         #[arg(last = true, value_name = "COMMAND")]
-        words: Vec<String>,
+        args: Vec<String>,
     },
     /// Pause reconciliation. The operator applies no changes and repairs no failures.
     Pause {
@@ -245,7 +245,7 @@ enum PluginError {
     },
     /// The operation could not be requested, or was not seen to finish.
     #[error("{0}")]
-    Order(String),
+    Refused(String),
     /// A node could not be queried, or the nodes disagree.
     #[error("{0}")]
     Views(String),
@@ -336,12 +336,12 @@ fn api_error(what: String) -> impl FnOnce(kube::Error) -> PluginError {
 
 /// Runs the program with the arguments of its process.
 pub fn main() -> ExitCode {
-    let words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
-    let words: Vec<String> = words.collect();
+    let args = std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned());
+    let args: Vec<String> = args.collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let done = match runtime {
-        Ok(runtime) if words.first().is_some_and(|word| word == completion::REQUEST) => {
-            runtime.block_on(completion::complete(&words[1..]));
+        Ok(runtime) if args.first().is_some_and(|arg| arg == completion::REQUEST) => {
+            runtime.block_on(completion::complete(&args[1..]));
             Ok(())
         }
         Ok(runtime) => runtime.block_on(run(Cli::parse())).map_err(|e| e.to_string()),
@@ -395,9 +395,7 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
             operations::rebalance(&session, &name, wait.duration()).await
         }
         Command::Logs { name, options } => logs::show(&session, &name, &options).await,
-        Command::Cli { name, pod, words } => {
-            cli::open(&session, &name, pod.as_deref(), &words).await
-        }
+        Command::Cli { name, pod, args } => cli::open(&session, &name, pod.as_deref(), &args).await,
         Command::Hibernate { name, wait } => {
             operations::hibernate(&session, &name, true, wait.duration()).await
         }
@@ -419,7 +417,7 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
 /// The spec of the RedisCluster of that name among the documents of a file.
 fn spec_in(path: &Path, name: &str) -> Result<RedisClusterSpec, PluginError> {
     let failed =
-        |why: String| PluginError::Order(format!("failed to read {}: {why}", path.display()));
+        |why: String| PluginError::Refused(format!("failed to read {}: {why}", path.display()));
     let text = std::fs::read_to_string(path).map_err(|e| failed(e.to_string()))?;
     for document in serde_norway::Deserializer::from_str(&text) {
         let object = serde_json::Value::deserialize(document).map_err(|e| failed(e.to_string()))?;
@@ -459,8 +457,8 @@ async fn show_status(
     let notes: String = found.iter().map(note).collect();
     let text = || {
         if found.is_empty() {
-            let place = if all_namespaces { "any namespace" } else { &session.namespace };
-            return format!("No RedisClusters found in {place}.\n");
+            let searched = if all_namespaces { "any namespace" } else { &session.namespace };
+            return format!("No RedisClusters found in {searched}.\n");
         }
         if is_overview {
             return status::overview(&found, all_namespaces, session.colours) + &notes;

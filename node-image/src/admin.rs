@@ -121,14 +121,14 @@ where
     F: Fn() -> Facts + Send + Sync + 'static,
 {
     let listener = tokio::net::TcpListener::from_std(listener)?;
-    let places = Arc::new(tokio::sync::Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(tokio::sync::Semaphore::new(CONNECTIONS_MAX));
     loop {
         let Ok((stream, _)) = listener.accept().await else {
             // Out of descriptors, most likely: try again when some may be free.
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
-        let Ok(place) = Arc::clone(&places).try_acquire_owned() else { continue };
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else { continue };
         let facts = Arc::clone(&facts);
         tokio::spawn(async move {
             let service = service_fn(move |request| {
@@ -142,7 +142,7 @@ where
                 .max_buf_size(16 * 1024)
                 .serve_connection(TokioIo::new(stream), service)
                 .await;
-            drop(place);
+            drop(permit);
         });
     }
 }

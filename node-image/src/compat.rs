@@ -248,8 +248,8 @@ mod methods {
 
     #[doc(hidden)]
     impl Renamed {
-        pub fn add(&mut self, words: &[&str]) -> Result<(), String> {
-            self.rename(words, &|name| table::get().for_rename(name))
+        pub fn add(&mut self, args: &[&str]) -> Result<(), String> {
+            self.rename(args, &|name| table::get().for_rename(name))
         }
     }
 

@@ -126,16 +126,16 @@ impl Config {
     }
 
     /// Sets a directive from its arguments. The error does not include the directive's name.
-    pub fn set(&mut self, directive: &Directive, words: &[&str]) -> Result<(), String> {
+    pub fn set(&mut self, directive: &Directive, args: &[&str]) -> Result<(), String> {
         let before = self.value(directive.id).cloned().unwrap_or(Value::Number(0));
-        let value = match (directive.id, directive.kind.parse(words, &before)?) {
+        let value = match (directive.id, directive.kind.parse(args, &before)?) {
             // Clamp instead of rejecting, as Redis does.
             (Name::Hz, Value::Number(hz)) => Value::Number(hz.clamp(1, 500)),
             (Name::ReplBacklogSize, Value::Number(bytes)) => Value::Number(bytes.max(16 * 1024)),
             (_, value) => value,
         };
-        if let Some(place) = self.values.get_mut(directive.id as usize) {
-            *place = value;
+        if let Some(cell) = self.values.get_mut(directive.id as usize) {
+            *cell = value;
         }
         if directive.id == Name::ClientOutputBufferLimit {
             self.read_output_limits();
@@ -212,8 +212,8 @@ impl Config {
 
     /// How the cluster appears to clients. Outside cluster mode the directive has no effect.
     pub fn client_mode(&self) -> ClientMode {
-        let word = if self.cluster_enabled() { self.text(Name::HoldfastMode) } else { "" };
-        ClientMode::named(word)
+        let arg = if self.cluster_enabled() { self.text(Name::HoldfastMode) } else { "" };
+        ClientMode::named(arg)
     }
 
     /// The number of databases that the store needs.
@@ -228,7 +228,7 @@ impl Config {
     /// `save` as (seconds, changes) pairs.
     pub fn save_points(&self) -> Vec<(u64, u64)> {
         let numbers: Vec<u64> =
-            self.text(Name::Save).split_whitespace().filter_map(|word| word.parse().ok()).collect();
+            self.text(Name::Save).split_whitespace().filter_map(|arg| arg.parse().ok()).collect();
         numbers.chunks_exact(2).filter_map(|p| Some((*p.first()?, *p.get(1)?))).collect()
     }
 
@@ -256,10 +256,10 @@ impl Config {
     fn read_output_limits(&mut self) {
         let mut limits = OutputLimits::default();
         let text = self.text(Name::ClientOutputBufferLimit);
-        let words: Vec<&str> = text.split_whitespace().collect();
-        for group in words.chunks_exact(4) {
+        let args: Vec<&str> = text.split_whitespace().collect();
+        for group in args.chunks_exact(4) {
             let [class, hard, soft, seconds] = group else { continue };
-            let number = |word: &str| word.parse().unwrap_or(0_usize);
+            let number = |arg: &str| arg.parse().unwrap_or(0_usize);
             let limit = (number(hard), number(soft), number(seconds) as u64);
             match *class {
                 "normal" => limits.normal = limit,

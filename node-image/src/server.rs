@@ -61,7 +61,7 @@ pub struct EventLoop {
     to_accept: bool,
     next_tick_ms: i64,
     ticks: u64,
-    next_look_ms: i64,
+    next_check_ms: i64,
     /// Index of the client whose buffers are checked next.
     next_tidied: usize,
 }
@@ -79,7 +79,7 @@ impl EventLoop {
             to_accept: false,
             next_tick_ms: 0,
             ticks: 0,
-            next_look_ms: 0,
+            next_check_ms: 0,
             next_tidied: 0,
         }
     }
@@ -94,7 +94,7 @@ impl EventLoop {
             if let Some(code) = core.exit_code {
                 // Do not accept connections that would never be served.
                 core.listeners.clear();
-                self.last_words(core);
+                self.flush_before_exit(core);
                 core.standalone.finish();
                 return code;
             }
@@ -178,7 +178,7 @@ impl EventLoop {
         }
         let now_ms = unix_ms() as i64;
         let due_ms = core.blocked.next_deadline_ms().unwrap_or(i64::MAX).min(self.next_tick_ms);
-        let due_ms = due_ms.min(migration::look_again_ms(core)).min(core.memory.defrag.due_ms());
+        let due_ms = due_ms.min(migration::recheck_ms(core)).min(core.memory.defrag.due_ms());
         let retry_ms =
             if snapshot::waits_for_time(core) { now_ms + time_budget::RETRY_MS } else { i64::MAX };
         let due_ms = due_ms.min(retry_ms);
@@ -228,8 +228,8 @@ impl EventLoop {
                     core.end_unit();
                 }
                 at => {
-                    let place = at - CLIENT_TOKENS.min(at);
-                    let Some(id) = core.clients.at(place) else { continue };
+                    let index = at - CLIENT_TOKENS.min(at);
+                    let Some(id) = core.clients.at(index) else { continue };
                     if writable {
                         core.want_flush(id);
                     }
@@ -319,7 +319,7 @@ impl EventLoop {
     }
 
     /// Sends the replies that may be sent, before the process exits.
-    fn last_words(&mut self, core: &mut Core) {
+    fn flush_before_exit(&mut self, core: &mut Core) {
         // The disk thread's last answers release replies.
         self.read_mailbox(core, None);
         write_lease::give_up(core);

@@ -172,7 +172,7 @@ impl Effect {
     /// The pod whose node gets the command, if this effect is a node command.
     pub fn pod(&self) -> Option<String> {
         match self {
-            Self::Order(order) => Some(order.at.pod.clone()),
+            Self::Order(command) => Some(command.at.pod.clone()),
             _ => None,
         }
     }
@@ -198,18 +198,18 @@ impl Effect {
             Self::Annotate(name, Some(value)) => format!("set the annotation {name} to {value}"),
             Self::Status(_) => "write the status".to_owned(),
             Self::Publish(event) => format!("publish the event {}", event.reason),
-            Self::Order(order) => {
-                format!("send {} to {}", shortened(&order.words.join(" ")), order.at.pod)
+            Self::Order(command) => {
+                format!("send {} to {}", shortened(&command.words.join(" ")), command.at.pod)
             }
         }
     }
 }
 
 /// Truncates a command for the log, because slot lists can be long.
-fn shortened(words: &str) -> String {
-    match words.char_indices().nth(120) {
-        Some((end, _)) => format!("{}...", words.get(..end).unwrap_or_default()),
-        None => words.to_owned(),
+fn shortened(line: &str) -> String {
+    match line.char_indices().nth(120) {
+        Some((end, _)) => format!("{}...", line.get(..end).unwrap_or_default()),
+        None => line.to_owned(),
     }
 }
 
@@ -295,8 +295,8 @@ fn node_commands(step: &Step) -> Vec<Effect> {
         Step::TellExternal { on, address } => vec![external(on, address)],
         Step::MigrateSlots { source, target, slots } => {
             let target = ["NODE".to_owned(), target.to_string()];
-            let words = ["SLOTSRANGE".to_owned()].into_iter().chain(bounds(slots)).collect();
-            vec![command_of(source, ["CLUSTER", "MIGRATESLOTS"], words, target)]
+            let args = ["SLOTSRANGE".to_owned()].into_iter().chain(bounds(slots)).collect();
+            vec![command_of(source, ["CLUSTER", "MIGRATESLOTS"], args, target)]
         }
         Step::RepairSlots { on, slots, action } => repair(on, slots, *action),
         Step::CancelMigrations { source } => vec![cancel_migrations(source)],
@@ -325,7 +325,7 @@ fn node_commands(step: &Step) -> Vec<Effect> {
 
 fn abandon(on: &Address, id: &str) -> Vec<Effect> {
     let both = [["HOLDFAST", "SUPERSEDE", id], ["CLUSTER", "FORGET", id]];
-    both.map(|words| command_or(on, &words, &[])).into()
+    both.map(|args| command_or(on, &args, &[])).into()
 }
 
 fn cancel_migrations(on: &Address) -> Effect {
@@ -347,8 +347,8 @@ fn set_config_epoch(on: &Address, epoch: u64) -> Vec<Effect> {
 /// Claiming and announcing use only commands that every version of the node has.
 fn repair(at: &Address, slots: &SlotSet, action: SlotRepair) -> Vec<Effect> {
     let ranged = |head: &[&str]| {
-        let words = head.iter().map(|word| (*word).to_owned()).chain(bounds(slots)).collect();
-        Effect::Order(NodeCommand { at: at.clone(), words, already: &[] })
+        let args = head.iter().map(|arg| (*arg).to_owned()).chain(bounds(slots)).collect();
+        Effect::Order(NodeCommand { at: at.clone(), words: args, already: &[] })
     };
     let set = |change, id: NodeId| ranged(&["HOLDFAST", "SETSLOTS", change, &id.to_string()]);
     let bump = command(at, &["CLUSTER", "BUMPEPOCH"]);
@@ -372,8 +372,8 @@ fn repair(at: &Address, slots: &SlotSet, action: SlotRepair) -> Vec<Effect> {
 
 fn external(at: &Address, address: &str) -> Effect {
     let port = EXTERNAL_PORT.to_string();
-    let words = if address.is_empty() { vec!["-"] } else { vec![address, &*port] };
-    command(at, &[&["HOLDFAST", "EXTERNAL"], &words[..]].concat())
+    let args = if address.is_empty() { vec!["-"] } else { vec![address, &*port] };
+    command(at, &[&["HOLDFAST", "EXTERNAL"], &args[..]].concat())
 }
 
 fn failover(at: &Address, mode: FailoverMode) -> Effect {
@@ -384,14 +384,14 @@ fn failover(at: &Address, mode: FailoverMode) -> Effect {
     }
 }
 
-fn command(at: &Address, words: &[&str]) -> Effect {
-    let words = words.iter().map(|w| (*w).to_owned()).collect();
-    Effect::Order(NodeCommand { at: at.clone(), words, already: &[] })
+fn command(at: &Address, args: &[&str]) -> Effect {
+    let args = args.iter().map(|w| (*w).to_owned()).collect();
+    Effect::Order(NodeCommand { at: at.clone(), words: args, already: &[] })
 }
 
-fn command_or(at: &Address, words: &[&str], already: &'static [&'static str]) -> Effect {
-    let words = words.iter().map(|w| (*w).to_owned()).collect();
-    Effect::Order(NodeCommand { at: at.clone(), words, already })
+fn command_or(at: &Address, args: &[&str], already: &'static [&'static str]) -> Effect {
+    let args = args.iter().map(|w| (*w).to_owned()).collect();
+    Effect::Order(NodeCommand { at: at.clone(), words: args, already })
 }
 
 fn command_of(
@@ -400,8 +400,8 @@ fn command_of(
     middle: Vec<String>,
     tail: impl IntoIterator<Item = String>,
 ) -> Effect {
-    let words = head.map(str::to_owned).into_iter().chain(middle).chain(tail).collect();
-    Effect::Order(NodeCommand { at: at.clone(), words, already: &[] })
+    let args = head.map(str::to_owned).into_iter().chain(middle).chain(tail).collect();
+    Effect::Order(NodeCommand { at: at.clone(), words: args, already: &[] })
 }
 
 /// The first and last slot of each range, as command arguments.

@@ -24,16 +24,16 @@ pub(super) async fn send(
     };
     let Some((name, arguments)) = command.words.split_first() else { return Ok(()) };
     let mut cmd = redis::cmd(name);
-    for word in arguments {
-        cmd.arg(word);
+    for part in arguments {
+        cmd.arg(part);
     }
     let node_id = command.at.node_id.to_string();
     let raised = ctx.leadership.raise_above(observation.highest_token()).await;
     raised.map_err(|source| ActError::Token { what: what(), source })?;
     let token = ctx.leadership.show_token();
     match ctx.links.order(&at, password, token, &node_id, &cmd).await {
-        Ok(redis::Value::SimpleString(word)) if word.starts_with("IGNORED") => {
-            tracing::info!(pod = command.at.pod, answer = word, "A node ignored a command.");
+        Ok(redis::Value::SimpleString(part)) if part.starts_with("IGNORED") => {
+            tracing::info!(pod = command.at.pod, answer = part, "A node ignored a command.");
             Ok(())
         }
         Ok(_) => Ok(()),

@@ -122,9 +122,9 @@ fn values_of(kind: Kind) -> Value {
         if max < i64::MAX { with(schema, "maximum", max) } else { schema }
     };
     // OpenAPI has no case-insensitive patterns, so upper case is left to the operator.
-    let one_of = |words: &str| {
-        let booleans = if words.split('|').any(is_boolean) { "|true|false" } else { "" };
-        let pattern = format!("^({words}{booleans})$|[A-Z]");
+    let one_of = |keywords: &str| {
+        let booleans = if keywords.split('|').any(is_boolean) { "|true|false" } else { "" };
+        let pattern = format!("^({keywords}{booleans})$|[A-Z]");
         if booleans.is_empty() {
             json!({"type": "string", "pattern": pattern})
         } else {
@@ -136,7 +136,7 @@ fn values_of(kind: Kind) -> Value {
         Kind::Bytes { min, max } => bounded("^[0-9.]", min, max),
         Kind::BytesOrPercent => bounded("^[0-9.]", 0, i64::MAX),
         Kind::YesNo => one_of("yes|no"),
-        Kind::Word(words) => one_of(&words.join("|")),
+        Kind::Word(keywords) => one_of(&keywords.join("|")),
         Kind::Octal | Kind::Text | Kind::Checked(_) => {
             json!({"x-kubernetes-preserve-unknown-fields": true})
         }
@@ -144,6 +144,6 @@ fn values_of(kind: Kind) -> Value {
 }
 
 /// True for a keyword that YAML reads as a boolean unless it is quoted.
-fn is_boolean(word: &str) -> bool {
-    ["yes", "no", "off"].contains(&word)
+fn is_boolean(keyword: &str) -> bool {
+    ["yes", "no", "off"].contains(&keyword)
 }

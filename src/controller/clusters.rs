@@ -348,7 +348,7 @@ mod tests {
 
     /// When only gossip is outstanding, Ready must not be reported 15 s late.
     #[test]
-    fn nodes_that_have_yet_to_agree_are_looked_at_again_soon() {
+    fn nodes_that_have_yet_to_agree_are_observed_again_soon() {
         let pass = Pass { is_under_way: true, ..Pass::default() };
         assert_eq!(Backoff::default().after(&pass, false, Instant::now()), SOON);
     }
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_change_is_looked_at_ever_more_rarely_and_a_change_starts_again() {
+    fn what_does_not_change_is_observed_ever_more_rarely_and_a_change_starts_again() {
         let (mut backoff, start) = (Backoff::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         assert_eq!(backoff.after(&waiting("10%"), false, at(0)), SOON);
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_brings_the_next_look_soon() {
+    fn a_step_brings_the_next_reconcile_soon() {
         let plan = Pass {
             plan: Plan { steps: vec![Step::AddFinalizer], waiting_on: Vec::new() },
             ..Pass::default()
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn orders_that_are_given_in_turns_in_vain_grow_rarer_even_when_events_come() {
+    fn commands_that_are_given_in_turns_in_vain_grow_rarer_even_when_events_come() {
         let (mut backoff, start) = (Backoff::default(), Instant::now());
         let one = Pass {
             plan: Plan { steps: vec![Step::AddFinalizer], waiting_on: Vec::new() },

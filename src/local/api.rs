@@ -24,8 +24,8 @@ impl Api {
     }
 
     /// Reads from the store.
-    pub fn read<T>(&self, look: impl FnOnce(&ApiStore) -> T) -> T {
-        look(&self.lock())
+    pub fn read<T>(&self, inspect: impl FnOnce(&ApiStore) -> T) -> T {
+        inspect(&self.lock())
     }
 
     /// Changes the store; the second argument is the time, milliseconds since 1970.

@@ -350,7 +350,7 @@ pub(super) fn secret_fact(secret: &Secret, cluster_uid: &str) -> ObjectFact {
 
 /// Reads the Kubernetes nodes of silent and departed pods, the only ones whose death may need
 /// proof. An unreadable node is left out, which proves nothing.
-pub(super) async fn machines(
+pub(super) async fn kube_nodes(
     ctx: &OperatorContext,
     observed: &Observed,
 ) -> BTreeMap<String, MachineFact> {
@@ -364,7 +364,7 @@ pub(super) async fn machines(
     names.sort();
     names.dedup();
     let asked = names.into_iter().map(|name| async move {
-        match machine(ctx, &name).await {
+        match kube_node(ctx, &name).await {
             Ok(fact) => Some((name, fact)),
             Err(e) => {
                 tracing::warn!(machine = name, error = %e, "Failed to read a Kubernetes node.");
@@ -384,7 +384,7 @@ pub(super) async fn learn_zones(
     if !ctx.node_access {
         return;
     }
-    history.zones.retain(|machine, _| observed.all_pods().any(|pod| pod.machine == *machine));
+    history.zones.retain(|kube_node, _| observed.all_pods().any(|pod| pod.machine == *kube_node));
     for pod in observed.all_pods().filter(|pod| pod.zone.is_empty() && !pod.machine.is_empty()) {
         if !history.zones.contains_key(&pod.machine) {
             let asked = within(BRIEF_DEADLINE, &pod.machine, node_named(ctx, &pod.machine));
@@ -399,7 +399,7 @@ pub(super) async fn node_named(ctx: &OperatorContext, name: &str) -> ::kube::Res
     Api::all(ctx.client.clone()).get_opt(name).await
 }
 
-async fn machine(ctx: &OperatorContext, name: &str) -> Result<MachineFact, ObserveError> {
+async fn kube_node(ctx: &OperatorContext, name: &str) -> Result<MachineFact, ObserveError> {
     let node = within(BRIEF_DEADLINE, &format!("Node {name}"), node_named(ctx, name)).await?;
     let taints = node.as_ref().and_then(|n| n.spec.as_ref()).and_then(|s| s.taints.as_ref());
     Ok(MachineFact {

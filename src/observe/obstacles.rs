@@ -108,7 +108,7 @@ pub(super) fn of_shards(
     observed: &Observed,
 ) -> Vec<Suspect> {
     let mut suspects = Vec::new();
-    let pod_at = |place| observed.pods.iter().find(|pod| (pod.shard, pod.ordinal) == place);
+    let pod_at = |position| observed.pods.iter().find(|pod| (pod.shard, pod.ordinal) == position);
     for set in observed.stateful_sets.iter().filter(|set| !set.deleting) {
         if (0..set.replicas).any(|ordinal| pod_at((set.shard, ordinal)).is_none()) {
             suspects.push(Suspect::new(

@@ -203,7 +203,7 @@ fn forget_stopped_replicas(context: &Context<'_>, plan: &mut Plan) {
     };
     let stopped = topology.heard.values().filter(|node| node.slots.is_empty() && !node.connected);
     for node in stopped.filter(|node| topology.replicas_of(node.id).next().is_none()) {
-        let (node_id, Some((shard, ordinal))) = (node.id, node.place) else { continue };
+        let (node_id, Some((shard, ordinal))) = (node.id, node.position) else { continue };
         let leader = match topology.leader(shard) {
             Leader::Member(leader) if leader.peers.contains_key(&node_id) => Some(leader),
             Leader::Member(_) | Leader::Nobody => None,

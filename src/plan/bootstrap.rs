@@ -89,7 +89,7 @@ pub(super) fn hand_out_slots(context: &Context<'_>, plan: &mut Plan) {
 /// Picks each shard's primary: the slot owner if there is one, else a node in the failure domain
 /// with the fewest primaries so far, so that no Kubernetes node runs most primaries.
 fn choose_leaders<'t, 'a>(context: &'t Context<'a>) -> BTreeMap<u16, &'t Member<'a>> {
-    let mut led_by_machine: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut primaries_by_kube_node: BTreeMap<&str, usize> = BTreeMap::new();
     let mut leaders = BTreeMap::new();
     for shard in 0..context.cluster.shards {
         let members = context.topology.shard_members(shard);
@@ -97,14 +97,15 @@ fn choose_leaders<'t, 'a>(context: &'t Context<'a>) -> BTreeMap<u16, &'t Member<
         let chosen = owner.or_else(|| {
             members.iter().copied().filter(|member| member.is_serving_primary()).min_by_key(
                 |member| {
-                    let machine = context.place_of(member.pod);
-                    let led = led_by_machine.get(machine).copied().unwrap_or_default();
-                    (led, member.pod.ordinal)
+                    let kube_node = context.failure_domain(member.pod);
+                    let primaries =
+                        primaries_by_kube_node.get(kube_node).copied().unwrap_or_default();
+                    (primaries, member.pod.ordinal)
                 },
             )
         });
         if let Some(member) = chosen {
-            *led_by_machine.entry(context.place_of(member.pod)).or_default() += 1;
+            *primaries_by_kube_node.entry(context.failure_domain(member.pod)).or_default() += 1;
             leaders.insert(shard, member);
         }
     }

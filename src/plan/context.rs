@@ -56,7 +56,7 @@ impl<'a> Context<'a> {
     }
 
     /// The pod's failure domain: its zone, or its Kubernetes node.
-    pub(super) fn place_of(&self, pod: &'a PodFact) -> &'a str {
+    pub(super) fn failure_domain(&self, pod: &'a PodFact) -> &'a str {
         if self.has_zones { &pod.zone } else { &pod.machine }
     }
 
@@ -112,8 +112,8 @@ impl<'a> Context<'a> {
 
     /// Whether a live primary may switch over to this replica: no write would be lost, and its pod
     /// is not terminating.
-    pub(super) fn could_lead(&self, member: &Member<'_>) -> bool {
-        self.what_keeps_from_leading(member).is_none()
+    pub(super) fn could_be_primary(&self, member: &Member<'_>) -> bool {
+        self.what_prevents_promotion(member).is_none()
     }
 
     /// The member that runs in this pod.
@@ -122,19 +122,19 @@ impl<'a> Context<'a> {
         self.topology.members.values().find(at)
     }
 
-    fn every_place(&self) -> impl Iterator<Item = (u16, u16)> {
+    fn every_position(&self) -> impl Iterator<Item = (u16, u16)> {
         self.shards
             .iter()
             .flat_map(|shard| (0..self.pods_of_shard(*shard)).map(|ordinal| (*shard, ordinal)))
     }
 
     pub(super) fn all_pods_exist(&self) -> bool {
-        self.every_place().all(|(shard, ordinal)| self.pod(shard, ordinal).is_some())
+        self.every_position().all(|(shard, ordinal)| self.pod(shard, ordinal).is_some())
     }
 
     /// Whether every existing or desired pod responds as a member.
     pub(super) fn all_pods_answer(&self) -> bool {
-        self.every_place().all(|(shard, ordinal)| self.member_at(shard, ordinal).is_some())
+        self.every_position().all(|(shard, ordinal)| self.member_at(shard, ordinal).is_some())
             && self.observed.pods.iter().all(|pod| matches!(pod.view, NodeView::Answered { .. }))
     }
 
@@ -142,7 +142,7 @@ impl<'a> Context<'a> {
     pub(super) fn every_pod_answers(&self) -> bool {
         let answers =
             |pod: &PodFact| !pod.deleting && matches!(pod.view, NodeView::Answered { .. });
-        self.every_place().all(|(shard, ordinal)| self.pod(shard, ordinal).is_some_and(answers))
+        self.every_position().all(|(shard, ordinal)| self.pod(shard, ordinal).is_some_and(answers))
             && self.observed.pods.iter().all(answers)
     }
 
@@ -162,7 +162,7 @@ impl<'a> Context<'a> {
 
     /// Why a live primary may not switch over to this replica, or `None` if it may. The
     /// requirements for replacing a dead primary are lower.
-    pub(super) fn what_keeps_from_leading(
+    pub(super) fn what_prevents_promotion(
         &self,
         replica: &Member<'_>,
     ) -> Option<(WaitingFor, &'static str)> {

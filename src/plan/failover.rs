@@ -54,7 +54,7 @@ struct FailedPrimary<'t, 'a> {
 /// Why a primary does not serve.
 enum FailureKind<'t, 'a> {
     /// It responds, but restarted without its data or is not in its in-sync set.
-    Lame(&'t Member<'a>),
+    LostData(&'t Member<'a>),
     /// It responds, but is still loading its data.
     Loading,
     /// It does not answer.
@@ -63,7 +63,7 @@ enum FailureKind<'t, 'a> {
 
 pub(super) fn failover(context: &Context<'_>, plan: &mut Plan) {
     let topology = &context.topology;
-    let mut ordered = false;
+    let mut requested = false;
     for down in failed_primaries(context) {
         let about = match down.shard {
             Some(shard) => shard_name(&context.cluster.name, shard),
@@ -77,18 +77,18 @@ pub(super) fn failover(context: &Context<'_>, plan: &mut Plan) {
         }
         declare_dead(context, &down, plan);
         if durable::applies(context, &down) {
-            ordered |= durable::order(context, &down, ordered, &about, plan);
+            requested |= durable::request_failover(context, &down, requested, &about, plan);
             continue;
         }
         match best_replica(topology, &down) {
-            Some(replica) if ordered => {
+            Some(replica) if requested => {
                 plan.wait(
                     WaitingFor::Election,
                     &about,
                     format!("{} will be promoted after the failover in progress", replica.pod.name),
                 );
             }
-            Some(replica) => ordered |= order(context, &down, replica, &about, plan),
+            Some(replica) => requested |= request_failover(context, &down, replica, &about, plan),
             None if matches!(down.how, FailureKind::Loading) => {}
             None => without_copy(context, &down, &about, plan),
         }
@@ -142,7 +142,7 @@ fn down_member<'t, 'a>(member: &'t Member<'a>) -> FailedPrimary<'t, 'a> {
         offset: 0,
         liveness: Liveness { evidence: None, proof: Some(proof), boot_id, for_ms: member.for_ms },
         is_failed: true,
-        how: if member.is_loading() { FailureKind::Loading } else { FailureKind::Lame(member) },
+        how: if member.is_loading() { FailureKind::Loading } else { FailureKind::LostData(member) },
     }
 }
 
@@ -199,7 +199,7 @@ fn has_a_copy(member: &Member<'_>, down: &FailedPrimary<'_, '_>) -> bool {
             let heard = member.peers.get(&down.id).is_some_and(|peer| !peer.boot_id.is_empty());
             holds_something || down.offset == 0 && heard && !member.is_sync()
         }
-        FailureKind::Lame(_) => holds_something,
+        FailureKind::LostData(_) => holds_something,
         // If all nodes start at once, the primary's files may hold more than the replica's.
         FailureKind::Loading => {
             holds_something && !is_from_files(member) && member.for_ms > down.liveness.for_ms
@@ -238,7 +238,7 @@ fn eligible_ms(down: &FailedPrimary<'_, '_>, replica: &Member<'_>) -> u64 {
 }
 
 /// Plans the replica's failover command if it is due. Returns true if it did.
-fn order(
+fn request_failover(
     context: &Context<'_>,
     down: &FailedPrimary<'_, '_>,
     replica: &Member<'_>,
@@ -380,14 +380,14 @@ fn copy_may_come_back(
     if everybody_answers {
         return None;
     }
-    let place = match down.how {
-        FailureKind::Silent(heard) => heard.place,
-        FailureKind::Lame(_) | FailureKind::Loading => None,
+    let position = match down.how {
+        FailureKind::Silent(heard) => heard.position,
+        FailureKind::LostData(_) | FailureKind::Loading => None,
     };
-    let place = place.filter(|(shard, ordinal)| {
+    let position = position.filter(|(shard, ordinal)| {
         context.will_have_pod(*shard, *ordinal) && context.member_at(*shard, *ordinal).is_none()
     });
-    Some(match place {
+    Some(match position {
         Some((shard, ordinal)) => {
             let name = pod_name(&context.cluster.name, shard, ordinal);
             let message = format!("no replica can be promoted; waiting for {name} to return");
@@ -444,7 +444,7 @@ fn reassign_empty(
         }
         return;
     }
-    let FailureKind::Lame(lame) = down.how else {
+    let FailureKind::LostData(restarted) = down.how else {
         let reported =
             topology.members.values().filter(|member| member.peers.contains_key(&down.id));
         plan.steps.extend(reported.map(|member| Step::GiveUp {
@@ -455,7 +455,7 @@ fn reassign_empty(
         return;
     };
     // The primary is still running, so a new replica will learn its slots.
-    let members = topology.shard_members(lame.pod.shard);
+    let members = topology.shard_members(restarted.pod.shard);
     let successor = members.iter().find(|member| {
         member.id != down.id
             && orphaned_data::holder(topology, down.shard).is_none()
@@ -468,15 +468,15 @@ fn reassign_empty(
             plan.steps.push(Step::Replicate { on: successor.address(), primary_id: down.id });
         }
         // The volume records that it had data, so a new pod would also report the data as lost.
-        None if context.cluster.storage.is_some() => free_slots(topology, lame, plan),
-        None if context.is_fenced(lame.pod) => {
+        None if context.cluster.storage.is_some() => free_slots(topology, restarted, plan),
+        None if context.is_fenced(restarted.pod) => {
             let message =
                 "the node lost its data; unfence the pod so that it can be replaced".to_owned();
-            plan.wait(WaitingFor::Fenced, &lame.pod.name, message);
+            plan.wait(WaitingFor::Fenced, &restarted.pod.name, message);
         }
         None => plan.steps.push(Step::DeletePod {
-            name: lame.pod.name.clone(),
-            uid: lame.pod.uid.clone(),
+            name: restarted.pod.name.clone(),
+            uid: restarted.pod.uid.clone(),
             why: "it lost its data and no replica has a copy, so an empty node replaces it"
                 .to_owned(),
         }),
@@ -485,13 +485,13 @@ fn reassign_empty(
 
 /// Removes the slots from a node that restarted without its data, and from its peers' views of it.
 /// It is then an empty primary, and the unowned slots are assigned as at bootstrap.
-fn free_slots(topology: &Topology<'_>, lame: &Member<'_>, plan: &mut Plan) {
+fn free_slots(topology: &Topology<'_>, restarted: &Member<'_>, plan: &mut Plan) {
     let free =
-        |on: &Member<'_>, slots| Step::FreeSlots { on: on.address(), node_id: lame.id, slots };
-    plan.steps.push(free(lame, lame.slots.clone()));
+        |on: &Member<'_>, slots| Step::FreeSlots { on: on.address(), node_id: restarted.id, slots };
+    plan.steps.push(free(restarted, restarted.slots.clone()));
     for member in topology.members.values() {
-        let Some(peer) = member.peers.get(&lame.id) else { continue };
-        let believed = SlotSet::from_ranges(&peer.slots).intersection(&lame.slots);
+        let Some(peer) = member.peers.get(&restarted.id) else { continue };
+        let believed = SlotSet::from_ranges(&peer.slots).intersection(&restarted.slots);
         if !believed.is_empty() {
             plan.steps.push(free(member, believed));
         }

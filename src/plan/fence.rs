@@ -18,16 +18,17 @@ use crate::resources::parse_pod_name;
 
 pub(super) fn fence(context: &Context<'_>, plan: &mut Plan) {
     for name in &context.cluster.fenced {
-        let place = parse_pod_name(&context.cluster.name, name);
+        let position = parse_pod_name(&context.cluster.name, name);
         let Some((shard, ordinal)) =
-            place.filter(|(shard, ordinal)| context.will_have_pod(*shard, *ordinal))
+            position.filter(|(shard, ordinal)| context.will_have_pod(*shard, *ordinal))
         else {
             let message = format!("no such pod; remove it from the annotation {ANNOTATION_FENCED}");
             plan.wait(WaitingFor::NoSuchPod, name, message);
             continue;
         };
-        let leads = |member: &&Member<'_>| !member.slots.is_empty() && member.is_serving_primary();
-        if let Some(leader) = context.member_at(shard, ordinal).filter(leads) {
+        let is_primary =
+            |member: &&Member<'_>| !member.slots.is_empty() && member.is_serving_primary();
+        if let Some(leader) = context.member_at(shard, ordinal).filter(is_primary) {
             switch_over(context, leader, plan);
         }
     }

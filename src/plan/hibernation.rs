@@ -214,8 +214,9 @@ fn stop(context: &Context<'_>, plan: &mut Plan) {
 /// The number of pods that includes every slot owner of this shard that does not respond.
 fn pods_with_owner(context: &Context<'_>, shard: u16) -> u16 {
     let owners = context.topology.heard.values().filter(|heard| !heard.slots.is_empty());
-    let places = owners.filter_map(|heard| heard.place).filter(|place| place.0 == shard);
-    places.map(|(_, ordinal)| ordinal + 1).max().unwrap_or_default()
+    let positions =
+        owners.filter_map(|heard| heard.position).filter(|position| position.0 == shard);
+    positions.map(|(_, ordinal)| ordinal + 1).max().unwrap_or_default()
 }
 
 fn stop_replicas(context: &Context<'_>, set: &StatefulSetFact, plan: &mut Plan) {
@@ -233,7 +234,9 @@ fn stop_replicas(context: &Context<'_>, set: &StatefulSetFact, plan: &mut Plan) 
         };
     }
     let first = context.member_at(set.shard, 0);
-    match first.filter(|first| first.primary_id == Some(leader.id) && context.could_lead(first)) {
+    match first
+        .filter(|first| first.primary_id == Some(leader.id) && context.could_be_primary(first))
+    {
         // One switchover at a time, because two elections would interfere.
         Some(_) if is_busy(plan) || open_slots::holds_switchover(context, leader).is_some() => {}
         Some(first) => plan.steps.push(Step::Failover {

@@ -91,7 +91,7 @@ fn is_ghost(context: &Context<'_>, heard: &ReportedNode) -> bool {
     {
         return false;
     }
-    match heard.place {
+    match heard.position {
         Some((shard, ordinal)) => {
             let pods = &context.observed.pods;
             pods.iter().any(|pod| (pod.shard, pod.ordinal) == (shard, ordinal))

@@ -60,8 +60,8 @@ pub(super) fn liveness_of(
     // The operator has never reached it, so only its announced hostname identifies its pod.
     let unknown =
         Liveness { evidence: None, proof: None, boot_id: heard.boot_id.clone(), for_ms: 0 };
-    let Some(place) = heard.place else { return unknown };
-    let here = observed.pods.iter().find(|pod| (pod.shard, pod.ordinal) == place);
+    let Some(position) = heard.position else { return unknown };
+    let here = observed.pods.iter().find(|pod| (pod.shard, pod.ordinal) == position);
     match here {
         None => {
             let evidence = Some("its pod is gone".to_owned());
@@ -84,7 +84,7 @@ pub(super) fn liveness_of(
         // An operator that died with the Kubernetes node has lost its history. If all members know
         // the node at this pod's IP, it is not in an earlier pod that may still run elsewhere.
         Some(pod)
-            if machine_proof(pod, observed).is_some() && heard.addresses.iter().eq([&pod.ip]) =>
+            if kube_node_proof(pod, observed).is_some() && heard.addresses.iter().eq([&pod.ip]) =>
         {
             by_its_pod(pod, heard, topology, observed)
         }
@@ -141,7 +141,7 @@ fn by_its_pod(
     };
     let boot_id = incarnation.map_or(&heard.boot_id, |incarnation| &incarnation.boot_id).clone();
     let is_back = runs_again(heard, &boot_id, silent_for_ms(pod), topology);
-    let proof = machine_proof(pod, observed)
+    let proof = kube_node_proof(pod, observed)
         .or_else(|| ended.filter(|_| !is_back).map(container_proof))
         .filter(|_| !may_have_restarted(pod, observed))
         .or_else(|| outlived(pod, observed).filter(|_| is_departed));
@@ -150,12 +150,12 @@ fn by_its_pod(
     Liveness { evidence, proof, boot_id, for_ms: silent_for_ms(pod) }
 }
 
-fn machine_proof(pod: &PodFact, observed: &Observed) -> Option<Proof> {
-    let machine = observed.machines.get(&pod.machine)?;
-    if !machine.exists {
+fn kube_node_proof(pod: &PodFact, observed: &Observed) -> Option<Proof> {
+    let kube_node = observed.machines.get(&pod.machine)?;
+    if !kube_node.exists {
         return Some(Proof::MachineGone { machine: pod.machine.clone() });
     }
-    machine.out_of_service.then(|| Proof::MachineOutOfService { machine: pod.machine.clone() })
+    kube_node.out_of_service.then(|| Proof::MachineOutOfService { machine: pod.machine.clone() })
 }
 
 fn container_proof(ended: &EndedContainer) -> Proof {
@@ -183,7 +183,7 @@ fn may_have_restarted(pod: &PodFact, observed: &Observed) -> bool {
         (now.shard, now.ordinal) == (pod.shard, pod.ordinal)
             && !matches!(now.view, NodeView::Answered { .. })
             && !now.container.running_id.is_empty()
-            && machine_proof(now, observed).is_none()
+            && kube_node_proof(now, observed).is_none()
     })
 }
 
@@ -210,9 +210,11 @@ pub(super) fn replaced(
     topology: &Topology<'_>,
     observed: &Observed,
 ) -> Option<Proof> {
-    let place = heard.place?;
-    let successor =
-        topology.members.values().find(|member| (member.pod.shard, member.pod.ordinal) == place)?;
+    let position = heard.position?;
+    let successor = topology
+        .members
+        .values()
+        .find(|member| (member.pod.shard, member.pod.ordinal) == position)?;
     // The former pod may be unknown, and its grace period is then most likely that of another.
     let grace_ms = observed.pods.iter().chain(&observed.departed).map(grace_ms).max()?;
     let long = if heard.connected { grace_ms.saturating_mul(2) } else { UNHEARD_MS };

@@ -88,8 +88,8 @@ fn obstacle(
     pod: &PodFact,
     claim: Option<&VolumeFact>,
 ) -> Option<&'static str> {
-    let (observed, place) = (context.observed, Some((pod.shard, pod.ordinal)));
-    let known = || context.topology.heard.values().filter(|heard| heard.place == place);
+    let (observed, position) = (context.observed, Some((pod.shard, pod.ordinal)));
+    let known = || context.topology.heard.values().filter(|heard| heard.position == position);
     // A retained volume that was never adopted may hold the only data of an earlier cluster.
     let is_foreign = |claim: &VolumeFact| {
         claim.created_at_ms < observed.created_at_ms && known().next().is_none()

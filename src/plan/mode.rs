@@ -138,7 +138,7 @@ fn primary_beside_failed_pod(cluster: &ValidatedCluster, observed: &Observed) ->
     let topology = Topology::new(&cluster.name, observed.carried.cluster_id.as_ref()?, observed);
     let has_failed = |pod: &PodFact| {
         let mut failed = topology.heard.values().filter(|node| node.fail);
-        pod.ready && !pod.deleting && failed.any(|node| node.place == Some((0, pod.ordinal)))
+        pod.ready && !pod.deleting && failed.any(|node| node.position == Some((0, pod.ordinal)))
     };
     let is_needed = observed.pods.iter().any(|pod| pod.view.state().is_none() && has_failed(pod));
     match topology.leader(0) {

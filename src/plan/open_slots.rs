@@ -196,7 +196,7 @@ fn obstacle(context: &Context<'_>) -> Option<String> {
     let topology = &context.topology;
     if let Some(heard) = topology.heard.values().find(|heard| heard.primary_id.is_none()) {
         let pod =
-            heard.place.map(|(shard, ordinal)| pod_name(&context.cluster.name, shard, ordinal));
+            heard.position.map(|(shard, ordinal)| pod_name(&context.cluster.name, shard, ordinal));
         let name = pod.unwrap_or_else(|| format!("node {}", heard.id));
         return Some(format!("when {name} responds or is replaced"));
     }

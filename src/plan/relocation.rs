@@ -55,7 +55,7 @@ pub(super) fn relocate(context: &Context<'_>, plan: &mut Plan) {
         return;
     }
     let mut replicas = distribution.movable_replicas();
-    replicas.retain(|replica| context.could_lead(replica));
+    replicas.retain(|replica| context.could_be_primary(replica));
     if let Some(replica) = replicas.iter().find(|r| last.is_some_and(|l| l.pod_uid == r.pod.uid)) {
         // A drain may be about to evict the primary, and would not see this deletion in time.
         let is_drained = |pod: &PodFact| {

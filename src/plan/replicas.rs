@@ -80,8 +80,9 @@ pub(super) fn desired_pods(context: &Context<'_>, shard: u16, plan: &mut Plan) -
     let desired = context.pods_per_shard();
     // Recreate the pod of a slot owner that was removed too early, so that it finds its volume.
     let owners = context.topology.heard.values().filter(|heard| !heard.slots.is_empty());
-    let places = owners.filter_map(|heard| heard.place).filter(|place| place.0 == shard);
-    let missed = places.map(|(_, ordinal)| ordinal + 1).max().unwrap_or_default();
+    let positions =
+        owners.filter_map(|heard| heard.position).filter(|position| position.0 == shard);
+    let missed = positions.map(|(_, ordinal)| ordinal + 1).max().unwrap_or_default();
     let missed = missed.max(context.pods_with_kept_volumes(shard));
     let existing = context.stateful_set(shard).map(|set| set.replicas);
     let existing = existing.or(former_pods(context, shard)).unwrap_or(desired).max(missed);
@@ -125,10 +126,9 @@ fn what_keeps_from_shrinking(
     let stays = |member: &&&Member<'_>| member.pod.ordinal < desired;
     let members = context.topology.shard_members(shard);
     if leader.pod.ordinal >= desired {
-        let successor = members
-            .iter()
-            .filter(stays)
-            .find(|member| member.primary_id == Some(leader.id) && context.could_lead(member));
+        let successor = members.iter().filter(stays).find(|member| {
+            member.primary_id == Some(leader.id) && context.could_be_primary(member)
+        });
         let Some(successor) = successor.filter(|_| leader.is_serving_primary()) else {
             let message = "the primary's pod is to be removed, but no remaining replica is ready \
                            for a switchover";

@@ -94,9 +94,9 @@ fn what_prevents_restart(context: &Context<'_>, node: &Member<'_>) -> Option<(Wa
     if context.is_fenced(node.pod) {
         return Some((WaitingFor::Fenced, "is fenced; unfence it so that it can restart".into()));
     }
-    let place = (node.pod.shard, node.pod.ordinal);
+    let position = (node.pod.shard, node.pod.ordinal);
     let mut volumes = context.observed.volumes.iter().filter(|volume| !volume.deleting);
-    let has_volume = volumes.any(|volume| (volume.shard, volume.ordinal) == place);
+    let has_volume = volumes.any(|volume| (volume.shard, volume.ordinal) == position);
     let modes = [Some(context.cluster.persistence.mode), context.cluster.former_mode];
     let why = if node.state.keys == 0 {
         None

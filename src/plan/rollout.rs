@@ -265,7 +265,7 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
     }
     let replicas = context.topology.replicas_of(leader.id);
     let obstacles = replicas.filter_map(|replica| {
-        let (reason, why) = context.what_keeps_from_leading(replica)?;
+        let (reason, why) = context.what_prevents_promotion(replica)?;
         let name = &replica.pod.name;
         Some((reason, format!("the primary cannot switch over to {name} yet: {why}")))
     });
@@ -302,7 +302,7 @@ pub(super) fn successor<'t, 'a>(
     let mut replicas: Vec<_> = context
         .topology
         .replicas_of(leader.id)
-        .filter(|replica| context.could_lead(replica))
+        .filter(|replica| context.could_be_primary(replica))
         .collect();
     replicas.sort_by_key(|replica| (replica.state.lag_bytes, replica.pod.ordinal));
     replicas.first().copied()

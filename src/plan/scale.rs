@@ -90,7 +90,7 @@ fn is_empty(context: &Context<'_>, pod: &PodFact) -> bool {
 /// Whether no primary is known to have run in this missing pod. A quota may block it forever.
 fn is_vacant(context: &Context<'_>, shard: u16, ordinal: u16) -> bool {
     let mut primaries = context.topology.heard.values().filter(|heard| heard.primary_id.is_none());
-    primaries.all(|heard| heard.place.is_some_and(|place| place != (shard, ordinal)))
+    primaries.all(|heard| heard.position.is_some_and(|position| position != (shard, ordinal)))
 }
 
 fn nobody_believes_in(context: &Context<'_>, id: holdfast_wire::id::NodeId) -> bool {
@@ -126,7 +126,7 @@ fn is_left_over(context: &Context<'_>, volume: &VolumeFact) -> bool {
     let pod_is_gone = context.pod(volume.shard, volume.ordinal).is_none();
     // Never delete the volume of a node that members report as a slot owner.
     let is_claimed = context.topology.heard.values().any(|heard| {
-        !heard.slots.is_empty() && heard.place == Some((volume.shard, volume.ordinal))
+        !heard.slots.is_empty() && heard.position == Some((volume.shard, volume.ordinal))
     });
     storage.retention.when_scaled == RetentionPolicy::Delete
         && !volume.deleting

@@ -94,9 +94,9 @@ fn report_running(context: &Context<'_>, plan: &mut Plan) -> usize {
         for job in outgoing {
             running += 1;
             let target = job.peer_id.parse::<NodeId>().ok().and_then(|id| members.get(&id));
-            let leads_astray =
+            let misdirects =
                 target.is_some_and(|member| member.pod.shard >= context.cluster.shards);
-            if leads_astray && source.pod.shard < context.cluster.shards {
+            if misdirects && source.pod.shard < context.cluster.shards {
                 plan.steps.push(Step::CancelMigrations { source: source.address() });
             }
             let to = target.map_or(job.peer_id.as_str(), |member| member.pod.name.as_str());
@@ -110,10 +110,10 @@ fn report_running(context: &Context<'_>, plan: &mut Plan) -> usize {
 /// All slot owners and all primaries of desired shards. The primaries of desired shards come first.
 fn holders<'t, 'a>(context: &'t Context<'a>) -> Vec<Holder<'t, 'a>> {
     let topology = &context.topology;
-    let mut leads = BTreeMap::new();
+    let mut primaries = BTreeMap::new();
     for shard in 0..context.cluster.shards {
         if let Leader::Member(leader) = topology.leader(shard) {
-            leads.insert(leader.id, shard);
+            primaries.insert(leader.id, shard);
         }
     }
     let mut arriving: BTreeMap<NodeId, u16> = BTreeMap::new();
@@ -133,7 +133,7 @@ fn holders<'t, 'a>(context: &'t Context<'a>) -> Vec<Holder<'t, 'a>> {
     let owners = topology
         .members
         .values()
-        .filter(|member| !member.slots.is_empty() || leads.contains_key(&member.id));
+        .filter(|member| !member.slots.is_empty() || primaries.contains_key(&member.id));
     let mut holders: Vec<_> = owners
         .map(|member| {
             let resting = match leaving.get(&member.id) {
@@ -141,7 +141,7 @@ fn holders<'t, 'a>(context: &'t Context<'a>) -> Vec<Holder<'t, 'a>> {
                 None => member.slots.clone(),
             };
             let count = resting.len() + arriving.get(&member.id).copied().unwrap_or_default();
-            let stays = leads.contains_key(&member.id);
+            let stays = primaries.contains_key(&member.id);
             Holder { member, resting, count, share: 0, stays }
         })
         .collect();

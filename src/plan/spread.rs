@@ -38,14 +38,15 @@ pub(super) fn spread(context: &Context<'_>, plan: &mut Plan) {
         })
         .filter(|leader| !leader.slots.is_empty())
         .collect();
-    let mut led: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut primaries: BTreeMap<&str, usize> = BTreeMap::new();
     for leader in &leaders {
-        *led.entry(context.place_of(leader.pod)).or_default() += 1;
+        *primaries.entry(context.failure_domain(leader.pod)).or_default() += 1;
     }
     // Fewer than three primaries cannot hold an election anyway.
     let is_crowded = |count: usize| leaders.len() >= 3 && count * 2 >= leaders.len();
-    let crowded = led.iter().filter(|(_, count)| is_crowded(**count));
-    let switch_over = crowded.filter_map(|(machine, _)| relieve(context, &leaders, &led, machine));
+    let crowded = primaries.iter().filter(|(_, count)| is_crowded(**count));
+    let switch_over =
+        crowded.filter_map(|(kube_node, _)| relieve(context, &leaders, &primaries, kube_node));
     if let Some((leader, successor)) = switch_over.into_iter().next() {
         plan.steps.push(Step::Failover {
             on: successor.address(),
@@ -63,23 +64,23 @@ pub(super) fn spread(context: &Context<'_>, plan: &mut Plan) {
 fn relieve<'t, 'a>(
     context: &'t Context<'a>,
     leaders: &[&'t Member<'a>],
-    led: &BTreeMap<&str, usize>,
+    primaries: &BTreeMap<&str, usize>,
     crowded: &'t str,
 ) -> Option<(&'t Member<'a>, &'t Member<'a>)> {
-    let count = |machine: &str| led.get(machine).copied().unwrap_or(0);
+    let count = |kube_node: &str| primaries.get(kube_node).copied().unwrap_or(0);
     let mut reached = vec![crowded];
     let mut next = 0;
-    while let Some(machine) = reached.get(next).copied() {
+    while let Some(kube_node) = reached.get(next).copied() {
         next += 1;
         for leader in
-            leaders.iter().copied().filter(|leader| context.place_of(leader.pod) == machine)
+            leaders.iter().copied().filter(|leader| context.failure_domain(leader.pod) == kube_node)
         {
             if context.cluster.chosen_primaries.contains(&leader.pod.name) {
                 continue;
             }
             let successors = context.topology.replicas_of(leader.id);
-            for successor in successors.filter(|successor| context.could_lead(successor)) {
-                let there = context.place_of(successor.pod);
+            for successor in successors.filter(|successor| context.could_be_primary(successor)) {
+                let there = context.failure_domain(successor.pod);
                 if count(there) + 1 < count(crowded) {
                     return Some((leader, successor));
                 }

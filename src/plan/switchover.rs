@@ -12,12 +12,12 @@ use crate::resources::parse_pod_name;
 
 pub(super) fn requested_switchover(context: &Context<'_>, plan: &mut Plan) {
     let Some(desired) = &context.cluster.wished_primary else { return };
-    let place = parse_pod_name(&context.cluster.name, desired);
+    let position = parse_pod_name(&context.cluster.name, desired);
     // The pod must not be one that a scale-down of shards or replicas will remove.
     let stays = |(shard, ordinal): (u16, u16)| {
         shard < context.cluster.shards && ordinal < context.pods_per_shard()
     };
-    if !place.is_some_and(stays) {
+    if !position.is_some_and(stays) {
         let message =
             format!("no such pod; correct or remove the annotation {ANNOTATION_FAILOVER}");
         plan.wait(WaitingFor::NoSuchPod, desired, message);
@@ -34,7 +34,7 @@ pub(super) fn requested_switchover(context: &Context<'_>, plan: &mut Plan) {
         plan.wait(WaitingFor::HandOver, desired, message);
         return;
     }
-    let successor = member.filter(|member| context.could_lead(member));
+    let successor = member.filter(|member| context.could_be_primary(member));
     let primary = successor.and_then(|successor| topology.members.get(&successor.primary_id?));
     if let Some(why) = primary.and_then(|primary| open_slots::holds_switchover(context, primary)) {
         plan.wait(WaitingFor::HandOver, desired, why);
@@ -52,7 +52,7 @@ pub(super) fn requested_switchover(context: &Context<'_>, plan: &mut Plan) {
             proof: None,
         }),
         _ => {
-            let obstacle = member.and_then(|member| context.what_keeps_from_leading(member));
+            let obstacle = member.and_then(|member| context.what_prevents_promotion(member));
             let (reason, why) =
                 obstacle.unwrap_or((WaitingFor::Sync, "both nodes must be serving"));
             plan.wait(reason, desired, format!("the pod cannot become primary yet: {why}"));
@@ -66,11 +66,11 @@ fn note_or_finish(context: &Context<'_>, desired: &String) -> Step {
     if chosen.contains(desired) {
         return Step::Annotate { name: ANNOTATION_FAILOVER, value: None };
     }
-    let leads = |pod: &&String| {
+    let is_primary = |pod: &&String| {
         let members = context.topology.members.values();
         members.filter(|member| !member.slots.is_empty()).any(|member| member.pod.name == **pod)
     };
-    let mut kept: Vec<&str> = chosen.iter().filter(leads).map(String::as_str).collect();
+    let mut kept: Vec<&str> = chosen.iter().filter(is_primary).map(String::as_str).collect();
     kept.push(desired);
     Step::Annotate { name: ANNOTATION_CHOSEN, value: Some(kept.join(",")) }
 }

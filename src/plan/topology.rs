@@ -45,7 +45,7 @@ pub(crate) struct Member<'a> {
 pub(crate) struct ReportedNode {
     pub(crate) id: NodeId,
     /// The shard and ordinal of the pod that it ran in.
-    pub(crate) place: Option<(u16, u16)>,
+    pub(crate) position: Option<(u16, u16)>,
     /// The addresses that members have for it.
     pub(crate) addresses: BTreeSet<String>,
     /// Its shard, from its pod, its primary or its replicas.
@@ -314,11 +314,11 @@ fn peer_reports(
     members: &BTreeMap<NodeId, Member<'_>>,
 ) -> BTreeMap<NodeId, ReportedNode> {
     let mut heard: BTreeMap<NodeId, ReportedNode> = BTreeMap::new();
-    let words = members.values().flat_map(|member| &member.peers);
-    for (id, peer) in words.filter(|(id, _)| !members.contains_key(id)) {
+    let reports = members.values().flat_map(|member| &member.peers);
+    for (id, peer) in reports.filter(|(id, _)| !members.contains_key(id)) {
         let about = heard.entry(*id).or_insert_with(|| ReportedNode {
             id: *id,
-            place: None,
+            position: None,
             addresses: BTreeSet::new(),
             shard: None,
             primary_id: None,
@@ -338,7 +338,7 @@ fn peer_reports(
             }
         }
         let name = peer.hostname.split('.').next().unwrap_or_default();
-        about.place = about.place.or_else(|| parse_pod_name(cluster_name, name));
+        about.position = about.position.or_else(|| parse_pod_name(cluster_name, name));
         about.addresses.insert(peer.address.clone());
         about.offset = about.offset.max(peer.offset);
         about.fail |= peer.fail;
@@ -364,8 +364,8 @@ fn find_shards(
         let remembered = pods().find(|pod| {
             pod.incarnation.as_ref().is_some_and(|incarnation| incarnation.node_id == about.id)
         });
-        about.place = about.place.or_else(|| remembered.map(|pod| (pod.shard, pod.ordinal)));
-        about.shard = about.place.map(|(shard, _)| shard);
+        about.position = about.position.or_else(|| remembered.map(|pod| (pod.shard, pod.ordinal)));
+        about.shard = about.position.map(|(shard, _)| shard);
         if let Some(shard) = about.shard {
             shards.insert(about.id, shard);
         }

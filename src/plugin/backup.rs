@@ -148,9 +148,9 @@ impl Session {
         let cluster = self.clusters().get_opt(name).await;
         let current =
             cluster.map_err(api_error(format!("read RedisCluster {name}")))?.and_then(|one| {
-                Some((one.status?.backup?.directory, one.spec.backup?.destination.place()))
+                Some((one.status?.backup?.directory, one.spec.backup?.destination.store_id()))
             });
-        let own = status.directory.zip(status.destination.map(|store| store.place()));
+        let own = status.directory.zip(status.destination.map(|store| store.store_id()));
         Ok(current.is_some() && current == own)
     }
 }
@@ -161,7 +161,7 @@ enum Outcome {
 }
 
 fn refuse<T>(why: String) -> Result<T, PluginError> {
-    Err(PluginError::Order(why))
+    Err(PluginError::Refused(why))
 }
 
 async fn follow(

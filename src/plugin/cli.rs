@@ -19,34 +19,35 @@ pub(super) async fn open(
     session: &Session,
     name: &str,
     pod: Option<&str>,
-    words: &[String],
+    args: &[String],
 ) -> Result<(), PluginError> {
     let cluster = session.cluster(name).await?;
     let shards = cluster.status.iter().flat_map(|status| &status.shard_status);
-    let leads = shards.map(|shard| shard.primary.as_str()).find(|pod| !pod.is_empty());
-    let pod_name = pod.or(leads).ok_or_else(|| {
-        PluginError::Order(format!("{name} has no primary yet; see kubectl holdfast status"))
+    let primaries = shards.map(|shard| shard.primary.as_str()).find(|pod| !pod.is_empty());
+    let pod_name = pod.or(primaries).ok_or_else(|| {
+        PluginError::Refused(format!("{name} has no primary yet; see kubectl holdfast status"))
     })?;
     let pods: Api<Pod> = Api::namespaced(session.client.clone(), &session.namespace);
     let pod = pods.get(pod_name).await.map_err(api_error(format!("read the Pod {pod_name}")))?;
     let ip = pod.status.and_then(|status| status.pod_ip).unwrap_or_default();
     // In standalone mode, a replica's client port leads to the primary.
     let endpoints = cluster.status.as_ref().and_then(|status| status.endpoints.as_ref());
-    let relays = endpoints.is_some_and(|all| !all.replicas.is_empty()) && leads != Some(pod_name);
+    let relays =
+        endpoints.is_some_and(|all| !all.replicas.is_empty()) && primaries != Some(pod_name);
     let mut client = if ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
-        on_this_machine(session, &cluster, &ip, if relays { READ_PORT } else { CLIENT_PORT })
-            .await?
+        on_this_host(session, &cluster, &ip, if relays { READ_PORT } else { CLIENT_PORT }).await?
     } else {
         in_the_pod(session, pod_name, relays)
     };
     let program = client.as_std().get_program().to_string_lossy().into_owned();
     client.args((session.output == Output::Json).then_some("--json"));
-    let ended = client.args(words).status().await;
-    let ended = ended.map_err(|e| PluginError::Order(format!("failed to start {program}: {e}")))?;
+    let ended = client.args(args).status().await;
+    let ended =
+        ended.map_err(|e| PluginError::Refused(format!("failed to start {program}: {e}")))?;
     if ended.success() {
         return Ok(());
     }
-    Err(PluginError::Order("the client exited with an error".to_owned()))
+    Err(PluginError::Refused("the client exited with an error".to_owned()))
 }
 
 fn in_the_pod(session: &Session, pod: &str, by_read_port: bool) -> Command {
@@ -61,7 +62,7 @@ fn in_the_pod(session: &Session, pod: &str, by_read_port: bool) -> Command {
     client
 }
 
-async fn on_this_machine(
+async fn on_this_host(
     session: &Session,
     cluster: &RedisCluster,
     ip: &str,
@@ -70,11 +71,11 @@ async fn on_this_machine(
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     if cluster.spec.tls.as_ref().is_some_and(|tls| !tls.plaintext_port) {
         let why = format!("{name} accepts only TLS: use redis-cli --tls with its certificates");
-        return Err(PluginError::Order(why));
+        return Err(PluginError::Refused(why));
     }
     if cluster.spec.auth.default_user.disabled {
         let why = format!("{name} has no default user: use redis-cli -c -h {ip} --user NAME");
-        return Err(PluginError::Order(why));
+        return Err(PluginError::Refused(why));
     }
     let mut client = Command::new("redis-cli");
     client.args(["-c", "-h", ip, "-p", &port.to_string()]);
@@ -85,11 +86,11 @@ async fn on_this_machine(
     }
     if user.password_file.is_some() {
         let why = format!("{name} has its password in a file: use redis-cli -c -h {ip} --askpass");
-        return Err(PluginError::Order(why));
+        return Err(PluginError::Refused(why));
     }
     let endpoints = cluster.status.as_ref().and_then(|status| status.endpoints.as_ref());
     let endpoints = endpoints.ok_or_else(|| {
-        PluginError::Order(format!(
+        PluginError::Refused(format!(
             "{name} has no password Secret yet; see kubectl holdfast status"
         ))
     })?;

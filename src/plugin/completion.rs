@@ -52,8 +52,8 @@ pub(super) fn print_script(target: Target) {
 }
 
 /// Prints the candidates for the last of these words.
-pub(super) async fn complete(words: &[String]) {
-    let (last, before) = words.split_last().map_or(("", words), |(last, rest)| (last, rest));
+pub(super) async fn complete(args: &[String]) {
+    let (last, before) = args.split_last().map_or(("", args), |(last, rest)| (last, rest));
     let mut root = Cli::command();
     root.build();
     let mut line = Line::read(&root, before);
@@ -80,23 +80,23 @@ struct Line<'a> {
 }
 
 impl<'a> Line<'a> {
-    fn read(root: &'a clap::Command, words: &'a [String]) -> Self {
+    fn read(root: &'a clap::Command, args: &'a [String]) -> Self {
         let mut line = Self { command: root, values: Vec::new(), open: None };
-        for word in words {
+        for arg in args {
             if let Some(option) = line.open.take() {
-                line.values.push((option.get_id().as_str(), word));
-            } else if word.starts_with('-') {
-                match word.split_once('=') {
+                line.values.push((option.get_id().as_str(), arg));
+            } else if arg.starts_with('-') {
+                match arg.split_once('=') {
                     Some((flag, value)) => {
                         let id = line.option(flag).map(|option| option.get_id().as_str());
                         line.values.extend(id.map(|id| (id, value)));
                     }
-                    None => line.open = line.option(word),
+                    None => line.open = line.option(arg),
                 }
-            } else if let Some(command) = line.command.find_subcommand(word) {
+            } else if let Some(command) = line.command.find_subcommand(arg) {
                 line.command = command;
             } else if let Some(positional) = line.next_positional() {
-                line.values.push((positional.get_id().as_str(), word));
+                line.values.push((positional.get_id().as_str(), arg));
             }
         }
         line

@@ -25,7 +25,7 @@ impl AcceptLoss {
         };
         let status = session.cluster(name).await?.status.unwrap_or_default();
         let Some(outage) = outage_in(&status.durability) else {
-            return Err(PluginError::Order(format!(
+            return Err(PluginError::Refused(format!(
                 "shard {shard} of {name} has no data loss to accept; see kubectl holdfast status \
                  {name}"
             )));

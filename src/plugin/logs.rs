@@ -61,16 +61,16 @@ impl Line {
             "ERROR" | "WARN" => Tone::Bad,
             _ => Tone::Plain,
         };
-        let mut words = Vec::new();
+        let mut args = Vec::new();
         for (name, value) in json.get("fields").and_then(Value::as_object).into_iter().flatten() {
             let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             if name == "message" {
-                words.insert(0, value);
+                args.insert(0, value);
             } else {
-                words.push(format!("{name}={value}"));
+                args.push(format!("{name}={value}"));
             }
         }
-        let said = paint(&format!("{level:5} {}", words.join(" ")), tone, colours);
+        let said = paint(&format!("{level:5} {}", args.join(" ")), tone, colours);
         format!("{time} {} {said}", self.pod)
     }
 }
@@ -88,7 +88,7 @@ pub(super) async fn show(
     names.retain(|pod| options.pod.as_ref().is_none_or(|desired| desired == pod));
     if names.is_empty() {
         let which = options.pod.as_deref().unwrap_or("yet");
-        return Err(PluginError::Order(format!("{name} has no pod {which}")));
+        return Err(PluginError::Refused(format!("{name} has no pod {which}")));
     }
     let (sender, mut lines) = mpsc::channel(1024);
     let mut readers = JoinSet::new();
@@ -114,7 +114,7 @@ pub(super) async fn show(
         return Ok(());
     }
     while let Some(ended) = readers.join_next().await {
-        ended.map_err(|e| PluginError::Order(e.to_string()))??;
+        ended.map_err(|e| PluginError::Refused(e.to_string()))??;
     }
     Ok(())
 }
@@ -137,8 +137,8 @@ async fn read(
     let mut lines = stream.lines();
     loop {
         let next = lines.try_next().await;
-        let next =
-            next.map_err(|e| PluginError::Order(format!("failed to read the log of {pod}: {e}")))?;
+        let next = next
+            .map_err(|e| PluginError::Refused(format!("failed to read the log of {pod}: {e}")))?;
         let Some(text) = next else { return Ok(()) };
         // The receiver is gone.
         if sender.send(Line { pod: pod.clone(), text }).await.is_err() {

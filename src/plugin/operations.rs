@@ -40,7 +40,7 @@ pub(super) async fn failover(
 ) -> Result<(), PluginError> {
     let cluster = session.cluster(name).await?;
     let status = cluster.status.clone().unwrap_or_default();
-    if leads(&status, pod) {
+    if is_primary(&status, pod) {
         session.say(format!("{pod} is already the primary of its shard."));
         return Ok(());
     }
@@ -51,7 +51,7 @@ pub(super) async fn failover(
     if !known.contains(&pod) && !is_cut {
         let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
         let why = format!("{pod} is not a replica of {name}; its replicas are: {known}");
-        return Err(PluginError::Order(why));
+        return Err(PluginError::Refused(why));
     }
     annotate(session, name, ANNOTATION_FAILOVER, pod).await?;
     let wanted = format!("{pod} is the primary of its shard");
@@ -64,10 +64,10 @@ fn has_taken_over(cluster: &RedisCluster, status: &RedisClusterStatus, pod: &str
     let mut replicas = status.shard_status.iter().flat_map(|shard| &shard.replicas);
     let is_chosen = chosen_primaries(cluster).contains(pod);
     !cluster.annotations().contains_key(ANNOTATION_FAILOVER)
-        && (leads(status, pod) || is_chosen && replicas.all(|replica| replica.pod != pod))
+        && (is_primary(status, pod) || is_chosen && replicas.all(|replica| replica.pod != pod))
 }
 
-fn leads(status: &RedisClusterStatus, pod: &str) -> bool {
+fn is_primary(status: &RedisClusterStatus, pod: &str) -> bool {
     status.shard_status.iter().any(|shard| shard.primary == pod)
 }
 
@@ -113,7 +113,7 @@ pub(super) async fn approve(
     let status = cluster.status.clone().unwrap_or_default();
     if cluster.spec.update.primary != PrimaryUpdate::Supervised {
         let why = format!("updates of {name} need no approval (spec.update.primary)");
-        return Err(PluginError::Order(why));
+        return Err(PluginError::Refused(why));
     }
     if is_uniform(&status) {
         session.say(format!("All pods of {name} are up to date; there is nothing to approve."));
@@ -183,7 +183,7 @@ pub(super) async fn fence(
         }
         if !desired {
             session.say(format!("{pod} is no longer fenced."));
-        } else if cluster.status.is_some_and(|status| leads(&status, pod)) {
+        } else if cluster.status.is_some_and(|status| is_primary(&status, pod)) {
             session.say(format!("{pod} is fenced and will switch over when a replica is ready."));
         } else {
             session.say(format!(
@@ -214,7 +214,7 @@ fn fence_edit(
         shard < cluster.spec.shards && ordinal <= u16::from(cluster.spec.replicas_per_shard)
     };
     if desired && !parse_pod_name(&name, pod).is_some_and(is_there) {
-        return Err(PluginError::Order(format!("{name} has no data pod {pod}")));
+        return Err(PluginError::Refused(format!("{name} has no data pod {pod}")));
     }
     let value = (!fenced.is_empty()).then(|| json!(fenced).to_string());
     // Somebody else may fence another pod at the same time.
@@ -281,7 +281,7 @@ pub(super) async fn follow(
         };
         if let Some(why) = why {
             printer.finish();
-            return Err(PluginError::Order(why));
+            return Err(PluginError::Refused(why));
         }
         printer.show(&in_one_line(&status));
         sleep(POLL_INTERVAL).await;

@@ -68,7 +68,7 @@ fn width(range: &str) -> u32 {
 /// Parses CLUSTER NODES: one line per node, with space-separated fields and slots from the ninth
 /// on. Also returns each node's address, as `host:port`.
 fn parse(text: &str) -> (BTreeMap<String, NodeEntry>, BTreeSet<String>) {
-    let (mut nodes, mut places) = (BTreeMap::new(), BTreeSet::new());
+    let (mut nodes, mut addresses) = (BTreeMap::new(), BTreeSet::new());
     for line in text.lines() {
         let fields: Vec<&str> = line.split(' ').collect();
         let [id, address, flags, primary, _, _, _, _, slots @ ..] = fields.as_slice() else {
@@ -88,18 +88,18 @@ fn parse(text: &str) -> (BTreeMap<String, NodeEntry>, BTreeSet<String>) {
             failed: flags.contains("fail"),
         };
         nodes.insert((*id).to_owned(), entry);
-        places.extend(address.split('@').next().map(str::to_owned));
+        addresses.extend(address.split('@').next().map(str::to_owned));
     }
-    (nodes, places)
+    (nodes, addresses)
 }
 
-async fn ask(connection: &mut Connection, words: &[&str]) -> Result<String, QueryError> {
-    let mut cmd = redis::cmd(words.first().copied().unwrap_or_default());
-    cmd.arg(words.get(1..).unwrap_or_default());
+async fn ask(connection: &mut Connection, args: &[&str]) -> Result<String, QueryError> {
+    let mut cmd = redis::cmd(args.first().copied().unwrap_or_default());
+    cmd.arg(args.get(1..).unwrap_or_default());
     match connection.ask(&cmd).await? {
         Value::BulkString(text) => Ok(String::from_utf8_lossy(&text).into_owned()),
         Value::VerbatimString { text, .. } => Ok(text),
-        other => Err(QueryError::UnexpectedReply(format!("{words:?}"), other)),
+        other => Err(QueryError::UnexpectedReply(format!("{args:?}"), other)),
     }
 }
 
@@ -113,9 +113,9 @@ async fn query_view(
         let mut connection = connector.open(address).await?;
         let nodes = ask(&mut connection, &["CLUSTER", "NODES"]).await?;
         let info = ask(&mut connection, &["CLUSTER", "INFO"]).await?;
-        let (nodes, places) = parse(&nodes);
+        let (nodes, addresses) = parse(&nodes);
         let ok = info.contains("cluster_state:ok");
-        Ok((View { node: name.to_owned(), ok, nodes, error: String::new() }, places))
+        Ok((View { node: name.to_owned(), ok, nodes, error: String::new() }, addresses))
     };
     timeout(TIMEOUT, asked).await.unwrap_or(Err(QueryError::Timeout))
 }
@@ -125,15 +125,15 @@ pub(super) async fn of_address(
     address: &str,
     options: &connection::ConnectOptions,
 ) -> Result<Vec<View>, PluginError> {
-    let password = std::env::var("REDISCLI_AUTH").ok().filter(|word| !word.is_empty());
+    let password = std::env::var("REDISCLI_AUTH").ok().filter(|text| !text.is_empty());
     let connector =
         Connector::of(options, address, password).map_err(|e| PluginError::Views(e.to_string()))?;
     let first = query_view(address, address, &connector).await;
-    let (_, places) = first.map_err(|e| PluginError::Views(format!("{address}: {e}")))?;
+    let (_, addresses) = first.map_err(|e| PluginError::Views(format!("{address}: {e}")))?;
     let mut views = Vec::new();
-    for place in places {
-        let seen = query_view(&place, &place, &connector).await;
-        views.push(seen.map_or_else(|why| View::missing(&place, why), |(view, _)| view));
+    for endpoint in addresses {
+        let seen = query_view(&endpoint, &endpoint, &connector).await;
+        views.push(seen.map_or_else(|why| View::missing(&endpoint, why), |(view, _)| view));
     }
     Ok(views)
 }
@@ -188,8 +188,8 @@ fn difference(view: &View, common: &View) -> Option<String> {
             Some(_) => {}
         }
     }
-    let stranger = view.nodes.keys().find(|id| !common.nodes.contains_key(*id));
-    stranger.map(|id| format!("also knows {}", id.get(..8).unwrap_or(id)))
+    let foreign = view.nodes.keys().find(|id| !common.nodes.contains_key(*id));
+    foreign.map(|id| format!("also knows {}", id.get(..8).unwrap_or(id)))
 }
 
 /// Prints the views and their differences. Returns an error if the cluster is not healthy.
@@ -243,12 +243,12 @@ dd :0@0 master,noaddr - 0 0 0 disconnected
 
     #[test]
     fn the_lines_of_cluster_nodes_are_read() {
-        let (nodes, places) = parse(TWO);
+        let (nodes, addresses) = parse(TWO);
         assert_eq!(nodes.len(), 3);
         assert_eq!(nodes["aa"].slots, "0-8191");
         assert!(nodes["bb"].failed && !nodes["aa"].failed);
         assert_eq!((nodes["cc"].primary_id.as_str(), nodes["cc"].slots.as_str()), ("aa", ""));
-        assert!(places.contains("10.0.0.2:6379"), "{places:?}");
+        assert!(addresses.contains("10.0.0.2:6379"), "{addresses:?}");
         assert_eq!(view("x", TWO).slots(), 8192);
     }
 

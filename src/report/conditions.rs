@@ -341,9 +341,9 @@ impl<'f, 'a> Facts<'f, 'a> {
         let Some(first) = fenced.first() else {
             return no("NoNodeFenced", "no pod is fenced");
         };
-        let leads =
+        let is_primary =
             |member: &&Member<'_>| fenced.contains(&member.pod.name) && !member.slots.is_empty();
-        if let Some(leader) = self.topology.members.values().find(leads) {
+        if let Some(leader) = self.topology.members.values().find(is_primary) {
             let message =
                 format!("{} is fenced but is still the primary of its shard", leader.pod.name);
             return (true, "FencedNodeLeads", message);

@@ -58,9 +58,9 @@ pub(super) fn name_pods(events: &mut [EventNote], observed: &Observed) {
     let pods = present.chain(observed.departed.iter().map(|pod| (pod, "the former ")));
     for event in events {
         for (pod, which) in pods.clone() {
-            let Some(life) = &pod.incarnation else { continue };
+            let Some(incarnation) = &pod.incarnation else { continue };
             let name = format!("{which}{}", pod.name);
-            event.note = event.note.replace(&life.node_id.to_string(), &name);
+            event.note = event.note.replace(&incarnation.node_id.to_string(), &name);
         }
     }
 }

@@ -36,9 +36,9 @@ pub fn revision(cluster: &ValidatedCluster, cluster_id: ClusterId) -> String {
     if !added.labels.is_empty() || !added.annotations.is_empty() {
         parts.push(json!([added.labels, added.annotations]));
     }
-    let placed = &cluster.scheduling;
-    if placed.affinity.is_some() || !placed.topology_spread_constraints.is_empty() {
-        parts.push(json!([placed.affinity, placed.topology_spread_constraints]));
+    let scheduling = &cluster.scheduling;
+    if scheduling.affinity.is_some() || !scheduling.topology_spread_constraints.is_empty() {
+        parts.push(json!([scheduling.affinity, scheduling.topology_spread_constraints]));
     }
     hash(&json!(parts))
 }
@@ -108,23 +108,23 @@ pub(super) fn spec(cluster: &ValidatedCluster, shard: Option<u16>) -> Value {
     spec
 }
 
-const MACHINE: &str = "kubernetes.io/hostname";
+const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 
 /// Spreads the pods with these labels over Kubernetes nodes and zones, so that one failure loses
 /// only one of them.
 pub(super) fn apart(cluster: &ValidatedCluster, labels: &BTreeMap<&str, String>) -> Value {
     let selector = json!({"matchLabels": labels});
     let term = |key: &str| json!({"labelSelector": selector, "topologyKey": key});
-    let places = [
-        (MACHINE, cluster.scheduling.spread.node, 100),
+    let domains = [
+        (HOSTNAME_LABEL, cluster.scheduling.spread.node, 100),
         (LABEL_ZONE, cluster.scheduling.spread.zone, 50),
     ];
-    let required: Vec<Value> = places
+    let required: Vec<Value> = domains
         .iter()
         .filter(|(_, desired, _)| *desired == Spreading::Required)
         .map(|(key, _, _)| term(key))
         .collect();
-    let preferred: Vec<Value> = places
+    let preferred: Vec<Value> = domains
         .iter()
         .filter(|(_, desired, _)| *desired == Spreading::Preferred)
         .map(|(key, _, weight)| json!({"weight": weight, "podAffinityTerm": term(key)}))
@@ -148,7 +148,7 @@ fn spread_evenly(cluster: &ValidatedCluster) -> Value {
     let mut all: Vec<Value> = desired.map(|constraint| json!(constraint)).collect();
     if all.is_empty() {
         let when = "ScheduleAnyway";
-        all.push(json!({"maxSkew": 1, "topologyKey": MACHINE, "whenUnsatisfiable": when}));
+        all.push(json!({"maxSkew": 1, "topologyKey": HOSTNAME_LABEL, "whenUnsatisfiable": when}));
     }
     for constraint in all.iter_mut().filter(|constraint| constraint["labelSelector"].is_null()) {
         constraint["labelSelector"] = json!({"matchLabels": selector_labels(cluster)});

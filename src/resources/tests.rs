@@ -148,7 +148,7 @@ fn what_runs_beside_the_node_has_no_more_rights_than_it() {
 
 #[test]
 fn a_shard_that_is_down_takes_no_other_with_it_unless_that_is_desired() {
-    let last_word = |spec: Value| {
+    let last_arg = |spec: Value| {
         let cluster = cluster(spec);
         let text = configuration(&cluster, cluster.new_cluster_id);
         let mut said =
@@ -156,26 +156,26 @@ fn a_shard_that_is_down_takes_no_other_with_it_unless_that_is_desired() {
         said.next_back().unwrap().to_owned()
     };
     let desired = json!({"shards": 1, "config": {"cluster-require-full-coverage": "yes"}});
-    assert_eq!(last_word(json!({"shards": 1})), "cluster-require-full-coverage no");
-    assert_eq!(last_word(desired), "cluster-require-full-coverage \"yes\"");
+    assert_eq!(last_arg(json!({"shards": 1})), "cluster-require-full-coverage no");
+    assert_eq!(last_arg(desired), "cluster-require-full-coverage \"yes\"");
 }
 
 /// Certificates name no IP addresses, so a redirect to one fails in clients that verify names.
 #[test]
 fn with_tls_clients_are_sent_to_names_of_the_certificate_unless_they_cannot_look_them_up() {
-    let tells_names = |spec: Value| {
+    let announces_names = |spec: Value| {
         let cluster = cluster(spec);
         let text = configuration(&cluster, cluster.new_cluster_id);
         text.contains("\ncluster-preferred-endpoint-type hostname\n")
     };
     let tls = json!({"secretName": "cert"});
-    assert!(!tells_names(json!({"shards": 1})));
-    assert!(tells_names(json!({"shards": 1, "tls": tls})));
+    assert!(!announces_names(json!({"shards": 1})));
+    assert!(announces_names(json!({"shards": 1, "tls": tls})));
     for (desired, expected) in [("hostname", true), ("ip", false)] {
         let networking = json!({"endpointType": desired});
-        assert_eq!(tells_names(json!({"shards": 1, "networking": networking})), expected);
+        assert_eq!(announces_names(json!({"shards": 1, "networking": networking})), expected);
         let secured = json!({"shards": 1, "networking": networking, "tls": tls});
-        assert_eq!(tells_names(secured), expected, "{desired}");
+        assert_eq!(announces_names(secured), expected, "{desired}");
     }
     let pod = &stateful_set_of(json!({"shards": 1}))["spec"]["template"]["spec"];
     let name = "$(POD_NAME).cache-nodes.$(POD_NAMESPACE).svc.cluster.local";
@@ -353,7 +353,7 @@ fn the_bus_is_for_nodes_and_the_control_port_for_the_operator() {
 
 #[test]
 fn copies_of_a_shard_are_kept_apart_as_much_as_is_desired() {
-    let places = |spec: Value, when: &str| -> Vec<String> {
+    let domains = |spec: Value, when: &str| -> Vec<String> {
         let manifest = stateful_set_of(spec);
         let apart = &manifest["spec"]["template"]["spec"]["affinity"]["podAntiAffinity"];
         let terms = &apart[format!("{when}DuringSchedulingIgnoredDuringExecution")];
@@ -361,12 +361,12 @@ fn copies_of_a_shard_are_kept_apart_as_much_as_is_desired() {
         let key = |of: &Value| term(of)["topologyKey"].as_str().unwrap().to_owned();
         terms.as_array().into_iter().flatten().map(key).collect()
     };
-    let (machine, zone) = ("kubernetes.io/hostname", "topology.kubernetes.io/zone");
-    assert_eq!(places(json!({"shards": 1}), "preferred"), [machine, zone]);
-    assert!(places(json!({"shards": 1}), "required").is_empty());
+    let (kube_node, zone) = ("kubernetes.io/hostname", "topology.kubernetes.io/zone");
+    assert_eq!(domains(json!({"shards": 1}), "preferred"), [kube_node, zone]);
+    assert!(domains(json!({"shards": 1}), "required").is_empty());
     let strict = json!({"shards": 1, "scheduling": {"spread": {"node": "Required"}}});
-    assert_eq!(places(strict.clone(), "required"), [machine]);
-    assert_eq!(places(strict, "preferred"), [zone]);
+    assert_eq!(domains(strict.clone(), "required"), [kube_node]);
+    assert_eq!(domains(strict, "preferred"), [zone]);
 }
 
 #[test]

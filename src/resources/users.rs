@@ -104,8 +104,8 @@ pub(crate) fn with_former_digests(
     for user in in_files.filter(|user| !user.password_files.is_empty() && text != standing) {
         let start = format!("user {} on", user.name);
         let rest = standing.lines().find_map(|line| line.strip_prefix(&format!("{start} ")));
-        let words = rest.unwrap_or_default().split(' ');
-        let digests: Vec<&str> = words.take_while(|word| word.starts_with('#')).collect();
+        let tokens = rest.unwrap_or_default().split(' ');
+        let digests: Vec<&str> = tokens.take_while(|token| token.starts_with('#')).collect();
         let kept = [&[start.as_str()], &digests[..]].concat().join(" ");
         let renew = |line: &str| match line.strip_prefix(&format!("{start} ")) {
             Some(rules) => format!("{kept} {rules}\n"),

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn other_words_are_another_event() {
+    fn another_message_is_another_event() {
         let (events, start) = (Events::new("a".into()), Instant::now());
         events.remember(sentence("x"), "cache.1".into(), start);
         assert_eq!(events.writing(&sentence("y"), start), Write::New);

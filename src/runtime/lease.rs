@@ -97,8 +97,8 @@ impl Watched {
             return true;
         }
         let seconds = spec.and_then(|s| s.lease_duration_seconds).unwrap_or(0).max(0);
-        let patience = Duration::from_secs(u64::from(seconds.unsigned_abs()));
-        self.unchanged_since.is_some_and(|since| now.duration_since(since) >= patience)
+        let timeout = Duration::from_secs(u64::from(seconds.unsigned_abs()));
+        self.unchanged_since.is_some_and(|since| now.duration_since(since) >= timeout)
     }
 }
 

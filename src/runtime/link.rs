@@ -139,7 +139,7 @@ impl Links {
         node_id: &str,
         cmd: &Cmd,
     ) -> Result<Value, LinkError> {
-        let order = async {
+        let command = async {
             let kept = match self.kept(at, password) {
                 Some(kept) => match fence_and_identify(&kept, at, token, node_id).await {
                     Ok(()) => Some(kept),
@@ -161,7 +161,7 @@ impl Links {
             };
             send(&connection, at, cmd).await
         };
-        self.in_time(at, order).await
+        self.in_time(at, command).await
     }
 
     async fn in_time(
@@ -258,11 +258,11 @@ async fn send(connection: &Connection, at: &Endpoint, cmd: &Cmd) -> Result<Value
 
 /// The command's name and subcommand, for logs; arguments may be long and are left out.
 fn command_name(cmd: &Cmd) -> String {
-    let words = cmd.args_iter().take(2).filter_map(|arg| match arg {
+    let args = cmd.args_iter().take(2).filter_map(|arg| match arg {
         redis::Arg::Simple(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
         _ => None,
     });
-    words.collect::<Vec<_>>().join(" ")
+    args.collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

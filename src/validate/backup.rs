@@ -74,9 +74,10 @@ pub(super) fn rebalance_policy(object: &RedisCluster) -> RebalancePolicy {
 }
 
 fn cutover(text: &str) -> Cutover {
-    let pause = text.split_whitespace().find_map(|word| word.strip_prefix("pause=")?.parse().ok());
+    let pause =
+        text.split_whitespace().find_map(|token| token.strip_prefix("pause=")?.parse().ok());
     let [full, force] =
-        ["full", "force"].map(|word| text.split_whitespace().any(|one| one == word));
+        ["full", "force"].map(|token| text.split_whitespace().any(|one| one == token));
     Cutover { id: text.to_owned(), full, pause_seconds: pause.unwrap_or(0), force }
 }
 

@@ -21,7 +21,7 @@ const OWN_ANNOTATIONS: [&str; 2] =
     ["argocd.argoproj.io/compare-options", "argocd.argoproj.io/sync-options"];
 
 /// Kubernetes' length limit for a label value, and for a key without its prefix.
-const WORD_MAX: usize = 63;
+const SEGMENT_MAX: usize = 63;
 
 /// The settings of the Services and StatefulSets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +74,7 @@ pub(super) fn check_maps(
         }
     }
     for (key, value) in labels {
-        if !value.is_empty() && !is_word(value) {
+        if !value.is_empty() && !is_name_segment(value) {
             let why = "a label value must be at most 63 letters, digits, '-', '_' or '.', and \
                        start and end with a letter or digit; use an annotation for other text";
             faults.add(format!("{path}.labels.{key}"), why);
@@ -86,9 +86,9 @@ fn key_error(key: &str) -> Option<&'static str> {
     if key.starts_with("holdfast.dev/") || OWN_LABELS.contains(&key) {
         return Some("is reserved for the operator; choose another key");
     }
-    let (prefix, word) = key.rsplit_once('/').unwrap_or(("example.org", key));
+    let (prefix, name) = key.rsplit_once('/').unwrap_or(("example.org", key));
     let is_domain = prefix.len() <= 253 && prefix.split('.').all(is_dns_label);
-    (!(is_domain && is_word(word))).then_some(
+    (!(is_domain && is_name_segment(name))).then_some(
         "is not a valid key: use an optional DNS prefix and at most 63 letters, digits, '-', '_' \
          or '.'",
     )
@@ -106,12 +106,12 @@ pub(super) fn is_dns_name(text: &str) -> bool {
 
 /// Whether the text may name a container or a volume.
 pub(super) fn is_dns_label(text: &str) -> bool {
-    is_word(text) && !text.contains(|c: char| c.is_ascii_uppercase() || "_.".contains(c))
+    is_name_segment(text) && !text.contains(|c: char| c.is_ascii_uppercase() || "_.".contains(c))
 }
 
-fn is_word(text: &str) -> bool {
+fn is_name_segment(text: &str) -> bool {
     let ends = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
-    text.len() <= WORD_MAX
+    text.len() <= SEGMENT_MAX
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
         && ends(text.chars().next())
         && ends(text.chars().next_back())

@@ -78,7 +78,7 @@ fn checked(directive: &Directive, value: String) -> Result<String, String> {
     let value = match kind {
         Kind::Bytes { .. } | Kind::BytesOrPercent => size_for_node(&value),
         Kind::YesNo => keyword_for_node(value, &["yes", "no"]),
-        Kind::Word(words) => keyword_for_node(value, words),
+        Kind::Word(keywords) => keyword_for_node(value, keywords),
         _ if directive.id == Name::ClientOutputBufferLimit => {
             value.split_whitespace().map(size_for_node).collect::<Vec<_>>().join(" ")
         }

@@ -25,7 +25,7 @@ pub(super) fn check_users(users: &[User], faults: &mut Faults) {
             rule.starts_with(['>', '<', '#', '!'])
                 || ["nopass", "resetpass", "reset"]
                     .iter()
-                    .any(|word| rule.eq_ignore_ascii_case(word))
+                    .any(|keyword| rule.eq_ignore_ascii_case(keyword))
         };
         if user.rules.chars().any(char::is_control) {
             faults.add(format!("{path}.rules"), "must be on one line");

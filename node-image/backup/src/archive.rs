@@ -18,7 +18,7 @@ pub(crate) mod follow;
 mod history;
 mod publish;
 
-pub(crate) use catalog::{Catalog, Piece};
+pub(crate) use catalog::{Catalog, ChainRange};
 pub(crate) use chain::Chain;
 pub(crate) use history::{Chunk, History};
 pub(crate) use publish::Urgency;

@@ -50,7 +50,7 @@ impl Requests {
                     args.extend(self.parser.args().iter().filter_map(|arg| input.get(arg.clone())));
                     end
                 }
-                Ok(Step::Inline { words, end }) if words.is_empty() => end,
+                Ok(Step::Inline { words: argv, end }) if argv.is_empty() => end,
                 _ => {
                     return Reason::CorruptObject
                         .fail("the replication stream has an invalid request");

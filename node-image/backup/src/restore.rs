@@ -108,23 +108,24 @@ pub(crate) fn restore(
     meter: &Meter,
     now_ms: i64,
 ) -> Result<u64> {
-    let pieces = selection.pieces()?;
-    let total =
-        pieces.iter().map(|piece| piece.base.bytes * if piece.replay.is_some() { 3 } else { 1 });
+    let segments = selection.segments()?;
+    let total = segments
+        .iter()
+        .map(|segment| segment.base.bytes * if segment.replay.is_some() { 3 } else { 1 });
     meter.start(total.sum(), format!("reading {selection}"));
     let mut filter = Filter { sink, slots: SlotSet::new(), now_ms, keys: 0 };
-    for piece in &pieces {
-        filter.slots = piece.slots.clone();
-        let (Selection::Time(history, _), Some((chain, until_ms))) = (selection, piece.replay)
+    for segment in &segments {
+        filter.slots = segment.slots.clone();
+        let (Selection::Time(history, _), Some((chain, until_ms))) = (selection, segment.replay)
         else {
-            read_snapshot(store, piece.base, meter, |item| filter.item(item))?;
+            read_snapshot(store, segment.base, meter, |item| filter.item(item))?;
             continue;
         };
         // Reading the base, replaying and sending count as a third each.
-        let mut scratch = replay::state_at(store, history, piece, chain, until_ms, meter)?;
+        let mut scratch = replay::state_at(store, history, segment, chain, until_ms, meter)?;
         scratch.libraries().iter().try_for_each(|source| filter.sink.library(source))?;
         let keyspace = scratch.store();
-        let share = piece.base.bytes / keyspace.total_len().max(1) as u64;
+        let share = segment.base.bytes / keyspace.total_len().max(1) as u64;
         for db in 0..keyspace.config().databases {
             for one in keyspace.keys(db) {
                 filter.key(db, one.key, &one.value(), one.expiry_ms)?;

@@ -127,7 +127,7 @@ pub(crate) fn is_filler(args: &[&[u8]]) -> bool {
 
 /// A command and its key, for an error message.
 pub(crate) fn shown(args: &[&[u8]]) -> String {
-    let words =
+    let argv =
         args.iter().take(2).map(|arg| arg.get(..100).unwrap_or(arg).escape_ascii().to_string());
-    format!("'{}'", words.collect::<Vec<_>>().join(" "))
+    format!("'{}'", argv.collect::<Vec<_>>().join(" "))
 }

@@ -270,7 +270,7 @@ impl Node {
         }
         self.primary = Some(primary);
         self.forget_primary();
-        self.lame = false;
+        self.lost_data = false;
         if let Some(peer) = self.peers.get_mut(&primary) {
             peer.migrate_to = true;
             if let Some(shard) = peer.shard {

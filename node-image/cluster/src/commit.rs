@@ -147,9 +147,10 @@ impl Commit {
     /// Applies [`crate::Ready::role`]. Nothing counts as committed when a term starts, because the
     /// other members may lack the end of this node's log.
     pub fn set_role(&mut self, role: &RoleChange) {
-        let (RoleChange::Primary { reign } | RoleChange::ReplicaOf { reign, .. }) = role;
+        let (RoleChange::Primary { reign: term } | RoleChange::ReplicaOf { reign: term, .. }) =
+            role;
         self.is_replica = matches!(role, RoleChange::ReplicaOf { .. });
-        if std::mem::replace(&mut self.term, *reign) != *reign {
+        if std::mem::replace(&mut self.term, *term) != *term {
             (self.offset, self.report.last_write, self.needs_full_sync) = (0, 0, false);
             self.replicas.clear();
         }

@@ -43,9 +43,9 @@ impl Ports {
 
     /// The port that matches the client's listener (TLS or plaintext), or the other port if that
     /// one is not set.
-    pub fn like(self, door: ClientListener) -> u16 {
+    pub fn like(self, listener: ClientListener) -> u16 {
         let Self { plain, tls } = self;
-        let (desired, other) = if door.secured { (tls, plain) } else { (plain, tls) };
+        let (desired, other) = if listener.secured { (tls, plain) } else { (plain, tls) };
         if desired == 0 { other } else { desired }
     }
 }

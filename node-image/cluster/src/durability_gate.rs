@@ -166,11 +166,11 @@ mod tests {
     fn texts_are_numbered_across_restarts_and_some_must_be_in_the_file_itself() {
         let node = |text: Option<&str>| Node::new(Config::default(), text, [7; 32]).unwrap();
         let mut text = None;
-        for life in 1..4 {
+        for incarnation in 1..4 {
             let mut node = node(text.as_deref());
             let first = node.handle(Millis(1000), Event::Tick).persist.unwrap();
-            assert_eq!((first.ticket, first.whole), (Ticket(life), false));
-            assert!(first.text.ends_with(&format!(" edition {life}\n")), "{}", first.text);
+            assert_eq!((first.ticket, first.whole), (Ticket(incarnation), false));
+            assert!(first.text.ends_with(&format!(" edition {incarnation}\n")), "{}", first.text);
             text = Some(first.text);
         }
         let mut node = node(text.as_deref());

@@ -54,7 +54,7 @@ pub(crate) enum Reason {
     /// The primary failed.
     Failed,
     /// The primary lost its data.
-    Lame,
+    LostData,
     /// A manual failover is ready.
     Manual,
 }
@@ -114,14 +114,14 @@ impl Node {
         if !is_needed || self.disk_failed.is_some() {
             return None;
         }
-        let cannot_serve = primary.lame && primary.kind == Kind::Ours
+        let cannot_serve = primary.lost_data && primary.kind == Kind::Ours
             || self.is_outside_set(id)
             || self
                 .record()
                 .is_some_and(|one| one.primary == self.id && primary.primary == Some(self.id));
         match (primary.failed(), cannot_serve) {
             _ if self.manual.can_start => Some(Reason::Manual),
-            (_, true) => Some(Reason::Lame),
+            (_, true) => Some(Reason::LostData),
             (true, false) => Some(Reason::Failed),
             (false, false) => None,
         }
@@ -165,7 +165,7 @@ impl Node {
             return if stands { "" } else { "this replica has no complete copy of the data" };
         }
         let factor = self.config.replica_validity_factor;
-        if reason == Reason::Lame || factor == 0 {
+        if reason == Reason::LostData || factor == 0 {
             return "";
         }
         let timeout = self.config.node_timeout_ms;

@@ -105,11 +105,11 @@ impl Node {
         }
     }
 
-    fn query(&mut self, command: ClusterCommand, door: ClientListener) -> Outcome {
+    fn query(&mut self, command: ClusterCommand, listener: ClientListener) -> Outcome {
         Ok(match command {
-            ClusterCommand::Nodes => Reply::Text(self.nodes_text(door)),
-            ClusterCommand::Slots => Reply::Slots(self.slot_ranges(door)),
-            ClusterCommand::Shards => Reply::Shards(self.shards(door)),
+            ClusterCommand::Nodes => Reply::Text(self.nodes_text(listener)),
+            ClusterCommand::Slots => Reply::Slots(self.slot_ranges(listener)),
+            ClusterCommand::Shards => Reply::Shards(self.shards(listener)),
             ClusterCommand::Info => Reply::Text(self.info_text()),
             ClusterCommand::MyId => Reply::Text(self.id.to_string()),
             ClusterCommand::MyShardId => Reply::Text(self.shard.to_string()),
@@ -124,7 +124,11 @@ impl Node {
                     return Err(Refusal::NotPrimary);
                 }
                 let line = |id| {
-                    if id == self.id { self.own_line(door) } else { self.peer_line(id, door) }
+                    if id == self.id {
+                        self.own_line(listener)
+                    } else {
+                        self.peer_line(id, listener)
+                    }
                 };
                 let lines = self.replicas_of(id).into_iter().map(line);
                 Reply::Lines(lines.map(|line| line.trim_end().to_owned()).collect())
@@ -389,7 +393,7 @@ impl Node {
         self.transit = Transit::default();
         self.health = Health::default();
         self.electorate = Electorate::default();
-        self.lame = false;
+        self.lost_data = false;
         self.shard = ShardId(self.rng.bytes());
         if hard {
             self.id = NodeId(self.rng.bytes());

@@ -239,7 +239,7 @@ impl Node {
     pub(crate) fn forgive(&mut self, id: NodeId) {
         let Some(peer) = self.peers.get(&id) else { return };
         let Some(since) = peer.fail_since else { return };
-        let patience = match peer.kind {
+        let timeout = match peer.kind {
             Kind::Ours => FORGIVE_OURS_MS.min(self.config.node_timeout_ms * FORGIVE_TIMEOUTS),
             Kind::Foreign | Kind::Unknown => self.config.node_timeout_ms * FORGIVE_TIMEOUTS,
         };
@@ -248,7 +248,7 @@ impl Node {
                 || self.primary == Some(id);
         let harmless = peer.is_replica || !self.slots.has_slots(id);
         let alone = peer.kind == Kind::Ours && !replaceable;
-        if !(harmless || alone || self.now.since(since) > patience) {
+        if !(harmless || alone || self.now.since(since) > timeout) {
             return;
         }
         let teaches = !harmless && self.asks_in_turns();

@@ -72,7 +72,7 @@ const TURNS: usize = 3;
 /// A large cluster is still forming if a quarter of its members joined within this time.
 const SETTLES_WITHIN_MS: u64 = 10_000;
 /// The link to a silent peer is reopened after this long, because it may be dead.
-const LOOK_AGAIN_MS: u64 = 2000;
+const RECHECK_MS: u64 = 2000;
 
 /// This node's running time, and when it probes next.
 #[derive(Debug, Clone, Copy, Default)]
@@ -308,8 +308,8 @@ impl Node {
                 silent.push(*id);
             }
             let link = peer.link.and_then(|link| self.links.get(&link));
-            let old = link.is_some_and(|link| now.since(link.created) > LOOK_AGAIN_MS);
-            if old && silence_ms > LOOK_AGAIN_MS {
+            let old = link.is_some_and(|link| now.since(link.created) > RECHECK_MS);
+            if old && silence_ms > RECHECK_MS {
                 lost.push(*id);
             }
         }

@@ -44,7 +44,7 @@ impl Node {
     /// knowledge. With a higher epoch, it would erase all later writes whenever it returned.
     /// The caller forgets it after the reply, when the new epoch is durable.
     pub(crate) fn supersede(&mut self, id: NodeId) -> Result<Reply, Refusal> {
-        if !self.is_primary() || self.lame || self.slots.has_slots(id) {
+        if !self.is_primary() || self.lost_data || self.slots.has_slots(id) {
             return Err(Refusal::CannotSupersede);
         }
         self.may_take_epoch()?;

@@ -38,7 +38,7 @@ pub(crate) struct Host {
     pub(crate) role: Option<RoleChange>,
     pub(crate) lease: Lease,
     pub(crate) answers: Vec<Answer>,
-    pub(crate) hand_over: Option<SwitchoverResult>,
+    pub(crate) switchover: Option<SwitchoverResult>,
     pub(crate) dropped: SlotSet,
     pub(crate) flushed: bool,
     durable: Ticket,
@@ -46,7 +46,7 @@ pub(crate) struct Host {
     waiting_answers: Vec<Answer>,
     ends: BTreeMap<LinkId, (usize, LinkId)>,
     wake_at: Millis,
-    life: u64,
+    incarnation: u64,
 }
 
 pub(crate) struct Net {
@@ -99,7 +99,7 @@ impl Net {
                 role: None,
                 lease: Lease::Off,
                 answers: Vec::new(),
-                hand_over: None,
+                switchover: None,
                 dropped: SlotSet::new(),
                 flushed: false,
                 durable: Ticket(0),
@@ -107,7 +107,7 @@ impl Net {
                 waiting_answers: Vec::new(),
                 ends: BTreeMap::new(),
                 wake_at: Millis(0),
-                life: 0,
+                incarnation: 0,
             });
         }
         net
@@ -116,10 +116,10 @@ impl Net {
     /// Starts a host from what is on its disk.
     pub(crate) fn start(&mut self, at: usize) {
         let host = &mut self.hosts[at];
-        host.life += 1;
-        host.config.boot_id = BootId([host.life as u8; 16]);
+        host.incarnation += 1;
+        host.config.boot_id = BootId([host.incarnation as u8; 16]);
         let mut seed = [at as u8 + 1; 32];
-        seed[0] = host.life as u8;
+        seed[0] = host.incarnation as u8;
         let node = Node::new(host.config.clone(), host.disk.as_deref(), seed).unwrap();
         host.node = Some(node);
         host.durable = Ticket(0);
@@ -135,7 +135,7 @@ impl Net {
     pub(crate) fn kill(&mut self, at: usize) {
         let host = &mut self.hosts[at];
         host.node = None;
-        host.life += 1;
+        host.incarnation += 1;
         host.waiting.clear();
         host.waiting_answers.clear();
         self.reset_links(at);
@@ -252,8 +252,8 @@ impl Net {
 
     fn later(&mut self, at: usize, ms: u64, event: Event) {
         self.sequence += 1;
-        let life = self.hosts[at].life;
-        self.queue.insert((self.now.plus(ms), self.sequence), (at, life, event));
+        let incarnation = self.hosts[at].incarnation;
+        self.queue.insert((self.now.plus(ms), self.sequence), (at, incarnation, event));
     }
 
     /// One millisecond.
@@ -264,8 +264,8 @@ impl Net {
             if entry.key().0 > self.now {
                 break;
             }
-            let (at, life, event) = entry.remove();
-            if self.hosts[at].life == life {
+            let (at, incarnation, event) = entry.remove();
+            if self.hosts[at].incarnation == incarnation {
                 self.feed(at, event);
             }
         }
@@ -287,8 +287,8 @@ impl Net {
             if entry.key().0 > self.now {
                 break;
             }
-            let (at, life, ticket, text) = entry.remove();
-            if self.hosts[at].life != life {
+            let (at, incarnation, ticket, text) = entry.remove();
+            if self.hosts[at].incarnation != incarnation {
                 continue;
             }
             if self.hosts[at].disk_broken {
@@ -324,11 +324,9 @@ impl Net {
         let mut facts = ReplicationFacts::default();
         if let Some(RoleChange::ReplicaOf { id: primary, .. }) = self.hosts[at].role {
             let source = (0..self.hosts.len()).find(|other| {
-                self.hosts[*other]
-                    .node
-                    .as_ref()
-                    .is_some_and(|node| node.id() == primary && node.is_primary() && !node.lame)
-                    && !self.is_cut(at, *other)
+                self.hosts[*other].node.as_ref().is_some_and(|node| {
+                    node.id() == primary && node.is_primary() && !node.lost_data
+                }) && !self.is_cut(at, *other)
                     && !self.hosts[at].syncs_for_ever
             });
             if let Some(source) = source {
@@ -383,7 +381,7 @@ impl Net {
             host.has_keys = false;
             host.held.flushed();
         }
-        host.hand_over = ready.hand_over.or(host.hand_over);
+        host.switchover = ready.hand_over.or(host.switchover);
         if let Some(slots) = &ready.drop_slots {
             host.dropped = host.dropped.union(slots);
         }
@@ -398,7 +396,7 @@ impl Net {
         if let Some(persist) = ready.persist {
             self.sequence += 1;
             let key = (now.plus(host.disk_ms), self.sequence);
-            self.saves.insert(key, (at, host.life, persist.ticket, persist.text));
+            self.saves.insert(key, (at, host.incarnation, persist.ticket, persist.text));
         }
         match ready.pause {
             Some(Pause::Writes { .. }) => {

@@ -157,7 +157,7 @@ impl Node {
             cluster: self.config.cluster_id,
             boot: self.config.boot_id,
             shard: self.shard,
-            lame: self.lame,
+            lame: self.lost_data,
             take_over: false,
             leases: self.config.lease_ms > 0,
         }
@@ -343,8 +343,8 @@ impl Node {
         if let Some(ours) = extensions.holdfast {
             peer.boot = Some(ours.boot);
             peer.leases = Some(ours.leases);
-            news |= peer.lame != ours.lame;
-            peer.lame = ours.lame;
+            news |= peer.lost_data != ours.lame;
+            peer.lost_data = ours.lame;
         }
         if news {
             self.changed();

@@ -150,7 +150,7 @@ impl Node {
             && self.is_primary()
             && self.in_sync.is_loaded
             && self.facts.commit.has_file
-            && !self.lame
+            && !self.lost_data
             && self.reported.is_none()
             && self.may_take_epoch().is_ok()
             && self.leases.shown.allows(self.now)

@@ -190,17 +190,17 @@ impl Node {
             self.ask_for_lease();
         }
         let paused = self.manual.paused_offset.is_some();
-        let until = if paused { self.leases.parting } else { self.leave_until() };
+        let until = if paused { self.leases.parting } else { self.lease_until() };
         if self.leases.entering && until > now {
             self.begin_to_vote();
         }
-        self.note_leave(until);
+        self.note_lease(until);
         self.show_lease(Lease::Until(until));
     }
 
     /// True if a reply should be applied to the lease now. In a large cluster replies are so
     /// frequent that a lease with enough time left is recomputed only at the next request.
-    pub(crate) fn needs_leave(&self) -> bool {
+    pub(crate) fn needs_lease(&self) -> bool {
         !self.asks_in_turns() || !self.leases.shown.allows(self.now.plus(self.lease_ms() / 2))
     }
 
@@ -226,7 +226,7 @@ impl Node {
     }
 
     /// Until when a majority in every set of voters has granted a lease.
-    fn leave_until(&self) -> Millis {
+    fn lease_until(&self) -> Millis {
         let until = |set: &VoterSet| match set.arbiters {
             Some(arbiters) => {
                 let mut sent = arbiters.map(|id| self.leases.grants.get(&id).copied());
@@ -425,7 +425,8 @@ impl Node {
     pub(crate) fn lease_passes(&mut self, predecessor: NodeId, successor: NodeId) {
         let before = self.peers.get(&predecessor);
         // A node that restarted without data acknowledges nothing, whatever it was granted.
-        let given = self.leases.given.get(&predecessor).filter(|_| !before.is_some_and(|p| p.lame));
+        let given =
+            self.leases.given.get(&predecessor).filter(|_| !before.is_some_and(|p| p.lost_data));
         // The predecessor may itself still be waiting for an earlier primary's grant to expire.
         let inherited = before.and_then(|peer| Some((peer.lease_after, peer.lease_waits_for?)));
         let wait = inherited.max(given.map(|until| (*until, predecessor)));

@@ -67,7 +67,7 @@ impl Node {
             return Err(Refusal::UnknownPrimary);
         };
         let reachable = !primary.failed() && primary.link.is_some();
-        let serves = primary.well() && !primary.lame && self.link_of(id).is_some();
+        let serves = primary.well() && !primary.lost_data && self.link_of(id).is_some();
         if self.reason_not_to_promote(kind == FailoverKind::Graceful).is_some() {
             return Err(Refusal::NotMember);
         }
@@ -221,7 +221,7 @@ impl Node {
         }
         let waiting = leaving.asked.is_some_and(|(_, at)| self.now.since(at) < ASK_AGAIN_MS);
         let hopeless = self.possible_successors().next().is_none();
-        if self.now >= leaving.deadline || hopeless || self.lame {
+        if self.now >= leaving.deadline || hopeless || self.lost_data {
             self.finish_leaving(SwitchoverResult::Failed);
         } else if !waiting && self.manual.ends.is_none() && !self.must_keep_epoch() {
             self.ask_successor();

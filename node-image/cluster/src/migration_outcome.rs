@@ -28,7 +28,7 @@ use crate::ready::Send;
 use crate::refusal::Refusal;
 
 /// The timeout of a query. The caller retries.
-const PATIENCE_MS: u64 = 500;
+const TIMEOUT_MS: u64 = 500;
 
 /// This node's pending queries, and the claims that it has renounced.
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ impl Outcomes {
     }
 
     /// A new import of these slots starts, so earlier promises not to claim them no longer apply.
-    pub(crate) fn begin_anew(&mut self, slots: &SlotSet) {
+    pub(crate) fn restart(&mut self, slots: &SlotSet) {
         self.void = self.void.difference(slots);
     }
 }
@@ -75,7 +75,7 @@ impl Node {
         };
         self.outcomes.count += 1;
         let number = self.outcomes.count;
-        self.outcomes.asked.insert(number, (token, self.now.plus(PATIENCE_MS)));
+        self.outcomes.asked.insert(number, (token, self.now.plus(TIMEOUT_MS)));
         let question = Outcome { sender: self.id, step: Step::Ask, number, owner, slots };
         self.send_outcome(link, &question);
     }

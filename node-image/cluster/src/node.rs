@@ -89,7 +89,7 @@ pub struct Node {
 
     pub(crate) facts: ReplicationFacts,
     pub(crate) terms: Terms,
-    pub(crate) lame: bool,
+    pub(crate) lost_data: bool,
     pub(crate) health: Health,
     pub(crate) leases: Leases,
     pub(crate) electorate: Electorate,
@@ -165,7 +165,7 @@ impl Node {
             migrate_to: false,
             facts: ReplicationFacts::default(),
             terms: Terms::of(saved.has_foreign_data, saved.has_orphaned_data),
-            lame: false,
+            lost_data: false,
             leases: Leases::of(saved.entering, saved.predecessor),
             electorate: Electorate::of(saved.voters),
             in_sync: saved.in_sync,
@@ -247,7 +247,7 @@ impl Node {
             self.cron();
         }
         // Hundreds of lease packets arrive per second, and most change nothing but the lease.
-        if std::mem::take(&mut self.leases.news) && is_light && self.needs_leave() {
+        if std::mem::take(&mut self.leases.news) && is_light && self.needs_lease() {
             self.step_lease();
         }
         self.out.is_sign_only = is_light && !self.save && !self.reroute;
@@ -322,9 +322,9 @@ impl Node {
     /// The work that depends only on the state, not on the event.
     fn follow_up(&mut self) {
         self.follow_successor();
-        if self.lame && !(self.is_primary() && self.slots.has_slots(self.id)) {
+        if self.lost_data && !(self.is_primary() && self.slots.has_slots(self.id)) {
             // An operator took the slots away, so the missing data no longer matters.
-            self.lame = false;
+            self.lost_data = false;
             self.reroute = true;
         }
         self.step_orphaned_data();
@@ -355,18 +355,19 @@ impl Node {
     }
 
     fn publish_role(&mut self) {
-        let reign = self.terms.present;
+        let term = self.terms.present;
         let role = match self.primary {
-            None => RoleChange::Primary { reign },
+            None => RoleChange::Primary { reign: term },
             Some(id) => {
                 let peer = self.peers.get(&id);
-                let door = ClientListener { secured: self.config.tls_replication, external: false };
+                let listener =
+                    ClientListener { secured: self.config.tls_replication, external: false };
                 RoleChange::ReplicaOf {
                     id,
                     ip: peer.and_then(|peer| peer.ip),
-                    port: peer.map_or(0, |peer| self.ports_of(peer).like(door)),
+                    port: peer.map_or(0, |peer| self.ports_of(peer).like(listener)),
                     hostname: peer.map_or_else(String::new, |peer| peer.hostname.clone()),
-                    reign,
+                    reign: term,
                 }
             }
         };
@@ -446,7 +447,7 @@ impl Node {
         }
         let owns = self.is_primary() && self.slots.has_slots(self.id);
         if owns && has_data_mark && keys == 0 && !self.config.is(Mutant::NeverLame) {
-            self.lame = true;
+            self.lost_data = true;
             self.reroute = true;
             self.log(
                 LogLevel::Warning,

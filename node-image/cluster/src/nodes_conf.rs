@@ -91,18 +91,18 @@ pub(crate) fn print(node: &Node) -> String {
         aux(&node.config.hostname, Some(node.shard)),
         node.primary.map_or_else(|| "-".to_owned(), |id| id.to_string()),
         node.own_config_epoch().max(node.config_epoch),
-        slot_words(&node.slots.of(node.id)),
+        slot_tokens(&node.slots.of(node.id)),
     );
-    text += &motion_words(node);
+    text += &motion_tokens(node);
     text += "\n";
     for (id, peer) in node.peers.iter() {
         let mut flags = if peer.is_replica { "slave".to_owned() } else { "master".to_owned() };
-        for (word, when) in [
+        for (flag, when) in [
             (",fail", peer.failed()),
             (",noaddr", peer.ip.is_none()),
             (",nofailover", peer.no_failover),
         ] {
-            flags += if when { word } else { "" };
+            flags += if when { flag } else { "" };
         }
         text += &format!(
             "{id} {}:{}@{}{} {flags} {} 0 0 {} connected{}\n",
@@ -112,7 +112,7 @@ pub(crate) fn print(node: &Node) -> String {
             aux(&peer.hostname, peer.shard) + if peer.is_arbiter { ",arbiter=yes" } else { "" },
             peer.primary.map_or_else(|| "-".to_owned(), |id| id.to_string()),
             peer.config_epoch,
-            slot_words(&node.slots.of(*id)),
+            slot_tokens(&node.slots.of(*id)),
         );
     }
     let voted = if node.config.is(Mutant::ForgetsItsVote) { 0 } else { node.last_vote_epoch };
@@ -123,7 +123,7 @@ pub(crate) fn print(node: &Node) -> String {
     }
     text += if node.terms.has_foreign_data { " foreignData 1" } else { "" };
     text += if node.terms.has_orphaned_data { " orphanedData 1" } else { "" };
-    text += &node.transit.words();
+    text += &node.transit.tokens();
     if *node.voters() != Voters::default() && !node.config.is(Mutant::ForgetsItsVoters) {
         text += &format!(" voters {}", node.voters());
     }
@@ -166,15 +166,15 @@ pub fn choose(journal: &str, file: &str) -> Result<Choice, Error> {
 }
 
 /// The slots of a line, each with a space before it.
-pub(crate) fn slot_words(slots: &SlotSet) -> String {
-    let word = |(start, end): (u16, u16)| {
+pub(crate) fn slot_tokens(slots: &SlotSet) -> String {
+    let flag = |(start, end): (u16, u16)| {
         if start == end { format!(" {start}") } else { format!(" {start}-{end}") }
     };
-    slots.ranges().into_iter().map(word).collect()
+    slots.ranges().into_iter().map(flag).collect()
 }
 
 /// The MIGRATING and IMPORTING marks, for our own line.
-pub(crate) fn motion_words(node: &Node) -> String {
+pub(crate) fn motion_tokens(node: &Node) -> String {
     let out = node.migrating.iter().map(|(slot, to)| format!(" [{slot}->-{to}]"));
     let into = node.importing.iter().map(|(slot, from)| format!(" [{slot}-<-{from}]"));
     out.chain(into).collect()
@@ -187,11 +187,11 @@ pub(crate) fn read(text: &str) -> Result<Saved, Error> {
     let mut lines = 0;
     for (at, line) in text.lines().enumerate() {
         lines = at + 1;
-        let words: Vec<_> = line.split_ascii_whitespace().collect();
-        let result = match words.as_slice() {
+        let flags: Vec<_> = line.split_ascii_whitespace().collect();
+        let result = match flags.as_slice() {
             [] => Ok(()),
             ["vars", variables @ ..] => read_variables(&mut saved, variables),
-            _ => read_node(&mut saved, &words).map(|myself| seen_myself |= myself),
+            _ => read_node(&mut saved, &flags).map(|myself| seen_myself |= myself),
         };
         result.map_err(|reason| Error { line: at + 1, reason })?;
     }
@@ -206,8 +206,8 @@ pub(crate) fn read(text: &str) -> Result<Saved, Error> {
     Ok(saved)
 }
 
-fn read_variables(saved: &mut Saved, words: &[&str]) -> Result<(), &'static str> {
-    for pair in words.chunks(2) {
+fn read_variables(saved: &mut Saved, flags: &[&str]) -> Result<(), &'static str> {
+    for pair in flags.chunks(2) {
         let [name, value] = pair else { return Err("a variable has no value") };
         if saved.transit.read(name, value)? || saved.in_sync.read(name, value)? {
             continue;
@@ -239,8 +239,8 @@ fn read_variables(saved: &mut Saved, words: &[&str]) -> Result<(), &'static str>
 }
 
 /// Reads the line of one node; true when it is our own.
-fn read_node(saved: &mut Saved, words: &[&str]) -> Result<bool, &'static str> {
-    let [id, address, flags, primary, _ping, _pong, epoch, _link, slots @ ..] = words else {
+fn read_node(saved: &mut Saved, tokens: &[&str]) -> Result<bool, &'static str> {
+    let [id, address, flags, primary, _ping, _pong, epoch, _link, slots @ ..] = tokens else {
         return Err("too few fields");
     };
     let id: NodeId = id.parse().map_err(|_| "invalid node id")?;
@@ -275,8 +275,8 @@ fn read_node(saved: &mut Saved, words: &[&str]) -> Result<bool, &'static str> {
 }
 
 /// Reads `ip:port@bus,hostname,name=value,...`.
-fn read_address(word: &str) -> Result<Peer, &'static str> {
-    let mut parts = word.split(',');
+fn read_address(flag: &str) -> Result<Peer, &'static str> {
+    let mut parts = flag.split(',');
     let address = parts.next().unwrap_or_default();
     let (ip, ports) = address.rsplit_once(':').ok_or("the address has no port")?;
     let (port, bus_port) = match ports.split_once('@') {
@@ -305,12 +305,12 @@ fn read_address(word: &str) -> Result<Peer, &'static str> {
     Ok(peer)
 }
 
-fn read_slots(saved: &mut Saved, words: &[&str]) -> Result<SlotSet, &'static str> {
+fn read_slots(saved: &mut Saved, flags: &[&str]) -> Result<SlotSet, &'static str> {
     const REASON: &str = "invalid slot";
-    let slot = |word: &str| word.parse().ok().and_then(Slot::new).ok_or(REASON);
+    let slot = |flag: &str| flag.parse().ok().and_then(Slot::new).ok_or(REASON);
     let mut owned = SlotSet::new();
-    for word in words {
-        if let Some(motion) = word.strip_prefix('[').and_then(|word| word.strip_suffix(']')) {
+    for flag in flags {
+        if let Some(motion) = flag.strip_prefix('[').and_then(|flag| flag.strip_suffix(']')) {
             if let Some((number, to)) = motion.split_once("->-") {
                 saved.migrating.insert(slot(number)?, to.parse().map_err(|_| REASON)?);
             } else if let Some((number, from)) = motion.split_once("-<-") {
@@ -320,7 +320,7 @@ fn read_slots(saved: &mut Saved, words: &[&str]) -> Result<SlotSet, &'static str
             }
             continue;
         }
-        let (start, end) = word.split_once('-').unwrap_or((word, word));
+        let (start, end) = flag.split_once('-').unwrap_or((flag, flag));
         let (start, end) = (slot(start)?, slot(end)?);
         if start > end {
             return Err(REASON);

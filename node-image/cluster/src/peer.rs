@@ -62,7 +62,7 @@ pub(crate) struct Peer {
     /// Understands the extensions of 7.2.
     pub(crate) extensions_72: bool,
     pub(crate) boot: Option<BootId>,
-    pub(crate) lame: bool,
+    pub(crate) lost_data: bool,
     /// Whether it supports leases; `None` until it has announced that.
     pub(crate) leases: Option<bool>,
     /// It gets no grant before this time, because its predecessor's may still be valid.

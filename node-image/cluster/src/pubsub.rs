@@ -76,11 +76,11 @@ mod tests {
         assert_eq!(bytes, [33, HEADER_BYTES + 17]);
         let frame = ready.send[0].frame.to_vec();
         let listener = net.hosts[1].node.as_mut().unwrap();
-        let stranger = LinkId::inbound(1 << 20);
+        let foreign = LinkId::inbound(1 << 20);
         let [peer_ip, local_ip] = [1, 2].map(|n| [10, 0, 0, n].into());
-        listener.handle(net.now, Event::Accepted { link: stranger, peer_ip, local_ip });
+        listener.handle(net.now, Event::Accepted { link: foreign, peer_ip, local_ip });
         let link = listener.links_with(speaker, true)[0];
-        for (link, is_heard) in [(link, true), (stranger, false)] {
+        for (link, is_heard) in [(link, true), (foreign, false)] {
             let frame = frame.clone();
             let heard = listener.handle(net.now, Event::Packet { link, frame }).published;
             assert_eq!(heard.len(), usize::from(is_heard));

@@ -39,7 +39,7 @@ pub struct DataCopy {
 /// The data holder's record of its copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SyncRecord {
-    reign: u64,
+    term: u64,
     follows: bool,
     copy: Option<DataCopy>,
 }
@@ -53,23 +53,23 @@ impl SyncRecord {
     /// Records a new role. `has_keys` is whether the node holds data now. Returns true if a new
     /// term starts.
     pub fn take_role(&mut self, role: &RoleChange, has_keys: bool) -> bool {
-        let (reign, follows) = match role {
-            RoleChange::Primary { reign } => (*reign, false),
-            RoleChange::ReplicaOf { reign, .. } => (*reign, true),
+        let (term, follows) = match role {
+            RoleChange::Primary { reign: term } => (*term, false),
+            RoleChange::ReplicaOf { reign: term, .. } => (*term, true),
         };
         if !follows {
             self.copy = None;
         } else if !self.follows {
             // A primary's data is a complete copy, unless it has no keys: it may have lost them.
-            self.copy = has_keys.then_some(DataCopy { reign: self.reign, heard: None });
+            self.copy = has_keys.then_some(DataCopy { reign: self.term, heard: None });
         }
         self.follows = follows;
-        std::mem::replace(&mut self.reign, reign) != reign
+        std::mem::replace(&mut self.term, term) != term
     }
 
     /// Records that the primary's stream is being applied, and that data arrived at `now`.
     pub fn streamed(&mut self, now: Millis) {
-        self.copy = Some(DataCopy { reign: self.reign, heard: Some(now) });
+        self.copy = Some(DataCopy { reign: self.term, heard: Some(now) });
     }
 
     /// All keys were deleted since they belong to a shard that this node has left.
@@ -94,7 +94,7 @@ pub(crate) struct Terms {
     shared_max: u64,
     /// As a primary: the last time that its data was certainly the shard's. That is when it last
     /// held a write lease, because no successor could hold one earlier.
-    led: Option<Millis>,
+    current_at: Option<Millis>,
     /// Its data still belongs to a shard that it has left. This is saved in nodes.conf, because the
     /// next incarnation would otherwise treat the data on disk as a copy.
     pub(crate) has_foreign_data: bool,
@@ -108,7 +108,7 @@ impl Default for Terms {
             present: 0,
             first_here: 0,
             shared_max: u64::MAX,
-            led: None,
+            current_at: None,
             has_foreign_data: false,
             has_orphaned_data: false,
         }
@@ -158,7 +158,7 @@ impl Node {
 
     /// Starts a term as primary. This node's data is now the shard's data.
     pub(crate) fn begin_own_term(&mut self) {
-        self.terms.led = self.copy_is_from();
+        self.terms.current_at = self.copy_is_from();
         self.terms.present += 1;
         self.terms.has_foreign_data = false;
         self.terms.shared_max = u64::MAX;
@@ -225,7 +225,7 @@ impl Node {
 
     /// When the copy was last known to be current, if that is known.
     pub(crate) fn copy_is_from(&self) -> Option<Millis> {
-        self.copy()?.heard.or(self.terms.led)
+        self.copy()?.heard.or(self.terms.current_at)
     }
 
     /// The replication offset that this node announces. Replicas rank each other by it, so on a
@@ -239,9 +239,9 @@ impl Node {
     }
 
     /// Records that this primary's data is current, if its write lease is still valid.
-    pub(crate) fn note_leave(&mut self, until: Millis) {
+    pub(crate) fn note_lease(&mut self, until: Millis) {
         if until > self.now {
-            self.terms.led = Some(self.now);
+            self.terms.current_at = Some(self.now);
         }
     }
 }
@@ -250,13 +250,13 @@ impl Node {
 mod tests {
     use super::*;
 
-    fn replica(reign: u64) -> RoleChange {
+    fn replica(term: u64) -> RoleChange {
         RoleChange::ReplicaOf {
             id: NodeId::default(),
             ip: None,
             port: 6379,
             hostname: String::new(),
-            reign,
+            reign: term,
         }
     }
 
@@ -269,8 +269,8 @@ mod tests {
         assert_eq!(held.copy(), Some(DataCopy { reign: 0, heard: None }));
         held.streamed(Millis(7));
         // The primary's address changed, and then the primary.
-        for reign in [0, 1] {
-            held.take_role(&replica(reign), true);
+        for term in [0, 1] {
+            held.take_role(&replica(term), true);
             assert_eq!(held.copy(), Some(DataCopy { reign: 0, heard: Some(Millis(7)) }));
         }
         held.streamed(Millis(9));

@@ -10,7 +10,7 @@ use crate::ready::LogLevel;
 /// How long a primary must be an orphan before it is given a replica.
 const ORPHAN_MS: u64 = 5000;
 /// Cron runs between two scans for orphans. A scan is quadratic in the number of members.
-const LOOK_EVERY_RUNS: u64 = 10;
+const CHECK_EVERY_RUNS: u64 = 10;
 
 impl Node {
     fn replicas_that_live(&self, primary: NodeId) -> u64 {
@@ -42,7 +42,7 @@ impl Node {
 
     /// Follows an orphan when this replica is the one to go.
     pub(crate) fn migrate_replica(&mut self) {
-        if !self.cron_runs.is_multiple_of(LOOK_EVERY_RUNS) {
+        if !self.cron_runs.is_multiple_of(CHECK_EVERY_RUNS) {
             return;
         }
         let now = self.now;

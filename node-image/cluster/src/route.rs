@@ -37,10 +37,10 @@ pub struct RoutedNode {
 
 impl RoutedNode {
     /// The `host:port` in a redirect for a client on this listener.
-    pub fn address(&self, door: ClientListener) -> String {
-        match door.outer(&self.external) {
+    pub fn address(&self, listener: ClientListener) -> String {
+        match listener.outer(&self.external) {
             Some((host, port)) => format!("{host}:{port}"),
-            None => format!("{}:{}", self.host, self.ports.like(door)),
+            None => format!("{}:{}", self.host, self.ports.like(listener)),
         }
     }
 }
@@ -103,11 +103,11 @@ pub enum Route<'a> {
 
 impl Route<'_> {
     /// The error that the client gets, without the leading `-`; `None` for [`Route::Here`].
-    pub fn error(&self, slot: Slot, door: ClientListener) -> Option<String> {
+    pub fn error(&self, slot: Slot, listener: ClientListener) -> Option<String> {
         Some(match self {
             Self::Here => return None,
-            Self::Moved(node) => format!("MOVED {slot} {}", node.address(door)),
-            Self::Ask(node) => format!("ASK {slot} {}", node.address(door)),
+            Self::Moved(node) => format!("MOVED {slot} {}", node.address(listener)),
+            Self::Ask(node) => format!("ASK {slot} {}", node.address(listener)),
             Self::TryAgain => "TRYAGAIN Multiple keys request during rehashing of slot".to_owned(),
             Self::Down(Down::Unbound) => "CLUSTERDOWN Hash slot not served".to_owned(),
             Self::Down(Down::Cluster) => "CLUSTERDOWN The cluster is down".to_owned(),

@@ -32,7 +32,7 @@ impl<K, V> Default for SortedMap<K, V> {
 
 impl<K: Ord, V> SortedMap<K, V> {
     #[inline]
-    fn place(&self, key: &K) -> Option<usize> {
+    fn index_of(&self, key: &K) -> Option<usize> {
         if self.keys.len() <= FEW {
             return self.keys.iter().position(|other| other == key);
         }
@@ -48,15 +48,15 @@ impl<K: Ord, V> SortedMap<K, V> {
     }
 
     pub(crate) fn contains_key(&self, key: &K) -> bool {
-        self.place(key).is_some()
+        self.index_of(key).is_some()
     }
 
     pub(crate) fn get(&self, key: &K) -> Option<&V> {
-        self.values.get(self.place(key)?)
+        self.values.get(self.index_of(key)?)
     }
 
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        let at = self.place(key)?;
+        let at = self.index_of(key)?;
         self.values.get_mut(at)
     }
 
@@ -82,7 +82,7 @@ impl<K: Ord, V> SortedMap<K, V> {
     }
 
     pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
-        let at = self.place(key)?;
+        let at = self.index_of(key)?;
         self.keys.remove(at);
         Some(self.values.remove(at))
     }

@@ -89,11 +89,11 @@ pub enum TransitChange {
 impl Transit {
     /// Clears the permissions to claim these slots, because their owner is now certain.
     pub(crate) fn settle(&mut self, slots: &SlotSet) {
-        for words in [&mut self.leaving, &mut self.promised] {
-            for leaving in words.values_mut() {
+        for entries in [&mut self.leaving, &mut self.promised] {
+            for leaving in entries.values_mut() {
                 leaving.slots = leaving.slots.difference(slots);
             }
-            words.retain(|_, leaving| !leaving.slots.is_empty());
+            entries.retain(|_, leaving| !leaving.slots.is_empty());
         }
     }
 
@@ -103,16 +103,17 @@ impl Transit {
     }
 
     /// The variables of nodes.conf, each with a space before it.
-    pub(crate) fn words(&self) -> String {
+    pub(crate) fn tokens(&self) -> String {
         let mut text = String::new();
         for (to, leaving) in &self.leaving {
-            text += &format!(" leaving:{to} {}:{}", leaving.epoch_max, ranges_word(&leaving.slots));
+            text +=
+                &format!(" leaving:{to} {}:{}", leaving.epoch_max, ranges_token(&leaving.slots));
         }
         if !self.strays.is_empty() {
-            text += &format!(" strays {}", ranges_word(&self.strays));
+            text += &format!(" strays {}", ranges_token(&self.strays));
         }
         if !self.misplaced.is_empty() {
-            text += &format!(" misplaced {}", ranges_word(&self.misplaced));
+            text += &format!(" misplaced {}", ranges_token(&self.misplaced));
         }
         text
     }
@@ -138,18 +139,18 @@ impl Transit {
     }
 }
 
-fn ranges_word(slots: &SlotSet) -> String {
+fn ranges_token(slots: &SlotSet) -> String {
     let ranges = slots.ranges().into_iter().map(|(start, end)| format!("{start}-{end}"));
     ranges.collect::<Vec<_>>().join(",")
 }
 
-fn read_ranges(word: &str) -> Option<SlotSet> {
-    let range = |word: &str| {
-        let (start, end) = word.split_once('-')?;
+fn read_ranges(arg: &str) -> Option<SlotSet> {
+    let range = |arg: &str| {
+        let (start, end) = arg.split_once('-')?;
         let (start, end) = (start.parse().ok()?, end.parse().ok()?);
         (start <= end && end < holdfast_wire::slot::SLOTS).then_some((start, end))
     };
-    let ranges: Option<Vec<(u16, u16)>> = word.split(',').map(range).collect();
+    let ranges: Option<Vec<(u16, u16)>> = arg.split(',').map(range).collect();
     ranges.map(|ranges| SlotSet::from_ranges(&ranges))
 }
 
@@ -170,7 +171,7 @@ impl Node {
             }
             TransitChange::Stray => {
                 self.transit.strays = self.transit.strays.union(&slots.difference(&mine));
-                self.outcomes.begin_anew(slots);
+                self.outcomes.restart(slots);
             }
             TransitChange::Misplaced => self.transit.misplaced.clone_from(slots),
             TransitChange::Clean => {
@@ -306,10 +307,10 @@ mod tests {
         let slots = SlotSet::from_ranges(&[(0, 5), (9, 9)]);
         let mut transit = Transit { strays: slots.clone(), ..Transit::default() };
         transit.leaving.insert(to, Leaving { slots, epoch_max: 1234 });
-        let text = transit.words();
-        let words: Vec<&str> = text.split_whitespace().collect();
+        let text = transit.tokens();
+        let entries: Vec<&str> = text.split_whitespace().collect();
         let mut read = Transit::default();
-        for pair in words.chunks(2) {
+        for pair in entries.chunks(2) {
             assert_eq!(read.read(pair[0], pair[1]), Ok(true));
         }
         assert_eq!(read, transit);

@@ -9,7 +9,7 @@ use crate::command::{Endpoint, LinkLine, Shard, ShardNode, SlotRange};
 use crate::config::{ClientListener, Config, EndpointType, Ports};
 use crate::lease::Lease;
 use crate::node::Node;
-use crate::nodes_conf::{motion_words, slot_words};
+use crate::nodes_conf::{motion_tokens, slot_tokens};
 use crate::peer::{LinkPeer, Peer};
 use crate::route::{RoutedNode, SlotMap};
 
@@ -92,9 +92,9 @@ impl Node {
             }
         }
         map.my_primary = self.primary;
-        map.lame = self.lame;
+        map.lame = self.lost_data;
         map.primary_lame =
-            self.primary.and_then(|id| self.peers.get(&id)).is_some_and(|peer| peer.lame);
+            self.primary.and_then(|id| self.peers.get(&id)).is_some_and(|peer| peer.lost_data);
         map.is_primary_unreachable = self.health.is_primary_gone;
         map.ok = self.health.ok;
         if self.is_primary() {
@@ -108,10 +108,10 @@ impl Node {
     }
 
     /// `CLUSTER NODES`, for a client on this listener.
-    pub(crate) fn nodes_text(&self, door: ClientListener) -> String {
-        let mut text = self.own_line(door);
+    pub(crate) fn nodes_text(&self, listener: ClientListener) -> String {
+        let mut text = self.own_line(listener);
         for (id, _) in self.visible_peers() {
-            text += &self.peer_line(id, door);
+            text += &self.peer_line(id, listener);
         }
         for (address, handshake) in &self.handshakes {
             text += &format!(
@@ -127,43 +127,43 @@ impl Node {
     }
 
     /// The second field of a line: `host:port@bus-port`, then the hostname after a comma.
-    fn address_word(&self, id: NodeId, bus_port: u16, door: ClientListener) -> String {
+    fn address_token(&self, id: NodeId, bus_port: u16, listener: ClientListener) -> String {
         let Some(shown) = self.shown(id) else { return String::new() };
-        if let Some((host, port)) = door.outer(shown.external) {
+        if let Some((host, port)) = listener.outer(shown.external) {
             return format!("{host}:{port}@{bus_port}");
         }
         let comma = if shown.hostname.is_empty() { "" } else { "," };
-        let (ip, port, name) = (&shown.ip, shown.ports.like(door), shown.hostname);
+        let (ip, port, name) = (&shown.ip, shown.ports.like(listener), shown.hostname);
         format!("{ip}:{port}@{bus_port}{comma}{name}")
     }
 
     /// Our own line, with a line end.
-    pub(crate) fn own_line(&self, door: ClientListener) -> String {
+    pub(crate) fn own_line(&self, listener: ClientListener) -> String {
         let role = if self.is_primary() { "master" } else { "slave" };
         let no_failover = if self.config.replica_no_failover { ",nofailover" } else { "" };
         format!(
             "{} {} myself,{role}{no_failover} {} 0 {} {} connected{}{}\n",
             self.id,
-            self.address_word(self.id, self.config.bus_port, door),
+            self.address_token(self.id, self.config.bus_port, listener),
             self.primary.map_or_else(|| "-".to_owned(), |id| id.to_string()),
             self.now,
             self.own_config_epoch(),
-            slot_words(&self.slots.of(self.id)),
-            motion_words(self),
+            slot_tokens(&self.slots.of(self.id)),
+            motion_tokens(self),
         )
     }
 
     /// A member's line, with a line end. Empty if `id` is not a member.
-    pub(crate) fn peer_line(&self, id: NodeId, door: ClientListener) -> String {
+    pub(crate) fn peer_line(&self, id: NodeId, listener: ClientListener) -> String {
         let Some(peer) = self.peers.get(&id) else { return String::new() };
         let mut flags = if peer.is_replica { "slave".to_owned() } else { "master".to_owned() };
-        for (word, when) in [
+        for (flag, when) in [
             (",fail?", peer.pfail && !peer.failed()),
             (",fail", peer.failed()),
             (",noaddr", peer.ip.is_none()),
             (",nofailover", peer.no_failover),
         ] {
-            flags += if when { word } else { "" };
+            flags += if when { flag } else { "" };
         }
         let epoch = match peer.primary {
             Some(primary) => self.config_epoch_of(primary),
@@ -171,17 +171,17 @@ impl Node {
         };
         format!(
             "{id} {} {flags} {} {} {} {epoch} {}{}\n",
-            self.address_word(id, peer.bus_port, door),
+            self.address_token(id, peer.bus_port, listener),
             peer.primary.map_or_else(|| "-".to_owned(), |id| id.to_string()),
             peer.ping_sent.unwrap_or_default(),
             peer.pong_received,
             if self.link_of(id).is_some() { "connected" } else { "disconnected" },
-            slot_words(&self.slots.of(id)),
+            slot_tokens(&self.slots.of(id)),
         )
     }
 
     /// `CLUSTER SLOTS`, for a client on this listener.
-    pub(crate) fn slot_ranges(&self, door: ClientListener) -> Vec<SlotRange> {
+    pub(crate) fn slot_ranges(&self, listener: ClientListener) -> Vec<SlotRange> {
         let mut ranges = Vec::new();
         for (owner, slots) in self.slots.iter() {
             let replicas = self.replicas_of(owner).into_iter();
@@ -190,7 +190,7 @@ impl Node {
                 .into_iter()
                 .chain(replicas.filter(live))
                 .filter_map(|id| self.shown(id))
-                .map(|shown| self.endpoint_entry(&shown, door))
+                .map(|shown| self.endpoint_entry(&shown, listener))
                 .collect();
             let entry = |(start, end)| SlotRange { start, end, nodes: nodes.clone() };
             ranges.extend(slots.ranges().into_iter().map(entry));
@@ -199,9 +199,9 @@ impl Node {
         ranges
     }
 
-    fn endpoint_entry(&self, shown: &NodeView<'_>, door: ClientListener) -> Endpoint {
+    fn endpoint_entry(&self, shown: &NodeView<'_>, listener: ClientListener) -> Endpoint {
         let mut metadata = Vec::new();
-        if let Some((host, port)) = door.outer(shown.external) {
+        if let Some((host, port)) = listener.outer(shown.external) {
             return Endpoint { host: Some(host.to_owned()), port, id: shown.id, metadata };
         }
         if self.config.endpoint_type != EndpointType::Ip && !shown.ip.is_empty() {
@@ -212,7 +212,7 @@ impl Node {
         }
         Endpoint {
             host: self.endpoint(shown),
-            port: shown.ports.like(door),
+            port: shown.ports.like(listener),
             id: shown.id,
             metadata,
         }
@@ -228,7 +228,7 @@ impl Node {
     }
 
     /// `CLUSTER SHARDS`, for a client on this listener.
-    pub(crate) fn shards(&self, door: ClientListener) -> Vec<Shard> {
+    pub(crate) fn shards(&self, listener: ClientListener) -> Vec<Shard> {
         let mut primaries: Vec<_> =
             self.visible_peers().filter(|(_, peer)| !peer.is_replica).map(|(id, _)| id).collect();
         primaries.extend(self.is_primary().then_some(self.id));
@@ -239,13 +239,13 @@ impl Node {
                 .into_iter()
                 .chain(self.replicas_of(primary))
                 .filter_map(|id| self.shown(id))
-                .map(|shown| self.shard_node(&shown, door))
+                .map(|shown| self.shard_node(&shown, listener))
                 .collect(),
         };
         primaries.into_iter().map(shard).collect()
     }
 
-    fn shard_node(&self, shown: &NodeView<'_>, door: ClientListener) -> ShardNode {
+    fn shard_node(&self, shown: &NodeView<'_>, listener: ClientListener) -> ShardNode {
         let replica = shown.peer.map_or(self.primary.is_some(), |peer| peer.is_replica);
         let offset = shown.peer.map_or_else(|| self.own_offset(), |peer| peer.offset);
         let health = match shown.peer {
@@ -254,9 +254,9 @@ impl Node {
             None if replica && self.copy().is_none() => "loading",
             _ => "online",
         };
-        let (ports, ip, endpoint, hostname) = match door.outer(shown.external) {
+        let (ports, ip, endpoint, hostname) = match listener.outer(shown.external) {
             Some((host, port)) => {
-                let (plain, tls) = if door.secured { (0, port) } else { (port, 0) };
+                let (plain, tls) = if listener.secured { (0, port) } else { (port, 0) };
                 let host = host.to_owned();
                 (Ports { plain, tls }, host.clone(), Some(host), String::new())
             }
@@ -318,7 +318,7 @@ impl Node {
             text += &format!("{name}:{value}\r\n");
         };
         // A primary that restarted without data serves nothing, even in a healthy cluster.
-        let serves = self.health.ok && !self.lame;
+        let serves = self.health.ok && !self.lost_data;
         line("cluster_state", &if serves { "ok" } else { "fail" });
         line("cluster_slots_assigned", &assigned);
         line("cluster_slots_ok", &(assigned - pfail - fail));
@@ -342,7 +342,7 @@ impl Node {
         line("holdfast_packets_malformed", &self.counters.malformed);
         line("holdfast_packets_other_cluster", &self.counters.other_cluster);
         line("holdfast_packets_foreign", &self.counters.foreign);
-        line("holdfast_lame", &u8::from(self.lame));
+        line("holdfast_lame", &u8::from(self.lost_data));
         line("holdfast_lease", &lease);
         let voters = match (self.voters().is_changing(), self.voters().has_arbiters()) {
             (true, _) => "changing",
@@ -372,7 +372,7 @@ impl Node {
             boot_id: self.config.boot_id.to_string(),
             cluster_id: self.cluster.map(|id| id.to_string()).unwrap_or_default(),
             stays_out: self.foreign_volume().is_some(),
-            boot: match (self.lame, self.leaving.is_some()) {
+            boot: match (self.lost_data, self.leaving.is_some()) {
                 _ if self.foreign_volume().is_some() => BootState::Loading,
                 (true, _) => BootState::Lame,
                 (false, true) => BootState::Leaving,
@@ -424,7 +424,7 @@ impl Node {
             pfail: peer.pfail,
             fail: peer.failed(),
             connected: self.link_of(id).is_some(),
-            lame: peer.lame,
+            lame: peer.lost_data,
             slots: self.slots.of(id).ranges(),
         }
     }

@@ -122,10 +122,10 @@ pub const FOREIGN_EVENTS: &str = "ocaSTIV";
 
 /// The value to use instead of a foreign one. `None` if the value is not foreign.
 pub fn substitute(name: Name, value: &str) -> Option<String> {
-    let replaced = |word: &str| {
+    let replaced = |arg: &str| {
         SUBSTITUTES
             .iter()
-            .find(|row| row.0 == name && row.1.eq_ignore_ascii_case(word))
+            .find(|row| row.0 == name && row.1.eq_ignore_ascii_case(arg))
             .map(|row| row.2)
     };
     let is_foreign_event = |class| FOREIGN_EVENTS.contains(class);
@@ -138,10 +138,10 @@ pub fn substitute(name: Name, value: &str) -> Option<String> {
         }
         _ => {
             value.split(' ').find_map(replaced)?;
-            let mut words: Vec<_> =
-                value.split(' ').map(|word| replaced(word).unwrap_or(word)).collect();
-            words.dedup();
-            Some(words.join(" "))
+            let mut args: Vec<_> =
+                value.split(' ').map(|arg| replaced(arg).unwrap_or(arg)).collect();
+            args.dedup();
+            Some(args.join(" "))
         }
     }
 }

@@ -45,60 +45,60 @@ impl Kind {
     /// The value that the table's default means. A default that cannot be read is a defect of the
     /// table, which a test finds.
     pub fn default_value(&self, default: &str) -> Value {
-        let words: Vec<&str> = match self {
+        let args: Vec<&str> = match self {
             Kind::Text => vec![default],
             _ => default.split_whitespace().collect(),
         };
         let none = Value::Text(String::new());
-        self.parse(&words, &none).unwrap_or(Value::Text(default.to_owned()))
+        self.parse(&args, &none).unwrap_or(Value::Text(default.to_owned()))
     }
 
     /// Parses a directive's arguments.
-    pub fn parse(&self, words: &[&str], before: &Value) -> Result<Value, String> {
+    pub fn parse(&self, args: &[&str], before: &Value) -> Result<Value, String> {
         if let Kind::Checked(check) = self {
             let before = if let Value::Text(text) = before { text } else { "" };
-            return check(words, before).map(Value::Text);
+            return check(args, before).map(Value::Text);
         }
         if let Kind::Text = self {
-            return Ok(Value::Text(words.join(" ")));
+            return Ok(Value::Text(args.join(" ")));
         }
-        let [word] = words else { return Err("wrong number of arguments".into()) };
+        let [arg] = args else { return Err("wrong number of arguments".into()) };
         match *self {
-            Kind::YesNo => match word.to_ascii_lowercase().as_str() {
+            Kind::YesNo => match arg.to_ascii_lowercase().as_str() {
                 "yes" => Ok(Value::Number(1)),
                 "no" => Ok(Value::Number(0)),
                 _ => Err("argument must be 'yes' or 'no'".into()),
             },
             Kind::Number { min, max } => {
-                let number = integer(word)
+                let number = integer(arg)
                     .ok_or_else(|| "argument couldn't be parsed into an integer".to_owned())?;
                 within(number, min, max).map(Value::Number)
             }
-            Kind::Bytes { min, max } => within(bytes(word)?, min, max).map(Value::Number),
-            Kind::BytesOrPercent => match word.strip_suffix('%') {
+            Kind::Bytes { min, max } => within(bytes(arg)?, min, max).map(Value::Number),
+            Kind::BytesOrPercent => match arg.strip_suffix('%') {
                 Some(number) => match number.parse::<i64>() {
                     Ok(number @ 0..=100) => Ok(Value::Number(-number)),
                     Ok(101..) => Err("percentage argument must be less or equal to 100".into()),
                     _ => Err("argument must be a memory or percent value".into()),
                 },
-                None => match bytes(word) {
+                None => match bytes(arg) {
                     Ok(number) => Ok(Value::Number(number)),
                     Err(_) => Err("argument must be a memory or percent value".into()),
                 },
             },
-            Kind::Octal => match i64::from_str_radix(word, 8) {
+            Kind::Octal => match i64::from_str_radix(arg, 8) {
                 Ok(mode @ 0..=0o777) => Ok(Value::Number(mode)),
                 _ => Err("argument couldn't be parsed as an octal number".into()),
             },
             Kind::Word(choices) => {
-                let lower = word.to_ascii_lowercase();
+                let lower = arg.to_ascii_lowercase();
                 let chosen = choices.iter().find(|choice| choice.split('|').any(|w| w == lower));
                 match chosen.and_then(|choice| choice.split('|').next()) {
                     Some(chosen) => Ok(Value::Text(chosen.to_owned())),
                     None => Err(must_be_one_of(choices)),
                 }
             }
-            Kind::Text | Kind::Checked(_) => Ok(Value::Text(words.join(" "))),
+            Kind::Text | Kind::Checked(_) => Ok(Value::Text(args.join(" "))),
         }
     }
 
@@ -147,9 +147,9 @@ fn must_be_one_of(choices: &[&str]) -> String {
 }
 
 /// Reads `100`, `1kb` (1024), `1k` (1000), `2mb`, `1gb` and so on.
-pub fn bytes(word: &str) -> Result<i64, String> {
-    let digits = word.len() - word.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-    let (number, unit) = word.split_at(digits);
+pub fn bytes(arg: &str) -> Result<i64, String> {
+    let digits = arg.len() - arg.trim_start_matches(|c: char| c.is_ascii_digit()).len();
+    let (number, unit) = arg.split_at(digits);
     let factor = match unit.to_ascii_lowercase().as_str() {
         "" | "b" => 1,
         "k" => 1000,
@@ -165,15 +165,15 @@ pub fn bytes(word: &str) -> Result<i64, String> {
 }
 
 /// `save`: pairs of seconds and changes. An empty argument clears them.
-pub(super) fn save(words: &[&str], before: &str) -> Result<String, String> {
-    if words.is_empty() || words == [""] {
+pub(super) fn save(args: &[&str], before: &str) -> Result<String, String> {
+    if args.is_empty() || args == [""] {
         return Ok(String::new());
     }
-    let words: Vec<&str> = words.iter().flat_map(|word| word.split_whitespace()).collect();
-    if !words.len().is_multiple_of(2) {
+    let args: Vec<&str> = args.iter().flat_map(|arg| arg.split_whitespace()).collect();
+    if !args.len().is_multiple_of(2) {
         return Err("Invalid save parameters".into());
     }
-    for pair in words.chunks(2) {
+    for pair in args.chunks(2) {
         let [seconds, changes] = pair else { continue };
         match (seconds.parse::<i64>(), changes.parse::<i64>()) {
             (Ok(1..), Ok(0..)) => {}
@@ -181,15 +181,15 @@ pub(super) fn save(words: &[&str], before: &str) -> Result<String, String> {
         }
     }
     // The file's lines add up (`before` is empty for the first of them and for CONFIG SET).
-    let all = format!("{before} {}", words.join(" "));
+    let all = format!("{before} {}", args.join(" "));
     Ok(all.trim().to_owned())
 }
 
 /// `client-output-buffer-limit`: class, hard, soft, seconds, several times; other classes keep
 /// theirs.
-pub(super) fn output_limits(words: &[&str], before: &str) -> Result<String, String> {
-    let words: Vec<&str> = words.iter().flat_map(|word| word.split_whitespace()).collect();
-    if words.is_empty() || !words.len().is_multiple_of(4) {
+pub(super) fn output_limits(args: &[&str], before: &str) -> Result<String, String> {
+    let args: Vec<&str> = args.iter().flat_map(|arg| arg.split_whitespace()).collect();
+    if args.is_empty() || !args.len().is_multiple_of(4) {
         return Err("Wrong number of arguments in buffer limit configuration.".into());
     }
     let mut limits: Vec<(String, String)> = before
@@ -198,7 +198,7 @@ pub(super) fn output_limits(words: &[&str], before: &str) -> Result<String, Stri
         .chunks_exact(4)
         .filter_map(|c| Some(((*c.first()?).to_owned(), c.get(1..)?.join(" "))))
         .collect();
-    for group in words.chunks(4) {
+    for group in args.chunks(4) {
         let [class, hard, soft, seconds] = group else { continue };
         let class = match class.to_ascii_lowercase().as_str() {
             "slave" | "replica" => "slave".to_owned(),
@@ -221,10 +221,10 @@ pub(super) fn output_limits(words: &[&str], before: &str) -> Result<String, Stri
 }
 
 /// `latency-tracking-info-percentiles`: numbers from 0 to 100.
-pub(super) fn percentiles(words: &[&str], _: &str) -> Result<String, String> {
+pub(super) fn percentiles(args: &[&str], _: &str) -> Result<String, String> {
     let mut shown = Vec::new();
-    for word in words.iter().flat_map(|words| words.split_whitespace()) {
-        match word.parse::<f64>() {
+    for arg in args.iter().flat_map(|args| args.split_whitespace()) {
+        match arg.parse::<f64>() {
             Ok(percent) if (0.0..=100.0).contains(&percent) => shown.push(percent.to_string()),
             _ => return Err("percentiles must be numbers between 0.0 and 100.0".into()),
         }
@@ -233,10 +233,10 @@ pub(super) fn percentiles(words: &[&str], _: &str) -> Result<String, String> {
 }
 
 /// `notify-keyspace-events`: letters of classes, in their canonical order.
-pub(super) fn notify_classes(words: &[&str], _: &str) -> Result<String, String> {
+pub(super) fn notify_classes(args: &[&str], _: &str) -> Result<String, String> {
     const ALL: &str = "g$lshzxetd";
     const ORDER: &str = "Ag$lshzxetdKEmn";
-    let text = words.concat();
+    let text = args.concat();
     if !text.chars().all(|c| ORDER.contains(c)) {
         return Err("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".into());
     }
@@ -252,8 +252,8 @@ pub(super) fn notify_classes(words: &[&str], _: &str) -> Result<String, String> 
 }
 
 /// A file name without a directory.
-pub(super) fn file_name(words: &[&str], _: &str) -> Result<String, String> {
-    let [name] = words else { return Err("wrong number of arguments".into()) };
+pub(super) fn file_name(args: &[&str], _: &str) -> Result<String, String> {
+    let [name] = args else { return Err("wrong number of arguments".into()) };
     if name.contains('/') {
         return Err("can't be a path, just a filename".into());
     }
@@ -261,8 +261,8 @@ pub(super) fn file_name(words: &[&str], _: &str) -> Result<String, String> {
 }
 
 /// Text that can be the value of an INFO field.
-pub(super) fn one_line(words: &[&str], _: &str) -> Result<String, String> {
-    let text = words.join(" ");
+pub(super) fn one_line(args: &[&str], _: &str) -> Result<String, String> {
+    let text = args.join(" ");
     if text.contains(char::is_control) {
         Err("must not contain control characters".into())
     } else {
@@ -271,18 +271,18 @@ pub(super) fn one_line(words: &[&str], _: &str) -> Result<String, String> {
 }
 
 /// `bind`: up to 16 addresses.
-pub(super) fn addresses(words: &[&str], _: &str) -> Result<String, String> {
-    let words: Vec<&str> = words.iter().flat_map(|word| word.split_whitespace()).collect();
-    if words.len() > 16 {
+pub(super) fn addresses(args: &[&str], _: &str) -> Result<String, String> {
+    let args: Vec<&str> = args.iter().flat_map(|arg| arg.split_whitespace()).collect();
+    if args.len() > 16 {
         return Err("Too many bind addresses specified.".into());
     }
-    Ok(words.join(" "))
+    Ok(args.join(" "))
 }
 
 /// `replicaof`: a host and a port, or `no one`.
-pub(super) fn replica_of(words: &[&str], _: &str) -> Result<String, String> {
-    let words: Vec<&str> = words.iter().flat_map(|word| word.split_whitespace()).collect();
-    match words.as_slice() {
+pub(super) fn replica_of(args: &[&str], _: &str) -> Result<String, String> {
+    let args: Vec<&str> = args.iter().flat_map(|arg| arg.split_whitespace()).collect();
+    match args.as_slice() {
         [] => Ok(String::new()),
         [no, one] if no.eq_ignore_ascii_case("no") && one.eq_ignore_ascii_case("one") => {
             Ok(String::new())
@@ -294,8 +294,8 @@ pub(super) fn replica_of(words: &[&str], _: &str) -> Result<String, String> {
 }
 
 /// A host name as nodes.conf and the bus can hold it; the rules are those of Redis.
-pub(super) fn host_name(words: &[&str], _: &str) -> Result<String, String> {
-    let text = words.join(" ");
+pub(super) fn host_name(args: &[&str], _: &str) -> Result<String, String> {
+    let text = args.join(" ");
     if text.len() >= 256 {
         return Err("Hostnames must be less than 256 characters".into());
     }
@@ -306,8 +306,8 @@ pub(super) fn host_name(words: &[&str], _: &str) -> Result<String, String> {
 }
 
 /// `external-address`: a host and port that can be announced on the bus.
-pub(super) fn external_address(words: &[&str], _: &str) -> Result<String, String> {
-    let text = words.join(" ");
+pub(super) fn external_address(args: &[&str], _: &str) -> Result<String, String> {
+    let text = args.join(" ");
     let fits = text.len() < 256 && text.bytes().all(|byte| byte.is_ascii_graphic());
     if text.is_empty() || (fits && host_and_port(&text).is_some()) {
         return Ok(text);
@@ -316,8 +316,8 @@ pub(super) fn external_address(words: &[&str], _: &str) -> Result<String, String
 }
 
 /// `cluster-announce-human-nodename`, by the rules of Valkey.
-pub(super) fn human_name(words: &[&str], _: &str) -> Result<String, String> {
-    let text = words.join(" ");
+pub(super) fn human_name(args: &[&str], _: &str) -> Result<String, String> {
+    let text = args.join(" ");
     if text.len() >= 256 {
         return Err("Node names must be less than 256 characters".into());
     }
@@ -332,8 +332,8 @@ pub(super) fn human_name(words: &[&str], _: &str) -> Result<String, String> {
 }
 
 /// `holdfast-cluster-id`: 40 hexadecimal digits, or nothing.
-pub(super) fn cluster_id(words: &[&str], _: &str) -> Result<String, String> {
-    let text = words.concat().to_ascii_lowercase();
+pub(super) fn cluster_id(args: &[&str], _: &str) -> Result<String, String> {
+    let text = args.concat().to_ascii_lowercase();
     if text.is_empty() || (text.len() == 40 && text.bytes().all(|b| b.is_ascii_hexdigit())) {
         Ok(text)
     } else {
@@ -342,17 +342,14 @@ pub(super) fn cluster_id(words: &[&str], _: &str) -> Result<String, String> {
 }
 
 /// `shutdown-on-sigterm` and `shutdown-on-sigint`: SHUTDOWN options, in canonical order.
-pub(super) fn shutdown_options(words: &[&str], _: &str) -> Result<String, String> {
+pub(super) fn shutdown_options(args: &[&str], _: &str) -> Result<String, String> {
     const CHOICES: &[&str] = &["default", "save", "nosave", "now", "force"];
-    let words: Vec<String> = words
-        .iter()
-        .flat_map(|word| word.split_whitespace())
-        .map(str::to_ascii_lowercase)
-        .collect();
-    if words.is_empty() || words.iter().any(|word| !CHOICES.contains(&word.as_str())) {
+    let args: Vec<String> =
+        args.iter().flat_map(|arg| arg.split_whitespace()).map(str::to_ascii_lowercase).collect();
+    if args.is_empty() || args.iter().any(|arg| !CHOICES.contains(&arg.as_str())) {
         return Err(must_be_one_of(CHOICES));
     }
-    let said = |choice: &&str| words.iter().any(|word| word == choice);
+    let said = |choice: &&str| args.iter().any(|arg| arg == choice);
     if said(&"save") && said(&"nosave") {
         return Err("shutdown options can't contain both SAVE and NOSAVE".into());
     }
@@ -361,22 +358,21 @@ pub(super) fn shutdown_options(words: &[&str], _: &str) -> Result<String, String
 }
 
 /// `oom-score-adj-values`: three scores.
-pub(super) fn oom_scores(words: &[&str], _: &str) -> Result<String, String> {
-    let words: Vec<&str> = words.iter().flat_map(|word| word.split_whitespace()).collect();
-    if words.len() != 3 {
+pub(super) fn oom_scores(args: &[&str], _: &str) -> Result<String, String> {
+    let args: Vec<&str> = args.iter().flat_map(|arg| arg.split_whitespace()).collect();
+    if args.len() != 3 {
         return Err("wrong number of arguments".into());
     }
-    let in_range =
-        |word: &&str| word.parse().is_ok_and(|score: i32| (-2000..=2000).contains(&score));
-    if !words.iter().all(in_range) {
+    let in_range = |arg: &&str| arg.parse().is_ok_and(|score: i32| (-2000..=2000).contains(&score));
+    if !args.iter().all(in_range) {
         return Err("Invalid oom-score-adj-values, elements must be between -2000 and 2000.".into());
     }
-    Ok(words.join(" "))
+    Ok(args.join(" "))
 }
 
 /// `server_cpulist` and related directives: empty, or a list of CPUs.
-pub(super) fn processors(words: &[&str], _: &str) -> Result<String, String> {
-    let text = words.join(" ");
+pub(super) fn processors(args: &[&str], _: &str) -> Result<String, String> {
+    let text = args.join(" ");
     if !text.is_empty() {
         processor_numbers(&text)?;
     }
@@ -402,8 +398,8 @@ pub fn processor_numbers(list: &str) -> Result<Vec<usize>, String> {
 }
 
 /// `tls-protocols`: versions that rustls supports.
-pub(super) fn tls_protocols(words: &[&str], _: &str) -> Result<String, String> {
-    let versions: Vec<&str> = words.iter().flat_map(|word| word.split_whitespace()).collect();
+pub(super) fn tls_protocols(args: &[&str], _: &str) -> Result<String, String> {
+    let versions: Vec<&str> = args.iter().flat_map(|arg| arg.split_whitespace()).collect();
     for version in &versions {
         if !["tlsv1.2", "tlsv1.3"].contains(&version.to_ascii_lowercase().as_str()) {
             return Err(format!("'{version}' is not supported: choose TLSv1.2, TLSv1.3 or both"));
@@ -412,37 +408,37 @@ pub(super) fn tls_protocols(words: &[&str], _: &str) -> Result<String, String> {
     Ok(versions.join(" "))
 }
 
-fn unset(words: &[&str], why: &str) -> Result<String, String> {
-    if words.iter().all(|word| word.is_empty()) { Ok(String::new()) } else { Err(why.to_owned()) }
+fn unset(args: &[&str], why: &str) -> Result<String, String> {
+    if args.iter().all(|arg| arg.is_empty()) { Ok(String::new()) } else { Err(why.to_owned()) }
 }
 
 /// `tls-ciphers` and `tls-ciphersuites`: the weak ciphers that they would exclude do not exist
 /// here, and a setting that cannot be honoured is not silently accepted.
-pub(super) fn unset_ciphers(words: &[&str], _: &str) -> Result<String, String> {
+pub(super) fn unset_ciphers(args: &[&str], _: &str) -> Result<String, String> {
     unset(
-        words,
+        args,
         "cannot be configured: only AES-GCM and ChaCha20-Poly1305 with forward secrecy are \
          supported; remove the directive",
     )
 }
 
 /// `socket-mark-id`: ignoring a mark would let packets bypass the rules that depend on it.
-pub(super) fn no_socket_mark(words: &[&str], _: &str) -> Result<String, String> {
-    match words {
+pub(super) fn no_socket_mark(args: &[&str], _: &str) -> Result<String, String> {
+    match args {
         ["0"] => Ok("0".to_owned()),
         _ => Err("must be 0: socket marks are not supported".into()),
     }
 }
 
 /// `tls-dh-params-file`: there is no finite-field Diffie-Hellman.
-pub(super) fn unset_dh_params(words: &[&str], _: &str) -> Result<String, String> {
-    unset(words, "is not supported: key exchange always uses elliptic curves; remove the directive")
+pub(super) fn unset_dh_params(args: &[&str], _: &str) -> Result<String, String> {
+    unset(args, "is not supported: key exchange always uses elliptic curves; remove the directive")
 }
 
 /// `tls-key-file-pass`: encrypted private keys cannot be read.
-pub(super) fn unset_key_password(words: &[&str], _: &str) -> Result<String, String> {
+pub(super) fn unset_key_password(args: &[&str], _: &str) -> Result<String, String> {
     unset(
-        words,
+        args,
         "is not supported: provide a private key without a password, readable only by its owner",
     )
 }

@@ -75,7 +75,7 @@ pub fn run(args: &[String]) -> Option<ExitCode> {
         _ => return None,
     };
     let (options, files): (Vec<&String>, Vec<&String>) =
-        rest.iter().partition(|word| word.starts_with("--"));
+        rest.iter().partition(|arg| arg.starts_with("--"));
     let result = match (Options::parse(&options), &files[..]) {
         (Some(requested), [file]) => check(Path::new(file), requested),
         _ => Err(CheckError::Usage),
@@ -177,14 +177,14 @@ fn check_aof(path: &Path, requested: Options) -> Result<(String, bool), CheckErr
 fn salvage(path: &Path, writer: &mut Writer, sink: &mut dyn Write) -> io::Result<(u64, String)> {
     const READ_BYTES: usize = 256 << 10;
     let mut file = File::open(path)?;
-    let (mut reader, mut piece) = (Reader::new(limits()), vec![0; READ_BYTES]);
+    let (mut reader, mut chunk) = (Reader::new(limits()), vec![0; READ_BYTES]);
     let (mut keys, mut selected) = (0, None);
     loop {
         let item = match reader.next_item() {
             Ok(Some(item)) => item,
             Ok(None) => {
-                let count = file.read(&mut piece)?;
-                reader.feed(piece.get(..count).unwrap_or_default());
+                let count = file.read(&mut chunk)?;
+                reader.feed(chunk.get(..count).unwrap_or_default());
                 match reader.finish() {
                     Err(error) if count == 0 => return Ok((keys, error.to_string())),
                     _ => continue,

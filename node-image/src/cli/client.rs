@@ -91,10 +91,10 @@ fn talk(args: &[String]) -> Result<bool, CliError> {
     let by_read_port = args.first().is_some_and(|option| option == "--read-port");
     let args = args.get(usize::from(by_read_port)..).unwrap_or_default();
     let as_json = args.first().is_some_and(|option| option == "--json");
-    let (path, words) = match args.get(usize::from(as_json)..).unwrap_or_default() {
-        [option, path, words @ ..] if option == "--config" => (path.as_str(), words),
+    let (path, argv) = match args.get(usize::from(as_json)..).unwrap_or_default() {
+        [option, path, argv @ ..] if option == "--config" => (path.as_str(), argv),
         [option, ..] if option.starts_with("--") => return Err(CliError::Usage),
-        words => (CONFIG_FILE, words),
+        argv => (CONFIG_FILE, argv),
     };
     if !Path::new(path).exists() {
         return Err(CliError::NoConfig(path.to_owned()));
@@ -105,11 +105,11 @@ fn talk(args: &[String]) -> Result<bool, CliError> {
     }
     let config = super::read_config(&args)?;
     let mut nodes = Nodes::new(config, by_read_port)?;
-    if words.is_empty() {
+    if argv.is_empty() {
         return prompt(&mut nodes, as_json);
     }
-    let words: Vec<Vec<u8>> = words.iter().map(|word| word.clone().into_bytes()).collect();
-    say(&mut nodes, &words, as_json)
+    let argv: Vec<Vec<u8>> = argv.iter().map(|arg| arg.clone().into_bytes()).collect();
+    say(&mut nodes, &argv, as_json)
 }
 
 /// Reads commands until the end of the input. Any error fails the exit code in a script, but not at
@@ -125,19 +125,19 @@ fn prompt(nodes: &mut Nodes, as_json: bool) -> Result<bool, CliError> {
         if io::stdin().lock().read_until(b'\n', &mut line).map_err(CliError::Input)? == 0 {
             return Ok(is_fine || is_typed);
         }
-        let words = match split_words(line.trim_ascii()) {
-            Some(words) if words.is_empty() => continue,
-            Some(words) => words,
+        let args = match split_words(line.trim_ascii()) {
+            Some(args) if args.is_empty() => continue,
+            Some(args) => args,
             None => {
                 let _ = writeln!(io::stdout(), "Invalid argument(s)");
                 is_fine = false;
                 continue;
             }
         };
-        if is(&words, &["quit", "exit"]) {
+        if is(&args, &["quit", "exit"]) {
             return Ok(is_fine || is_typed);
         }
-        match say(nodes, &words, as_json) {
+        match say(nodes, &args, as_json) {
             Ok(went_well) => is_fine &= went_well,
             // The next command reconnects to the node or its replacement.
             Err(error) if is_typed => {
@@ -148,17 +148,17 @@ fn prompt(nodes: &mut Nodes, as_json: bool) -> Result<bool, CliError> {
     }
 }
 
-fn is(words: &[Vec<u8>], names: &[&str]) -> bool {
-    let first = words.first().map(Vec::as_slice).unwrap_or_default();
+fn is(args: &[Vec<u8>], names: &[&str]) -> bool {
+    let first = args.first().map(Vec::as_slice).unwrap_or_default();
     names.iter().any(|name| first.eq_ignore_ascii_case(name.as_bytes()))
 }
 
 /// Sends one command and prints what comes back.
-fn say(nodes: &mut Nodes, words: &[Vec<u8>], as_json: bool) -> Result<bool, CliError> {
-    let reply = nodes.ask(words)?;
+fn say(nodes: &mut Nodes, args: &[Vec<u8>], as_json: bool) -> Result<bool, CliError> {
+    let reply = nodes.ask(args)?;
     let printed = print(&reply, as_json);
     // After these commands the node pushes messages until this program is stopped.
-    if is(words, &["monitor", "subscribe", "psubscribe", "ssubscribe"])
+    if is(args, &["monitor", "subscribe", "psubscribe", "ssubscribe"])
         && !matches!(reply, Value::Error(_))
     {
         let mut is_read = printed.is_ok();
@@ -202,8 +202,8 @@ impl Connection {
         }
     }
 
-    fn ask(&mut self, at: &str, words: &[Vec<u8>]) -> Result<Value, CliError> {
-        self.0.send(&encode(words)).map_err(|error| CliError::Broken(at.to_owned(), error))?;
+    fn ask(&mut self, at: &str, args: &[Vec<u8>]) -> Result<Value, CliError> {
+        self.0.send(&encode(args)).map_err(|error| CliError::Broken(at.to_owned(), error))?;
         self.reply(at)
     }
 }
@@ -252,24 +252,24 @@ impl Nodes {
     }
 
     /// Sends a command, following redirects.
-    fn ask(&mut self, words: &[Vec<u8>]) -> Result<Value, CliError> {
+    fn ask(&mut self, args: &[Vec<u8>]) -> Result<Value, CliError> {
         for _ in 0..REDIRECTIONS_MAX {
-            let reply = self.ask_one(words)?;
+            let reply = self.ask_one(args)?;
             let Value::Error(text) = &reply else { return Ok(reply) };
             let text = String::from_utf8_lossy(text).into_owned();
-            let [kind @ ("MOVED" | "ASK"), _, place] = text.split(' ').collect::<Vec<_>>()[..]
+            let [kind @ ("MOVED" | "ASK"), _, address] = text.split(' ').collect::<Vec<_>>()[..]
             else {
                 return Ok(reply);
             };
             // An empty host means the host that sent the redirect.
-            let place = match (place.strip_prefix(':'), self.at.rsplit_once(':')) {
+            let address = match (address.strip_prefix(':'), self.at.rsplit_once(':')) {
                 (Some(port), Some((host, _))) => format!("{host}:{port}"),
-                _ => place.to_owned(),
+                _ => address.to_owned(),
             };
             if io::stdout().is_terminal() {
-                println!("-> Redirected to {place}");
+                println!("-> Redirected to {address}");
             }
-            self.at = place;
+            self.at = address;
             if kind == "ASK" {
                 self.ask_one(&[b"ASKING".to_vec()])?;
             }
@@ -277,7 +277,7 @@ impl Nodes {
         Err(CliError::Astray)
     }
 
-    fn ask_one(&mut self, words: &[Vec<u8>]) -> Result<Value, CliError> {
+    fn ask_one(&mut self, args: &[Vec<u8>]) -> Result<Value, CliError> {
         let at = self.at.clone();
         if !self.open.contains_key(&at) {
             let connection = self.connect(&at);
@@ -286,7 +286,7 @@ impl Nodes {
             self.open.insert(at.clone(), connection);
         }
         let Some(connection) = self.open.get_mut(&at) else { return Err(CliError::Astray) };
-        let reply = connection.ask(&at, words);
+        let reply = connection.ask(&at, args);
         if reply.is_err() {
             self.open.remove(&at);
             self.at.clone_from(&self.own);
@@ -322,8 +322,8 @@ impl Nodes {
         };
         let mut connection = Connection(Client::new(transport, 256 * 1024));
         if !self.password.is_empty() {
-            let words = [b"AUTH".to_vec(), self.password.clone().into_bytes()];
-            if let Value::Error(text) = connection.ask(at, &words)? {
+            let args = [b"AUTH".to_vec(), self.password.clone().into_bytes()];
+            if let Value::Error(text) = connection.ask(at, &args)? {
                 let why = String::from_utf8_lossy(&text).into_owned();
                 return Err(CliError::Refused(at.to_owned(), why));
             }

@@ -211,7 +211,7 @@ impl ControlConnections {
 
     /// Returns the next command of a connection that is not busy. AUTH, a FENCE that needs no write
     /// and rejected requests are answered here.
-    pub(crate) fn next_order(&mut self, number: u64) -> Option<ControlCommand> {
+    pub(crate) fn next_command(&mut self, number: u64) -> Option<ControlCommand> {
         loop {
             let connection = self.connections.get_mut(&number)?;
             if connection.busy || connection.ending {
@@ -228,15 +228,15 @@ impl ControlConnections {
             if request.is_empty() {
                 continue;
             }
-            let words: Vec<&[u8]> = request.iter().map(Vec::as_slice).collect();
-            match self.understand(number, &words) {
-                Ok(Some(order)) => {
+            let args: Vec<&[u8]> = request.iter().map(Vec::as_slice).collect();
+            match self.understand(number, &args) {
+                Ok(Some(command)) => {
                     let connection = self.connections.get_mut(&number)?;
                     connection.busy = true;
-                    if let ControlCommand::Fence(token) = order {
+                    if let ControlCommand::Fence(token) = command {
                         connection.fencing = Some(token);
                     }
-                    return Some(order);
+                    return Some(command);
                 }
                 Ok(None) => self.answer(number, Ok(Box::new(ReplyBuf::ok))),
                 Err(error) => self.answer(number, Err(error)),
@@ -248,9 +248,9 @@ impl ControlConnections {
     fn understand(
         &mut self,
         number: u64,
-        words: &[&[u8]],
+        args: &[&[u8]],
     ) -> Result<Option<ControlCommand>, CommandError> {
-        let said = request::parse(words)?;
+        let said = request::parse(args)?;
         let authenticated = self.connections.get(&number).is_some_and(|c| c.authenticated);
         if !authenticated && !matches!(said, ControlRequest::Auth { .. }) {
             return Err(CommandError::new("NOAUTH Authentication required."));
@@ -258,12 +258,12 @@ impl ControlConnections {
         match said {
             ControlRequest::Auth { user, password } => self.authenticate(number, user, password),
             ControlRequest::Fence(token) => self.take_fence(number, token),
-            ControlRequest::Order(order) => {
+            ControlRequest::Command(command) => {
                 let fence = self.connections.get(&number).map_or(0, |c| c.fence);
-                if order.changes_something() && fence < self.fence {
+                if command.changes_something() && fence < self.fence {
                     return Err(self.fenced());
                 }
-                Ok(Some(order))
+                Ok(Some(command))
             }
         }
     }
@@ -360,12 +360,12 @@ impl Connection {
         let inbox = &mut self.stream.inbox;
         let (request, end) = match self.parser.next(inbox, 0, &limits)? {
             Step::Incomplete => return Ok(None),
-            Step::Inline { words, end } => (words, end),
+            Step::Inline { words: args, end } => (args, end),
             Step::Request { end } => {
-                let word = |range: &std::ops::Range<usize>| {
+                let arg = |range: &std::ops::Range<usize>| {
                     inbox.get(range.clone()).unwrap_or_default().to_vec()
                 };
-                (self.parser.args().iter().map(word).collect(), end)
+                (self.parser.args().iter().map(arg).collect(), end)
             }
         };
         inbox.drain(..end.min(inbox.len()));

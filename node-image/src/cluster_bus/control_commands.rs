@@ -22,12 +22,12 @@ impl Bus {
     /// Executes a connection's next command, if it has one and is not busy. After an immediate
     /// reply, this is called again for the following command.
     pub(super) fn read_on(&mut self, connection: u64) {
-        let Some(order) = self.controls.next_order(connection) else { return };
+        let Some(request) = self.controls.next_command(connection) else { return };
         let asker = Asker::Control(connection);
-        if order.moves_slots() && self.shared.config.load().client_mode() != ClientMode::Cluster {
+        if request.moves_slots() && self.shared.config.load().client_mode() != ClientMode::Cluster {
             return self.reply(asker, Err(CommandError::text(format!("ERR {SLOTS_ARE_FIXED}"))));
         }
-        match order {
+        match request {
             ControlCommand::Ping => {
                 self.reply(asker, Ok(Box::new(|out: &mut ReplyBuf| out.simple("PONG"))));
             }
@@ -56,7 +56,7 @@ impl Bus {
                 let started = self.jobs.move_keys(slots, target);
                 self.reply(asker, started.map(|()| Box::new(ReplyBuf::ok) as _));
             }
-            ControlCommand::Migration(order) => self.order_migration(asker, order),
+            ControlCommand::Migration(request) => self.request_migration(asker, request),
         }
     }
 }

@@ -90,8 +90,8 @@ impl Bus {
 
     /// Runs one iteration: waits for events and handles them.
     pub(super) fn turn(&mut self, ready: &mut mio::Events) {
-        let patience = self.patience();
-        if let Err(error) = self.poll.poll(ready, Some(patience))
+        let timeout = self.timeout();
+        if let Err(error) = self.poll.poll(ready, Some(timeout))
             && error.kind() != std::io::ErrorKind::Interrupted
         {
             tracing::error!("The cluster bus failed to poll its sockets: {error}.");
@@ -157,7 +157,7 @@ impl Bus {
         }
     }
 
-    fn patience(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         if self.links.has_unfinished() || !self.events.is_empty() || self.published.has_more() {
             return Duration::ZERO;
         }
@@ -183,7 +183,7 @@ impl Bus {
     fn on_message(&mut self, message: ToBus) {
         match message {
             ToBus::Command { asker, command, facts } => self.command(asker, command, facts),
-            ToBus::Migration(asker, order) => self.order_migration(asker, order),
+            ToBus::Migration(asker, request) => self.request_migration(asker, request),
             ToBus::Import(job) => {
                 self.jobs.note_import(job);
                 self.view_is_old = true;

@@ -126,8 +126,8 @@ impl Bus {
         }
     }
 
-    pub(super) fn order_migration(&mut self, asker: Asker, order: migration::MigrationCommand) {
-        let reply = self.jobs.take_order(order, self.node.routing(), self.now_ms);
+    pub(super) fn request_migration(&mut self, asker: Asker, command: migration::MigrationCommand) {
+        let reply = self.jobs.take_command(command, self.node.routing(), self.now_ms);
         self.view_is_old = true;
         self.reply(asker, reply);
     }

@@ -24,8 +24,8 @@ fn setuser(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         Some(user) => User::clone(user),
         None => User::new(name, all_channels),
     };
-    let words = args.get(3..).unwrap_or_default();
-    let rules = acl::joined_selectors(words).map_err(|opened_by| {
+    let argv = args.get(3..).unwrap_or_default();
+    let rules = acl::joined_selectors(argv).map_err(|opened_by| {
         CommandError::text(format!(
             "ERR Unmatched parenthesis in acl selector starting at '{}'.",
             String::from_utf8_lossy(&opened_by)

@@ -354,8 +354,8 @@ fn setinfo(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 
 fn on_or_off(arg: Option<&&[u8]>) -> Result<bool, CommandError> {
     match arg {
-        Some(word) if word.eq_ignore_ascii_case(b"on") => Ok(true),
-        Some(word) if word.eq_ignore_ascii_case(b"off") => Ok(false),
+        Some(keyword) if keyword.eq_ignore_ascii_case(b"on") => Ok(true),
+        Some(keyword) if keyword.eq_ignore_ascii_case(b"off") => Ok(false),
         _ => Err(CommandError::SYNTAX),
     }
 }
@@ -380,10 +380,10 @@ fn no_touch(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> 
 }
 
 fn reply_mode(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
-    let mode = match args.get(2).map(|word| word.to_ascii_lowercase()) {
-        Some(word) if word == b"on" => ReplyMode::On,
-        Some(word) if word == b"off" => ReplyMode::Off,
-        Some(word) if word == b"skip" => ReplyMode::SkipNext,
+    let mode = match args.get(2).map(|arg| arg.to_ascii_lowercase()) {
+        Some(arg) if arg == b"on" => ReplyMode::On,
+        Some(arg) if arg == b"off" => ReplyMode::Off,
+        Some(arg) if arg == b"skip" => ReplyMode::SkipNext,
         _ => return Err(CommandError::SYNTAX),
     };
     let client = me(ctx)?;
@@ -396,10 +396,10 @@ fn reply_mode(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError
 }
 
 fn pause(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
-    let stops = match args.get(3).map(|word| word.to_ascii_lowercase()) {
+    let stops = match args.get(3).map(|keyword| keyword.to_ascii_lowercase()) {
         None => PauseMode::All,
-        Some(word) if word == b"all" => PauseMode::All,
-        Some(word) if word == b"write" => PauseMode::Writes,
+        Some(keyword) if keyword == b"all" => PauseMode::All,
+        Some(keyword) if keyword == b"write" => PauseMode::Writes,
         Some(_) => {
             return Err(CommandError::new("ERR CLIENT PAUSE mode must be WRITE or ALL"));
         }
@@ -427,10 +427,10 @@ fn unpause(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
 }
 
 fn unblock(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
-    let with_error = match args.get(3).map(|word| word.to_ascii_lowercase()) {
+    let with_error = match args.get(3).map(|keyword| keyword.to_ascii_lowercase()) {
         None => false,
-        Some(word) if word == b"timeout" => false,
-        Some(word) if word == b"error" => true,
+        Some(keyword) if keyword == b"timeout" => false,
+        Some(keyword) if keyword == b"error" => true,
         Some(_) => {
             return Err(CommandError::new("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"));
         }

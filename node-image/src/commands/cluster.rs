@@ -294,10 +294,10 @@ pub(super) fn ask_bus(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Comm
 /// MIGRATESLOTS, GETSLOTMIGRATIONS, CANCELSLOTMIGRATIONS.
 fn migrate_slots(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     must_be_cluster(ctx)?;
-    let order = migration::MigrationCommand::parse(args.get(1..).unwrap_or_default());
-    let order = order.ok_or(CommandError::SYNTAX)?.map_err(CommandError::text)?;
+    let command = migration::MigrationCommand::parse(args.get(1..).unwrap_or_default());
+    let command = command.ok_or(CommandError::SYNTAX)?.map_err(CommandError::text)?;
     let token = ctx.promise();
-    ctx.core.to_bus.send(ToBus::Migration(Asker::Client(token), order));
+    ctx.core.to_bus.send(ToBus::Migration(Asker::Client(token), command));
     Ok(Outcome::Promised(token))
 }
 
@@ -351,7 +351,7 @@ fn flush_slot(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError
     let slot = slot.ok_or(CommandError::new("ERR Invalid or out of range slot"))?;
     match args.get(3..).unwrap_or_default() {
         [] => {}
-        [word] if word.eq_ignore_ascii_case(b"async") || word.eq_ignore_ascii_case(b"sync") => {}
+        [arg] if arg.eq_ignore_ascii_case(b"async") || arg.eq_ignore_ascii_case(b"sync") => {}
         _ => return Err(CommandError::SYNTAX),
     }
     if ctx.core.migrations.exports.closes(slot) {

@@ -232,12 +232,12 @@ fn write_key_spec(reply: &mut ReplyBuf, spec: &KeySpec) {
             reply.bulk_str("unknown");
             write_numbers(reply, &[]);
         }
-        Begin::Keyword(word, from) => {
+        Begin::Keyword(keyword, from) => {
             reply.bulk_str("keyword");
             reply.bulk_str("spec");
             reply.map(2);
             reply.bulk_str("keyword");
-            reply.bulk_str(word);
+            reply.bulk_str(keyword);
             reply.bulk_str("startfrom");
             reply.integer(i64::from(from));
         }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use holdfast_store::number::parse_i64;
 
-use super::parse::is_word;
+use super::parse::is_keyword;
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::engine::core::Core;
 use crate::engine::stats::command_log::Large;
@@ -71,7 +71,7 @@ fn kind_of(arg: &[u8]) -> Result<Option<Large>, CommandError> {
         ("large-request", Some(Large::Request)),
         ("large-reply", Some(Large::Reply)),
     ];
-    let found = kinds.into_iter().find(|(word, _)| is_word(arg, word));
+    let found = kinds.into_iter().find(|(keyword, _)| is_keyword(arg, keyword));
     found.map(|(_, kind)| kind).ok_or(CommandError::new(
         "ERR type should be one of the following: slow, large-request, large-reply",
     ))

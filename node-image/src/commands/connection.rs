@@ -186,19 +186,19 @@ fn parse_hello<'a>(args: &[&'a [u8]]) -> Result<Hello<'a>, CommandError> {
     loop {
         match rest {
             [] => return Ok(hello),
-            [word, user, password, others @ ..] if word.eq_ignore_ascii_case(b"auth") => {
+            [arg, user, password, others @ ..] if arg.eq_ignore_ascii_case(b"auth") => {
                 hello.credentials = Some((user, password));
                 rest = others;
             }
-            [word, name, others @ ..] if word.eq_ignore_ascii_case(b"setname") => {
+            [arg, name, others @ ..] if arg.eq_ignore_ascii_case(b"setname") => {
                 super::client::check_name(name)?;
                 hello.name = Some(name);
                 rest = others;
             }
-            [word, ..] => {
-                let word = String::from_utf8_lossy(word);
+            [arg, ..] => {
+                let arg = String::from_utf8_lossy(arg);
                 return Err(CommandError::text(format!(
-                    "ERR Syntax error in HELLO option '{word}'"
+                    "ERR Syntax error in HELLO option '{arg}'"
                 )));
             }
         }

@@ -81,8 +81,8 @@ impl Digest {
 
     /// Adds a part whose order does not matter.
     fn add(&mut self, part: &[u8]) {
-        for (place, byte) in self.0.iter_mut().zip(Sha1::digest(part)) {
-            *place ^= byte;
+        for (cell, byte) in self.0.iter_mut().zip(Sha1::digest(part)) {
+            *cell ^= byte;
         }
     }
 

@@ -4,7 +4,7 @@
 
 use holdfast_store::number::IntText;
 
-use super::parse::{integer, is_word};
+use super::parse::{integer, is_keyword};
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec};
 use crate::config::Name;
 use crate::engine::dispatch::spec::KeyUse;
@@ -146,13 +146,13 @@ impl Conditions {
     pub(super) fn parse(args: &[&[u8]]) -> Result<Self, CommandError> {
         let mut conditions = Self::default();
         for arg in args {
-            if is_word(arg, "NX") {
+            if is_keyword(arg, "NX") {
                 conditions.only_new = true;
-            } else if is_word(arg, "XX") {
+            } else if is_keyword(arg, "XX") {
                 conditions.only_old = true;
-            } else if is_word(arg, "GT") {
+            } else if is_keyword(arg, "GT") {
                 conditions.only_later = true;
-            } else if is_word(arg, "LT") {
+            } else if is_keyword(arg, "LT") {
                 conditions.only_earlier = true;
             } else {
                 let text = String::from_utf8_lossy(arg);
@@ -222,7 +222,7 @@ fn pexpireat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 }
 
 /// Replies -2 for a missing key, -1 for a key without expiry, and otherwise `shown(expiry)`.
-fn tell(ctx: &mut Ctx<'_>, key: &[u8], shown: impl Fn(i64) -> i64) -> CommandResult {
+fn reply_expiry(ctx: &mut Ctx<'_>, key: &[u8], shown: impl Fn(i64) -> i64) -> CommandResult {
     ctx.keys().shows(key);
     let answer = match ctx.keys().expiry_ms(key) {
         None => -2,
@@ -241,23 +241,23 @@ pub(super) fn seconds(milliseconds: i64) -> i64 {
 /// `TTL key`
 fn ttl(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let now_ms = ctx.now_ms;
-    tell(ctx, args[1], |at_ms| seconds(at_ms.saturating_sub(now_ms).max(0)))
+    reply_expiry(ctx, args[1], |at_ms| seconds(at_ms.saturating_sub(now_ms).max(0)))
 }
 
 /// `PTTL key`
 fn pttl(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let now_ms = ctx.now_ms;
-    tell(ctx, args[1], |at_ms| at_ms.saturating_sub(now_ms).max(0))
+    reply_expiry(ctx, args[1], |at_ms| at_ms.saturating_sub(now_ms).max(0))
 }
 
 /// `EXPIRETIME key`
 fn expiretime(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    tell(ctx, args[1], seconds)
+    reply_expiry(ctx, args[1], seconds)
 }
 
 /// `PEXPIRETIME key`
 fn pexpiretime(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    tell(ctx, args[1], |at_ms| at_ms)
+    reply_expiry(ctx, args[1], |at_ms| at_ms)
 }
 
 /// `PERSIST key`

@@ -209,8 +209,8 @@ fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     Ok(Outcome::Done)
 }
 
-fn unknown(what: &str, word: &[u8]) -> CommandError {
-    CommandError::text(format!("ERR {what} {}", String::from_utf8_lossy(word)))
+fn unknown(what: &str, arg: &[u8]) -> CommandError {
+    CommandError::text(format!("ERR {what} {}", String::from_utf8_lossy(arg)))
 }
 
 /// The error for an extra argument.
@@ -236,8 +236,7 @@ fn flush(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     may_change(ctx)?;
     match args {
         [_, _] => {}
-        [_, _, word]
-            if word.eq_ignore_ascii_case(b"sync") || word.eq_ignore_ascii_case(b"async") => {}
+        [_, _, arg] if arg.eq_ignore_ascii_case(b"sync") || arg.eq_ignore_ascii_case(b"async") => {}
         [_, _, _] => {
             return Err(CommandError::new("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
         }
@@ -260,9 +259,9 @@ fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     may_change(ctx)?;
     let existing = match args.get(3..).unwrap_or_default() {
         [] => Existing::Keep,
-        [word] if word.eq_ignore_ascii_case(b"append") => Existing::Keep,
-        [word] if word.eq_ignore_ascii_case(b"replace") => Existing::Replace,
-        [word] if word.eq_ignore_ascii_case(b"flush") => Existing::Flush,
+        [arg] if arg.eq_ignore_ascii_case(b"append") => Existing::Keep,
+        [arg] if arg.eq_ignore_ascii_case(b"replace") => Existing::Replace,
+        [arg] if arg.eq_ignore_ascii_case(b"flush") => Existing::Flush,
         [_] => {
             return Err(CommandError::new(
                 "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
@@ -297,16 +296,16 @@ fn uses_server_table(source: &[u8]) -> bool {
 
 fn list(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let (mut pattern, mut with_code) = (None, false);
-    let mut words = args.get(2..).unwrap_or_default().iter();
-    while let Some(word) = words.next() {
-        if !with_code && word.eq_ignore_ascii_case(b"withcode") {
+    let mut argv = args.get(2..).unwrap_or_default().iter();
+    while let Some(arg) = argv.next() {
+        if !with_code && arg.eq_ignore_ascii_case(b"withcode") {
             with_code = true;
-        } else if pattern.is_none() && word.eq_ignore_ascii_case(b"libraryname") {
-            let given = words.next();
+        } else if pattern.is_none() && arg.eq_ignore_ascii_case(b"libraryname") {
+            let given = argv.next();
             pattern =
                 Some(given.ok_or(CommandError::new("ERR library name argument was not given"))?);
         } else {
-            return Err(unknown("Unknown argument", word));
+            return Err(unknown("Unknown argument", arg));
         }
     }
     let fits =
@@ -362,7 +361,7 @@ fn stats(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
             reply.bulk_str(&running.name);
             reply.bulk_str("command");
             reply.array(running.request.len());
-            running.request.iter().for_each(|word| reply.bulk(word));
+            running.request.iter().for_each(|arg| reply.bulk(arg));
             reply.bulk_str("duration_ms");
             reply.integer(running.began.elapsed().as_millis() as i64);
         }

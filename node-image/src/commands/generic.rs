@@ -9,7 +9,7 @@ mod sort;
 use super::{Categories, Command, Flags, Group, KeySpec};
 use crate::engine::dispatch::spec::KeyUse;
 
-pub(super) use scan::{ScanOptions, look_at_keys};
+pub(super) use scan::{ScanOptions, inspect_keys};
 
 /// The commands of this file.
 pub const COMMANDS: &[Command] = &[

@@ -7,10 +7,10 @@ mod search;
 use super::{Command, Flags, Group, KeySpec};
 use crate::engine::dispatch::spec::{Begin, Find, KeyUse};
 
-/// The destination key of a search: it follows the keyword `word`, searched from argument `from`.
-const fn store_key(word: &'static str, from: i32) -> KeySpec {
+/// The destination key of a search: it follows `keyword`, searched from argument `from`.
+const fn store_key(keyword: &'static str, from: i32) -> KeySpec {
     KeySpec {
-        begin: Begin::Keyword(word, from),
+        begin: Begin::Keyword(keyword, from),
         find: Find::Range { last: 0, step: 1, limit: 0 },
         usage: KeyUse::Overwrite,
     }
@@ -155,8 +155,8 @@ fn find_keys<const FROM: usize>(args: &[&[u8]], visit: &mut dyn FnMut(usize, Key
         return false;
     }
     let (mut options, mut destination) = (args.iter().enumerate().skip(FROM), None);
-    while let Some((_, word)) = options.next() {
-        if word.eq_ignore_ascii_case(b"store") || word.eq_ignore_ascii_case(b"storedist") {
+    while let Some((_, keyword)) = options.next() {
+        if keyword.eq_ignore_ascii_case(b"store") || keyword.eq_ignore_ascii_case(b"storedist") {
             destination = options.next().or(destination);
         }
     }

@@ -176,9 +176,9 @@ const SUBCOMMANDS: &[Command] = &[
 fn command_clock(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let latency = &mut ctx.core.latency;
     (latency.counts_work, latency.counts_turns) = match args.get(2).copied().unwrap_or_default() {
-        word if word.eq_ignore_ascii_case(b"work") => (true, false),
-        word if word.eq_ignore_ascii_case(b"turns") => (false, true),
-        word if word.eq_ignore_ascii_case(b"wall") => (false, false),
+        arg if arg.eq_ignore_ascii_case(b"work") => (true, false),
+        arg if arg.eq_ignore_ascii_case(b"turns") => (false, true),
+        arg if arg.eq_ignore_ascii_case(b"wall") => (false, false),
         _ => return Err(CommandError::SYNTAX),
     };
     ctx.reply.ok();
@@ -189,7 +189,7 @@ fn command_clock(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandEr
 /// no name.
 fn take_in(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let (args, name) = match args {
-        [args @ .., word, name] if word.eq_ignore_ascii_case(b"job") => (args, Some(*name)),
+        [args @ .., arg, name] if arg.eq_ignore_ascii_case(b"job") => (args, Some(*name)),
         args => (args, None),
     };
     let name = name.and_then(|name| NodeId::from_ascii(name).ok());
@@ -208,8 +208,8 @@ fn feed(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 
 /// `HOLDFAST RESUME job`.
 fn resume(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
-    let place = import::resume(ctx.core, ctx.client, args.get(2).copied().unwrap_or_default())?;
-    ctx.reply.bulk(place.to_string().as_bytes());
+    let position = import::resume(ctx.core, ctx.client, args.get(2).copied().unwrap_or_default())?;
+    ctx.reply.bulk(position.to_string().as_bytes());
     Ok(Outcome::Done)
 }
 

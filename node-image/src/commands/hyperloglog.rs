@@ -86,13 +86,13 @@ impl From<Corrupt> for CommandError {
 fn read<R>(
     ctx: &mut Ctx<'_>,
     key: &[u8],
-    look: impl FnOnce(&[u8]) -> R,
+    inspect: impl FnOnce(&[u8]) -> R,
 ) -> Result<Option<R>, CommandError> {
     let mut keys = ctx.keys();
     let Some(string) = keys.string(key)? else { return Ok(None) };
     let text = string.text();
     hll::check(&text).map_err(|_| NOT_ONE)?;
-    Ok(Some(look(&text)))
+    Ok(Some(inspect(&text)))
 }
 
 /// Modifies an existing, already validated HyperLogLog.
@@ -210,8 +210,8 @@ fn pfmerge(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `PFDEBUG GETREG | DECODE | ENCODING | TODENSE key`
 fn pfdebug(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let (word, key) = (args[1], args[2]);
-    if word.eq_ignore_ascii_case(b"simd") {
+    let (arg, key) = (args[1], args[2]);
+    if arg.eq_ignore_ascii_case(b"simd") {
         // There is no separate SIMD implementation to turn on.
         ctx.reply.simple("disabled");
         return DONE;
@@ -219,7 +219,7 @@ fn pfdebug(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let Some(sparse) = read(ctx, key, hll::is_sparse)? else {
         return Err(CommandError::new("ERR The specified key does not exist"));
     };
-    match word.to_ascii_lowercase().as_slice() {
+    match arg.to_ascii_lowercase().as_slice() {
         b"getreg" => {
             make_dense(ctx, key, sparse)?;
             let mut registers = [0; REGISTERS];
@@ -240,8 +240,8 @@ fn pfdebug(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             ctx.reply.integer(i64::from(sparse));
         }
         _ => {
-            let word = String::from_utf8_lossy(word);
-            return Err(CommandError::text(format!("ERR Unknown PFDEBUG subcommand '{word}'")));
+            let arg = String::from_utf8_lossy(arg);
+            return Err(CommandError::text(format!("ERR Unknown PFDEBUG subcommand '{arg}'")));
         }
     }
     DONE

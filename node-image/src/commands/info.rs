@@ -68,7 +68,7 @@ const SECTIONS: &[Section] = &[
 
 fn info(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let asked = args.get(1..).unwrap_or_default();
-    let is_asked = |name: &str| asked.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
+    let is_asked = |name: &str| asked.iter().any(|arg| arg.eq_ignore_ascii_case(name.as_bytes()));
     let by_default = asked.is_empty() || is_asked("default");
     let (all, everything) = (is_asked("all"), is_asked("everything"));
     let wanted = |section: &Section| {
@@ -186,7 +186,7 @@ pub(super) fn human(bytes: u64) -> String {
 fn processor_times(file: &str) -> [f64; 4] {
     let stat = std::fs::read_to_string(file).unwrap_or_default();
     let behind_name = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
-    let ticks = behind_name.split_whitespace().skip(11).filter_map(|word| word.parse::<f64>().ok());
+    let ticks = behind_name.split_whitespace().skip(11).filter_map(|arg| arg.parse::<f64>().ok());
     let mut seconds = [0.0; 4];
     seconds.iter_mut().zip(ticks).for_each(|(seconds, ticks)| *seconds = ticks / 100.0);
     seconds
@@ -237,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_shown_with_two_places() {
+    fn bytes_are_shown_with_two_decimals() {
         assert_eq!(human(512), "512B");
         assert_eq!(human(1536), "1.50K");
         assert_eq!(human(3 << 30), "3.00G");

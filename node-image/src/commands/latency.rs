@@ -171,9 +171,9 @@ fn histogram(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError>
 /// The command, or all subcommands of the container, that a name such as `set`, `client` or
 /// `client|id` means.
 fn commands_of(name: &[u8]) -> Vec<&'static Command> {
-    let mut words = name.splitn(2, |byte| *byte == b'|');
-    let Some(command) = words.next().and_then(table::find) else { return Vec::new() };
-    match words.next() {
+    let mut args = name.splitn(2, |byte| *byte == b'|');
+    let Some(command) = args.next().and_then(table::find) else { return Vec::new() };
+    match args.next() {
         Some(sub) => command_table::find_subcommand(command, sub).into_iter().collect(),
         None if command.subcommands.is_empty() => vec![command],
         None => command.subcommands.iter().collect(),

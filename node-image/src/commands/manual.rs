@@ -106,9 +106,9 @@ fn read(text: &'static str, mut complain: impl FnMut(String)) -> Pages {
 }
 
 fn add_fact(page: &mut Page, fact: &'static str) -> bool {
-    let (word, rest) = fact.split_once(' ').unwrap_or((fact, ""));
+    let (keyword, rest) = fact.split_once(' ').unwrap_or((fact, ""));
     let versioned = rest.split_once(' ');
-    match (word, versioned) {
+    match (keyword, versioned) {
         ("tip", None) => page.tips.push(rest),
         ("internal", None) => page.internal = true,
         ("history", Some(change)) => page.history.push(change),

@@ -157,8 +157,8 @@ fn stats(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
 
 /// `MEMORY DOCTOR`
 fn doctor(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
-    let words = advice(&Figures::read(ctx.core));
-    ctx.reply.verbatim(*b"txt", words.as_bytes());
+    let text = advice(&Figures::read(ctx.core));
+    ctx.reply.verbatim(*b"txt", text.as_bytes());
     Ok(Outcome::Done)
 }
 
@@ -167,35 +167,35 @@ fn advice(figures: &Figures) -> String {
     if total < TELLING_BYTES_MIN {
         return "The dataset is too small for a memory diagnosis.".to_owned();
     }
-    let mut words = Vec::new();
+    let mut text = Vec::new();
     if Figures::ratio(figures.peak, total) > ODD_RATIO {
-        words.push(format!(
+        text.push(format!(
             "Peak memory use was {} bytes, well above the current use. The process may still hold \
              some of that memory.",
             figures.peak
         ));
     }
     if Figures::ratio(figures.resident, total) > ODD_RATIO {
-        words.push(format!(
+        text.push(format!(
             "The process holds {} bytes, much more than the {total} in use. Memory is fragmented \
              (set `activedefrag yes`), or was used by an operation that has finished.",
             figures.resident
         ));
     }
     if figures.largest_client > ODD_CLIENT_BYTES {
-        words.push(format!(
+        text.push(format!(
             "A client's buffers hold {} bytes; run CLIENT LIST to find it.",
             figures.largest_client
         ));
     }
-    if words.is_empty() { "No memory issues were found.".to_owned() } else { words.join("\n") }
+    if text.is_empty() { "No memory issues were found.".to_owned() } else { text.join("\n") }
 }
 
 /// `MEMORY PURGE`: frees deleted values at once instead of incrementally, and releases the unused
 /// capacity of client and log buffers. Free pages are returned to the kernel.
 fn purge(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
-    const PIECES: usize = 10_000;
-    while ctx.core.store.reclaim(PIECES) {}
+    const CHUNKS: usize = 10_000;
+    while ctx.core.store.reclaim(CHUNKS) {}
     ctx.core.give_back_buffers();
     ctx.core.scripts.collect_garbage();
     ctx.core.functions.collect_garbage();
@@ -211,9 +211,9 @@ fn malloc_stats(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError>
         "The allocator is mimalloc; its internal statistics are not collected.\ncounted by the \
          node: {counted} bytes\n"
     );
-    for word in ["Rss:", "Pss:", "Private_Dirty:", "Anonymous:", "AnonHugePages:", "Swap:"] {
-        let bytes = kernel_bytes("/proc/self/smaps_rollup", word);
-        text.push_str(&format!("kernel, {} {bytes} bytes\n", word.to_lowercase()));
+    for arg in ["Rss:", "Pss:", "Private_Dirty:", "Anonymous:", "AnonHugePages:", "Swap:"] {
+        let bytes = kernel_bytes("/proc/self/smaps_rollup", arg);
+        text.push_str(&format!("kernel, {} {bytes} bytes\n", arg.to_lowercase()));
     }
     ctx.reply.verbatim(*b"txt", text.as_bytes());
     Ok(Outcome::Done)
@@ -222,7 +222,7 @@ fn malloc_stats(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError>
 fn usage(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     match args.get(3..).unwrap_or_default() {
         [] => {}
-        [word, count] if word.eq_ignore_ascii_case(b"samples") => {
+        [arg, count] if arg.eq_ignore_ascii_case(b"samples") => {
             // Sizes are tracked as values change, so SAMPLES has no effect.
             let count = parse_i64(count).ok_or(CommandError::NOT_AN_INTEGER)?;
             if count < 0 {

@@ -97,18 +97,18 @@ fn migrate(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     Ok(Outcome::Promised(token))
 }
 
-fn number(word: &[u8]) -> Result<i64, CommandError> {
-    let text = std::str::from_utf8(word).ok();
+fn number(arg: &[u8]) -> Result<i64, CommandError> {
+    let text = std::str::from_utf8(arg).ok();
     text.and_then(|text| text.parse().ok()).ok_or(CommandError::NOT_AN_INTEGER)
 }
 
 type Listed<'a> = Option<&'a [&'a [u8]]>;
 
-fn options<'a>(words: &'a [&'a [u8]]) -> Result<(Options, Listed<'a>), CommandError> {
+fn options<'a>(args: &'a [&'a [u8]]) -> Result<(Options, Listed<'a>), CommandError> {
     let mut options = Options::default();
-    let mut rest = words;
-    while let Some((word, behind)) = rest.split_first() {
-        rest = match (word.to_ascii_lowercase().as_slice(), behind) {
+    let mut rest = args;
+    while let Some((arg, behind)) = rest.split_first() {
+        rest = match (arg.to_ascii_lowercase().as_slice(), behind) {
             (b"copy", _) => {
                 options.copy = true;
                 behind
@@ -135,15 +135,15 @@ fn options<'a>(words: &'a [&'a [u8]]) -> Result<(Options, Listed<'a>), CommandEr
 
 /// The single key, or the keys after KEYS if that argument is empty.
 fn find_keys(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)) -> bool {
-    let Some(places) = key_places(args) else { return false };
-    places.for_each(|at| visit(at, KeyUse::Take));
+    let Some(indexes) = key_positions(args) else { return false };
+    indexes.for_each(|at| visit(at, KeyUse::Take));
     true
 }
 
-fn key_places(args: &[&[u8]]) -> Option<Range<usize>> {
+fn key_positions(args: &[&[u8]]) -> Option<Range<usize>> {
     let mut at = OPTIONS;
-    while let Some(word) = args.get(at) {
-        at += match word.to_ascii_lowercase().as_slice() {
+    while let Some(arg) = args.get(at) {
+        at += match arg.to_ascii_lowercase().as_slice() {
             b"keys" if at + 1 == args.len() => break,
             b"keys" if args.get(KEY).is_some_and(|key| !key.is_empty()) => return None,
             b"keys" => return Some(at + 1..args.len()),
@@ -162,8 +162,8 @@ mod tests {
     #[test]
     fn keys_are_found_as_redis_finds_them() {
         let found = |line: &str| {
-            let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-            key_places(&words)
+            let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+            key_positions(&args)
         };
         // Two spaces in a row make an empty argument.
         assert_eq!(found("MIGRATE h 1 key 0 10 COPY"), Some(3..4));

@@ -6,8 +6,8 @@ use holdfast_store::number::parse_i64;
 use super::CommandError;
 
 /// Whether an argument equals this keyword, ignoring case.
-pub(super) fn is_word(arg: &[u8], word: &str) -> bool {
-    arg.eq_ignore_ascii_case(word.as_bytes())
+pub(super) fn is_keyword(arg: &[u8], keyword: &str) -> bool {
+    arg.eq_ignore_ascii_case(keyword.as_bytes())
 }
 
 /// An integer.
@@ -58,7 +58,7 @@ pub(super) fn pop_many<'a, E>(
     let end = end(end_arg)?;
     let (count, rest) = match options {
         [] => (1, options),
-        [word, number, rest @ ..] if is_word(word, "COUNT") => {
+        [keyword, number, rest @ ..] if is_keyword(keyword, "COUNT") => {
             (count_from_one(number, "ERR count should be greater than 0")?, rest)
         }
         _ => return Err(CommandError::SYNTAX),
@@ -97,7 +97,7 @@ pub(super) fn deadline_ms(arg: &[u8], now_ms: i64) -> Result<Option<i64>, Comman
 /// index and its length, which may be 0.
 pub(super) fn range(start: i64, end: i64, len: usize) -> (usize, usize) {
     let total = len as i64;
-    let from_front = |place: i64| if place < 0 { (place + total).max(-1) } else { place };
+    let from_front = |index: i64| if index < 0 { (index + total).max(-1) } else { index };
     let start = from_front(start).max(0);
     let end = from_front(end).min(total - 1);
     if start > end {
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_count_from_either_end_and_are_cut_to_the_sequence() {
+    fn indexes_count_from_either_end_and_are_cut_to_the_sequence() {
         assert_eq!(range(0, -1, 5), (0, 5));
         assert_eq!(range(-3, -2, 5), (2, 2));
         assert_eq!(range(-100, 100, 5), (0, 5));

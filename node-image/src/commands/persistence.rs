@@ -62,8 +62,8 @@ fn save_command(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError>
 fn bgsave(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     match args {
         [_] => {}
-        [_, word] if word.eq_ignore_ascii_case(b"schedule") => {}
-        [_, word] if word.eq_ignore_ascii_case(b"cancel") => return cancel(ctx),
+        [_, arg] if arg.eq_ignore_ascii_case(b"schedule") => {}
+        [_, arg] if arg.eq_ignore_ascii_case(b"cancel") => return cancel(ctx),
         _ => return Err(CommandError::SYNTAX),
     }
     if ctx.core.persistence.save.is_running() {

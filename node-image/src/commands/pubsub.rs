@@ -190,7 +190,7 @@ const HELP: &[&str] = &[
 fn join(ctx: &mut Ctx<'_>, args: &[&[u8]], kind: Kind) -> CommandResult {
     for name in args.iter().skip(1) {
         ctx.core.subscribe(ctx.client, kind, name);
-        tell(ctx, kind.joined(), kind, Some(name));
+        confirm(ctx, kind.joined(), kind, Some(name));
     }
     DONE
 }
@@ -200,12 +200,12 @@ fn leave(ctx: &mut Ctx<'_>, args: &[&[u8]], kind: Kind) -> CommandResult {
         |ctx: &Ctx<'_>| ctx.core.clients.get(ctx.client)?.subscriptions.of(kind).first().cloned();
     let end = |ctx: &mut Ctx<'_>, name: &[u8]| {
         ctx.core.unsubscribe(ctx.client, kind, name);
-        tell(ctx, kind.left(), kind, Some(name));
+        confirm(ctx, kind.left(), kind, Some(name));
     };
     if args.len() > 1 {
         args.iter().skip(1).for_each(|name| end(ctx, name));
     } else if first(ctx).is_none() {
-        tell(ctx, kind.left(), kind, None);
+        confirm(ctx, kind.left(), kind, None);
     } else {
         while let Some(name) = first(ctx) {
             end(ctx, &name);
@@ -214,7 +214,7 @@ fn leave(ctx: &mut Ctx<'_>, args: &[&[u8]], kind: Kind) -> CommandResult {
     DONE
 }
 
-fn tell(ctx: &mut Ctx<'_>, what: &str, kind: Kind, name: Option<&[u8]>) {
+fn confirm(ctx: &mut Ctx<'_>, what: &str, kind: Kind, name: Option<&[u8]>) {
     let count = ctx.core.clients.get(ctx.client).map_or(0, |c| c.subscriptions.count(kind));
     write_change(ctx.reply, what, name, count);
 }

@@ -3,7 +3,7 @@
 use holdfast_store::number::parse_i64;
 use holdfast_wire::log_mark;
 
-use super::parse::is_word;
+use super::parse::is_keyword;
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, Origin, Outcome};
 use crate::engine::config_reload::overrides;
 use crate::engine::migration::announcements;
@@ -101,7 +101,7 @@ fn psync(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let (Some(id), Some(next)) = (args.get(1), args.get(2)) else {
         return Err(CommandError::SYNTAX);
     };
-    if args.get(3).is_some_and(|word| word.eq_ignore_ascii_case(b"failover")) {
+    if args.get(3).is_some_and(|arg| arg.eq_ignore_ascii_case(b"failover")) {
         failover::take_over(ctx.core, id)?;
     }
     may_be_followed(ctx)?;
@@ -304,7 +304,7 @@ fn failover_command(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Comman
         ));
     }
     match args {
-        [_, word] if is_word(word, "ABORT") => failover::abort(ctx.core)?,
+        [_, option] if is_keyword(option, "ABORT") => failover::abort(ctx.core)?,
         _ => failover::begin(ctx.core, read_failover(args)?)?,
     }
     ctx.reply.ok();
@@ -312,28 +312,28 @@ fn failover_command(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Comman
 }
 
 fn read_failover(args: &[&[u8]]) -> Result<failover::FailoverRequest, CommandError> {
-    let mut order = failover::FailoverRequest { target: None, timeout_ms: None, force: false };
-    let mut words = args.iter().skip(1);
-    while let Some(word) = words.next() {
-        if is_word(word, "TO") && order.target.is_none() {
-            let (Some(host), Some(port)) = (words.next(), words.next()) else {
+    let mut request = failover::FailoverRequest { target: None, timeout_ms: None, force: false };
+    let mut argv = args.iter().skip(1);
+    while let Some(option) = argv.next() {
+        if is_keyword(option, "TO") && request.target.is_none() {
+            let (Some(host), Some(port)) = (argv.next(), argv.next()) else {
                 return Err(CommandError::SYNTAX);
             };
             let port = parse_i64(port).and_then(|port| u16::try_from(port).ok());
-            order.target = Some((text(host), port.ok_or(CommandError::NOT_AN_INTEGER)?));
-        } else if is_word(word, "TIMEOUT") && order.timeout_ms.is_none() {
-            let timeout_ms = words.next().ok_or(CommandError::SYNTAX)?;
+            request.target = Some((text(host), port.ok_or(CommandError::NOT_AN_INTEGER)?));
+        } else if is_keyword(option, "TIMEOUT") && request.timeout_ms.is_none() {
+            let timeout_ms = argv.next().ok_or(CommandError::SYNTAX)?;
             let timeout_ms = parse_i64(timeout_ms).ok_or(CommandError::NOT_AN_INTEGER)?;
             if timeout_ms <= 0 {
                 let text = "ERR FAILOVER timeout must be greater than 0";
                 return Err(CommandError::new(text));
             }
-            order.timeout_ms = Some(timeout_ms);
-        } else if is_word(word, "FORCE") && !order.force {
-            order.force = true;
+            request.timeout_ms = Some(timeout_ms);
+        } else if is_keyword(option, "FORCE") && !request.force {
+            request.force = true;
         } else {
             return Err(CommandError::SYNTAX);
         }
     }
-    Ok(order)
+    Ok(request)
 }

@@ -157,12 +157,12 @@ const DIGEST_LETTERS: usize = 40;
 const NO_SCRIPT: CommandError = CommandError::new("NOSCRIPT No matching script. Please use EVAL.");
 
 /// A part of a request.
-type Words<'a> = &'a [&'a [u8]];
+type Arguments<'a> = &'a [&'a [u8]];
 
 /// Splits the arguments after `numkeys` (argument 2) into keys and other arguments.
 pub(super) fn keys_and_arguments<'a>(
     args: &'a [&'a [u8]],
-) -> Result<(Words<'a>, Words<'a>), CommandError> {
+) -> Result<(Arguments<'a>, Arguments<'a>), CommandError> {
     let count = args.get(2).copied().unwrap_or_default();
     let count = integer(count)?;
     let rest = args.get(3..).unwrap_or_default();
@@ -235,8 +235,7 @@ fn exists(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 fn flush(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     match args {
         [_, _] => {}
-        [_, _, word]
-            if word.eq_ignore_ascii_case(b"sync") || word.eq_ignore_ascii_case(b"async") => {}
+        [_, _, arg] if arg.eq_ignore_ascii_case(b"sync") || arg.eq_ignore_ascii_case(b"async") => {}
         _ => {
             return Err(CommandError::new("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
         }
@@ -253,7 +252,7 @@ fn kill(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
 }
 
 fn debug(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
-    let debugs = match args.get(2).map(|word| word.to_ascii_lowercase()).as_deref() {
+    let debugs = match args.get(2).map(|arg| arg.to_ascii_lowercase()).as_deref() {
         Some(b"no") => false,
         Some(b"sync") => true,
         Some(b"yes") => {

@@ -182,7 +182,7 @@ fn give_back_some(ctx: &mut Ctx<'_>, args: &[&[u8]]) {
     const STEP: usize = 200;
     const TIME_MAX: Duration = Duration::from_millis(5);
     let is_lazy = match args.get(1) {
-        Some(word) => word.eq_ignore_ascii_case(b"async"),
+        Some(arg) => arg.eq_ignore_ascii_case(b"async"),
         None => ctx.core.config.yes(Name::LazyfreeLazyUserFlush),
     };
     let began = Instant::now();
@@ -192,8 +192,8 @@ fn give_back_some(ctx: &mut Ctx<'_>, args: &[&[u8]]) {
 fn check_flush_options(args: &[&[u8]]) -> Result<(), CommandError> {
     match args {
         [_] => Ok(()),
-        [_, word] if word.eq_ignore_ascii_case(b"async") => Ok(()),
-        [_, word] if word.eq_ignore_ascii_case(b"sync") => Ok(()),
+        [_, arg] if arg.eq_ignore_ascii_case(b"async") => Ok(()),
+        [_, arg] if arg.eq_ignore_ascii_case(b"sync") => Ok(()),
         _ => Err(CommandError::SYNTAX),
     }
 }
@@ -248,8 +248,8 @@ fn time(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
 }
 
 fn shutdown(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
-    if let [_, word] = args
-        && word.eq_ignore_ascii_case(b"abort")
+    if let [_, arg] = args
+        && arg.eq_ignore_ascii_case(b"abort")
     {
         shutdown::abort(ctx.core)?;
         ctx.reply.ok();

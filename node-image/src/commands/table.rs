@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn every_subcommand_names_its_container_and_has_room_for_both_words() {
+    fn every_subcommand_names_its_container_and_has_room_for_both_names() {
         for command in all() {
             for sub in command.subcommands {
                 assert_eq!(sub.container, command.name, "{}", sub.name);
@@ -94,11 +94,11 @@ mod tests {
         let with_subs = |command: &&'static Command| {
             std::iter::once(*command).chain(command.subcommands.iter())
         };
-        let mut places: Vec<usize> =
+        let mut indexes: Vec<usize> =
             all().iter().flat_map(with_subs).map(|command| command.place).collect();
-        places.sort_unstable();
-        assert!(places.len() <= crate::engine::dispatch::command_table::COMMANDS_MAX);
-        assert_eq!(places, (0..places.len()).collect::<Vec<_>>());
+        indexes.sort_unstable();
+        assert!(indexes.len() <= crate::engine::dispatch::command_table::COMMANDS_MAX);
+        assert_eq!(indexes, (0..indexes.len()).collect::<Vec<_>>());
     }
 
     #[test]

@@ -28,11 +28,11 @@ const INCLUDES_MAX: usize = 16;
 /// A configuration that cannot be used. Shown as the lines that Redis shows.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "\n*** FATAL CONFIG FILE ERROR (Redis {}) ***\n{place}, at line {line}\n>>> '{text}'\n{why}",
+    "\n*** FATAL CONFIG FILE ERROR (Redis {}) ***\n{source_name}, at line {line}\n>>> '{text}'\n{why}",
     crate::REDIS_VERSION
 )]
 pub struct ConfigError {
-    place: String,
+    source_name: String,
     line: usize,
     text: String,
     why: String,
@@ -104,14 +104,14 @@ pub fn read(args: &[String], commands: Lookup<'_>) -> Result<Config, ConfigError
         rest = others;
         if first == "-" {
             let mut bytes = Vec::new();
-            let place = "Reading standard input";
+            let source_name = "Reading standard input";
             std::io::stdin().read_to_end(&mut bytes).map_err(|error| ConfigError {
-                place: place.to_owned(),
+                source_name: source_name.to_owned(),
                 line: 0,
                 text: String::new(),
                 why: error.to_string(),
             })?;
-            reader.lines(place, &bytes, 0)?;
+            reader.lines(source_name, &bytes, 0)?;
         } else {
             let path = std::path::absolute(first).unwrap_or_else(|_| PathBuf::from(first));
             reader.file(&path, 0)?;
@@ -120,7 +120,7 @@ pub fn read(args: &[String], commands: Lookup<'_>) -> Result<Config, ConfigError
     }
     for (at, text) in lines_of(rest).iter().enumerate() {
         reader.text(text.as_bytes(), 0).map_err(|why| ConfigError {
-            place: "Reading the command line".to_owned(),
+            source_name: "Reading the command line".to_owned(),
             line: at + 1,
             text: text.clone(),
             why: why.to_string(),
@@ -133,24 +133,24 @@ pub fn read(args: &[String], commands: Lookup<'_>) -> Result<Config, ConfigError
 
 /// Converts command-line arguments to configuration lines. `--name` starts a line, but the argument
 /// after it is always its value, even with `--`. `"--name value"` is a whole line.
-fn lines_of(words: &[String]) -> Vec<String> {
+fn lines_of(args: &[String]) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     let mut value_may_follow = false;
-    for (at, word) in words.iter().enumerate() {
-        match word.strip_prefix("--").filter(|_| !value_may_follow) {
+    for (at, arg) in args.iter().enumerate() {
+        match arg.strip_prefix("--").filter(|_| !value_may_follow) {
             Some(line) => {
-                let has_value = split_words(line.as_bytes()).is_some_and(|words| words.len() > 1);
-                let another = words.get(at + 1).is_none_or(|next| next.starts_with("--"));
+                let has_value = split_words(line.as_bytes()).is_some_and(|args| args.len() > 1);
+                let another = args.get(at + 1).is_none_or(|next| next.starts_with("--"));
                 // `--save` alone means no save points.
                 let empty = another && line.eq_ignore_ascii_case("save");
                 lines.push(if empty { format!("{line} \"\"") } else { line.to_owned() });
                 value_may_follow = !has_value && !empty;
             }
             None => {
-                let word = quoted(word);
+                let arg = quoted(arg);
                 match lines.last_mut() {
-                    Some(line) => *line = format!("{line} {word}"),
-                    None => lines.push(word),
+                    Some(line) => *line = format!("{line} {arg}"),
+                    None => lines.push(arg),
                 }
                 value_may_follow = false;
             }
@@ -161,11 +161,11 @@ fn lines_of(words: &[String]) -> Vec<String> {
 
 impl Reader<'_> {
     fn file(&mut self, path: &Path, depth: usize) -> Result<(), ConfigError> {
-        let place = format!("Reading the configuration file {}", path.display());
+        let source_name = format!("Reading the configuration file {}", path.display());
         match std::fs::read(path) {
-            Ok(bytes) => self.lines(&place, &bytes, depth),
+            Ok(bytes) => self.lines(&source_name, &bytes, depth),
             Err(error) => Err(ConfigError {
-                place,
+                source_name,
                 line: 0,
                 text: String::new(),
                 why: format!("Fatal error, can't open config file: {error}"),
@@ -173,9 +173,9 @@ impl Reader<'_> {
         }
     }
 
-    fn lines(&mut self, place: &str, bytes: &[u8], depth: usize) -> Result<(), ConfigError> {
+    fn lines(&mut self, source_name: &str, bytes: &[u8], depth: usize) -> Result<(), ConfigError> {
         let error = |line: usize, text: &[u8], why: String| ConfigError {
-            place: place.to_owned(),
+            source_name: source_name.to_owned(),
             line,
             text: String::from_utf8_lossy(text).into_owned(),
             why,
@@ -191,10 +191,10 @@ impl Reader<'_> {
     }
 
     fn text(&mut self, text: &[u8], depth: usize) -> Result<(), LineError> {
-        let Some(words) = split_words(text) else {
+        let Some(args) = split_words(text) else {
             return Err(LineError::Quotes);
         };
-        let Some((name, values)) = words.split_first() else { return Ok(()) };
+        let Some((name, values)) = args.split_first() else { return Ok(()) };
         if name.eq_ignore_ascii_case(b"user") {
             return self.user(values);
         }
@@ -249,12 +249,12 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn user(&mut self, words: &[Vec<u8>]) -> Result<(), LineError> {
-        let Some(name) = words.first() else { return Err(LineError::Arity) };
+    fn user(&mut self, args: &[Vec<u8>]) -> Result<(), LineError> {
+        let Some(name) = args.first() else { return Err(LineError::Arity) };
         if self.config.users.iter().any(|user| user.first().is_some_and(|known| known == name)) {
             return Err(LineError::DuplicateUser);
         }
-        self.config.users.push(words.to_vec());
+        self.config.users.push(args.to_vec());
         Ok(())
     }
 
@@ -268,7 +268,7 @@ impl Reader<'_> {
                 continue;
             }
             let error = |why: String| ConfigError {
-                place: "Reading a secret".into(),
+                source_name: "Reading a secret".into(),
                 line: 0,
                 text: path.clone(),
                 why,
@@ -295,7 +295,7 @@ fn refuse_what_is_not_done(config: &Config) -> Result<(), ConfigError> {
     let why =
         "not supported: the node logs to standard output or to `logfile`; remove the directive";
     Err(ConfigError {
-        place: "Reading the whole configuration".to_owned(),
+        source_name: "Reading the whole configuration".to_owned(),
         line: 0,
         text: "syslog-enabled yes".to_owned(),
         why: why.to_owned(),
@@ -340,15 +340,15 @@ fn rewritten(config: &Config, users: &[Vec<u8>], old: &[u8], force_all: bool) ->
     let mut done: Vec<Name> = Vec::new();
     let mut announced = false;
     for line in old.split_inclusive(|byte| *byte == b'\n') {
-        let mut words = known_optional(line)
+        let mut args = known_optional(line)
             .unwrap_or(line)
             .split(u8::is_ascii_whitespace)
-            .filter(|word| !word.is_empty());
-        let word = words.next().unwrap_or_default();
-        if word.eq_ignore_ascii_case(b"user") {
+            .filter(|arg| !arg.is_empty());
+        let arg = args.next().unwrap_or_default();
+        if arg.eq_ignore_ascii_case(b"user") {
             continue;
         }
-        match std::str::from_utf8(word).ok().and_then(table::find) {
+        match std::str::from_utf8(arg).ok().and_then(table::find) {
             Some(directive) => {
                 if !done.contains(&directive.id) {
                     done.push(directive.id);
@@ -402,8 +402,8 @@ fn write_directive(text: &mut Vec<u8>, config: &Config, directive: &Directive) {
             }
         }
         Name::ClientOutputBufferLimit => {
-            let words: Vec<&str> = shown.split_whitespace().collect();
-            for group in words.chunks(4) {
+            let args: Vec<&str> = shown.split_whitespace().collect();
+            for group in args.chunks(4) {
                 let _ = writeln!(text, "{name} {}", group.join(" "));
             }
         }

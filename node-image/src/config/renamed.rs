@@ -29,8 +29,8 @@ pub struct Renamed {
 
 impl Renamed {
     /// Applies the arguments of a `rename-command` line.
-    pub fn rename(&mut self, words: &[&str], find: Lookup<'_>) -> Result<(), String> {
-        let [old, new] = words else { return Err("wrong number of arguments".into()) };
+    pub fn rename(&mut self, args: &[&str], find: Lookup<'_>) -> Result<(), String> {
+        let [old, new] = args else { return Err("wrong number of arguments".into()) };
         let name = match self.meaning(old.as_bytes()) {
             Meaning::Itself => find(old.as_bytes()).map(|(name, _)| name),
             Meaning::Of(name) => Some(name),
@@ -57,11 +57,11 @@ impl Renamed {
     }
 
     /// Resolves a command name, ignoring case.
-    pub fn meaning(&self, word: &[u8]) -> Meaning {
-        if self.pairs.is_empty() || word.is_empty() {
+    pub fn meaning(&self, arg: &[u8]) -> Meaning {
+        if self.pairs.is_empty() || arg.is_empty() {
             return Meaning::Itself;
         }
-        let is = |name: &str| name.as_bytes().eq_ignore_ascii_case(word);
+        let is = |name: &str| name.as_bytes().eq_ignore_ascii_case(arg);
         match self.pairs.iter().find(|(_, new)| is(new)) {
             Some((name, _)) => Meaning::Of(name),
             None if self.pairs.iter().any(|(name, _)| is(name)) => Meaning::Nothing,
@@ -75,8 +75,8 @@ impl Renamed {
         &self,
         args: &[&'a [u8]],
     ) -> Result<Option<Vec<&'a [u8]>>, DisabledCommand> {
-        let Some((word, rest)) = args.split_first() else { return Ok(None) };
-        match self.meaning(word) {
+        let Some((arg, rest)) = args.split_first() else { return Ok(None) };
+        match self.meaning(arg) {
             Meaning::Itself => Ok(None),
             Meaning::Of(name) => Ok(Some([&[name.as_bytes()], rest].concat())),
             Meaning::Nothing => Err(DisabledCommand),
@@ -107,8 +107,8 @@ mod tests {
         assert_eq!(renamed.meaning(b"flushall"), Meaning::Nothing);
         assert_eq!(renamed.meaning(b"KEYS"), Meaning::Nothing);
         assert_eq!(renamed.meaning(b"get"), Meaning::Itself);
-        let words: [&[u8]; 2] = [b"BADGER", b"async"];
-        assert_eq!(renamed.translated(&words), Ok(Some(vec![&b"flushall"[..], b"async"])));
+        let args: [&[u8]; 2] = [b"BADGER", b"async"];
+        assert_eq!(renamed.translated(&args), Ok(Some(vec![&b"flushall"[..], b"async"])));
         assert!(!renamed.concerns_plain());
     }
 

@@ -7,14 +7,14 @@ fn config(args: &[&str]) -> Result<Config, file::ConfigError> {
 }
 
 #[test]
-fn every_default_of_the_table_can_be_read_and_stands_in_its_place() {
+fn every_default_of_the_table_can_be_read_and_is_at_its_index() {
     for (at, directive) in TABLE.iter().enumerate() {
         assert_eq!(directive.id as usize, at, "{}", directive.name);
-        let words: Vec<&str> = match directive.kind {
+        let args: Vec<&str> = match directive.kind {
             Kind::Text => vec![directive.default],
             _ => directive.default.split_whitespace().collect(),
         };
-        let read = directive.kind.parse(&words, &Value::Text(String::new()));
+        let read = directive.kind.parse(&args, &Value::Text(String::new()));
         assert!(read.is_ok(), "{}: {read:?}", directive.name);
     }
 }
@@ -42,7 +42,7 @@ fn the_command_line_wins_over_the_file() {
 }
 
 #[test]
-fn a_word_behind_a_directive_is_its_value_even_with_two_dashes() {
+fn an_argument_behind_a_directive_is_its_value_even_with_two_dashes() {
     let error = |args: &[&str]| config(args).unwrap_err().to_string();
     assert!(error(&["--port"]).contains("'port'\nwrong number of arguments"));
     assert!(error(&["--port", "1", "2"]).contains("'port \"1\" \"2\"'\nwrong number"));
@@ -147,8 +147,8 @@ fn a_rewritten_file_reads_back_as_the_same_configuration() {
         ("maxmemory-policy", &["allkeys-lru"]),
         ("maxmemory", &["3gb"]),
     ];
-    for (name, words) in changes {
-        first.set(table::find(name).unwrap(), words).unwrap();
+    for (name, args) in changes {
+        first.set(table::find(name).unwrap(), args).unwrap();
     }
     file::rewrite(&first, &[], true).unwrap();
     let text = std::fs::read_to_string(&path).unwrap();
@@ -233,7 +233,7 @@ fn limits_of_output_follow_each_change_of_their_directive() {
 fn a_replica_is_never_cut_off_for_what_the_backlog_holds_for_it() {
     let backlog = ["--repl-backlog-size", "10mb", "--client-output-buffer-limit"];
     let limit =
-        |words: &str| config(&[&backlog[..], &[words]].concat()).unwrap().output_limit("slave");
+        |line: &str| config(&[&backlog[..], &[line]].concat()).unwrap().output_limit("slave");
     assert_eq!(limit("replica 512k 0 0"), (10 << 20, 0, 0));
     assert_eq!(limit("replica 20mb 1mb 60"), (20 << 20, 10 << 20, 60));
     assert_eq!(limit("replica 0 0 0"), (0, 0, 0));

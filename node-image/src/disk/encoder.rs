@@ -52,7 +52,7 @@ impl KeyDelay {
 
     /// Sleeps for the configured delay after a key.
     pub fn after_key(&self) {
-        const LOOK: Duration = Duration::from_millis(10);
+        const POLL_INTERVAL: Duration = Duration::from_millis(10);
         let began = Instant::now();
         loop {
             let delay_us = self.0.config.load().int(Name::RdbKeySaveDelay).max(0) as u64;
@@ -60,7 +60,7 @@ impl KeyDelay {
             if delay_us == 0 || left.is_zero() {
                 return;
             }
-            std::thread::sleep(left.min(LOOK));
+            std::thread::sleep(left.min(POLL_INTERVAL));
         }
     }
 }
@@ -94,8 +94,8 @@ enum Request {
 /// The command thread's handle to an encoder. Dropping it aborts the snapshot.
 #[derive(Debug)]
 pub struct Encoder {
-    orders: Sender<Request>,
-    leave: Sender<()>,
+    requests: Sender<Request>,
+    permit: Sender<()>,
 }
 
 impl Encoder {
@@ -108,8 +108,8 @@ impl Encoder {
         pace: KeyDelay,
         processors: Name,
     ) -> io::Result<Encoder> {
-        let (orders, receiver) = channel();
-        let (leave, has_leave) = channel();
+        let (requests, receiver) = channel();
+        let (permit, permits) = channel();
         let name = format!("snapshot-{run}");
         std::thread::Builder::new().name(name).spawn(move || {
             cpu_affinity::bind(&pace.0.config.load(), processors);
@@ -119,27 +119,27 @@ impl Encoder {
                 core,
                 result: Some(Err("the snapshot encoder thread exited unexpectedly".into())),
             };
-            let result = Sink::open(run, &end.target, &end.core, has_leave)
+            let result = Sink::open(run, &end.target, &end.core, permits)
                 .and_then(|sink| encode(sink, &head, &receiver, &pace));
             end.result = result.map_err(|error| error.to_string()).transpose();
         })?;
-        Ok(Encoder { orders, leave })
+        Ok(Encoder { requests, permit })
     }
 
     /// Sends entries, answered by [`FromDisk::SnapshotPiece`]. The flag has no effect.
     pub fn batch(&self, entries: Vec<SnapshotEntry>, _rests: bool) {
         // An encoder that has ended has sent its error.
-        let _ = self.orders.send(Request::Batch(entries));
+        let _ = self.requests.send(Request::Batch(entries));
     }
 
     /// Signals the end of the entries. Answered by [`FromDisk::SnapshotEnded`].
     pub fn finish(&self) {
-        let _ = self.orders.send(Request::Finish);
+        let _ = self.requests.send(Request::Finish);
     }
 
     /// Lets the encoder continue a large value after a partial chunk.
     pub fn go_on(&self) {
-        let _ = self.leave.send(());
+        let _ = self.permit.send(());
     }
 }
 
@@ -175,7 +175,7 @@ struct Sink<'a> {
     /// `None` for a stream, whose bytes go back to the command thread.
     file: Option<File>,
     core: &'a Outbox<ToCore>,
-    has_leave: Receiver<()>,
+    permits: Receiver<()>,
     total_bytes: u64,
     unsynced_bytes: usize,
 }
@@ -185,13 +185,13 @@ impl<'a> Sink<'a> {
         run: u64,
         target: &Target,
         core: &'a Outbox<ToCore>,
-        has_leave: Receiver<()>,
+        permits: Receiver<()>,
     ) -> io::Result<Self> {
         let file = match target {
             Target::File(path) => Some(File::create(path)?),
             Target::Core => None,
         };
-        Ok(Self { run, file, core, has_leave, total_bytes: 0, unsynced_bytes: 0 })
+        Ok(Self { run, file, core, permits, total_bytes: 0, unsynced_bytes: 0 })
     }
 
     /// Writes to the file, or returns the bytes for the command thread.
@@ -207,7 +207,7 @@ impl<'a> Sink<'a> {
         Ok(Vec::new())
     }
 
-    fn tell(&self, bytes: Vec<u8>, is_part: bool) {
+    fn report(&self, bytes: Vec<u8>, is_part: bool) {
         let run = self.run;
         self.core.send(ToCore::Disk(FromDisk::SnapshotPiece { run, bytes, is_part }));
     }
@@ -217,10 +217,10 @@ impl<'a> Sink<'a> {
     fn part(&mut self, bytes: Vec<u8>) -> io::Result<bool> {
         let bytes = self.write(bytes, false)?;
         if self.file.is_some() {
-            return Ok(!matches!(self.has_leave.try_recv(), Err(TryRecvError::Disconnected)));
+            return Ok(!matches!(self.permits.try_recv(), Err(TryRecvError::Disconnected)));
         }
-        self.tell(bytes, true);
-        Ok(self.has_leave.recv().is_ok())
+        self.report(bytes, true);
+        Ok(self.permits.recv().is_ok())
     }
 }
 
@@ -228,16 +228,16 @@ impl<'a> Sink<'a> {
 fn encode(
     mut sink: Sink<'_>,
     head: &Head,
-    orders: &Receiver<Request>,
+    requests: &Receiver<Request>,
     pace: &KeyDelay,
 ) -> io::Result<Option<u64>> {
     let mut output = Output::begin(head);
     let mut db = None;
     loop {
         // The partial file is deleted when the thread ends.
-        let Ok(order) = orders.recv() else { return Ok(None) };
-        let is_last = matches!(order, Request::Finish);
-        if let Request::Batch(entries) = order {
+        let Ok(request) = requests.recv() else { return Ok(None) };
+        let is_last = matches!(request, Request::Finish);
+        if let Request::Batch(entries) = request {
             for entry in entries {
                 if db != Some(entry.db) {
                     let sizes = head.sizes.get(entry.db as usize).copied().unwrap_or_default();
@@ -256,7 +256,7 @@ fn encode(
             output.finish();
         }
         let bytes = sink.write(output.take(), is_last)?;
-        sink.tell(bytes, false);
+        sink.report(bytes, false);
         if is_last {
             return Ok(Some(sink.total_bytes));
         }

@@ -32,7 +32,7 @@ use batches::{Chain, Found, Running};
 pub use batches::LogEnd;
 pub use error::LoadError;
 
-const PIECE_BYTES: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// What was read.
 #[derive(Debug, PartialEq)]
@@ -222,21 +222,21 @@ impl Open {
     }
 
     fn read_more(&mut self) -> Result<u64, LoadError> {
-        let mut piece = vec![0; PIECE_BYTES];
+        let mut chunk = vec![0; CHUNK_BYTES];
         let count = loop {
-            match self.file.read(&mut piece) {
+            match self.file.read(&mut chunk) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 result => break result.map_err(|error| io_error(&self.path, error))?,
             }
         };
-        let piece = piece.get(..count).unwrap_or_default();
+        let chunk = chunk.get(..count).unwrap_or_default();
         if let Form::Snapshot(reader) = &mut self.form {
-            reader.feed(piece);
+            reader.feed(chunk);
         } else {
             self.buffer.drain(..self.at);
             self.retry_at = self.retry_at.saturating_sub(self.at);
             self.at = 0;
-            self.buffer.extend_from_slice(piece);
+            self.buffer.extend_from_slice(chunk);
         }
         if count == 0 {
             self.ended = true;

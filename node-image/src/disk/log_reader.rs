@@ -19,7 +19,7 @@ use crate::messages::{Outbox, ToCore};
 #[doc(hidden)]
 pub use crate::compat::disk_log_reader::*;
 
-const PIECE_BYTES: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 const READ_BYTES: usize = 256 << 10;
 /// Polling interval at the end of the file.
 const REST: Duration = Duration::from_millis(5);
@@ -40,10 +40,10 @@ impl LogReader {
         from: u64,
         core: Outbox<ToCore>,
     ) -> std::io::Result<Self> {
-        let (go_on, orders) = channel();
+        let (go_on, requests) = channel();
         std::thread::Builder::new().name(format!("log-{run}")).spawn(move || {
             let tail = Tail { names, at: from, ..Tail::default() };
-            if let Err(error) = send(run, tail, &core, &orders) {
+            if let Err(error) = send(run, tail, &core, &requests) {
                 core.send(ToCore::Disk(FromDisk::LogPiece { run, piece: Err(error.to_string()) }));
             }
         })?;
@@ -82,12 +82,12 @@ fn send(
 ) -> Result<(), ReadError> {
     let mut rests = 0;
     loop {
-        let mut piece = LogChunk { bytes: Vec::new(), is_end: false };
-        while piece.bytes.len() < PIECE_BYTES && !piece.is_end {
-            piece.is_end = !tail.read_batch(&mut piece.bytes)?;
+        let mut chunk = LogChunk { bytes: Vec::new(), is_end: false };
+        while chunk.bytes.len() < CHUNK_BYTES && !chunk.is_end {
+            chunk.is_end = !tail.read_batch(&mut chunk.bytes)?;
         }
-        let is_idle = piece.bytes.is_empty();
-        core.send(ToCore::Disk(FromDisk::LogPiece { run, piece: Ok(piece) }));
+        let is_idle = chunk.bytes.is_empty();
+        core.send(ToCore::Disk(FromDisk::LogPiece { run, piece: Ok(chunk) }));
         if go_on.recv().is_err() {
             return Ok(());
         }
@@ -158,8 +158,8 @@ impl Tail {
         while self.buffer.len() < wanted {
             let mut count = 0;
             if let Some(file) = &mut self.file {
-                let piece = file.take(READ_BYTES as u64).read_to_end(&mut self.buffer);
-                count = piece?;
+                let chunk = file.take(READ_BYTES as u64).read_to_end(&mut self.buffer);
+                count = chunk?;
             }
             // The file that is written now has no successor, and grows.
             if count == 0 && (!self.buffer.is_empty() || !self.open_next()?) {

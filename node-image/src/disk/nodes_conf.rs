@@ -112,7 +112,7 @@ pub(super) fn start_with(
     bus: Outbox<ToBus>,
     status: Arc<DiskStatus>,
 ) -> io::Result<()> {
-    let keeper = Writer {
+    let conf_writer = Writer {
         path: nodes_conf,
         bus,
         status,
@@ -125,7 +125,7 @@ pub(super) fn start_with(
         disk_failed: false,
         settled: false,
     };
-    let run = move || keeper.run(&mailbox);
+    let run = move || conf_writer.run(&mailbox);
     std::thread::Builder::new().name("nodes.conf".into()).spawn(run).map(drop)
 }
 
@@ -149,7 +149,7 @@ struct Writer {
 impl Writer {
     fn run(mut self, mailbox: &Receiver<ToNodesConf>) {
         loop {
-            match mailbox.recv_timeout(self.patience()) {
+            match mailbox.recv_timeout(self.timeout()) {
                 Ok(ToNodesConf::Keep(persist)) => self.keep(&persist),
                 Ok(ToNodesConf::Rest(duration)) => std::thread::sleep(duration),
                 Ok(ToNodesConf::DiskFailed) => self.disk_failed = true,
@@ -166,7 +166,7 @@ impl Writer {
         }
     }
 
-    fn patience(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         match (&self.following, &self.behind) {
             _ if self.creating.is_some() => CREATION_POLL,
             (None, None) => IDLE,
@@ -320,17 +320,17 @@ mod tests {
 
     struct World {
         dir: tempfile::TempDir,
-        keeper: Outbox<ToNodesConf>,
+        conf_writer: Outbox<ToNodesConf>,
         answers: Receiver<ToBus>,
     }
 
     impl World {
         fn new() -> Self {
             let dir = tempfile::tempdir().unwrap();
-            let (keeper, inbox) = mailbox(None);
+            let (conf_writer, inbox) = mailbox(None);
             let (bus, answers) = mailbox(None);
             start(dir.path().join("nodes.conf"), inbox, bus).unwrap();
-            Self { dir, keeper, answers }
+            Self { dir, conf_writer, answers }
         }
 
         fn path(&self) -> PathBuf {
@@ -340,7 +340,7 @@ mod tests {
         /// Persists a text. True if it is reported as durable.
         fn keep(&self, edition: u64, whole: bool) -> bool {
             let persist = Persist { ticket: Ticket(edition), text: text(edition), whole };
-            self.keeper.send(ToNodesConf::Keep(persist));
+            self.conf_writer.send(ToNodesConf::Keep(persist));
             match self.answers.recv_timeout(Duration::from_secs(20)).unwrap() {
                 ToBus::Persisted { ticket } => ticket == Ticket(edition),
                 _ => false,
@@ -399,7 +399,7 @@ mod tests {
         assert_eq!(world.file(), text(last + 1));
         assert!(world.keep(last + 2, false) && world.keep(last + 3, false));
         let (done, settled) = channel();
-        world.keeper.send(ToNodesConf::Settle { done });
+        world.conf_writer.send(ToNodesConf::Settle { done });
         settled.recv_timeout(Duration::from_secs(20)).unwrap();
         assert_eq!(world.file(), text(last + 3));
         assert!(world.keep(last + 4, false));
@@ -427,7 +427,7 @@ mod tests {
     #[test]
     fn nothing_counts_on_a_disk_that_has_failed_or_without_a_directory() {
         let (world, last) = World::with_journal();
-        world.keeper.send(ToNodesConf::DiskFailed);
+        world.conf_writer.send(ToNodesConf::DiskFailed);
         assert!(!world.keep(last + 1, false));
         let (lost, last) = World::with_journal();
         std::fs::remove_dir_all(lost.dir.path()).unwrap();

@@ -60,14 +60,14 @@ impl Output {
             Output::Commands { bytes, limits } => {
                 let at_ms = entry.expires_at_ms.unwrap_or(0).to_string();
                 let payload = dump_payload(&entry.value, limits);
-                let words = [b"RESTORE", &entry.key[..], at_ms.as_bytes(), &payload, b"ABSTTL"];
+                let args = [b"RESTORE", &entry.key[..], at_ms.as_bytes(), &payload, b"ABSTTL"];
                 let usage = match entry.usage {
                     Some(Usage::IdleS(idle_s)) => vec!["IDLETIME".into(), idle_s.to_string()],
                     Some(Usage::Frequency(counter)) => vec!["FREQ".into(), counter.to_string()],
                     None => Vec::new(),
                 };
                 let usage = usage.iter().map(String::as_bytes);
-                write_command(bytes, &words.into_iter().chain(usage).collect::<Vec<_>>());
+                write_command(bytes, &args.into_iter().chain(usage).collect::<Vec<_>>());
                 Rest::default()
             }
         }

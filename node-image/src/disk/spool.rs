@@ -26,7 +26,7 @@ use crate::messages::disk::FromDisk;
 use crate::messages::{Outbox, ToCore};
 
 /// Approximate size of a chunk.
-const PIECE_BYTES: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 /// With more than this in memory, the oldest chunks go to the file.
 const MEMORY_BYTES: usize = 16 << 20;
 /// Bytes that are read at once.
@@ -69,7 +69,7 @@ pub struct Spool {
     written: u64,
     /// The number of chunks handed to the thread, and the position after them.
     leaving: (usize, u64),
-    pieces: VecDeque<Arc<Vec<u8>>>,
+    chunks: VecDeque<Arc<Vec<u8>>>,
     last: Vec<u8>,
     /// Requested reads by position. `None` while one is in progress.
     read: BTreeMap<u64, Option<io::Result<Vec<u8>>>>,
@@ -84,7 +84,7 @@ impl std::fmt::Debug for Spool {
 impl Spool {
     /// Creates an empty spool whose file, if needed, goes in this directory.
     pub fn new(directory: PathBuf, config: Arc<Config>, core: Outbox<ToCore>) -> Self {
-        let (pieces, last, read) = Default::default();
+        let (chunks, last, read) = Default::default();
         let (thread, is_full, leaving) = (None, false, (0, 0));
         Self {
             directory,
@@ -95,7 +95,7 @@ impl Spool {
             bytes: 0,
             written: 0,
             leaving,
-            pieces,
+            chunks,
             last,
             read,
         }
@@ -116,20 +116,20 @@ impl Spool {
         let before = self.last.len();
         write(&mut self.last);
         self.bytes += (self.last.len() - before) as u64;
-        if self.last.len() >= PIECE_BYTES {
-            let next = Vec::with_capacity(PIECE_BYTES + PIECE_BYTES / 4);
-            self.pieces.push_back(Arc::new(std::mem::replace(&mut self.last, next)));
+        if self.last.len() >= CHUNK_BYTES {
+            let next = Vec::with_capacity(CHUNK_BYTES + CHUNK_BYTES / 4);
+            self.chunks.push_back(Arc::new(std::mem::replace(&mut self.last, next)));
         }
         self.hear();
         let memory_bytes =
             buffer_budget::allowance(self.config.size(Name::Maxmemory), MEMORY_BYTES);
         while !self.is_full
             && self.bytes - self.leaving.1 > memory_bytes as u64
-            && let Some(piece) = self.pieces.get(self.leaving.0).cloned()
+            && let Some(chunk) = self.chunks.get(self.leaving.0).cloned()
         {
             let (count, at) = self.leaving;
-            self.leaving = (count + 1, at + piece.len() as u64);
-            if let Err(error) = self.order(Request::Write(at, piece)) {
+            self.leaving = (count + 1, at + chunk.len() as u64);
+            if let Err(error) = self.request(Request::Write(at, chunk)) {
                 self.give_up_file(&error);
             }
         }
@@ -139,10 +139,10 @@ impl Spool {
     pub fn forget(&mut self, at: u64) {
         // While the file is usable, chunks leave memory by being written to it.
         while self.is_full
-            && let Some(end) = self.pieces.front().map(|piece| self.written + piece.len() as u64)
+            && let Some(end) = self.chunks.front().map(|chunk| self.written + chunk.len() as u64)
             && end <= at
         {
-            self.pieces.pop_front();
+            self.chunks.pop_front();
             self.written = end;
         }
     }
@@ -155,17 +155,17 @@ impl Spool {
         self.hear();
         if at >= self.written {
             let mut end = self.written;
-            let piece = self.pieces.iter().find(|piece| {
-                end += piece.len() as u64;
+            let chunk = self.chunks.iter().find(|chunk| {
+                end += chunk.len() as u64;
                 end > at
             });
-            return Ok(piece
+            return Ok(chunk
                 .map_or_else(|| Next::Rest(self.last.clone()), |one| self.part(Arc::clone(one))));
         }
         match self.read.remove(&at) {
             Some(Some(part)) => return part.map(|part| self.part(Arc::new(part))),
             Some(None) => {}
-            None => self.order(Request::Read(at, READ_BYTES.min(self.written - at) as usize))?,
+            None => self.request(Request::Read(at, READ_BYTES.min(self.written - at) as usize))?,
         }
         self.read.insert(at, None);
         Ok(Next::Soon)
@@ -184,7 +184,7 @@ impl Spool {
                 Done::Written(_) if self.is_full => {}
                 Done::Written(Err(error)) => self.give_up_file(&error),
                 Done::Written(Ok(())) => {
-                    self.written += self.pieces.pop_front().map_or(0, |piece| piece.len() as u64);
+                    self.written += self.chunks.pop_front().map_or(0, |chunk| chunk.len() as u64);
                     self.leaving.0 -= 1;
                 }
             }
@@ -193,17 +193,17 @@ impl Spool {
 
     fn give_up_file(&mut self, error: &io::Error) {
         self.is_full = true;
-        let place = self.directory.display();
+        let path = self.directory.display();
         tracing::warn!(
-            "Buffering a replica's pending writes in memory instead of in {place}: {error}."
+            "Buffering a replica's pending writes in memory instead of in {path}: {error}."
         );
     }
 
-    fn order(&mut self, order: Request) -> io::Result<()> {
-        let (orders, _) = match &self.thread {
+    fn request(&mut self, request: Request) -> io::Result<()> {
+        let (requests, _) = match &self.thread {
             Some(thread) => thread,
             None => {
-                let ((orders, inbox), (answers, done)) = (channel(), channel());
+                let ((requests, inbox), (answers, done)) = (channel(), channel());
                 let (directory, core) = (self.directory.clone(), self.core.clone());
                 let thread = std::thread::Builder::new().name("spool".to_owned());
                 let config = Arc::clone(&self.config);
@@ -211,21 +211,26 @@ impl Spool {
                     cpu_affinity::bind(&config, Name::BgsaveCpulist);
                     serve(&directory, &inbox, &answers, &core);
                 })?;
-                self.thread.insert((orders, done))
+                self.thread.insert((requests, done))
             }
         };
-        orders.send(order).map_err(|_| io::Error::other("there is no file"))
+        requests.send(request).map_err(|_| io::Error::other("there is no file"))
     }
 }
 
-fn serve(directory: &Path, orders: &Receiver<Request>, done: &Sender<Done>, core: &Outbox<ToCore>) {
+fn serve(
+    directory: &Path,
+    requests: &Receiver<Request>,
+    done: &Sender<Done>,
+    core: &Outbox<ToCore>,
+) {
     let file = match tempfile::tempfile_in(directory) {
         Ok(file) => file,
         Err(error) => return drop(done.send(Done::Written(Err(error)))),
     };
-    for order in orders {
-        let answer = match order {
-            Request::Write(at, piece) => Done::Written(write(&file, at, &piece)),
+    for request in requests {
+        let answer = match request {
+            Request::Write(at, chunk) => Done::Written(write(&file, at, &chunk)),
             Request::Read(at, bytes) => {
                 let mut part = vec![0; bytes];
                 Done::Read(at, file.read_exact_at(&mut part, at).map(|()| part))
@@ -240,17 +245,17 @@ fn serve(directory: &Path, orders: &Receiver<Request>, done: &Sender<Done>, core
 
 /// The AOF is on the same volume and matters more, so twice this file's size must be free. A
 /// memory-backed volume is refused, because it would save no memory.
-fn write(file: &File, at: u64, piece: &[u8]) -> io::Result<()> {
+fn write(file: &File, at: u64, chunk: &[u8]) -> io::Result<()> {
     const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
     let volume = rustix::fs::fstatfs(file)?;
     if volume.f_type == TMPFS_MAGIC {
         return Err(io::Error::other("the volume is memory-backed"));
     }
-    if volume.f_bavail.saturating_mul(volume.f_bsize as u64) < 2 * (at + piece.len() as u64) {
+    if volume.f_bavail.saturating_mul(volume.f_bsize as u64) < 2 * (at + chunk.len() as u64) {
         return Err(io::Error::other("not enough free space"));
     }
-    file.write_all_at(piece, at)?;
-    let [from, to] = [at, at + piece.len() as u64].map(|at| at - at % WRITE_OUT_BYTES);
+    file.write_all_at(chunk, at)?;
+    let [from, to] = [at, at + chunk.len() as u64].map(|at| at - at % WRITE_OUT_BYTES);
     if let Some(bytes) = NonZeroU64::new(to - from) {
         // Starts writeback without waiting. This is only a hint, and nothing depends on it.
         let _ = fadvise(file, from, Some(bytes), Advice::DontNeed);
@@ -271,9 +276,9 @@ mod tests {
             let config = crate::engine::core::tests::core().shared.config.load_full();
             let (mut spool, mut all) = (Spool::new(directory, config, core), Vec::new());
             for n in 0..250 {
-                let piece = vec![n; 100_003];
-                spool.add(|bytes| bytes.extend_from_slice(&piece));
-                all.extend(piece);
+                let chunk = vec![n; 100_003];
+                spool.add(|bytes| bytes.extend_from_slice(&chunk));
+                all.extend(chunk);
             }
             while has_file && spool.memory_bytes() > MEMORY_BYTES {
                 woken.recv().unwrap();
@@ -291,7 +296,7 @@ mod tests {
             assert_eq!(spool.written > 0, has_file);
             spool.is_full = true;
             spool.forget(read.len() as u64);
-            assert!(spool.memory_bytes() < PIECE_BYTES);
+            assert!(spool.memory_bytes() < CHUNK_BYTES);
         }
     }
 }

@@ -21,11 +21,11 @@ pub(crate) fn start_all(
     bus: &Outbox<ToBus>,
 ) -> io::Result<Outbox<ToNodesConf>> {
     let config = shared.config.load_full();
-    let keeper = start_nodes_conf_with(&config, bus.clone(), Arc::clone(&shared.stats.disk))?;
+    let conf_writer = start_nodes_conf_with(&config, bus.clone(), Arc::clone(&shared.stats.disk))?;
     status::start(shared)?;
     let waiting_bytes = Arc::clone(&shared.stats.aof_waiting_bytes);
-    start_with(&config, mailbox, core.clone(), bus.clone(), keeper.clone(), waiting_bytes)?;
-    Ok(keeper)
+    start_with(&config, mailbox, core.clone(), bus.clone(), conf_writer.clone(), waiting_bytes)?;
+    Ok(conf_writer)
 }
 
 /// Starts the writer of nodes.conf, when this is a node of a cluster.
@@ -53,11 +53,11 @@ pub fn start(
     requests: Receiver<ToDisk>,
     core: Outbox<ToCore>,
     bus: Outbox<ToBus>,
-    keeper: Outbox<ToNodesConf>,
+    conf_writer: Outbox<ToNodesConf>,
     waiting_bytes: Arc<Gauge>,
 ) -> io::Result<()> {
     let (own, inbox) = mailbox(None);
-    start_with(config, (own.clone(), inbox), core, bus, keeper, waiting_bytes)?;
+    start_with(config, (own.clone(), inbox), core, bus, conf_writer, waiting_bytes)?;
     let forward = move || {
         for request in requests {
             own.send(request);
@@ -72,7 +72,7 @@ fn start_with(
     (own, inbox): (Outbox<ToDisk>, Receiver<ToDisk>),
     core: Outbox<ToCore>,
     bus: Outbox<ToBus>,
-    keeper: Outbox<ToNodesConf>,
+    conf_writer: Outbox<ToNodesConf>,
     waiting_bytes: Arc<Gauge>,
 ) -> io::Result<()> {
     let config = Arc::clone(config);
@@ -81,7 +81,7 @@ fn start_with(
         fence: fence_path(&config),
         core,
         bus,
-        keeper,
+        keeper: conf_writer,
         own,
         background: thread::start_background(Arc::clone(&config))?,
         waiting_bytes,

@@ -64,7 +64,7 @@ pub struct Setup {
 pub fn run(setup: Setup, mailbox: &Receiver<ToDisk>) {
     let mut disk = Disk::new(setup);
     loop {
-        let mut message = match mailbox.recv_timeout(disk.patience()) {
+        let mut message = match mailbox.recv_timeout(disk.timeout()) {
             Ok(message) => Some(message),
             Err(RecvTimeoutError::Timeout) => None,
             Err(RecvTimeoutError::Disconnected) => return,
@@ -145,11 +145,11 @@ impl Disk {
         }
     }
 
-    fn patience(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         if self.refused { RETRY_AFTER } else { self.until_sync().unwrap_or(IDLE) }
     }
 
-    fn tell(&self, message: FromDisk) {
+    fn report(&self, message: FromDisk) {
         self.setup.core.send(ToCore::Disk(message));
     }
 
@@ -183,7 +183,7 @@ impl Disk {
                 // On a repeated request, the new data may already have its manifest.
                 let is_over = self.set.as_ref().is_some_and(AofSet::is_named);
                 let invalidated = if is_over { Ok(()) } else { aof_files::condemn(&names) };
-                self.tell(FromDisk::Condemned(invalidated.map_err(|error| error.to_string())));
+                self.report(FromDisk::Condemned(invalidated.map_err(|error| error.to_string())));
             }
             // An active set has everything in the snapshot, and more.
             ToDisk::Retire { .. } if self.set.is_some() => {}
@@ -240,11 +240,11 @@ impl Disk {
             durable::remove(path)
         };
         match written {
-            Ok(()) => self.tell(FromDisk::Marked { has_data }),
+            Ok(()) => self.report(FromDisk::Marked { has_data }),
             Err(error) => {
                 let text = format!("failed to write {}: {error}", path.display());
                 tracing::error!("{text}");
-                self.tell(FromDisk::MarkFailed(text));
+                self.report(FromDisk::MarkFailed(text));
             }
         }
     }
@@ -253,7 +253,7 @@ impl Disk {
         // Even if the new set fails, later appends must not reach the old one.
         self.close();
         self.restart_at(offset);
-        self.tell(FromDisk::Begun);
+        self.report(FromDisk::Begun);
         match AofSet::open_without_base(names) {
             Ok(set) => {
                 self.rewrite_from = Some(set.increment());
@@ -286,7 +286,7 @@ impl Disk {
         self.rewrite_from = None;
         self.said = None;
         if std::mem::take(&mut self.refused) {
-            self.tell(FromDisk::WriteResumed);
+            self.report(FromDisk::WriteResumed);
         }
     }
 
@@ -332,7 +332,7 @@ impl Disk {
             self.fail(error);
         }
         let result = result.map_err(|error| error.to_string());
-        self.tell(FromDisk::RewriteEnded { attempt, result });
+        self.report(FromDisk::RewriteEnded { attempt, result });
     }
 
     /// Enters the failed state. What is on disk is unknown, so nothing more is acknowledged.
@@ -341,13 +341,13 @@ impl Disk {
         tracing::error!("{text}");
         self.failed = Some(text.clone());
         self.setup.keeper.send(ToNodesConf::DiskFailed);
-        self.tell(FromDisk::SyncFailed(text));
+        self.report(FromDisk::SyncFailed(text));
     }
 
     fn report_sizes(&self) {
         if let Some(set) = &self.set {
             let (bytes, base_bytes) = set.sizes();
-            self.tell(FromDisk::Sizes { bytes, base_bytes });
+            self.report(FromDisk::Sizes { bytes, base_bytes });
         }
     }
 
@@ -372,7 +372,7 @@ impl Disk {
                 self.unsynced = true;
                 if std::mem::take(&mut self.refused) {
                     tracing::info!("The append only file is writable again");
-                    self.tell(FromDisk::WriteResumed);
+                    self.report(FromDisk::WriteResumed);
                 }
                 self.written();
             }
@@ -382,7 +382,7 @@ impl Disk {
                 if !std::mem::replace(&mut self.refused, true) {
                     tracing::error!("failed to write the append only file: {error}");
                 }
-                self.tell(FromDisk::WriteRefused(error.to_string()));
+                self.report(FromDisk::WriteRefused(error.to_string()));
             }
         }
     }
@@ -391,7 +391,7 @@ impl Disk {
     fn written(&mut self) {
         let is_new = std::mem::replace(&mut self.written_end, self.pending_end) != self.pending_end;
         if is_new && self.fsync != Fsync::Always {
-            self.tell(FromDisk::Written { offset: self.written_end });
+            self.report(FromDisk::Written { offset: self.written_end });
         }
     }
 
@@ -399,7 +399,7 @@ impl Disk {
     fn report_long(&self, event: Event, began: Instant) {
         let time = began.elapsed();
         if time >= Duration::from_millis(1) {
-            self.tell(FromDisk::Took { event, time });
+            self.report(FromDisk::Took { event, time });
         }
     }
 

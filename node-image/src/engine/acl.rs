@@ -221,8 +221,8 @@ pub fn check(
         let (reason, object) = match denied {
             Denied::Database => ("database", commands::full_name(command).into_bytes()),
             Denied::Command => ("command", commands::full_name(command).into_bytes()),
-            Denied::Key(place) => ("key", at(place)),
-            Denied::Channel(place) => ("channel", at(place)),
+            Denied::Key(index) => ("key", at(index)),
+            Denied::Channel(index) => ("channel", at(index)),
         };
         log_refusal(core, id, reason, context, object, username);
     }
@@ -292,19 +292,19 @@ pub fn config_lines(core: &Core) -> Vec<Vec<u8>> {
 
 /// Rejoins selectors that were split into arguments at spaces. The error is the argument that
 /// opened an unclosed selector.
-pub fn joined_selectors(words: &[&[u8]]) -> Result<Vec<Vec<u8>>, Vec<u8>> {
-    let mut rules: Vec<Vec<u8>> = Vec::with_capacity(words.len());
+pub fn joined_selectors(args: &[&[u8]]) -> Result<Vec<Vec<u8>>, Vec<u8>> {
+    let mut rules: Vec<Vec<u8>> = Vec::with_capacity(args.len());
     let mut open: Option<(Vec<u8>, Vec<u8>)> = None;
-    for word in words {
+    for arg in args {
         let (opened_by, so_far) = match open.take() {
-            Some((opened_by, so_far)) => (opened_by, [so_far.as_slice(), b" ", word].concat()),
-            None if word.first() == Some(&b'(') => (word.to_vec(), word.to_vec()),
+            Some((opened_by, so_far)) => (opened_by, [so_far.as_slice(), b" ", arg].concat()),
+            None if arg.first() == Some(&b'(') => (arg.to_vec(), arg.to_vec()),
             None => {
-                rules.push(word.to_vec());
+                rules.push(arg.to_vec());
                 continue;
             }
         };
-        if word.last() == Some(&b')') {
+        if arg.last() == Some(&b')') {
             rules.push(so_far);
         } else {
             open = Some((opened_by, so_far));

@@ -91,8 +91,8 @@ impl Multi {
     /// Queues a request and records its flags.
     pub fn push(&mut self, command: &'static Command, flags: Flags, args: Vec<Vec<u8>>) {
         // The queue doubles as it grows, so count twice the size of an entry.
-        let place = 2 * size_of::<(&Command, Vec<Vec<u8>>)>();
-        self.bytes += place + memory::arguments_bytes(&args);
+        let entry_bytes = 2 * size_of::<(&Command, Vec<Vec<u8>>)>();
+        self.bytes += entry_bytes + memory::arguments_bytes(&args);
         self.some_have |= flags.0;
         self.some_lack |= !flags.0;
         if command.name == "select" {
@@ -345,7 +345,7 @@ impl Client {
 /// All clients.
 #[derive(Debug, Default)]
 pub struct Clients {
-    places: Vec<Option<Box<Client>>>,
+    entries: Vec<Option<Box<Client>>>,
     free: Vec<usize>,
     serials: HashMap<u64, ClientId>,
     next_serial: u64,
@@ -362,16 +362,16 @@ impl Clients {
     /// Adds a client and returns its id.
     pub fn add(&mut self, kind: ClientKind, socket: Option<Socket>, now_ms: i64) -> ClientId {
         self.next_serial += 1;
-        let place = self.free.pop().unwrap_or(self.places.len());
-        let id = ClientId { place, serial: self.next_serial };
+        let index = self.free.pop().unwrap_or(self.entries.len());
+        let id = ClientId { place: index, serial: self.next_serial };
         self.serials.insert(id.serial, id);
         if socket.is_some() {
             self.connected += 1;
         }
         let client = Some(Box::new(Client::new(id, kind, socket, now_ms)));
-        match self.places.get_mut(place) {
+        match self.entries.get_mut(index) {
             Some(empty) => *empty = client,
-            None => self.places.push(client),
+            None => self.entries.push(client),
         }
         id
     }
@@ -388,7 +388,7 @@ impl Clients {
     /// Removes a client.
     pub fn remove(&mut self, id: ClientId) -> Option<Box<Client>> {
         self.get(id)?;
-        let client = self.places.get_mut(id.place)?.take()?;
+        let client = self.entries.get_mut(id.place)?.take()?;
         self.free.push(id.place);
         self.serials.remove(&id.serial);
         self.counted_bytes -= client.counted_bytes;
@@ -401,24 +401,24 @@ impl Clients {
 
     /// The client, if it still exists.
     pub fn get(&self, id: ClientId) -> Option<&Client> {
-        let client = self.places.get(id.place)?.as_deref()?;
+        let client = self.entries.get(id.place)?.as_deref()?;
         (client.id == id).then_some(client)
     }
 
     /// The client, mutably.
     pub fn get_mut(&mut self, id: ClientId) -> Option<&mut Client> {
-        let client = self.places.get_mut(id.place)?.as_deref_mut()?;
+        let client = self.entries.get_mut(id.place)?.as_deref_mut()?;
         (client.id == id).then_some(client)
     }
 
     /// The id of the client at a slab index, as named by a poll event.
-    pub fn at(&self, place: usize) -> Option<ClientId> {
-        self.places.get(place)?.as_ref().map(|client| client.id)
+    pub fn at(&self, index: usize) -> Option<ClientId> {
+        self.entries.get(index)?.as_ref().map(|client| client.id)
     }
 
     /// The length of the slab, including empty entries.
     pub fn place_count(&self) -> usize {
-        self.places.len()
+        self.entries.len()
     }
 
     /// Id of the client with that serial number.
@@ -429,12 +429,12 @@ impl Clients {
 
     /// All clients with a socket.
     pub fn iter(&self) -> impl Iterator<Item = &Client> {
-        self.places.iter().filter_map(Option::as_deref).filter(|client| client.socket.is_some())
+        self.entries.iter().filter_map(Option::as_deref).filter(|client| client.socket.is_some())
     }
 
     /// All clients with a socket, mutably.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Client> {
-        let all = self.places.iter_mut().filter_map(Option::as_deref_mut);
+        let all = self.entries.iter_mut().filter_map(Option::as_deref_mut);
         all.filter(|client| client.socket.is_some())
     }
 

@@ -40,7 +40,7 @@ pub fn on_message(core: &mut Core, message: FromBus) {
         FromBus::WatchOffset(offset) => replication::watch_offset(core, offset),
         FromBus::Published(message_batch) => core.pubsub.batches.take(message_batch),
         FromBus::FlushAll => flush_all(core),
-        FromBus::HandOver(end) => shutdown::on_hand_over(core, end),
+        FromBus::HandOver(end) => shutdown::on_switchover(core, end),
         FromBus::CountKeys { question, slots } => {
             let facts = facts(core, slots.iter());
             core.to_bus.send(ToBus::KeysCounted { question, facts });
@@ -56,7 +56,7 @@ pub fn on_message(core: &mut Core, message: FromBus) {
             let result = reconfigure::set_as_one(core, &news).map_err(|error| error.to_string());
             core.to_bus.send(ToBus::ExternalSet { connection, result });
         }
-        FromBus::Keys(order) => migration::on_order(core, order),
+        FromBus::Keys(request) => migration::on_request(core, request),
     }
 }
 
@@ -158,7 +158,7 @@ mod tests {
     /// The wall clock has been set a minute ahead since startup. If that ended the switchover's
     /// pause early, the successor would miss the writes made meanwhile.
     #[test]
-    fn the_pause_of_a_hand_over_holds_also_when_the_time_of_day_was_set() {
+    fn the_pause_of_a_switchover_holds_also_when_the_time_of_day_was_set() {
         let mut core = core();
         core.now_ms = crate::base::clock::unix_ms() as i64 + 60_000;
         let until = Millis(core.shared.clock.now_ms()).plus(10_000);
@@ -171,7 +171,7 @@ mod tests {
     /// may write after the offset reported to the successor. A stock Redis replica needs exactly
     /// that offset, and would never take over.
     #[test]
-    fn nothing_stands_in_the_log_behind_the_offset_of_a_hand_over() {
+    fn nothing_stands_in_the_log_behind_the_offset_of_a_switchover() {
         let mut core = core();
         set(&mut core, "cluster-enabled", "yes");
         let config = StoreConfig { databases: 1, cluster: true, seed: HashSeed([0; 16]) };

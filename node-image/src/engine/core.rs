@@ -159,7 +159,7 @@ pub struct Core {
     pub(crate) pushed_to_executing: Vec<u8>,
     pub(crate) to_flush: Vec<ClientId>,
     /// The state of the write lease, including withheld replies (owner: write_lease).
-    pub(super) leave: write_lease::LeaseState,
+    pub(super) lease: write_lease::LeaseState,
     pub(crate) durability: Durability,
     /// End of the effect log when this turn began.
     pub(crate) turn_began_at: u64,
@@ -258,7 +258,7 @@ impl Core {
             executing: None,
             pushed_to_executing: Vec::new(),
             to_flush: Vec::new(),
-            leave: write_lease::LeaseState::default(),
+            lease: write_lease::LeaseState::default(),
             durability: Durability::default(),
             followed: config_reload::ConfigReload::new(&config),
             turn_began_at: 0,

@@ -222,7 +222,7 @@ fn refuse(
     let is_exec = command.is_some_and(|command| command_table::full_name(command) == ("", "exec"));
     // A redirect applies to the whole transaction. Any other refusal of EXEC becomes EXECABORT.
     let redirects = ["MOVED ", "ASK ", "CLUSTERDOWN ", "TRYAGAIN ", "CROSSSLOT ", "REDIRECT "];
-    let ends_here = is_exec && !redirects.iter().any(|word| error.as_str().starts_with(word));
+    let ends_here = is_exec && !redirects.iter().any(|code| error.as_str().starts_with(code));
     let text = if ends_here {
         let why = error.as_str();
         let why = why.strip_prefix("ERR ").unwrap_or(why);
@@ -273,17 +273,17 @@ fn finish(
         Outcome::Promised(token) => place_promise(core, id, token, reply),
         Outcome::Block(block) => {
             let args = args.iter().map(|arg| arg.to_vec()).collect();
-            place_block(core, id, Blocked { block, db, command, args });
+            register_block(core, id, Blocked { block, db, command, args });
         }
         Outcome::BlockAs(block, args) => {
-            place_block(core, id, Blocked { block, db, command, args });
+            register_block(core, id, Blocked { block, db, command, args });
         }
     }
     core.end_unit();
     unblock::serve_touched_within(core, id, reply)
 }
 
-fn place_block(core: &mut Core, id: ClientId, blocked: Blocked) {
+fn register_block(core: &mut Core, id: ClientId, blocked: Blocked) {
     core.blocked.add_command(id, &blocked);
     if let Some(client) = core.clients.get_mut(id) {
         client.blocked = Some(Box::new(blocked));

@@ -103,8 +103,8 @@ pub struct Migrations {
 }
 
 /// Handles a migration request from another thread.
-pub(crate) fn on_order(core: &mut Core, order: KeyRequest) {
-    match order {
+pub(crate) fn on_request(core: &mut Core, message: KeyRequest) {
+    match message {
         KeyRequest::Export { job, slots, feed, flow, reply } => {
             let begun = export::begin(core, job, slots, feed, flow);
             if reply.send(begun.map_err(|error| error.to_string())).is_err() {
@@ -139,7 +139,7 @@ pub(crate) fn on_order(core: &mut Core, order: KeyRequest) {
 
 /// When the event loop must next wake up: to retry clients that may be waiting for a silent target,
 /// or because the rate limit and the time budget allow more work.
-pub(crate) fn look_again_ms(core: &Core) -> i64 {
+pub(crate) fn recheck_ms(core: &Core) -> i64 {
     if core.migrations.exports.waits_for_time() || core.migrations.lost.waits_for_time() {
         return core.now_ms + time_budget::RETRY_MS;
     }
@@ -160,7 +160,7 @@ pub(crate) fn on_turn(core: &mut Core, watch: &Stopwatch) {
     import::on_turn(core, watch);
     if !core.routing.transit.leaving.is_empty() {
         // A replica that connects while slots may be claimed must be told immediately.
-        announcements::tell(core);
+        announcements::announce(core);
     }
 }
 
@@ -179,7 +179,7 @@ pub fn cron(core: &mut Core) {
     open_slots::cron(core);
     slot_sizes::cron(core);
     hide(core);
-    announcements::tell(core);
+    announcements::announce(core);
 }
 
 /// Called after the slot map has changed.
@@ -189,7 +189,7 @@ pub(crate) fn on_routing(core: &mut Core) {
     core.migrations.inherited = core.migrations.inherited.difference(&settled);
     core.migrations.exports.keep_held(&core.routing.slots_of(core.routing.my_id));
     hide(core);
-    announcements::tell(core);
+    announcements::announce(core);
 }
 
 /// This node has become a replica. Its primary now decides which keys are deleted.
@@ -262,7 +262,7 @@ fn clear_strays(core: &mut Core) {
 /// True if a command must wait, because it would change a key that is being migrated, or uses slots
 /// whose ownership is being transferred.
 pub fn must_wait(core: &Core, id: ClientId, command: &'static Command, args: &[&[u8]]) -> bool {
-    (is_handing_over(core) && runs_any(core, id, command, changes_all))
+    (is_transferring(core) && runs_any(core, id, command, changes_all))
         || (core.migrations.exports.closes_any() && runs_any(core, id, command, changes_libraries))
         || (!core.migrations.locks.is_empty() && keys::writes_locked(core, id, command, args))
         || export::must_wait(core, id, command, args)
@@ -287,14 +287,14 @@ fn runs_any(core: &Core, id: ClientId, command: &Command, is_kind: fn(&Command) 
 }
 
 /// True while slot ownership is being transferred: one side would restore what the other flushed.
-fn is_handing_over(core: &Core) -> bool {
+fn is_transferring(core: &Core) -> bool {
     core.migrations.exports.closes_any() || core.migrations.imports.is_claiming()
 }
 
 /// Called before all keys are flushed or swapped. Running migrations restart. During an ownership
 /// transfer, clients wait (see [`must_wait`]); a script cannot, and gets an error.
 pub(crate) fn before_flush(core: &mut Core) -> Result<(), CommandError> {
-    if is_handing_over(core) {
+    if is_transferring(core) {
         return Err(CommandError::new("TRYAGAIN slot ownership is being transferred"));
     }
     import::before_flush(core);

@@ -33,9 +33,9 @@ pub fn apply(core: &mut Core, config: &Config) -> std::io::Result<()> {
         Some(base) => base,
         None => read()?,
     };
-    let place = usize::from(core.replication.is_replica());
+    let index = usize::from(core.replication.is_replica());
     let values = config.text(Name::OomScoreAdjValues);
-    let value = values.split_whitespace().nth(place).and_then(|word| word.parse::<i32>().ok());
+    let value = values.split_whitespace().nth(index).and_then(|token| token.parse::<i32>().ok());
     let value = value.unwrap_or(0);
     let score = if requested == "absolute" { value } else { base + value };
     write(score.clamp(-MAX, MAX))?;

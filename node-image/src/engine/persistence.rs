@@ -93,7 +93,7 @@ struct Aof {
     is_promised: bool,
     /// A full sync replaced the data, but a restart might still load the old set. Until that set is
     /// invalidated, the node reports that it has no copy.
-    is_condemning: bool,
+    is_invalidating: bool,
     /// In cluster mode: the set on disk is not being appended to. The first change that it misses
     /// invalidates it, or a later start with the AOF enabled would restore stale data.
     misses_changes: bool,
@@ -136,7 +136,7 @@ impl Persistence {
                 attempts: 0,
                 failures: 0,
                 is_promised: false,
-                is_condemning: false,
+                is_invalidating: false,
                 misses_changes: false,
                 invalidate_at_ms: None,
                 refused: None,
@@ -349,7 +349,7 @@ pub fn on_new_data(core: &mut Core) {
     aof.open = false;
     aof.given = core.log.end();
     if core.is_cluster() {
-        core.persistence.aof.is_condemning = true;
+        core.persistence.aof.is_invalidating = true;
         // Close first, so that nothing is appended to the old set even if invalidation fails.
         core.to_disk.send(ToDisk::Close);
         put_aside(core);
@@ -379,15 +379,15 @@ fn on_saved(core: &mut Core, outdates_file: bool) {
 
 /// True while a restart might load stale data, or find no data and conclude that the node never had
 /// any.
-pub(crate) fn is_condemning(core: &Core) -> bool {
-    core.persistence.aof.is_condemning || core.persistence.mark.is_pending()
+pub(crate) fn is_invalidating(core: &Core) -> bool {
+    core.persistence.aof.is_invalidating || core.persistence.mark.is_pending()
 }
 
 /// Handles the disk thread's result of invalidating the old set.
 pub(crate) fn on_invalidated(core: &mut Core, result: Result<(), String>) {
     let aof = &mut core.persistence.aof;
     match result {
-        Ok(()) => aof.is_condemning = false,
+        Ok(()) => aof.is_invalidating = false,
         Err(error) => {
             tracing::error!(
                 "failed to retire the old append only file; this replica cannot be promoted until \

@@ -217,18 +217,18 @@ pub fn follow(core: &mut Core, address: PrimaryAddress) {
 fn note_in_config(core: &mut Core) {
     let address = core.replication.following.as_ref().map(|following| &following.address);
     let port = address.map(|address| address.port.to_string());
-    let words: Vec<&str> = match (address, &port) {
+    let args: Vec<&str> = match (address, &port) {
         (Some(address), Some(port)) => vec![&address.host, port],
         _ => Vec::new(),
     };
-    if core.is_cluster() || core.config.text(Name::Replicaof) == words.join(" ") {
+    if core.is_cluster() || core.config.text(Name::Replicaof) == args.join(" ") {
         return;
     }
     let Some(directive) = TABLE.get(Name::Replicaof as usize) else { return };
     let mut config = Config::clone(&core.config);
-    match config.set(directive, &words) {
+    match config.set(directive, &args) {
         Ok(()) => core.set_config(config),
-        Err(why) => tracing::warn!("failed to set `replicaof` to {}: {why}", words.join(" ")),
+        Err(why) => tracing::warn!("failed to set `replicaof` to {}: {why}", args.join(" ")),
     }
 }
 
@@ -361,8 +361,8 @@ fn begin_configured(core: &mut Core) {
     if core.replication.is_role_known || core.is_cluster() {
         return;
     }
-    let words: Vec<&str> = core.config.text(Name::Replicaof).split_whitespace().collect();
-    if let [host, port] = words[..]
+    let args: Vec<&str> = core.config.text(Name::Replicaof).split_whitespace().collect();
+    if let [host, port] = args[..]
         && let Ok(port) = port.parse()
     {
         let host = host.to_owned();
@@ -420,13 +420,13 @@ fn fingerprint(core: &Core) -> Fingerprint {
 /// True if the primary's stream is being applied and a restart would not restore stale data.
 pub(crate) fn is_in_sync(core: &Core) -> bool {
     let following = core.replication.following.as_ref();
-    following.is_some_and(link::PrimaryLink::is_streaming) && !persistence::is_condemning(core)
+    following.is_some_and(link::PrimaryLink::is_streaming) && !persistence::is_invalidating(core)
 }
 
 /// The copy that this node has of its shard's data.
 fn copy(core: &Core) -> Option<DataCopy> {
     // A node that is about to exit must not be elected: its primary's files may hold more.
-    let is_void = persistence::is_condemning(core) || core.shutdown.has_closed();
+    let is_void = persistence::is_invalidating(core) || core.shutdown.has_closed();
     let copy = core.replication.held.copy().filter(|_| !is_void)?;
     // Data loaded from disk may belong to another shard, if this node changed shards and exited
     // before saving anything from the new one.

@@ -30,7 +30,7 @@ use crate::messages::bus::ToBus;
 use crate::messages::reply::{AnswerToken, CommandError};
 
 /// Timeout for the switchover.
-const HAND_OVER_MS: u64 = 5000;
+const SWITCHOVER_MS: u64 = 5000;
 
 /// The bus thread times out a switchover itself. After this extra time it is assumed to be stuck.
 const GRACE_MS: i64 = 500;
@@ -66,10 +66,10 @@ pub struct ShutdownOptions {
 
 impl ShutdownOptions {
     /// Parses the arguments of SHUTDOWN or `shutdown-on-sigterm`. `None` if unknown or conflicting.
-    pub fn parse<A: AsRef<[u8]>>(words: &[A]) -> Option<ShutdownOptions> {
+    pub fn parse<A: AsRef<[u8]>>(args: &[A]) -> Option<ShutdownOptions> {
         let mut how = ShutdownOptions::default();
-        for word in words {
-            match (word.as_ref().to_ascii_lowercase().as_slice(), how.snapshot) {
+        for arg in args {
+            match (arg.as_ref().to_ascii_lowercase().as_slice(), how.snapshot) {
                 (b"save", Snapshot::AsConfigured | Snapshot::Write) => {
                     how.snapshot = Snapshot::Write;
                 }
@@ -86,8 +86,8 @@ impl ShutdownOptions {
     }
 
     fn by_signal(core: &Core, name: Name) -> ShutdownOptions {
-        let words: Vec<&str> = core.config.text(name).split_whitespace().collect();
-        ShutdownOptions::parse(&words).unwrap_or_default()
+        let args: Vec<&str> = core.config.text(name).split_whitespace().collect();
+        ShutdownOptions::parse(&args).unwrap_or_default()
     }
 }
 
@@ -95,7 +95,7 @@ impl ShutdownOptions {
 enum Phase {
     #[default]
     Serving,
-    HandingOver {
+    SwitchingOver {
         until_ms: i64,
     },
     Redirecting {
@@ -133,7 +133,7 @@ pub struct Shutdown {
     /// When to handle it.
     signal_due_ms: i64,
     /// A SHUTDOWN received in this turn.
-    ordered: Option<ShutdownOptions>,
+    requested: Option<ShutdownOptions>,
     /// Clients that sent SHUTDOWN. They get a reply only if the shutdown is cancelled.
     asked: Vec<AnswerToken>,
     /// The previous boot state, restored if the shutdown is cancelled.
@@ -146,7 +146,7 @@ impl Shutdown {
     /// True from the moment a shutdown is requested.
     pub fn is_under_way(&self) -> bool {
         // A running script must see the request before the end of the turn, which handles it.
-        self.ordered.is_some() || !matches!(self.phase, Phase::Serving)
+        self.requested.is_some() || !matches!(self.phase, Phase::Serving)
     }
 
     /// True once the data files get no more writes, so anything accepted now would be lost.
@@ -184,12 +184,12 @@ pub fn on_signal(core: &mut Core, is_interrupt: bool) {
 pub fn request(core: &mut Core, how: ShutdownOptions, token: AnswerToken) {
     // Deferred, because the token can be answered only once its client is waiting for it.
     core.shutdown.asked.push(token);
-    core.shutdown.ordered = Some(how);
+    core.shutdown.requested = Some(how);
 }
 
 /// Handles the SHUTDOWN or signal received during the turn.
 fn obey(core: &mut Core) {
-    if let Some(how) = core.shutdown.ordered.take() {
+    if let Some(how) = core.shutdown.requested.take() {
         if matches!(core.shutdown.phase, Phase::AwaitingReplicas { .. }) && how.now {
             core.shutdown.how = how;
             flush(core);
@@ -217,7 +217,7 @@ pub fn abort(core: &mut Core) -> Result<(), CommandError> {
     match core.shutdown.phase {
         Phase::Serving if pending => core.shared.stats.shutdown_asked.set(0),
         Phase::AwaitingReplicas { .. } | Phase::AwaitingBase => call_off(core),
-        Phase::HandingOver { .. } | Phase::Redirecting { .. } => {
+        Phase::SwitchingOver { .. } | Phase::Redirecting { .. } => {
             return Err(CommandError::new(
                 "ERR The shutdown cannot be aborted, because the switchover has already started.",
             ));
@@ -254,11 +254,11 @@ fn begin(core: &mut Core, how: ShutdownOptions) {
     core.shutdown.was = Some(was);
     core.shared.set_boot(BootState::Leaving);
     // After a disk failure, switch over despite `now`: replicas have the writes that the disk lost.
-    let hands_over = !how.now || core.persistence.has_failed();
-    if owns_slots && has_successor && hands_over && was == BootState::Ready {
-        core.to_bus.send(ToBus::Leave { deadline_ms: HAND_OVER_MS });
-        let until_ms = core.now_ms + HAND_OVER_MS as i64 + GRACE_MS;
-        core.shutdown.phase = Phase::HandingOver { until_ms };
+    let is_switchover = !how.now || core.persistence.has_failed();
+    if owns_slots && has_successor && is_switchover && was == BootState::Ready {
+        core.to_bus.send(ToBus::Leave { deadline_ms: SWITCHOVER_MS });
+        let until_ms = core.now_ms + SWITCHOVER_MS as i64 + GRACE_MS;
+        core.shutdown.phase = Phase::SwitchingOver { until_ms };
         return;
     }
     let timeout_ms = core.config.int(Name::ShutdownTimeout).saturating_mul(1000);
@@ -276,9 +276,9 @@ fn begin(core: &mut Core, how: ShutdownOptions) {
 /// Returns false if a file must still be written: that can cancel the shutdown, and the file would
 /// contain everything in memory.
 pub(crate) fn make_final(core: &mut Core) -> bool {
-    let Shutdown { phase, ordered, how, .. } = &core.shutdown;
+    let Shutdown { phase, requested, how, .. } = &core.shutdown;
     // A second SHUTDOWN can change only when the node exits, so the first one's options apply.
-    let how = ordered.filter(|_| matches!(phase, Phase::Serving)).unwrap_or(*how);
+    let how = requested.filter(|_| matches!(phase, Phase::Serving)).unwrap_or(*how);
     if wants_snapshot(core, how) || (!how.force && persistence::lacks_first_base(core)) {
         return false;
     }
@@ -288,8 +288,8 @@ pub(crate) fn make_final(core: &mut Core) -> bool {
 }
 
 /// Handles the switchover result from the bus thread.
-pub(crate) fn on_hand_over(core: &mut Core, end: SwitchoverResult) {
-    if !matches!(core.shutdown.phase, Phase::HandingOver { .. }) {
+pub(crate) fn on_switchover(core: &mut Core, end: SwitchoverResult) {
+    if !matches!(core.shutdown.phase, Phase::SwitchingOver { .. }) {
         return;
     }
     match end {
@@ -334,9 +334,9 @@ pub fn on_turn(core: &mut Core) {
                 flush(core);
             }
         }
-        Phase::HandingOver { until_ms } => {
+        Phase::SwitchingOver { until_ms } => {
             if core.now_ms >= *until_ms {
-                on_hand_over(core, SwitchoverResult::Failed);
+                on_switchover(core, SwitchoverResult::Failed);
             }
         }
         Phase::Redirecting { until_ms } => {
@@ -389,8 +389,8 @@ fn flush(core: &mut Core) {
     if wants_snapshot(core, how)
         && let Err(error) = persistence::save::save_now(core)
     {
-        let handed_over = matches!(core.shutdown.phase, Phase::Redirecting { .. });
-        if !how.force && !handed_over {
+        let switched_over = matches!(core.shutdown.phase, Phase::Redirecting { .. });
+        if !how.force && !switched_over {
             tracing::error!("Error trying to save the DB, can't exit: {error}");
             return give_up(core);
         }

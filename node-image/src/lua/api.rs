@@ -155,7 +155,7 @@ fn breakpoint(lua: &Lua, _: MultiValue) -> mlua::Result<bool> {
 
 fn debug(lua: &Lua, args: MultiValue) -> mlua::Result<()> {
     if let Some(debugger) = runtime::debugger(lua) {
-        let line = runtime::place_in_script(lua, 0).map_or(0, |place| place.line);
+        let line = runtime::location_in_script(lua, 0).map_or(0, |location| location.line);
         let shown: Vec<String> = args.iter().map(debugger::show).collect();
         debugger.say(&format!("<debug> line {line}: {}", shown.join(", ")));
     }
@@ -173,16 +173,16 @@ fn raise(error: &Value) -> mlua::Error {
 }
 
 /// An argument of a command: a string, or a number formatted with full precision.
-enum Word {
+enum Arg {
     Text(BorrowedBytes),
     Digits(String),
 }
 
-impl Word {
+impl Arg {
     fn of(value: &Value) -> Option<Self> {
-        let digits = |number| Word::Digits(holdfast_wire::resp::reply::format_double(number));
+        let digits = |number| Arg::Digits(holdfast_wire::resp::reply::format_double(number));
         match value {
-            Value::String(text) => Some(Word::Text(text.as_bytes())),
+            Value::String(text) => Some(Arg::Text(text.as_bytes())),
             Value::Integer(number) => Some(digits(*number as f64)),
             Value::Number(number) => Some(digits(*number)),
             _ => None,
@@ -191,8 +191,8 @@ impl Word {
 
     fn bytes(&self) -> &[u8] {
         match self {
-            Word::Text(text) => text,
-            Word::Digits(digits) => digits.as_bytes(),
+            Arg::Text(text) => text,
+            Arg::Digits(digits) => digits.as_bytes(),
         }
     }
 }
@@ -207,15 +207,15 @@ fn request<R>(
             "ERR Please specify at least one argument for this redis lib call",
         )));
     }
-    let Some(words) = args.iter().map(Word::of).collect::<Option<Vec<Word>>>() else {
+    let Some(argv) = args.iter().map(Arg::of).collect::<Option<Vec<Arg>>>() else {
         return Ok(Err(CommandError::new("ERR Command arguments must be strings or integers")));
     };
-    let words: Vec<&[u8]> = words.iter().map(Word::bytes).collect();
-    ask(|host| question(host, &words))
+    let argv: Vec<&[u8]> = argv.iter().map(Arg::bytes).collect();
+    ask(|host| question(host, &argv))
 }
 
 fn run(args: &MultiValue) -> mlua::Result<Result<ReplyBuf, CommandError>> {
-    request(args, |host, words| host.command(words))
+    request(args, |host, argv| host.command(argv))
 }
 
 /// Raises a rejection that the error statistics already count.
@@ -237,7 +237,7 @@ fn pcall(lua: &Lua, args: MultiValue) -> mlua::Result<Value> {
 }
 
 fn acl_check_cmd(_: &Lua, args: MultiValue) -> mlua::Result<bool> {
-    request(&args, |host, words| host.may_run(words))?.map_err(|error| refused(&error))
+    request(&args, |host, argv| host.may_run(argv))?.map_err(|error| refused(&error))
 }
 
 fn one_text(args: &MultiValue) -> Option<Vec<u8>> {
@@ -287,11 +287,11 @@ fn log(lua: &Lua, args: MultiValue) -> mlua::Result<()> {
     if !(0..=3).contains(&level) {
         return Err(failure("Invalid debug level."));
     }
-    let mut words = Vec::new();
+    let mut argv = Vec::new();
     for arg in args.iter().skip(1) {
-        words.extend(lua.coerce_string(arg.clone())?.map(|word| word.to_string_lossy()));
+        argv.extend(lua.coerce_string(arg.clone())?.map(|keyword| keyword.to_string_lossy()));
     }
-    let text = words.join(" ");
+    let text = argv.join(" ");
     match level {
         0 => tracing::debug!("{text}"),
         1 | 2 => tracing::info!("{text}"),

@@ -69,11 +69,11 @@ impl Debugger {
     }
 
     /// Records a command and its reply, which are shown while stepping.
-    pub(crate) fn note_command(&self, words: &[&[u8]], reply: Result<&[u8], &str>) {
+    pub(crate) fn note_command(&self, args: &[&[u8]], reply: Result<&[u8], &str>) {
         if !self.steps.get() {
             return;
         }
-        self.say(&format!("<redis> {}", String::from_utf8_lossy(&words.join(&b' '))));
+        self.say(&format!("<redis> {}", String::from_utf8_lossy(&args.join(&b' '))));
         let text = match reply.map(|bytes| Parser::default().next(bytes)) {
             Ok(Ok(Some((reply, _)))) => reply_text::for_people(&reply),
             Ok(_) => b"(cannot be shown)".to_vec(),
@@ -104,19 +104,19 @@ impl Debugger {
         let reason = if is_marked { "break point" } else { "step over" };
         self.say(&format!("* Stopped at {line}, stop reason = {reason}"));
         self.list(line..=line, line);
-        while let Some(words) = host::ask(|host| host.converse(&self.answer())).flatten() {
-            let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-            let Some((order, rest)) = words.split_first() else { continue };
-            match order.to_ascii_lowercase().as_slice() {
+        while let Some(args) = host::ask(|host| host.converse(&self.answer())).flatten() {
+            let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+            let Some((command, rest)) = args.split_first() else { continue };
+            match command.to_ascii_lowercase().as_slice() {
                 b"s" | b"step" | b"n" | b"next" => return false,
                 b"a" | b"abort" => return true,
                 b"c" | b"continue" => {
                     self.steps.set(false);
                     return false;
                 }
-                order => {
+                command => {
                     self.obeys.set(true);
-                    self.obey(lua, order, rest, line);
+                    self.obey(lua, command, rest, line);
                     self.obeys.set(false);
                 }
             }
@@ -126,9 +126,9 @@ impl Debugger {
         host::ask(|host| host.tick()).unwrap_or(false)
     }
 
-    fn obey(&self, lua: &Lua, order: &[u8], rest: &[&[u8]], line: usize) {
+    fn obey(&self, lua: &Lua, command: &[u8], rest: &[&[u8]], line: usize) {
         let text = String::from_utf8_lossy(&rest.join(&b' ')).into_owned();
-        match (order, rest.is_empty()) {
+        match (command, rest.is_empty()) {
             (b"h" | b"help", _) => self.say(HELP),
             (b"w" | b"whole", _) => self.list(1..=self.source.len(), line),
             (b"l" | b"list", _) => {
@@ -136,14 +136,14 @@ impl Debugger {
                 self.list(middle.saturating_sub(AROUND)..=middle + AROUND, line);
             }
             (b"b" | b"break", _) => {
-                text.split_whitespace().for_each(|word| self.mark(word));
+                text.split_whitespace().for_each(|arg| self.mark(arg));
                 let marked = self.breakpoints.borrow();
                 self.say(&format!("{} breakpoints set", marked.len()));
                 self.list(marked.iter().copied(), line);
             }
             (b"t" | b"trace", _) => {
                 let mut calls: Vec<usize> = (0..LINES_MAX)
-                    .map_while(|level| Some(runtime::place_in_script(lua, level)?.line))
+                    .map_while(|level| Some(runtime::location_in_script(lua, level)?.line))
                     .collect();
                 calls.dedup();
                 self.list(calls, line);
@@ -164,13 +164,13 @@ impl Debugger {
         }
     }
 
-    fn mark(&self, word: &str) {
+    fn mark(&self, arg: &str) {
         let mut marked = self.breakpoints.borrow_mut();
-        match word.parse::<isize>() {
+        match arg.parse::<isize>() {
             Ok(0) => marked.clear(),
             Ok(line @ ..0) => _ = marked.remove(&line.unsigned_abs()),
             Ok(line) if line as usize <= self.source.len() => _ = marked.insert(line as usize),
-            _ => self.say(&format!("<error> The script has no line {word}.")),
+            _ => self.say(&format!("<error> The script has no line {arg}.")),
         }
     }
 

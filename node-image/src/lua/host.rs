@@ -18,12 +18,12 @@ pub const OUTSIDE: &str = "ERR redis.call can only be called inside a script inv
 /// only the periodic `tick`.
 pub trait Host {
     /// Runs a command: its reply, or why it was refused.
-    fn command(&mut self, _words: &[&[u8]]) -> Result<ReplyBuf, CommandError> {
+    fn command(&mut self, _args: &[&[u8]]) -> Result<ReplyBuf, CommandError> {
         Err(CommandError::new(OUTSIDE))
     }
 
     /// Whether the script's user may run a command.
-    fn may_run(&mut self, _words: &[&[u8]]) -> Result<bool, CommandError> {
+    fn may_run(&mut self, _args: &[&[u8]]) -> Result<bool, CommandError> {
         Err(CommandError::new(OUTSIDE))
     }
 

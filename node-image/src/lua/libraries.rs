@@ -56,12 +56,12 @@ fn check_room(lua: &Lua, bytes: usize) -> mlua::Result<()> {
 }
 
 /// The number of values written or read between two clock checks.
-const VALUES_PER_LOOK: usize = 1000;
+const VALUES_PER_CHECK: usize = 1000;
 
 /// Periodically checks the clock and the memory limit while encoding. `count` counts the values.
-fn look_now_and_then(lua: &Lua, count: &mut usize, bytes: usize) -> mlua::Result<()> {
+fn check_limits_periodically(lua: &Lua, count: &mut usize, bytes: usize) -> mlua::Result<()> {
     *count += 1;
-    if count.is_multiple_of(VALUES_PER_LOOK) {
+    if count.is_multiple_of(VALUES_PER_CHECK) {
         runtime::look(lua)?;
     }
     // Tables that share parts may grow without bound when they are written out.
@@ -70,12 +70,12 @@ fn look_now_and_then(lua: &Lua, count: &mut usize, bytes: usize) -> mlua::Result
 
 /// An error prefixed with the location of the script's call, as Lua's own libraries raise them.
 fn located(lua: &Lua, text: &str) -> mlua::Error {
-    let place = lua.inspect_stack(1, |frame| {
+    let location = lua.inspect_stack(1, |frame| {
         let source = frame.source();
         let name = source.short_src.map(|name| name.into_owned()).unwrap_or_default();
         frame.current_line().map(|line| format!("{name}:{line}: "))
     });
-    mlua::Error::runtime(format!("{}{text}", place.flatten().unwrap_or_default()))
+    mlua::Error::runtime(format!("{}{text}", location.flatten().unwrap_or_default()))
 }
 
 /// `bad argument #1 to 'name' (number expected, got nil)`

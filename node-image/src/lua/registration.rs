@@ -94,7 +94,7 @@ fn register_function(lua: &Lua, args: MultiValue) -> mlua::Result<()> {
                  Lua table (representing named arguments).",
             ));
         }
-        (2, Some(name), Some(code)) => by_place(lua, name, code)?,
+        (2, Some(name), Some(code)) => by_position(lua, name, code)?,
         _ => return Err(failure("wrong number of arguments to redis.register_function")),
     };
     let Some(mut registering) = lua.app_data_mut::<Registering>() else { return Ok(()) };
@@ -115,7 +115,7 @@ fn register_function(lua: &Lua, args: MultiValue) -> mlua::Result<()> {
 }
 
 /// `redis.register_function('name', callback)`
-fn by_place(lua: &Lua, name: &Value, code: &Value) -> mlua::Result<Described> {
+fn by_position(lua: &Lua, name: &Value, code: &Value) -> mlua::Result<Described> {
     let name = text(lua, name)?
         .ok_or_else(|| failure("first argument to redis.register_function must be a string"))?;
     let Value::Function(code) = code else {

@@ -251,11 +251,11 @@ impl Writer<'_> {
             && let Value::String(text) = verbatim.raw_get::<Value>("string")?
             && let Value::String(format) = verbatim.raw_get::<Value>("format")?
         {
-            let mut word = *b"   ";
-            for (place, byte) in word.iter_mut().zip(format.as_bytes().iter()) {
-                *place = *byte;
+            let mut tag = *b"   ";
+            for (cell, byte) in tag.iter_mut().zip(format.as_bytes().iter()) {
+                *cell = *byte;
             }
-            self.reply.verbatim(word, &text.as_bytes());
+            self.reply.verbatim(tag, &text.as_bytes());
             return Ok(None);
         }
         // Every value converts to a `bool`, and without a reference to it.

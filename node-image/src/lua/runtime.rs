@@ -28,10 +28,10 @@ pub const LUA_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Instructions between two clock checks: usually far below a millisecond. But one instruction may
 /// concatenate or compare strings of many megabytes.
-const INSTRUCTIONS_PER_LOOK: u32 = 2_000;
+const INSTRUCTIONS_PER_CHECK: u32 = 2_000;
 
 /// Instructions between two clock checks, once the instructions have proved slow.
-const SLOW_INSTRUCTIONS_PER_LOOK: u32 = 10;
+const SLOW_INSTRUCTIONS_PER_CHECK: u32 = 10;
 
 /// A longer gap between two clock checks marks the instructions as slow.
 const SLOW_AFTER: Duration = Duration::from_millis(100);
@@ -62,9 +62,9 @@ impl Host for Deadline {
 #[derive(Debug, Default)]
 pub struct Watch {
     /// When the host is next polled.
-    look_at: Cell<Option<Instant>>,
+    check_at: Cell<Option<Instant>>,
     /// When the clock was last checked.
-    looked_at: Cell<Option<Instant>>,
+    checked_at: Cell<Option<Instant>>,
     /// The hook fires more often than usual.
     is_close: Cell<bool>,
     /// Instructions that the script may still run; `None`: any number.
@@ -153,7 +153,7 @@ impl Engine {
         if deprecated {
             lua.set_app_data(bulk::HasFinalizers);
         }
-        set_hook(&lua, &watch, INSTRUCTIONS_PER_LOOK)?;
+        set_hook(&lua, &watch, INSTRUCTIONS_PER_CHECK)?;
         Ok(Engine {
             watch,
             stand_in: made.get("stand_in")?,
@@ -184,7 +184,7 @@ impl Engine {
     pub(crate) fn debug(&self, source: Option<&[u8]>) -> mlua::Result<Option<Rc<Debugger>>> {
         let debugger = source.map(|source| Rc::new(Debugger::new(source, self.stand_in.clone())));
         self.watch.debugger.replace(debugger.clone());
-        set_hook(&self.lua, &self.watch, INSTRUCTIONS_PER_LOOK).map(|()| debugger)
+        set_hook(&self.lua, &self.watch, INSTRUCTIONS_PER_CHECK).map(|()| debugger)
     }
 
     /// Bytes that the state holds.
@@ -250,20 +250,20 @@ impl Engine {
 
     /// Lists of the keys and of the other arguments.
     pub fn lists(&self, keys: &[&[u8]], argv: &[&[u8]]) -> mlua::Result<(Table, Table)> {
-        let list = |words: &[&[u8]]| {
-            self.lua.create_sequence_from(words.iter().map(|word| LuaString::wrap(*word)))
+        let list = |args: &[&[u8]]| {
+            self.lua.create_sequence_from(args.iter().map(|arg| LuaString::wrap(*arg)))
         };
-        let bytes: usize = keys.iter().chain(argv).map(|word| word.len() + 64).sum();
+        let bytes: usize = keys.iter().chain(argv).map(|arg| arg.len() + 64).sum();
         bulk::create(&self.lua, bytes, || Ok((list(keys)?, list(argv)?)))
     }
 
-    /// Calls a function with the host available. The host is polled from `look_at` on.
+    /// Calls a function with the host available. The host is polled from `check_at` on.
     pub fn invoke(
         &self,
         host: &mut (dyn Host + '_),
         function: &Function,
         arguments: Arguments,
-        look_at: Instant,
+        check_at: Instant,
     ) -> mlua::Result<Ended> {
         let (keys, argv, are_global) = match arguments {
             Arguments::None => (None, None, false),
@@ -272,16 +272,16 @@ impl Engine {
         };
         self.watch.killed.set(false);
         self.watch.left.set(host.instructions_max());
-        self.watch.look_at.set(Some(look_at));
-        self.watch.looked_at.set(None);
+        self.watch.check_at.set(Some(check_at));
+        self.watch.checked_at.set(None);
         let result = host::lend(host, || {
             self.invoke.call::<(bool, Value)>((function, keys, argv, are_global))
         });
-        self.watch.look_at.set(None);
+        self.watch.check_at.set(None);
         let killed = self.watch.killed.replace(false);
         let is_exhausted = self.watch.left.take() == Some(0);
         if self.watch.is_close.replace(false) {
-            set_hook(&self.lua, &self.watch, INSTRUCTIONS_PER_LOOK)?;
+            set_hook(&self.lua, &self.watch, INSTRUCTIONS_PER_CHECK)?;
         }
         self.collect_a_part()?;
         self.give_back()?;
@@ -334,7 +334,7 @@ pub enum Arguments {
 /// Checks the clock. For host functions that run long.
 pub fn look(lua: &Lua) -> mlua::Result<()> {
     let watch = lua.app_data_ref::<Rc<Watch>>().map(|watch| Rc::clone(&watch));
-    watch.map_or(Ok(()), |watch| watch.look(lua))
+    watch.map_or(Ok(()), |watch| watch.check_limits(lua))
 }
 
 /// The debugger of the script that runs.
@@ -354,33 +354,33 @@ impl Watch {
                 return self.end(lua);
             }
         }
-        self.look(lua)
+        self.check_limits(lua)
     }
 
-    fn look(self: &Rc<Self>, lua: &Lua) -> mlua::Result<()> {
+    fn check_limits(self: &Rc<Self>, lua: &Lua) -> mlua::Result<()> {
         if self.killed.get() {
             return Err(mlua::Error::runtime("the script was terminated"));
         }
         let now = Instant::now();
-        let before = self.looked_at.replace(Some(now));
+        let before = self.checked_at.replace(Some(now));
         if before.is_some_and(|before| now - before > SLOW_AFTER) && !self.is_close.replace(true) {
-            set_hook(lua, self, SLOW_INSTRUCTIONS_PER_LOOK)?;
+            set_hook(lua, self, SLOW_INSTRUCTIONS_PER_CHECK)?;
         }
-        if self.look_at.get().is_none_or(|due| now < due) {
+        if self.check_at.get().is_none_or(|due| now < due) {
             return Ok(());
         }
         // The host is busy with a call. The next check polls it.
         let Some(is_to_end) = host::ask(|host| host.tick()) else { return Ok(()) };
         let now = Instant::now();
-        self.looked_at.set(Some(now));
-        self.look_at.set(Some(now + LOOK_EVERY));
+        self.checked_at.set(Some(now));
+        self.check_at.set(Some(now + LOOK_EVERY));
         if is_to_end { self.end(lua) } else { Ok(()) }
     }
 
     /// From now on each instruction fails.
     fn end(self: &Rc<Self>, lua: &Lua) -> mlua::Result<()> {
         self.killed.set(true);
-        self.killed_at.replace(place_in_script(lua, 0));
+        self.killed_at.replace(location_in_script(lua, 0));
         self.is_close.set(true);
         set_hook(lua, self, 1)?;
         Err(mlua::Error::runtime("the script was terminated"))
@@ -429,7 +429,7 @@ fn compile_for_lua(
 }
 
 /// The running script's current line, searching the stack upwards from level `from`.
-pub(super) fn place_in_script(lua: &Lua, from: usize) -> Option<Place> {
+pub(super) fn location_in_script(lua: &Lua, from: usize) -> Option<Place> {
     const FRAMES_MAX: usize = 16;
     for level in from..from + FRAMES_MAX {
         let found = lua.inspect_stack(level, |frame| {
@@ -451,7 +451,7 @@ fn describe(
     args: MultiValue,
 ) -> mlua::Result<(LuaString, Option<String>, Option<usize>)> {
     let value = args.front().cloned().unwrap_or(Value::Nil);
-    let place = place_in_script(lua, 1).map(|place| (place.source, place.line));
+    let location = location_in_script(lua, 1).map(|location| (location.source, location.line));
     let text = match &value {
         Value::Table(_) => lua.create_string("unknown error")?,
         other => match lua.coerce_string(other.clone())? {
@@ -459,6 +459,6 @@ fn describe(
             None => lua.create_string(other.type_name())?,
         },
     };
-    let (source, line) = place.unzip();
+    let (source, line) = location.unzip();
     Ok((text, source, line))
 }

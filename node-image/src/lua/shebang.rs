@@ -32,7 +32,7 @@ impl ScriptFlags {
 
     /// The flag of that name.
     pub fn named(name: &[u8]) -> Option<ScriptFlags> {
-        Self::NAMES.iter().find(|(_, word)| word.as_bytes() == name).map(|(flag, _)| *flag)
+        Self::NAMES.iter().find(|(_, keyword)| keyword.as_bytes() == name).map(|(flag, _)| *flag)
     }
 
     /// True when all of `other` hold.
@@ -59,8 +59,9 @@ pub fn of_script(body: &[u8]) -> Result<Head, CommandError> {
         return Err(CommandError::new("ERR Invalid script shebang"));
     };
     let line = body.get(..end).unwrap_or_default();
-    let mut words = line.split(|byte| byte.is_ascii_whitespace()).filter(|word| !word.is_empty());
-    let engine = words.next().unwrap_or_default();
+    let mut keywords =
+        line.split(|byte| byte.is_ascii_whitespace()).filter(|keyword| !keyword.is_empty());
+    let engine = keywords.next().unwrap_or_default();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     if engine != b"#!lua" {
         return Err(CommandError::text(format!(
@@ -69,11 +70,11 @@ pub fn of_script(body: &[u8]) -> Result<Head, CommandError> {
         )));
     }
     let mut flags = ScriptFlags::default();
-    for word in words {
-        let Some(names) = word.strip_prefix(b"flags=") else {
+    for keyword in keywords {
+        let Some(names) = keyword.strip_prefix(b"flags=") else {
             return Err(CommandError::text(format!(
                 "ERR Unknown lua shebang option: {}",
-                text(word)
+                text(keyword)
             )));
         };
         for name in names.split(|byte| *byte == b',').filter(|name| !name.is_empty()) {

@@ -172,6 +172,6 @@ pub enum FromBus {
         /// The connection that waits.
         connection: u64,
     },
-    /// A migration's request to the keyspace. Goes to [`crate::engine::migration::on_order`].
+    /// A migration's request to the keyspace. Goes to [`crate::engine::migration::on_request`].
     Keys(migration::KeyRequest),
 }

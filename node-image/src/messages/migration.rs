@@ -33,10 +33,10 @@ pub enum MigrationCommand {
 
 impl MigrationCommand {
     /// Parses the arguments after `CLUSTER`. `None` for any other subcommand.
-    pub fn parse(words: &[&[u8]]) -> Option<Result<Self, String>> {
-        let (name, rest) = words.split_first()?;
-        let alone = |order: Self, name: &str| match rest {
-            [] => Ok(order),
+    pub fn parse(args: &[&[u8]]) -> Option<Result<Self, String>> {
+        let (name, rest) = args.split_first()?;
+        let alone = |command: Self, name: &str| match rest {
+            [] => Ok(command),
             _ => Err(format!("ERR wrong number of arguments for 'cluster|{name}' command")),
         };
         match name.to_ascii_lowercase().as_slice() {
@@ -49,18 +49,18 @@ impl MigrationCommand {
 }
 
 /// `SLOTSRANGE start end [start end ...] NODE id`, once or more.
-fn parse_start(words: &[&[u8]]) -> Result<MigrationCommand, CommandError> {
-    if words.is_empty() {
+fn parse_start(args: &[&[u8]]) -> Result<MigrationCommand, CommandError> {
+    if args.is_empty() {
         return Err(CommandError::wrong_arity("cluster|migrateslots"));
     }
     let mut parts: Vec<(SlotSet, NodeId)> = Vec::new();
-    let mut rest = words;
-    while let Some((word, behind)) = rest.split_first() {
+    let mut rest = args;
+    while let Some((arg, behind)) = rest.split_first() {
         // valkey-cli 9.1.0 sends the keyword with a terminating zero byte.
-        if !word.strip_suffix(b"\0").unwrap_or(word).eq_ignore_ascii_case(b"slotsrange") {
+        if !arg.strip_suffix(b"\0").unwrap_or(arg).eq_ignore_ascii_case(b"slotsrange") {
             return Err(CommandError::SYNTAX);
         }
-        let end = behind.iter().position(|word| word.eq_ignore_ascii_case(b"node"));
+        let end = behind.iter().position(|arg| arg.eq_ignore_ascii_case(b"node"));
         let (ranges, tail) = behind.split_at(end.ok_or(CommandError::SYNTAX)?);
         if ranges.is_empty() || ranges.len() % 2 == 1 {
             return Err(CommandError::SYNTAX);
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn several_ranges_and_several_targets_fit_in_one_order() {
+    fn several_ranges_and_several_targets_fit_in_one_command() {
         let (a, b) = ("aa".repeat(20), "bb".repeat(20));
         let line = format!("MIGRATESLOTS SLOTSRANGE 0 5 8 9 NODE {a} slotsrange 6 6 node {b}");
         let Some(Ok(MigrationCommand::Start(parts))) = read(&line) else {

@@ -18,9 +18,9 @@ pub struct ListenError {
 }
 
 impl ListenError {
-    fn no_address(word: &str, why: &str) -> Self {
+    fn no_address(host: &str, why: &str) -> Self {
         let source = io::Error::other(format!("invalid address: {why}"));
-        ListenError { address: word.to_owned(), source }
+        ListenError { address: host.to_owned(), source }
     }
 }
 
@@ -30,18 +30,18 @@ fn bind_addresses(
     resolve: Resolve<'_>,
 ) -> Result<Vec<(IpAddr, bool)>, ListenError> {
     let mut all = Vec::new();
-    for word in config.text(Name::Bind).split_whitespace() {
-        let optional = word.starts_with('-');
-        let word = word.trim_start_matches('-');
-        let address = match word {
+    for host in config.text(Name::Bind).split_whitespace() {
+        let optional = host.starts_with('-');
+        let host = host.trim_start_matches('-');
+        let address = match host {
             "*" => Ok(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
             "::*" => Ok(IpAddr::V6(Ipv6Addr::UNSPECIFIED)),
-            word => word.parse().or_else(|_| resolve(word)),
+            host => host.parse().or_else(|_| resolve(host)),
         };
         match address {
             Ok(address) => all.push((address, optional)),
             Err(_) if optional => {}
-            Err(why) => return Err(ListenError::no_address(word, &why)),
+            Err(why) => return Err(ListenError::no_address(host, &why)),
         }
     }
     Ok(all)

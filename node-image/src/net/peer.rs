@@ -95,38 +95,38 @@ impl Write for Stream {
 /// One connection.
 pub(crate) struct Peer {
     client: Client<Stream>,
-    patience: Duration,
+    timeout: Duration,
     db: Option<usize>,
 }
 
 impl Peer {
-    /// Connects and authenticates. `patience` is the timeout for connecting and for each reply.
+    /// Connects and authenticates. `timeout` is the timeout for connecting and for each reply.
     /// With `contexts` the connection uses TLS, and the certificate must be valid for `name`.
     pub(crate) fn open(
         (host, name): (&str, &str),
         port: u16,
         contexts: Option<&Contexts>,
         credentials: &Credentials,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, PeerError> {
         let failed = |error: io::Error| PeerError::Connect {
             address: format!("{host}:{port}"),
             reason: error.to_string(),
         };
         let address = address_of(host, port).map_err(failed)?;
-        let stream = TcpStream::connect_timeout(&address, patience)
+        let stream = TcpStream::connect_timeout(&address, timeout)
             .and_then(|stream| stream.set_nodelay(true).map(|()| stream))
             .map_err(failed)?;
         let stream = match contexts {
             None => Stream::Plain(stream),
             Some(contexts) => {
                 // The handshake happens within the first request.
-                let timed = stream.set_read_timeout(Some(patience));
+                let timed = stream.set_read_timeout(Some(timeout));
                 timed.map_err(failed)?;
                 Stream::secured(stream, contexts, name).map_err(failed)?
             }
         };
-        let mut peer = Self { client: Client::new(stream, 16 * 1024), patience, db: None };
+        let mut peer = Self { client: Client::new(stream, 16 * 1024), timeout, db: None };
         peer.authenticate(credentials)?;
         Ok(peer)
     }
@@ -134,12 +134,12 @@ impl Peer {
     /// Sends AUTH, if there is a password.
     pub(crate) fn authenticate(&mut self, credentials: &Credentials) -> Result<(), PeerError> {
         let Some(password) = &credentials.password else { return Ok(()) };
-        let mut words: Vec<&[u8]> = vec![b"AUTH"];
+        let mut args: Vec<&[u8]> = vec![b"AUTH"];
         if !credentials.user.is_empty() {
-            words.push(&credentials.user);
+            args.push(&credentials.user);
         }
-        words.push(password);
-        match (self.call(&words), &credentials.second) {
+        args.push(password);
+        match (self.call(&args), &credentials.second) {
             (Err(PeerError::Refused(_)), Some(second)) => self.call(&[&b"AUTH"[..], second]),
             (answer, _) => answer,
         }
@@ -147,8 +147,8 @@ impl Peer {
     }
 
     /// Sets the reply timeout.
-    pub(crate) fn set_timeout(&mut self, patience: Duration) {
-        self.patience = patience;
+    pub(crate) fn set_timeout(&mut self, timeout: Duration) {
+        self.timeout = timeout;
     }
 
     /// Selects a database, unless it is selected already.
@@ -162,9 +162,9 @@ impl Peer {
     }
 
     /// One request; an error reply is an error.
-    pub(crate) fn call<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Value, PeerError> {
+    pub(crate) fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value, PeerError> {
         let mut bytes = Vec::new();
-        encode_into(&mut bytes, words);
+        encode_into(&mut bytes, args);
         self.send(&bytes)?;
         match self.answer()? {
             Value::Error(text) => Err(PeerError::Refused(String::from_utf8_lossy(&text).into())),
@@ -175,13 +175,13 @@ impl Peer {
     /// Sends requests that are already encoded; as many [`Peer::answer`]s follow.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> Result<(), PeerError> {
         let broken = |error: io::Error| PeerError::Broken(error.to_string());
-        self.client.stream().socket().set_write_timeout(Some(self.patience)).map_err(broken)?;
+        self.client.stream().socket().set_write_timeout(Some(self.timeout)).map_err(broken)?;
         self.client.send(bytes).map_err(broken)
     }
 
     /// The next answer, error replies included.
     pub(crate) fn answer(&mut self) -> Result<Value, PeerError> {
-        let answer = self.answer_until(Instant::now() + self.patience)?;
+        let answer = self.answer_until(Instant::now() + self.timeout)?;
         answer.ok_or_else(|| PeerError::Broken("timed out".to_owned()))
     }
 

@@ -43,18 +43,18 @@ pub(crate) fn restore(
     let mut bytes = Vec::with_capacity(keys.iter().map(|one| one.bytes() + 128).sum());
     for one in keys {
         let (ttl, payload) = (one.ttl_ms.to_string(), one.payload());
-        let words: [&[u8]; 5] = [b"RESTORE-ASKING", &one.key, ttl.as_bytes(), &payload, b"REPLACE"];
+        let args: [&[u8]; 5] = [b"RESTORE-ASKING", &one.key, ttl.as_bytes(), &payload, b"REPLACE"];
         let count = if replace { 5 } else { 4 };
-        encode_into(&mut bytes, words.get(..count).unwrap_or_default());
+        encode_into(&mut bytes, args.get(..count).unwrap_or_default());
     }
     peer.send(&bytes)?;
     let mut refusal = None;
-    for place in 0..keys.len() {
+    for index in 0..keys.len() {
         match peer.answer()? {
             resp::Value::Error(text) => {
                 refusal.get_or_insert_with(|| String::from_utf8_lossy(&text).into_owned());
             }
-            _ => arrived.push(place),
+            _ => arrived.push(index),
         }
     }
     Ok(refusal)

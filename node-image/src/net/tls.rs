@@ -104,7 +104,7 @@ impl Settings {
         let (certificate, key) = (path(Name::TlsCertFile), path(Name::TlsKeyFile));
         let protocols = config.text(Name::TlsProtocols).to_ascii_lowercase();
         let speaks = |version: &str| {
-            protocols.is_empty() || protocols.split_whitespace().any(|word| word == version)
+            protocols.is_empty() || protocols.split_whitespace().any(|token| token == version)
         };
         Settings {
             client_certificate: or(path(Name::TlsClientCertFile), &certificate),

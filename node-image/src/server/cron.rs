@@ -28,7 +28,7 @@ const RECLAIM_STEPS: usize = 200;
 const RECLAIM_MIN: Duration = Duration::from_micros(100);
 const RECLAIM_MAX: Duration = Duration::from_millis(1);
 /// Milliseconds between size measurements, regardless of `hz`.
-const LOOK_MS: i64 = 100;
+const CHECK_MS: i64 = 100;
 /// How long a client may take to authenticate.
 const UNAUTHENTICATED_MS_MAX: i64 = 10_000;
 
@@ -51,8 +51,8 @@ impl EventLoop {
             self.to_accept = true;
         }
         core.bound_tracking_table();
-        if core.now_ms >= self.next_look_ms {
-            self.next_look_ms = core.now_ms + LOOK_MS;
+        if core.now_ms >= self.next_check_ms {
+            self.next_check_ms = core.now_ms + CHECK_MS;
             publish(core);
             tidy_some(core, &mut self.next_tidied);
         }
@@ -115,9 +115,9 @@ fn cut_silent_clients(core: &mut Core) {
             && now_ms - c.active_ms > timeout_ms;
         // An unfinished TLS handshake counts as unauthenticated, even if no password is required.
         let opening = c.socket.as_ref().is_some_and(transport::Socket::is_opening);
-        let stranger = (opening || !dispatch::is_admitted(core, c))
+        let unauthenticated = (opening || !dispatch::is_admitted(core, c))
             && now_ms - c.stranger_since_ms > UNAUTHENTICATED_MS_MAX;
-        normal && (idle || stranger)
+        normal && (idle || unauthenticated)
     };
     let gone: Vec<ClientId> = core.clients.iter().filter(|c| silent(c)).map(|c| c.id).collect();
     for id in gone {

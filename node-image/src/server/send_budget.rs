@@ -47,14 +47,14 @@ mod tests {
     use crate::engine::clients::output::Output;
 
     #[test]
-    fn large_pieces_leave_a_budget_at_a_time_and_in_order() {
+    fn large_chunks_leave_a_budget_at_a_time_and_in_order() {
         let (mut output, mut socket) = (Output::default(), Vec::new());
-        let pieces = [vec![1; 70_000], vec![2; 180_000]];
-        pieces.iter().for_each(|piece| output.push_owned(piece.clone(), 0));
+        let chunks = [vec![1; 70_000], vec![2; 180_000]];
+        chunks.iter().for_each(|chunk| output.push_owned(chunk.clone(), 0));
         let turns = [(); 3].map(|()| {
             output.write_to(&mut BudgetedWriter { socket: &mut socket, left: 100_000 }, 0).unwrap()
         });
         assert_eq!(turns, [100_000, 100_000, 50_000]);
-        assert!(socket == pieces.concat());
+        assert!(socket == chunks.concat());
     }
 }

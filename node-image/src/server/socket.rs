@@ -331,7 +331,7 @@ mod tests {
     use crate::engine::core::tests::{NOW_MS, connect, core, say, set};
 
     #[test]
-    fn what_a_look_beside_a_script_leaves_in_a_socket_is_read_in_the_next_turn() {
+    fn what_a_poll_beside_a_script_leaves_in_a_socket_is_read_in_the_next_turn() {
         let mut core = core();
         let (id, mut other) = connect(&mut core);
         let mut scratch = [0; 8];
@@ -436,7 +436,7 @@ mod tests {
     /// With `appendfsync always` a reply waits for the disk, and is sent in a turn without writes.
     /// It still needs the lease, or it could acknowledge a write that the successor lacks.
     #[test]
-    fn a_reply_that_waited_for_the_disk_needs_leave_in_its_later_turn_too() {
+    fn a_reply_that_waited_for_the_disk_needs_a_lease_in_its_later_turn_too() {
         let mut core = core();
         let (id, _other) = connect(&mut core);
         core.log.hold_replies(true);

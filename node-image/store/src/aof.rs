@@ -157,12 +157,12 @@ fn unescaped(letter: char) -> char {
 }
 
 /// Splits a line into tokens. A token in double quotes may contain spaces and escaped quotes.
-fn words(line: &str) -> Result<Vec<String>, &'static str> {
-    let mut words = Vec::new();
+fn tokens(line: &str) -> Result<Vec<String>, &'static str> {
+    let mut tokens = Vec::new();
     let mut rest = line.trim();
     while !rest.is_empty() {
         if let Some(quoted) = rest.strip_prefix('"') {
-            let mut word = String::new();
+            let mut token = String::new();
             let mut chars = quoted.chars();
             loop {
                 match chars
@@ -170,28 +170,28 @@ fn words(line: &str) -> Result<Vec<String>, &'static str> {
                     .ok_or("Invalid AOF manifest file format: a quote is not closed")?
                 {
                     '"' => break,
-                    '\\' => word.push(unescaped(
+                    '\\' => token.push(unescaped(
                         chars
                             .next()
                             .ok_or("Invalid AOF manifest file format: a quote is not closed")?,
                     )),
-                    other => word.push(other),
+                    other => token.push(other),
                 }
             }
-            words.push(word);
+            tokens.push(token);
             rest = chars.as_str().trim_start();
         } else {
-            let (word, after) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
-            words.push(word.to_owned());
+            let (token, after) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
+            tokens.push(token.to_owned());
             rest = after.trim_start();
         }
     }
-    Ok(words)
+    Ok(tokens)
 }
 
 fn parse_line(line: &str) -> Result<AofFile, &'static str> {
-    let words = words(line)?;
-    let (pairs, odd) = words.as_chunks::<2>();
+    let tokens = tokens(line)?;
+    let (pairs, odd) = tokens.as_chunks::<2>();
     if !odd.is_empty() {
         return Err("Invalid AOF manifest file format: a name has no value");
     }

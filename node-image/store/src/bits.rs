@@ -230,9 +230,9 @@ mod tests {
                         let (first, last) = (first as u64, last as u64);
                         assert_eq!(count(&bytes, first, last), ones as u64);
                         for wanted in [false, true] {
-                            let place = range.iter().position(|bit| *bit == wanted);
-                            let place = place.map(|at| at as u64 + first);
-                            assert_eq!(position(&bytes, wanted, first, last), place);
+                            let index = range.iter().position(|bit| *bit == wanted);
+                            let index = index.map(|at| at as u64 + first);
+                            assert_eq!(position(&bytes, wanted, first, last), index);
                         }
                     }
                 }
@@ -261,7 +261,7 @@ mod tests {
     fn strings_of_different_lengths_are_combined_as_if_filled_up_with_zeros() {
         let (a, b, c) = (noise(21, 1), noise(8, 2), noise(13, 3));
         let sources: [&[u8]; 3] = [&a, &b, &c];
-        let at = |source: &[u8], place: usize| source.get(place).copied().unwrap_or(0);
+        let at = |source: &[u8], index: usize| source.get(index).copied().unwrap_or(0);
         for order in [[0, 1, 2], [1, 2, 0], [2, 0, 1]] {
             let sources = order.map(|at: usize| sources[at]);
             let all = |op| {
@@ -271,9 +271,9 @@ mod tests {
             };
             let (and, or, xor) = (all(BitOp::And), all(BitOp::Or), all(BitOp::Xor));
             assert_eq!([and.len(), or.len(), xor.len()], [21; 3]);
-            for place in 0..21 {
-                let [x, y, z] = [at(&a, place), at(&b, place), at(&c, place)];
-                assert_eq!([and[place], or[place], xor[place]], [x & y & z, x | y | z, x ^ y ^ z]);
+            for index in 0..21 {
+                let [x, y, z] = [at(&a, index), at(&b, index), at(&c, index)];
+                assert_eq!([and[index], or[index], xor[index]], [x & y & z, x | y | z, x ^ y ^ z]);
             }
         }
         let mut bytes = a.clone();

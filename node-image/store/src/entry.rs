@@ -8,7 +8,7 @@
 //!
 //! ```text
 //!   header, from the low bits:
-//!   access 24 | text length 8 | key length 8 | form 2 | expires 1 | long key 1 | cut 20
+//!   access 24 | text length 8 | key length 8 | form 2 | expires 1 | long key 1 | snapshot 20
 //! ```
 //!
 //! A string of up to 128 bytes is stored inline, so a 16-byte key with a 16-byte value takes 40
@@ -18,7 +18,7 @@
 //! An [`Entry`] is a pointer. Its upper 16 bits, which user-space addresses do not use, hold a tag
 //! from the key's hash. A table compares tags before it follows a pointer.
 //!
-//! `cut` is the number of the snapshot during which the entry was last written (`snapshot.rs`). The
+//! `snapshot` numbers the snapshot during which the entry was last written (`snapshot.rs`). The
 //! header is atomic only so that a read can record the access through a shared reference. No other
 //! thread touches it.
 
@@ -45,7 +45,7 @@ pub(crate) use new_value::NewValue;
 pub(crate) const INLINE_BYTES_MAX: usize = 128;
 
 /// The width of a snapshot number. See `snapshot.rs` for how the numbers are compared.
-pub(crate) const CUT_BITS: u32 = 20;
+pub(crate) const SNAPSHOT_BITS: u32 = 20;
 
 const ACCESS_MASK: u64 = (1 << 24) - 1;
 const TEXT_LEN_AT: u32 = 24;
@@ -53,7 +53,7 @@ const KEY_LEN_AT: u32 = 32;
 const FORM_AT: u32 = 40;
 const EXPIRES: u64 = 1 << 42;
 const LONG_KEY: u64 = 1 << 43;
-const CUT_AT: u32 = 44;
+const SNAPSHOT_AT: u32 = 44;
 
 const FORM_INT: u64 = 0;
 const FORM_EMBSTR: u64 = 1;
@@ -280,9 +280,9 @@ impl Entry {
         if form_of(header) != FORM_VALUE {
             return Err(self);
         }
-        let place = self.parts(header).fixed;
+        let offset = self.parts(header).fixed;
         // SAFETY: the form says that a value is stored there; `&mut self` makes access exclusive.
-        Ok(unsafe { self.memory().add(place).cast::<Value>().as_mut() })
+        Ok(unsafe { self.memory().add(offset).cast::<Value>().as_mut() })
     }
 
     /// The expiry time, or [`NEVER`] if the key has none.
@@ -361,7 +361,7 @@ impl Entry {
     fn rebuild(&mut self, fresh: NewValue<'_>, deadline_ms: i64) {
         let hash = (self.tag() as u32) << 16;
         let rebuilt = Self::new(self.key(), fresh, deadline_ms, hash);
-        rebuilt.set_cut(self.cut());
+        rebuilt.set_snapshot_number(self.snapshot_number());
         rebuilt.set_access(self.access());
         *self = rebuilt;
     }
@@ -372,14 +372,14 @@ impl Entry {
     }
 
     /// The number of the snapshot during which the entry was last written.
-    pub(crate) fn cut(&self) -> u32 {
-        (self.header() >> CUT_AT) as u32
+    pub(crate) fn snapshot_number(&self) -> u32 {
+        (self.header() >> SNAPSHOT_AT) as u32
     }
 
     /// Records that the entry was written during this snapshot.
-    pub(crate) fn set_cut(&self, cut: u32) {
-        let rest = self.header() & ((1 << CUT_AT) - 1);
-        self.header_cell().store(rest | u64::from(cut) << CUT_AT, Relaxed);
+    pub(crate) fn set_snapshot_number(&self, snapshot: u32) {
+        let rest = self.header() & ((1 << SNAPSHOT_AT) - 1);
+        self.header_cell().store(rest | u64::from(snapshot) << SNAPSHOT_AT, Relaxed);
     }
 
     /// The 24-bit LRU or LFU field. See `access.rs`.
@@ -470,7 +470,7 @@ impl Clone for Entry {
         };
         let hash = (self.tag() as u32) << 16;
         let copy = Self::new(self.key(), fresh, self.deadline_ms(), hash);
-        copy.set_cut(self.cut());
+        copy.set_snapshot_number(self.snapshot_number());
         copy.set_access(self.access());
         copy
     }

@@ -103,7 +103,7 @@ fn parse(text: &[u8]) -> Option<Extended> {
 /// Parses digits with an optional point and an optional exponent.
 fn parse_radix(negative: bool, text: &[u8], radix: u32, mark: u8) -> Option<Extended> {
     let mut number = Big::default();
-    let mut places: i32 = 0;
+    let mut decimals: i32 = 0;
     let mut digits = 0;
     let mut point = false;
     let mut rest = text;
@@ -111,7 +111,7 @@ fn parse_radix(negative: bool, text: &[u8], radix: u32, mark: u8) -> Option<Exte
         if let Some(digit) = char::from(*byte).to_digit(radix) {
             number.multiply_add(radix, digit);
             digits += 1;
-            places += i32::from(point);
+            decimals += i32::from(point);
         } else if *byte == b'.' && !point {
             point = true;
         } else {
@@ -137,9 +137,9 @@ fn parse_radix(negative: bool, text: &[u8], radix: u32, mark: u8) -> Option<Exte
         return None;
     }
     let (mantissa, exponent) = if radix == 16 {
-        round(&number, power - 4 * places, false)
+        round(&number, power - 4 * decimals, false)
     } else {
-        scale(number, power - places)
+        scale(number, power - decimals)
     };
     let highest = exponent + 63;
     let fits = (HIGHEST_BIT_MIN..HIGHEST_BIT_MAX).contains(&highest);

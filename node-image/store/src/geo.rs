@@ -387,8 +387,8 @@ mod tests {
         assert!(Point::new(-180.0, -85.051_128_78).is_some());
         // Any score decodes to a valid position.
         for score in [-1.0, 1e300, f64::INFINITY, 0.5] {
-            let place = Point::from_score(score);
-            assert!(Point::new(place.longitude, place.latitude).is_some(), "{place:?}");
+            let point = Point::from_score(score);
+            assert!(Point::new(point.longitude, point.latitude).is_some(), "{point:?}");
         }
     }
 

@@ -95,8 +95,8 @@ impl Default for Hash {
 
 /// The fields of a block with their values.
 fn pairs(packed: &Packed) -> impl Iterator<Item = (PackedElement<'_>, PackedElement<'_>)> {
-    let mut words = packed.iter().map(|(_, word)| word);
-    std::iter::from_fn(move || Some((words.next()?, words.next()?)))
+    let mut elements = packed.iter().map(|(_, element)| element);
+    std::iter::from_fn(move || Some((elements.next()?, elements.next()?)))
 }
 
 fn shown<'a>((name, value): (PackedElement<'a>, PackedElement<'a>)) -> Timed<'a> {
@@ -187,8 +187,8 @@ impl Hash {
     pub fn get(&self, name: &[u8]) -> Option<Text<'_>> {
         match self.form.get() {
             Form::Small(packed) => {
-                let place = packed.behind(packed.find(name, 2)?, 1)?;
-                packed.word(place).map(PackedElement::text)
+                let offset = packed.behind(packed.find(name, 2)?, 1)?;
+                packed.element(offset).map(PackedElement::text)
             }
             Form::Timed(block) => block.find(name).map(|(_, value, _)| value),
             Form::Large(large) => large.find(name).map(Field::value),
@@ -301,9 +301,10 @@ impl Hash {
         let new = match self.form.get_mut() {
             Form::Small(packed) => {
                 let (name, value) = (EncodedElement::of(name), EncodedElement::of(value));
-                let found = packed.find_word(&name, 2).and_then(|place| packed.behind(place, 1));
+                let found =
+                    packed.find_element(&name, 2).and_then(|offset| packed.behind(offset, 1));
                 match found {
-                    Some(place) => packed.replace(place, value),
+                    Some(offset) => packed.replace(offset, value),
                     None => packed.insert(packed.end(), [name, value]),
                 }
                 found.is_none()
@@ -358,8 +359,8 @@ impl Hash {
     pub fn remove(&mut self, name: &[u8]) -> bool {
         match self.form.get_mut() {
             Form::Small(packed) => {
-                let place = packed.find(name, 2);
-                place.inspect(|place| packed.remove(*place, 2)).is_some()
+                let offset = packed.find(name, 2);
+                offset.inspect(|offset| packed.remove(*offset, 2)).is_some()
             }
             Form::Timed(block) => block.remove(name),
             Form::Large(large) => {
@@ -425,8 +426,8 @@ impl Hash {
     pub fn random(&self, mut random: impl FnMut() -> u64) -> Option<Timed<'_>> {
         match self.form.get() {
             Form::Small(packed) => {
-                let place = random() as usize % (packed.count() / 2).max(1);
-                pairs(packed).nth(place).map(shown)
+                let offset = random() as usize % (packed.count() / 2).max(1);
+                pairs(packed).nth(offset).map(shown)
             }
             Form::Timed(block) => block.nth(random() as usize % block.len().max(1)),
             Form::Large(large) => large.fields.random(random).map(shown_field),

@@ -90,8 +90,8 @@ pub fn cached(bytes: &[u8]) -> Option<u64> {
 
 /// Stores a cardinality in the header's cache.
 pub fn cache(bytes: &mut [u8], cardinality: u64) {
-    if let Some(place) = bytes.get_mut(8..HEADER_BYTES) {
-        place.copy_from_slice(&(cardinality & (u64::MAX >> 1)).to_le_bytes());
+    if let Some(cell) = bytes.get_mut(8..HEADER_BYTES) {
+        cell.copy_from_slice(&(cardinality & (u64::MAX >> 1)).to_le_bytes());
     }
 }
 

@@ -103,9 +103,9 @@ impl IntSet {
     }
 
     /// The number at an index.
-    pub fn get(&self, place: usize) -> Option<i64> {
+    pub fn get(&self, index: usize) -> Option<i64> {
         let width = self.width();
-        let start = place.checked_mul(width)?.checked_add(HEADER_BYTES)?;
+        let start = index.checked_mul(width)?.checked_add(HEADER_BYTES)?;
         self.bytes.get(start..start + width).map(decode)
     }
 
@@ -130,13 +130,13 @@ impl IntSet {
 
     /// Adds a number; false when it was there.
     pub fn insert(&mut self, number: i64) -> bool {
-        let Err(place) = self.search(number) else { return false };
+        let Err(index) = self.search(number) else { return false };
         let wide = width_of(number);
         if wide > self.width() {
             self.widen(wide);
         }
         let width = self.width();
-        let start = HEADER_BYTES + place * width;
+        let start = HEADER_BYTES + index * width;
         let bytes = number.to_le_bytes();
         self.bytes.reserve_exact(width);
         self.bytes.splice(start..start, bytes.into_iter().take(width));
@@ -146,9 +146,9 @@ impl IntSet {
 
     /// Removes a number; false when it was not there.
     pub fn remove(&mut self, number: i64) -> bool {
-        let Ok(place) = self.search(number) else { return false };
+        let Ok(index) = self.search(number) else { return false };
         let width = self.width();
-        let start = HEADER_BYTES + place * width;
+        let start = HEADER_BYTES + index * width;
         self.bytes.drain(start..start + width);
         crate::heap::shrink(&mut self.bytes);
         self.write_count();

@@ -108,7 +108,7 @@ impl List {
     /// Releases the spare capacity of the node at an end. A node shared with a snapshot is skipped,
     /// because copying it would cost more.
     fn trim_end(&mut self, end: End) {
-        if let Some(node) = self.nodes.get_own_mut(self.nodes.place_of(end)) {
+        if let Some(node) = self.nodes.get_own_mut(self.nodes.index_of(end)) {
             let before = node.heap_bytes();
             node.trim();
             self.nodes_bytes = self.nodes_bytes + node.heap_bytes() - before;
@@ -116,11 +116,11 @@ impl List {
     }
 
     fn end(&self, end: End) -> Option<&Node> {
-        self.nodes.get(self.nodes.place_of(end))
+        self.nodes.get(self.nodes.index_of(end))
     }
 
     fn change_end<R>(&mut self, end: End, change: impl FnOnce(&mut Node) -> R) -> Option<R> {
-        self.change(self.nodes.place_of(end), change)
+        self.change(self.nodes.index_of(end), change)
     }
 
     /// After a node is added at an end, compresses the node that this pushed past the depth.
@@ -153,8 +153,8 @@ impl List {
     pub fn pop(&mut self, end: End) -> Option<Box<[u8]>> {
         let (element, emptied) = self.change_end(end, |node| {
             let row = node.open();
-            let place = if end == End::Left { 0 } else { row.len().saturating_sub(1) };
-            (row.remove(place), row.len() == 0)
+            let index = if end == End::Left { 0 } else { row.len().saturating_sub(1) };
+            (row.remove(index), row.len() == 0)
         })?;
         if emptied {
             self.drop_end(end);
@@ -176,9 +176,9 @@ impl List {
     fn locate(&self, index: usize) -> (usize, usize) {
         if index <= self.len / 2 {
             let mut before = 0;
-            for (place, node) in self.nodes.iter().enumerate() {
+            for (position, node) in self.nodes.iter().enumerate() {
                 if index < before + node.len() {
-                    return (place, index - before);
+                    return (position, index - before);
                 }
                 before += node.len();
             }
@@ -200,8 +200,8 @@ impl List {
         if index >= self.len {
             return None;
         }
-        let (node, place) = self.locate(index);
-        self.nodes.get(node)?.elements_from(place).next()
+        let (node, position) = self.locate(index);
+        self.nodes.get(node)?.elements_from(position).next()
     }
 
     /// Replaces the element at an index; false when there is none.
@@ -209,14 +209,14 @@ impl List {
         if index >= self.len {
             return false;
         }
-        let (node, place) = self.locate(index);
+        let (node, position) = self.locate(index);
         let shared = self.nodes.get(node).is_some_and(|node| node.len() > 1);
         if shared && element.len() >= limits.list_plain_from_bytes {
-            self.change(node, |node| node.open().remove(place));
+            self.change(node, |node| node.open().remove(position));
             self.insert(index, element, limits);
             return true;
         }
-        self.change(node, |node| node.open().set(place, element));
+        self.change(node, |node| node.open().set(position, element));
         self.pack_around(node, limits);
         true
     }
@@ -229,27 +229,28 @@ impl List {
         if index >= self.len {
             return self.push(End::Right, element, limits);
         }
-        let (mut at, mut place) = self.locate(index);
+        let (mut at, mut position) = self.locate(index);
         if self.nodes.get(at).is_some_and(|node| !node.has_room(element.len(), limits)) {
             let before = at.checked_sub(1).and_then(|before| self.nodes.get(before));
-            let before = before.filter(|node| place == 0 && node.has_room(element.len(), limits));
+            let before =
+                before.filter(|node| position == 0 && node.has_room(element.len(), limits));
             if let Some(before) = before {
-                (at, place) = (at - 1, before.len());
+                (at, position) = (at - 1, before.len());
             } else {
-                (at, place) = self.make_room(at, place);
+                (at, position) = self.make_room(at, position);
             }
         }
-        self.change(at, |node| node.open().insert(place, element));
+        self.change(at, |node| node.open().insert(position, element));
         self.pack_around(at, limits);
     }
 
-    /// Splits a full node at `place`. Returns the position of an empty node between the halves.
-    fn make_room(&mut self, at: usize, place: usize) -> (usize, usize) {
+    /// Splits a full node at `index`. Returns the position of an empty node between the halves.
+    fn make_room(&mut self, at: usize, index: usize) -> (usize, usize) {
         let split = self.change(at, |node| {
-            let tail = Node::of(node.open().split_off(place));
+            let tail = Node::of(node.open().split_off(index));
             (tail, node.is_empty())
         });
-        let Some((tail, head_is_empty)) = split else { return (at, place) };
+        let Some((tail, head_is_empty)) = split else { return (at, index) };
         if !tail.is_empty() {
             self.len += tail.len();
             self.nodes_bytes += tail.heap_bytes();
@@ -324,9 +325,9 @@ impl List {
 
     /// The elements from `start` on.
     pub fn iter_from(&self, start: usize) -> impl Iterator<Item = Cow<'_, [u8]>> {
-        let (node, place) =
+        let (node, index) =
             if start < self.len { self.locate(start) } else { (self.nodes.len(), 0) };
-        let first = self.nodes.get(node).into_iter().flat_map(move |n| n.elements_from(place));
+        let first = self.nodes.get(node).into_iter().flat_map(move |n| n.elements_from(index));
         first.chain(self.nodes.iter().skip(node + 1).flat_map(|node| node.elements()))
     }
 
@@ -335,7 +336,7 @@ impl List {
         if start >= self.len {
             return;
         }
-        let (mut at, mut place) = self.locate(start);
+        let (mut at, mut index) = self.locate(start);
         let mut left = count;
         while left > 0
             && let Some(node) = self.nodes.get(at)
@@ -343,11 +344,11 @@ impl List {
             if let Some(element) = self.nodes.lent(at) {
                 show(Lent::Large(element));
             } else {
-                let elements = node.elements_from(place).take(left);
+                let elements = node.elements_from(index).take(left);
                 elements.for_each(|element| show(Lent::Text(element)));
             }
-            left = left.saturating_sub(node.len() - place);
-            (at, place) = (at + 1, 0);
+            left = left.saturating_sub(node.len() - index);
+            (at, index) = (at + 1, 0);
         }
     }
 

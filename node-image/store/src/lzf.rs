@@ -155,9 +155,9 @@ fn next(rest: &mut &[u8]) -> Result<usize, Damaged> {
 /// An overlapping range is copied in chunks that double in size.
 fn copy_within(out: &mut Vec<u8>, from: usize, mut length: usize) {
     while length > 0 {
-        let piece = length.min(out.len() - from);
-        out.extend_from_within(from..from + piece);
-        length -= piece;
+        let chunk = length.min(out.len() - from);
+        out.extend_from_within(from..from + chunk);
+        length -= chunk;
     }
 }
 

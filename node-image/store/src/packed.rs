@@ -13,7 +13,7 @@
 use crate::{
     exact_buf::ExactBuf,
     listpack::{Builder, Element},
-    packed_element::{self, EncodedElement, PackedElement, word_bytes},
+    packed_element::{self, EncodedElement, PackedElement, element_bytes},
 };
 
 /// The size of the element count.
@@ -32,10 +32,10 @@ impl Packed {
         let mut bytes = vec![0; COUNT_BYTES];
         let mut count = 0;
         for text in texts {
-            let word = EncodedElement::of(text.as_ref());
+            let element = EncodedElement::of(text.as_ref());
             let end = bytes.len();
-            bytes.resize(end + word.len(), 0);
-            word.write(bytes.get_mut(end..).unwrap_or_default());
+            bytes.resize(end + element.len(), 0);
+            element.write(bytes.get_mut(end..).unwrap_or_default());
             count += 1;
         }
         let mut packed = Self(bytes.into());
@@ -61,11 +61,11 @@ impl Packed {
     /// The elements as a listpack, for RDB files and DUMP payloads.
     pub(crate) fn to_listpack(&self) -> Vec<u8> {
         let mut builder = Builder::default();
-        for (_, word) in self.iter() {
-            match word {
+        for (_, encoded) in self.iter() {
+            match encoded {
                 PackedElement::Element(element) => builder.push_element(element),
-                word @ PackedElement::Numbered(..) => {
-                    builder.push_element(Element::Bytes(&word.text()));
+                encoded @ PackedElement::Numbered(..) => {
+                    builder.push_element(Element::Bytes(&encoded.text()));
                 }
             }
         }
@@ -79,20 +79,20 @@ impl Packed {
 
     /// Every element with its offset.
     pub(crate) fn iter(&self) -> PackedElements<'_> {
-        PackedElements { bytes: &self.0, place: Self::START }
+        PackedElements { bytes: &self.0, offset: Self::START }
     }
 
     /// The element at an offset.
-    pub(crate) fn word(&self, place: usize) -> Option<PackedElement<'_>> {
-        packed_element::read(self.0.get(place..)?).map(|(word, _)| word)
+    pub(crate) fn element(&self, offset: usize) -> Option<PackedElement<'_>> {
+        packed_element::read(self.0.get(offset..)?).map(|(element, _)| element)
     }
 
-    /// The offset after skipping `words` elements from `place`; `None` if there are fewer.
-    pub(crate) fn behind(&self, mut place: usize, words: usize) -> Option<usize> {
-        for _ in 0..words {
-            place += word_bytes(self.0.get(place..)?)?;
+    /// The offset after skipping `elements` elements from `offset`; `None` if there are fewer.
+    pub(crate) fn behind(&self, mut offset: usize, elements: usize) -> Option<usize> {
+        for _ in 0..elements {
+            offset += element_bytes(self.0.get(offset..)?)?;
         }
-        Some(place)
+        Some(offset)
     }
 
     /// Whether `more` bytes fit under the 1 GiB cap, which applies whatever the configured limits.
@@ -108,50 +108,54 @@ impl Packed {
 
     /// The offset of a string, comparing only every `step`-th element.
     pub(crate) fn find(&self, text: &[u8], step: usize) -> Option<usize> {
-        self.find_word(&EncodedElement::of(text), step)
+        self.find_element(&EncodedElement::of(text), step)
     }
 
     /// Like `find`, for a string that is already encoded.
-    pub(crate) fn find_word(&self, wanted: &EncodedElement<'_>, step: usize) -> Option<usize> {
-        let mut place = Self::START;
+    pub(crate) fn find_element(&self, wanted: &EncodedElement<'_>, step: usize) -> Option<usize> {
+        let mut offset = Self::START;
         loop {
-            if wanted.is_at(self.0.get(place..)?) {
-                return Some(place);
+            if wanted.is_at(self.0.get(offset..)?) {
+                return Some(offset);
             }
-            place = self.behind(place, step)?;
+            offset = self.behind(offset, step)?;
         }
     }
 
     /// Replaces the element at an offset.
-    pub(crate) fn replace(&mut self, place: usize, word: EncodedElement<'_>) {
-        let Some(end) = self.behind(place, 1) else { return };
-        word.write(self.0.splice(place, end - place, word.len()));
+    pub(crate) fn replace(&mut self, offset: usize, element: EncodedElement<'_>) {
+        let Some(end) = self.behind(offset, 1) else { return };
+        element.write(self.0.splice(offset, end - offset, element.len()));
     }
 
     /// Inserts elements at an offset.
-    pub(crate) fn insert<const N: usize>(&mut self, place: usize, words: [EncodedElement<'_>; N]) {
-        let bytes = words.iter().map(EncodedElement::len).sum();
-        let mut gap = self.open_gap(place, bytes, N);
-        for word in words {
-            gap = word.write(gap);
+    pub(crate) fn insert<const N: usize>(
+        &mut self,
+        offset: usize,
+        elements: [EncodedElement<'_>; N],
+    ) {
+        let bytes = elements.iter().map(EncodedElement::len).sum();
+        let mut gap = self.open_gap(offset, bytes, N);
+        for element in elements {
+            gap = element.write(gap);
         }
     }
 
-    /// Opens a gap of `bytes` for `words` new elements.
-    fn open_gap(&mut self, place: usize, bytes: usize, words: usize) -> &mut [u8] {
-        let count = self.count() + words;
+    /// Opens a gap of `bytes` for `elements` new elements.
+    fn open_gap(&mut self, offset: usize, bytes: usize, elements: usize) -> &mut [u8] {
+        let count = self.count() + elements;
         // An empty block has no count yet, so make room for that too.
-        let lead = if self.0.is_empty() { COUNT_BYTES } else { 0 };
-        self.0.splice(place - lead, 0, lead + bytes);
+        let head_bytes = if self.0.is_empty() { COUNT_BYTES } else { 0 };
+        self.0.splice(offset - head_bytes, 0, head_bytes + bytes);
         self.recount(count);
-        self.0.bytes_mut().get_mut(place..place + bytes).unwrap_or_default()
+        self.0.bytes_mut().get_mut(offset..offset + bytes).unwrap_or_default()
     }
 
-    /// Removes `words` elements, starting at an offset.
-    pub(crate) fn remove(&mut self, place: usize, words: usize) {
-        let Some(end) = self.behind(place, words) else { return };
-        let count = self.count() - words;
-        self.0.splice(place, end - place, 0);
+    /// Removes `elements` elements, starting at an offset.
+    pub(crate) fn remove(&mut self, offset: usize, elements: usize) {
+        let Some(end) = self.behind(offset, elements) else { return };
+        let count = self.count() - elements;
+        self.0.splice(offset, end - offset, 0);
         self.recount(count);
     }
 
@@ -168,17 +172,17 @@ impl Packed {
 #[derive(Clone, Debug)]
 pub(crate) struct PackedElements<'a> {
     bytes: &'a [u8],
-    place: usize,
+    offset: usize,
 }
 
 impl<'a> Iterator for PackedElements<'a> {
     type Item = (usize, PackedElement<'a>);
 
     fn next(&mut self) -> Option<Self::Item> {
-        let place = self.place;
-        let (word, bytes) = packed_element::read(self.bytes.get(place..)?)?;
-        self.place += bytes;
-        Some((place, word))
+        let offset = self.offset;
+        let (element, bytes) = packed_element::read(self.bytes.get(offset..)?)?;
+        self.offset += bytes;
+        Some((offset, element))
     }
 }
 
@@ -190,11 +194,11 @@ mod tests {
     use crate::listpack;
 
     #[test]
-    fn a_word_is_replaced_by_a_shorter_a_longer_and_an_equally_long_one() {
+    fn an_element_is_replaced_by_a_shorter_a_longer_and_an_equally_long_one() {
         let mut packed = Packed::of(["a", "1", "b", "2"]);
-        let place = packed.behind(packed.find(b"b", 2).unwrap(), 1).unwrap();
+        let offset = packed.behind(packed.find(b"b", 2).unwrap(), 1).unwrap();
         for value in ["3", "", "a somewhat longer one", "another one of 21 byt", "70000", "4"] {
-            packed.replace(place, EncodedElement::of(value.as_bytes()));
+            packed.replace(offset, EncodedElement::of(value.as_bytes()));
             assert_eq!(packed.as_bytes(), Packed::of(["a", "1", "b", value]).as_bytes());
         }
     }
@@ -215,12 +219,12 @@ mod tests {
             let mut packed = Packed::default();
             for (insert, at, text) in changes {
                 let at = usize::from(at) % (model.len() + 1);
-                let place = packed.iter().nth(at).map_or(packed.end(), |(place, _)| place);
+                let offset = packed.iter().nth(at).map_or(packed.end(), |(offset, _)| offset);
                 if insert {
-                    packed.insert(place, [EncodedElement::of(&text)]);
+                    packed.insert(offset, [EncodedElement::of(&text)]);
                     model.insert(at, text);
                 } else if at < model.len() {
-                    packed.remove(place, 1);
+                    packed.remove(offset, 1);
                     model.remove(at);
                 }
             }
@@ -231,8 +235,8 @@ mod tests {
             model.iter().for_each(|text| expected.push(text));
             prop_assert_eq!(packed.to_listpack(), expected.finish());
             for text in &model {
-                let place = packed.find(text, 1).unwrap();
-                prop_assert_eq!(&*packed.word(place).unwrap().text(), &text[..]);
+                let offset = packed.find(text, 1).unwrap();
+                prop_assert_eq!(&*packed.element(offset).unwrap().text(), &text[..]);
             }
         }
     }

@@ -23,7 +23,7 @@ use crate::{
 const NUMBERED: u8 = 0xf4;
 
 /// An element's encoded size by its first byte; 0 where that byte does not determine it.
-const WORD_BYTES: [u8; 256] = {
+const ELEMENT_BYTES: [u8; 256] = {
     let mut table = [0; 256];
     let mut first = 0;
     while first < table.len() {
@@ -43,9 +43,9 @@ const WORD_BYTES: [u8; 256] = {
 };
 
 /// The encoded size of the element at the start of `bytes`; `None` at the end of the block.
-pub(crate) fn word_bytes(bytes: &[u8]) -> Option<usize> {
+pub(crate) fn element_bytes(bytes: &[u8]) -> Option<usize> {
     let first = *bytes.first()?;
-    match WORD_BYTES[usize::from(first)] {
+    match ELEMENT_BYTES[usize::from(first)] {
         0 if matches!(first, 0xf5..=0xf8) => {
             Some(2 + usize::from(first - NUMBERED) + usize::from(bytes.get(1)? >> 3))
         }
@@ -170,9 +170,9 @@ impl<'a> EncodedElement<'a> {
 
     /// Whether the encoded element at the start of `bytes` equals this one.
     pub(crate) fn is_at(&self, bytes: &[u8]) -> bool {
-        let (place, value) = self.telling;
+        let (offset, value) = self.telling;
         bytes.first() == self.head.first()
-            && bytes.get(place) == Some(&value)
+            && bytes.get(offset) == Some(&value)
             && bytes.strip_prefix(self.head()).is_some_and(|rest| rest.starts_with(self.text))
     }
 }
@@ -184,9 +184,9 @@ mod tests {
     use super::*;
 
     fn bytes_of(text: &[u8]) -> Vec<u8> {
-        let word = EncodedElement::of(text);
-        let mut bytes = vec![0; word.len()];
-        assert!(word.write(&mut bytes).is_empty());
+        let element = EncodedElement::of(text);
+        let mut bytes = vec![0; element.len()];
+        assert!(element.write(&mut bytes).is_empty());
         bytes
     }
 
@@ -220,9 +220,9 @@ mod tests {
         ) {
             for text in &texts {
                 let bytes = bytes_of(text.as_bytes());
-                prop_assert_eq!(word_bytes(&bytes), Some(bytes.len()));
-                let (word, length) = read(&bytes).unwrap();
-                prop_assert_eq!((&*word.text(), length), (text.as_bytes(), bytes.len()));
+                prop_assert_eq!(element_bytes(&bytes), Some(bytes.len()));
+                let (element, length) = read(&bytes).unwrap();
+                prop_assert_eq!((&*element.text(), length), (text.as_bytes(), bytes.len()));
                 for other in &texts {
                     let is_at = EncodedElement::of(other.as_bytes()).is_at(&bytes);
                     prop_assert_eq!(is_at, text == other);

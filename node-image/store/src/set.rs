@@ -195,8 +195,8 @@ impl Set {
         match &mut self.form {
             Form::Numbers(numbers) => parse_i64(member).is_some_and(|n| numbers.remove(n)),
             Form::Small(packed) => match packed.find(member, 1) {
-                Some(place) => {
-                    packed.remove(place, 1);
+                Some(index) => {
+                    packed.remove(index, 1);
                     true
                 }
                 None => false,
@@ -213,7 +213,7 @@ impl Set {
             Form::Large(large) => (None, None, Some(&large.members)),
         };
         let numbers = numbers.into_iter().flat_map(IntSet::iter);
-        let small = small.into_iter().flat_map(Packed::iter).map(|(_, word)| word.text());
+        let small = small.into_iter().flat_map(Packed::iter).map(|(_, element)| element.text());
         let large = large.into_iter().flat_map(Table::iter).map(|m| Text::Bytes(m));
         numbers.map(|number| Text::Int(IntText::new(number))).chain(small).chain(large)
     }
@@ -249,12 +249,14 @@ impl Set {
 
     /// A uniformly random member. `random` must return a new number on each call.
     pub fn random(&self, mut random: impl FnMut() -> u64) -> Option<Text<'_>> {
-        let place = |drawn: u64| drawn as usize % self.len().max(1);
+        let index = |drawn: u64| drawn as usize % self.len().max(1);
         match &self.form {
             Form::Numbers(numbers) => {
-                numbers.get(place(random())).map(|number| Text::Int(IntText::new(number)))
+                numbers.get(index(random())).map(|number| Text::Int(IntText::new(number)))
             }
-            Form::Small(packed) => packed.iter().nth(place(random())).map(|(_, word)| word.text()),
+            Form::Small(packed) => {
+                packed.iter().nth(index(random())).map(|(_, element)| element.text())
+            }
             Form::Large(large) => large.members.random(random).map(|member| Text::Bytes(member)),
         }
     }

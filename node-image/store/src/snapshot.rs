@@ -30,7 +30,7 @@ use std::sync::Arc;
 use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
 use crate::{
-    entry::{CUT_BITS, Entry},
+    entry::{Entry, SNAPSHOT_BITS},
     store::{Store, StoreConfig, db::Db, flush::Flushed},
     table::is_before,
     value::Value,
@@ -43,11 +43,11 @@ pub use loans::Loan;
 use loans::{Loans, is_large};
 use side_buffer::SideBuffer;
 
-const NUMBER_MASK: u32 = (1 << CUT_BITS) - 1;
+const NUMBER_MASK: u32 = (1 << SNAPSHOT_BITS) - 1;
 
-/// Whether an entry with the number `entry` was written after snapshot `cut` began.
-fn is_newer(entry: u32, cut: u32) -> bool {
-    cut.wrapping_sub(entry) & NUMBER_MASK > NUMBER_MASK / 2
+/// Whether an entry with the number `entry` was written after `snapshot` began.
+fn is_newer(entry: u32, snapshot: u32) -> bool {
+    snapshot.wrapping_sub(entry) & NUMBER_MASK > NUMBER_MASK / 2
 }
 
 /// Identifies a running snapshot.
@@ -150,7 +150,7 @@ impl Snapshot {
     }
 
     fn wants(&self, slot: usize, entry: &Entry) -> bool {
-        !is_newer(entry.cut(), self.number)
+        !is_newer(entry.snapshot_number(), self.number)
             && match &self.filter {
                 SnapshotFilter::Slots(slots) if !self.config.cluster => {
                     slots.contains(key_slot(entry.key()))
@@ -206,8 +206,9 @@ impl Snapshot {
                     next = table.table.scan_on(self.cursor, &self.config.seed, |entry| {
                         seen += 1;
                         if self.wants(self.slot, entry) {
-                            let place = || (self.db, self.slot, self.config.seed.hash(entry.key()));
-                            let loan = is_large(entry).then(|| loans.of_live(place(), entry));
+                            let location =
+                                || (self.db, self.slot, self.config.seed.hash(entry.key()));
+                            let loan = is_large(entry).then(|| loans.of_live(location(), entry));
                             reader.emit(self.label(self.db), entry, loan);
                         }
                     });
@@ -249,14 +250,14 @@ impl Snapshots {
 
     /// Whether changing the entry would first copy it to a snapshot's side buffer.
     pub(crate) fn would_take(&self, db: usize, slot: usize, hash: u32, entry: &Entry) -> bool {
-        let takes = |cut: &Snapshot| !cut.has_passed(db, slot, hash) && cut.wants(slot, entry);
+        let takes = |one: &Snapshot| !one.has_passed(db, slot, hash) && one.wants(slot, entry);
         self.running.iter().any(takes)
     }
 
     /// Like `would_take`, for one snapshot.
     fn takes(&self, id: SnapshotId, db: usize, slot: usize, hash: u32, entry: &Entry) -> bool {
-        let takes = |cut: &Snapshot| !cut.has_passed(db, slot, hash) && cut.wants(slot, entry);
-        self.running.iter().find(|cut| cut.id == id).is_some_and(takes)
+        let takes = |one: &Snapshot| !one.has_passed(db, slot, hash) && one.wants(slot, entry);
+        self.running.iter().find(|one| one.id == id).is_some_and(takes)
     }
 
     /// Call before an entry is modified in place. `db` is the database's id.
@@ -264,11 +265,15 @@ impl Snapshots {
         self.keep((db, slot, hash), entry, false);
     }
 
-    fn keep(&mut self, (db, slot, hash): loans::Place, entry: &Entry, is_replaced: bool) {
-        for cut in &mut self.running {
-            if !cut.has_passed(db, slot, hash) && cut.wants(slot, entry) {
+    fn keep(&mut self, (db, slot, hash): loans::Location, entry: &Entry, is_replaced: bool) {
+        for snapshot in &mut self.running {
+            if !snapshot.has_passed(db, slot, hash) && snapshot.wants(slot, entry) {
                 let loan = is_large(entry).then(|| self.loans.of_live((db, slot, hash), entry));
-                cut.side.keep(cut.label(db), side_buffer::clone_of(entry, is_replaced), loan);
+                snapshot.side.keep(
+                    snapshot.label(db),
+                    side_buffer::clone_of(entry, is_replaced),
+                    loan,
+                );
             }
         }
     }
@@ -289,20 +294,30 @@ impl Snapshots {
     /// To be called when a whole table is flushed.
     pub(crate) fn before_flush(&mut self, db: usize, slot: usize, table: &Arc<Flushed>) {
         self.loans.between((db, slot, 0), (db, slot, u32::MAX)).iter().for_each(Loan::charge_all);
-        for cut in &mut self.running {
-            if cut.walked || (db, slot) < (cut.db, cut.slot) || !cut.wants_slot(slot) {
+        for snapshot in &mut self.running {
+            if snapshot.walked
+                || (db, slot) < (snapshot.db, snapshot.slot)
+                || !snapshot.wants_slot(slot)
+            {
                 continue;
             }
-            let cursor = if (db, slot) == (cut.db, cut.slot) { cut.cursor } else { 0 };
+            let cursor =
+                if (db, slot) == (snapshot.db, snapshot.slot) { snapshot.cursor } else { 0 };
             // It counts as emitted: to hold back the writers of other keys would not shrink it.
-            let (db, loan) = (cut.label(db), self.loans.of_removed(table.bytes).emit());
-            cut.orphans.push(FlushedTable { db, slot, table: Arc::clone(table), cursor, loan });
+            let (db, loan) = (snapshot.label(db), self.loans.of_removed(table.bytes).emit());
+            snapshot.orphans.push(FlushedTable {
+                db,
+                slot,
+                table: Arc::clone(table),
+                cursor,
+                loan,
+            });
         }
     }
 
     /// Call when all tables are replaced, after the old ones were handed to the snapshots.
     pub(crate) fn end_walks(&mut self) {
-        self.running.iter_mut().for_each(|cut| cut.walked = true);
+        self.running.iter_mut().for_each(|one| one.walked = true);
     }
 
     /// Continues the numbering of another store, whose entries are being adopted.
@@ -315,7 +330,7 @@ impl Snapshots {
 impl Store {
     /// Begins a snapshot of the current state. Read it with [`Store::scan_cut`].
     pub fn begin_cut(&mut self, filter: SnapshotFilter) -> SnapshotId {
-        if self.cuts.oldest_age >= NUMBER_MASK / 4 {
+        if self.snapshots.oldest_age >= NUMBER_MASK / 4 {
             self.move_numbers_up();
         }
         let config = self.config();
@@ -325,12 +340,12 @@ impl Store {
                 *label = number;
             }
         }
-        let cuts = &mut self.cuts;
-        let id = SnapshotId(cuts.begun);
-        cuts.begun += 1;
-        cuts.running.push(Snapshot {
+        let snapshots = &mut self.snapshots;
+        let id = SnapshotId(snapshots.begun);
+        snapshots.begun += 1;
+        snapshots.running.push(Snapshot {
             id,
-            number: cuts.now,
+            number: snapshots.now,
             filter,
             config,
             db: 0,
@@ -342,23 +357,23 @@ impl Store {
             orphans: Vec::new(),
             spent: Vec::new(),
         });
-        cuts.now = cuts.now.wrapping_add(1) & NUMBER_MASK;
-        cuts.oldest_age += 1;
+        snapshots.now = snapshots.now.wrapping_add(1) & NUMBER_MASK;
+        snapshots.oldest_age += 1;
         id
     }
 
     /// Raises the numbers of entries last written long ago, to avoid wraparound. They remain older
     /// than every running snapshot.
     fn move_numbers_up(&mut self) {
-        let now = self.cuts.now;
+        let now = self.snapshots.now;
         let age_max = NUMBER_MASK / 8;
         let tables = self.dbs.iter().flat_map(|db| db.slots.iter().flatten());
         for entry in tables.flat_map(|slot| slot.table.iter()) {
-            if now.wrapping_sub(entry.cut()) & NUMBER_MASK > age_max {
-                entry.set_cut(now.wrapping_sub(age_max) & NUMBER_MASK);
+            if now.wrapping_sub(entry.snapshot_number()) & NUMBER_MASK > age_max {
+                entry.set_snapshot_number(now.wrapping_sub(age_max) & NUMBER_MASK);
             }
         }
-        self.cuts.oldest_age = age_max;
+        self.snapshots.oldest_age = age_max;
     }
 
     /// Passes a snapshot's next entries to the sink. `budget` counts steps: one per entry, bucket
@@ -381,19 +396,21 @@ impl Store {
         sink: &mut dyn FnMut(SnapshotEntry<'_>),
     ) -> SnapshotProgress {
         let reader = &mut Reader { sink, loans };
-        let Some(place) = self.cuts.running.iter().position(|cut| cut.id == id) else {
+        let Some(index) = self.snapshots.running.iter().position(|one| one.id == id) else {
             return SnapshotProgress::Done;
         };
-        let Some(cut) = self.cuts.running.get_mut(place) else { return SnapshotProgress::Done };
-        cut.drain_side(&mut budget, reader);
-        cut.scan_orphans(&mut budget, reader);
-        cut.spent.drain(..).for_each(|table| self.lazy_free.queue_table(table));
-        if !cut.walked {
-            cut.walk(&self.dbs, &mut self.cuts.loans, &mut budget, reader);
+        let Some(snapshot) = self.snapshots.running.get_mut(index) else {
+            return SnapshotProgress::Done;
+        };
+        snapshot.drain_side(&mut budget, reader);
+        snapshot.scan_orphans(&mut budget, reader);
+        snapshot.spent.drain(..).for_each(|table| self.lazy_free.queue_table(table));
+        if !snapshot.walked {
+            snapshot.walk(&self.dbs, &mut self.snapshots.loans, &mut budget, reader);
         }
-        let is_done = cut.walked && cut.side.is_empty() && cut.orphans.is_empty();
+        let is_done = snapshot.walked && snapshot.side.is_empty() && snapshot.orphans.is_empty();
         if is_done {
-            self.cuts.running.swap_remove(place);
+            self.snapshots.running.swap_remove(index);
             return SnapshotProgress::Done;
         }
         SnapshotProgress::Running
@@ -418,26 +435,30 @@ impl Store {
         loans: &mut Vec<Loan>,
         sink: &mut dyn FnMut(SnapshotEntry<'_>),
     ) -> bool {
-        let Some(cut) = self.cuts.running.iter_mut().find(|cut| cut.id == id) else { return true };
+        let Some(snapshot) = self.snapshots.running.iter_mut().find(|one| one.id == id) else {
+            return true;
+        };
         let mut budget = usize::MAX;
-        cut.drain_side(&mut budget, &mut Reader { sink, loans });
-        cut.orphans.is_empty()
+        snapshot.drain_side(&mut budget, &mut Reader { sink, loans });
+        snapshot.orphans.is_empty()
     }
 
     /// Whether this snapshot still needs the key: it has neither emitted nor buffered its value.
     pub fn is_unsaved_in(&self, id: SnapshotId, db: usize, key: &[u8]) -> bool {
-        let place = self.place(key);
+        let location = self.locate(key);
         let Some(target) = self.dbs.get(db) else { return false };
-        let entry = target.find(place.slot, place.hash, key);
-        entry.is_some_and(|entry| self.cuts.takes(id, target.id, place.slot, place.hash, entry))
+        let entry = target.find(location.slot, location.hash, key);
+        entry.is_some_and(|entry| {
+            self.snapshots.takes(id, target.id, location.slot, location.hash, entry)
+        })
     }
 
     /// Cancels a snapshot.
     pub fn cancel_cut(&mut self, id: SnapshotId) {
-        let running = &mut self.cuts.running;
-        let Some(place) = running.iter().position(|cut| cut.id == id) else { return };
+        let running = &mut self.snapshots.running;
+        let Some(index) = running.iter().position(|one| one.id == id) else { return };
         // The flushed tables that it kept alive are freed lazily.
-        for orphan in running.swap_remove(place).orphans {
+        for orphan in running.swap_remove(index).orphans {
             self.lazy_free.queue_table(orphan.table);
         }
     }
@@ -446,8 +467,8 @@ impl Store {
     /// exceeds the server's limit, commands that would change an unsaved key
     /// ([`Store::is_unsaved`]) should wait.
     pub fn side_buffer_bytes(&self) -> usize {
-        let small: usize = self.cuts.running.iter().map(|cut| cut.side.bytes()).sum();
-        small + self.cuts.loans.buffered_bytes()
+        let small: usize = self.snapshots.running.iter().map(|one| one.side.bytes()).sum();
+        small + self.snapshots.loans.buffered_bytes()
     }
 
     /// All bytes that only snapshots keep allocated.
@@ -457,19 +478,19 @@ impl Store {
 
     /// The part of [`Store::retained_bytes`] in flushed tables and in values that readers hold.
     pub fn lent_bytes(&self) -> usize {
-        self.cuts.loans.emitted_bytes()
+        self.snapshots.loans.emitted_bytes()
     }
 
     /// Whether a write to this key would make a snapshot retain more of its large value.
     pub fn is_lent(&self, db: usize, key: &[u8]) -> bool {
-        let place = self.place(key);
-        let loans = |db: &Db| self.cuts.loans_of(db.id, place.slot, place.hash);
+        let location = self.locate(key);
+        let loans = |db: &Db| self.snapshots.loans_of(db.id, location.slot, location.hash);
         self.dbs.get(db).is_some_and(|db| !loans(db).is_empty())
     }
 
     /// The number of running snapshots.
     pub fn running_cuts(&self) -> usize {
-        self.cuts.running.len()
+        self.snapshots.running.len()
     }
 }
 

@@ -219,13 +219,13 @@ impl SortedSet {
                 return Ok(old);
             }
         };
-        let place = block.find(member);
-        let old = place.and_then(|place| block.score(place));
+        let offset = block.find(member);
+        let old = offset.and_then(|offset| block.score(offset));
         let Some(score) = choose(old)? else { return Ok(old) };
         // Normalises -0 to 0.
         let score = score + 0.0;
-        match place {
-            Some(place) if old != Some(score) => block.set_score(place, member, score),
+        match offset {
+            Some(offset) if old != Some(score) => block.set_score(offset, member, score),
             Some(_) => {}
             None if block.len() >= limits.zset_max_listpack_entries
                 || member.len() > limits.zset_max_listpack_value
@@ -254,9 +254,9 @@ impl SortedSet {
         match &mut self.form {
             Form::Large(large) => large.remove(member),
             Form::Small(block) => {
-                let place = block.find(member)?;
-                let score = block.score(place);
-                block.remove(place, 1);
+                let offset = block.find(member)?;
+                let score = block.score(offset);
+                block.remove(offset, 1);
                 score
             }
         }
@@ -271,7 +271,7 @@ impl SortedSet {
                 }
                 large.tree.remove_range(start, count);
             }
-            Form::Small(block) => block.remove(block.place(start), count),
+            Form::Small(block) => block.remove(block.offset_at(start), count),
         }
     }
 
@@ -289,8 +289,8 @@ impl SortedSet {
     /// A member's rank, counted from the lowest score, and its score.
     pub fn rank(&self, member: &[u8]) -> Option<(usize, f64)> {
         let score = self.score(member)?;
-        let place = self.position(|kept, name| order((kept, name), (score, member)).is_lt());
-        Some((place, score))
+        let offset = self.position(|kept, name| order((kept, name), (score, member)).is_lt());
+        Some((offset, score))
     }
 
     /// At most `count` members from rank `start`, with their scores.

@@ -94,7 +94,7 @@ pub struct Store {
     rule: ExpiryRule,
     tracking: Tracking,
     pub(crate) dbs: Vec<Db>,
-    pub(crate) cuts: Snapshots,
+    pub(crate) snapshots: Snapshots,
     /// The heap size of all entries, including their values.
     entry_bytes: usize,
     scratch: scratch::Scratch,
@@ -123,7 +123,7 @@ impl Store {
             rule: ExpiryRule::Delete,
             tracking: Tracking::Recency,
             dbs: (0..config.databases).map(|id| Db::new(id, slots)).collect(),
-            cuts: Snapshots::default(),
+            snapshots: Snapshots::default(),
             entry_bytes: 0,
             scratch: scratch::Scratch::default(),
             random: Random::new(u64::from_le_bytes([a, b, c, d, e, f, g, h])),
@@ -224,15 +224,15 @@ impl Store {
         self.dbs.get(db).map_or(0, |db| db.expiring)
     }
 
-    fn entry(&self, db: usize, place: KeyLocation, key: &[u8]) -> Option<&Entry> {
-        self.dbs.get(db)?.find(place.slot, place.hash, key)
+    fn entry(&self, db: usize, location: KeyLocation, key: &[u8]) -> Option<&Entry> {
+        self.dbs.get(db)?.find(location.slot, location.hash, key)
     }
 
     /// The position of a key, if it is visible under the expiry rule. Removes an expired key if the
     /// rule says so.
-    fn live(&mut self, db: usize, place: KeyLocation, key: &[u8], now_ms: i64) -> Option<At> {
+    fn live(&mut self, db: usize, location: KeyLocation, key: &[u8], now_ms: i64) -> Option<At> {
         let target = self.dbs.get(db)?;
-        let (at, entry) = target.locate_entry(place.slot, place.hash, key)?;
+        let (at, entry) = target.locate_entry(location.slot, location.hash, key)?;
         if !entry.is_expired(now_ms) {
             return Some(at);
         }
@@ -240,7 +240,7 @@ impl Store {
             ExpiryRule::Ignore => Some(at),
             ExpiryRule::Hide => None,
             ExpiryRule::Delete => {
-                self.expire(db, place, key);
+                self.expire(db, location, key);
                 None
             }
         }
@@ -248,24 +248,24 @@ impl Store {
 
     /// Whether a key exists. Does not count as an access.
     pub fn contains(&mut self, db: usize, key: &[u8], now_ms: i64) -> bool {
-        let place = self.place(key);
-        self.live(db, place, key, now_ms).is_some()
+        let location = self.locate(key);
+        self.live(db, location, key, now_ms).is_some()
     }
 
     /// The value of a key. Counts as an access for LRU and LFU.
     pub fn get(&mut self, db: usize, key: &[u8], now_ms: i64) -> Option<&Value> {
-        let place = self.place(key);
-        let at = self.live(db, place, key, now_ms)?;
-        let entry = self.dbs.get(db)?.at(place.slot, at)?;
+        let location = self.locate(key);
+        let at = self.live(db, location, key, now_ms)?;
+        let entry = self.dbs.get(db)?.at(location.slot, at)?;
         entry.set_access(self.tracking.used(entry.access(), now_ms, &mut self.random));
         Some(self.scratch.value(entry))
     }
 
     /// The value of a key. Does not count as an access.
     pub fn get_quietly(&mut self, db: usize, key: &[u8], now_ms: i64) -> Option<&Value> {
-        let place = self.place(key);
-        let at = self.live(db, place, key, now_ms)?;
-        let entry = self.dbs.get(db)?.at(place.slot, at)?;
+        let location = self.locate(key);
+        let at = self.live(db, location, key, now_ms)?;
+        let entry = self.dbs.get(db)?.at(location.slot, at)?;
         Some(self.scratch.value(entry))
     }
 
@@ -273,7 +273,7 @@ impl Store {
     /// calling [`Store::get`] on each. Returns `None` for expired keys, and for strings, which may
     /// not be stored as a [`Value`].
     pub fn peek(&self, db: usize, key: &[u8], now_ms: i64) -> Option<&Value> {
-        let entry = self.entry(db, self.place(key), key)?;
+        let entry = self.entry(db, self.locate(key), key)?;
         let hidden = entry.is_expired(now_ms) && self.rule != ExpiryRule::Ignore;
         if hidden { None } else { self.scratch.collection(entry) }
     }
@@ -281,15 +281,15 @@ impl Store {
     /// The value of a key, to be changed. The caller must remove the key when it leaves a list
     /// or a hash without elements.
     pub fn get_mut(&mut self, db: usize, key: &[u8], now_ms: i64) -> Option<ValueMut<'_>> {
-        let place = self.place(key);
-        let at = self.live(db, place, key, now_ms)?;
+        let location = self.locate(key);
+        let at = self.live(db, location, key, now_ms)?;
         let target = self.dbs.get_mut(db)?;
         let id = target.id;
-        let slot = target.slots.get_mut(place.slot)?.as_deref_mut()?;
+        let slot = target.slots.get_mut(location.slot)?.as_deref_mut()?;
         let entry = slot.table.at_mut(at)?;
         self.feed.key(id, key);
-        self.cuts.before_change(id, place.slot, place.hash, entry);
-        entry.set_cut(self.cuts.now());
+        self.snapshots.before_change(id, location.slot, location.hash, entry);
+        entry.set_snapshot_number(self.snapshots.now());
         entry.set_access(self.tracking.used(entry.access(), now_ms, &mut self.random));
         let bytes_before = entry.bytes();
         let own_bytes = entry.own_bytes();
@@ -310,7 +310,7 @@ impl Store {
             entry_bytes,
             census_before,
             totals,
-            loans: self.cuts.loans_of(id, place.slot, place.hash),
+            loans: self.snapshots.loans_of(id, location.slot, location.hash),
             unshared_before: crate::unshared::total(),
         })
     }
@@ -347,18 +347,20 @@ impl Store {
         expiry_ms: Option<i64>,
         now_ms: i64,
     ) {
-        let place = self.place(key);
+        let location = self.locate(key);
         let deadline_ms = deadline_of(expiry_ms);
         let Some(target) = self.dbs.get_mut(db) else { return };
         self.feed.key(target.id, key);
-        let cut = self.cuts.now();
-        if let Some(at) = target.locate(place.slot, place.hash, key) {
-            if let Some(entry) = target.at(place.slot, at) {
-                self.cuts.before_end(target.id, place.slot, place.hash, entry);
+        let snapshot = self.snapshots.now();
+        if let Some(at) = target.locate(location.slot, location.hash, key) {
+            if let Some(entry) = target.at(location.slot, at) {
+                self.snapshots.before_end(target.id, location.slot, location.hash, entry);
                 entry.set_access(self.tracking.used(entry.access(), now_ms, &mut self.random));
-                entry.set_cut(cut);
+                entry.set_snapshot_number(snapshot);
             }
-            if let Some(replaced) = target.replace(place.slot, place.hash, at, fresh, deadline_ms) {
+            if let Some(replaced) =
+                target.replace(location.slot, location.hash, at, fresh, deadline_ms)
+            {
                 self.entry_bytes = self.entry_bytes + replaced.after - replaced.before;
                 if let Some(old) = replaced.value {
                     self.lazy_free.queue_value(old);
@@ -366,21 +368,21 @@ impl Store {
             }
             return;
         }
-        let entry = Entry::new(key, fresh, deadline_ms, place.hash);
-        entry.set_cut(cut);
+        let entry = Entry::new(key, fresh, deadline_ms, location.hash);
+        entry.set_snapshot_number(snapshot);
         entry.set_access(self.tracking.fresh(now_ms));
         self.entry_bytes += entry.bytes();
-        target.insert(place.slot, place.hash, entry, &self.config.seed);
+        target.insert(location.slot, location.hash, entry, &self.config.seed);
     }
 
-    fn remove_at(&mut self, db: usize, place: KeyLocation, key: &[u8]) -> Option<Entry> {
+    fn remove_at(&mut self, db: usize, location: KeyLocation, key: &[u8]) -> Option<Entry> {
         let target = self.dbs.get_mut(db)?;
-        if self.cuts.is_running()
-            && let Some(entry) = target.find(place.slot, place.hash, key)
+        if self.snapshots.is_running()
+            && let Some(entry) = target.find(location.slot, location.hash, key)
         {
-            self.cuts.before_end(target.id, place.slot, place.hash, entry);
+            self.snapshots.before_end(target.id, location.slot, location.hash, entry);
         }
-        let entry = target.remove(place.slot, place.hash, key)?;
+        let entry = target.remove(location.slot, location.hash, key)?;
         self.feed.key(target.id, key);
         self.entry_bytes -= entry.bytes();
         Some(entry)
@@ -388,9 +390,9 @@ impl Store {
 
     /// Takes a key out, with its value and its expiry.
     pub fn take(&mut self, db: usize, key: &[u8], now_ms: i64) -> Option<(Value, Option<i64>)> {
-        let place = self.place(key);
-        self.live(db, place, key, now_ms)?;
-        let entry = self.remove_at(db, place, key)?;
+        let location = self.locate(key);
+        self.live(db, location, key, now_ms)?;
+        let entry = self.remove_at(db, location, key)?;
         let expiry_ms = entry.expiry_ms();
         Some((entry.into_value(), expiry_ms))
     }
@@ -408,18 +410,18 @@ impl Store {
 
     /// Removes a key when it holds a list or a hash without elements; true when it did.
     pub fn remove_if_empty(&mut self, db: usize, key: &[u8]) -> bool {
-        let place = self.place(key);
-        let empty = self.entry(db, place, key).is_some_and(Entry::is_empty_collection);
-        empty && self.remove_at(db, place, key).is_some()
+        let location = self.locate(key);
+        let empty = self.entry(db, location, key).is_some_and(Entry::is_empty_collection);
+        empty && self.remove_at(db, location, key).is_some()
     }
 
     /// When a key expires, in milliseconds of Unix time: `None` without the key, `Some(None)`
     /// without an expiry.
     #[allow(clippy::option_option)] // TTL distinguishes both kinds of `None`.
     pub fn expiry_ms(&mut self, db: usize, key: &[u8], now_ms: i64) -> Option<Option<i64>> {
-        let place = self.place(key);
-        let at = self.live(db, place, key, now_ms)?;
-        self.dbs.get(db)?.at(place.slot, at).map(Entry::expiry_ms)
+        let location = self.locate(key);
+        let at = self.live(db, location, key, now_ms)?;
+        self.dbs.get(db)?.at(location.slot, at).map(Entry::expiry_ms)
     }
 
     /// Sets or clears the expiry of a key; false when there is no such key. A time in the past is
@@ -431,16 +433,16 @@ impl Store {
         expiry_ms: Option<i64>,
         now_ms: i64,
     ) -> bool {
-        let place = self.place(key);
-        let Some(at) = self.live(db, place, key, now_ms) else { return false };
+        let location = self.locate(key);
+        let Some(at) = self.live(db, location, key, now_ms) else { return false };
         let Some(target) = self.dbs.get_mut(db) else { return false };
-        if let Some(entry) = target.at(place.slot, at) {
+        if let Some(entry) = target.at(location.slot, at) {
             self.feed.key(target.id, key);
-            self.cuts.before_change(target.id, place.slot, place.hash, entry);
-            entry.set_cut(self.cuts.now());
+            self.snapshots.before_change(target.id, location.slot, location.hash, entry);
+            entry.set_snapshot_number(self.snapshots.now());
         }
         let deadline_ms = deadline_of(expiry_ms);
-        match target.set_deadline(place.slot, place.hash, at, deadline_ms) {
+        match target.set_deadline(location.slot, location.hash, at, deadline_ms) {
             Some((before, after)) => {
                 self.entry_bytes = self.entry_bytes + after - before;
                 true
@@ -451,15 +453,17 @@ impl Store {
 
     /// An estimate of the memory of one key with its value.
     pub fn entry_bytes(&self, db: usize, key: &[u8]) -> Option<usize> {
-        self.entry(db, self.place(key), key).map(Entry::bytes)
+        self.entry(db, self.locate(key), key).map(Entry::bytes)
     }
 
     /// True when changing the key now would put its old value into a snapshot's side buffer.
     pub fn is_unsaved(&self, db: usize, key: &[u8]) -> bool {
-        let place = self.place(key);
+        let location = self.locate(key);
         let Some(target) = self.dbs.get(db) else { return false };
-        let entry = target.find(place.slot, place.hash, key);
-        entry.is_some_and(|entry| self.cuts.would_take(target.id, place.slot, place.hash, entry))
+        let entry = target.find(location.slot, location.hash, key);
+        entry.is_some_and(|entry| {
+            self.snapshots.would_take(target.id, location.slot, location.hash, entry)
+        })
     }
 
     /// How many keys a slot has, in all databases. 0 outside of cluster mode.

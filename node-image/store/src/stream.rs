@@ -75,18 +75,18 @@ impl Stream {
         1 + self.log.nodes.len() + self.groups.pending()
     }
 
-    /// Frees about `pieces` nodes or pending entries, and returns how many.
-    pub(crate) fn crumble(&mut self, pieces: usize) -> usize {
+    /// Frees about `chunks` nodes or pending entries, and returns how many.
+    pub(crate) fn crumble(&mut self, chunks: usize) -> usize {
         let mut freed = 0;
-        while freed < pieces
+        while freed < chunks
             && let Some((_, node)) = self.log.nodes.pop_last()
         {
             self.log.bytes.0 -= node.bytes();
             self.log.len = self.log.len.saturating_sub(node.live);
             freed += 1;
         }
-        if freed < pieces {
-            freed += self.groups.crumble(pieces - freed);
+        if freed < chunks {
+            freed += self.groups.crumble(chunks - freed);
         }
         freed
     }
@@ -201,13 +201,13 @@ impl Log {
 
     /// Deletes an entry; false when there is none of that id.
     pub fn delete(&mut self, id: StreamId) -> bool {
-        let Some(place) = self.get(id).map(|entry| entry.place()) else { return false };
+        let Some(position) = self.get(id).map(|entry| entry.position()) else { return false };
         let Some((base, node)) = self.nodes.range_mut(..=id).next_back() else { return false };
         if node.live == 1 {
             let base = *base;
             self.drop_node(base);
         } else {
-            Arc::make_mut(node).delete(place);
+            Arc::make_mut(node).delete(position);
             self.len -= 1;
         }
         self.max_deleted_id = self.max_deleted_id.max(id);

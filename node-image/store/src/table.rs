@@ -217,8 +217,8 @@ impl<T: Item> Table<T> {
         }
         let index = bucket_of(hash, self.bucket_count());
         // Search first, so that a miss does not copy a shared segment.
-        let place = self.bucket(index).iter().position(|item| item.is(hash, name))?;
-        self.segment_mut(index).buckets[index % SEGMENT].get_mut(place)
+        let position = self.bucket(index).iter().position(|item| item.is(hash, name))?;
+        self.segment_mut(index).buckets[index % SEGMENT].get_mut(position)
     }
 
     /// Adds an item that is not in the table.
@@ -246,9 +246,9 @@ impl<T: Item> Table<T> {
             return None;
         }
         let index = bucket_of(hash, self.bucket_count());
-        let place = self.bucket(index).iter().position(|item| item.is(hash, name))?;
+        let position = self.bucket(index).iter().position(|item| item.is(hash, name))?;
         let item = self.change_bucket(index, |bucket| {
-            let item = bucket.swap_remove(place);
+            let item = bucket.swap_remove(position);
             if bucket.len() <= bucket.capacity() / 2 {
                 heap::shrink(bucket);
             }
@@ -308,12 +308,12 @@ impl<T: Item> Table<T> {
             return;
         }
         let mut shown = 0;
-        for place in 0..self.segments.len() {
-            if shown >= wanted || self.segments[place].earliest_ms >= now_ms {
+        for index in 0..self.segments.len() {
+            if shown >= wanted || self.segments[index].earliest_ms >= now_ms {
                 continue;
             }
             let mut left_ms = NEVER;
-            for item in self.segments[place].buckets.iter().flatten() {
+            for item in self.segments[index].buckets.iter().flatten() {
                 let deadline_ms = item.deadline_ms();
                 if deadline_ms >= now_ms {
                     left_ms = left_ms.min(deadline_ms);
@@ -324,7 +324,7 @@ impl<T: Item> Table<T> {
                     left_ms = left_ms.min(deadline_ms);
                 }
             }
-            self.segment_mut(place * SEGMENT).earliest_ms = left_ms;
+            self.segment_mut(index * SEGMENT).earliest_ms = left_ms;
         }
     }
 

@@ -191,16 +191,16 @@ impl Value {
         }
     }
 
-    /// Frees part of the value; a list or stream frees at least `pieces` units if it has that many.
+    /// Frees part of the value; a list or stream frees at least `chunks` units if it has that many.
     /// Returns the units freed, or 0 when the value is empty.
-    pub(crate) fn crumble(&mut self, pieces: usize) -> usize {
+    pub(crate) fn crumble(&mut self, chunks: usize) -> usize {
         match self {
             Self::String(_) => 0,
-            Self::List(list) => list.crumble(pieces),
+            Self::List(list) => list.crumble(chunks),
             Self::Hash(hash) => hash.crumble(),
             Self::Set(set) => set.crumble(),
             Self::SortedSet(set) => set.crumble(),
-            Self::Stream(stream) => stream.crumble(pieces),
+            Self::Stream(stream) => stream.crumble(chunks),
         }
     }
 

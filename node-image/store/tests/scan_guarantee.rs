@@ -46,7 +46,7 @@ fn all(kept: &BTreeSet<u16>) -> BTreeSet<Vec<u8>> {
 
 type Changes = Vec<(bool, u16)>;
 
-fn life() -> impl Strategy<Value = (BTreeSet<u16>, Changes)> {
+fn history() -> impl Strategy<Value = (BTreeSet<u16>, Changes)> {
     let kept = prop_oneof![
         prop::collection::btree_set(any::<u16>(), 1..20),
         prop::collection::btree_set(any::<u16>(), 600..900),
@@ -58,7 +58,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn fields_that_stay_are_shown((kept, changes) in life(), timed: bool) {
+    fn fields_that_stay_are_shown((kept, changes) in history(), timed: bool) {
         let limits = limits();
         let mut hash = Hash::new();
         for n in &kept {
@@ -78,7 +78,7 @@ proptest! {
     }
 
     #[test]
-    fn members_of_a_set_that_stay_are_shown((kept, changes) in life()) {
+    fn members_of_a_set_that_stay_are_shown((kept, changes) in history()) {
         let limits = limits();
         let mut set = Set::new();
         kept.iter().for_each(|n| _ = set.insert(&member(*n), &limits));
@@ -93,7 +93,7 @@ proptest! {
     }
 
     #[test]
-    fn members_of_a_sorted_set_that_stay_are_shown((kept, changes) in life()) {
+    fn members_of_a_sorted_set_that_stay_are_shown((kept, changes) in history()) {
         let limits = limits();
         let mut set = SortedSet::new();
         kept.iter().for_each(|n| _ = set.set(&member(*n), f64::from(*n), &limits));

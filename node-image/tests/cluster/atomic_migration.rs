@@ -30,12 +30,12 @@ pub fn keys_below(slot: u16, count: usize) -> Vec<String> {
 pub fn pour(port: u16, requests: &[Vec<String>]) {
     for some in requests.chunks(500) {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        let bytes: Vec<u8> = some.iter().flat_map(|words| request::encode(words)).collect();
+        let bytes: Vec<u8> = some.iter().flat_map(|args| request::encode(args)).collect();
         stream.write_all(&bytes).unwrap();
         let (mut parser, mut bytes) = (Parser::default(), Vec::new());
-        for words in some {
+        for args in some {
             let reply = next_reply(&mut stream, &mut parser, &mut bytes);
-            assert!(!matches!(reply, Value::Error(_)), "{words:?}: {reply:?}");
+            assert!(!matches!(reply, Value::Error(_)), "{args:?}: {reply:?}");
         }
     }
 }
@@ -53,15 +53,15 @@ fn next_reply(stream: &mut TcpStream, parser: &mut Parser, bytes: &mut Vec<u8>) 
     }
 }
 
-pub fn words(line: &str) -> Vec<String> {
+pub fn args_of(line: &str) -> Vec<String> {
     line.split(' ').map(str::to_owned).collect()
 }
 
-pub fn order(cluster: &Cluster, from: usize, to: usize) {
+pub fn start_migration(cluster: &Cluster, from: usize, to: usize) {
     let target = cluster.nodes[to].id();
-    let words = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 {} NODE {target}", MOVING - 1);
+    let args = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 {} NODE {target}", MOVING - 1);
     until("the order is taken", || {
-        let answer = cluster.nodes[from].control().text(&words);
+        let answer = cluster.nodes[from].control().text(&args);
         assert!(answer == "OK" || answer.contains("moved by"), "{answer}");
         (answer == "OK").then_some(())
     });
@@ -140,7 +140,7 @@ fn slots_move_under_the_highest_write_rate_and_nothing_is_lost_or_counted_twice(
     let mut client = ClusterClient::new(&cluster.ports());
     let filling = keys_below(MOVING, 20_000);
     let value = "v".repeat(100);
-    let sets = filling[2000..].iter().map(|key| words(&format!("SET {key} {value}")));
+    let sets = filling[2000..].iter().map(|key| args_of(&format!("SET {key} {value}")));
     pour(cluster.nodes[0].port, &sets.collect::<Vec<_>>());
     let stop = Arc::new(AtomicBool::new(false));
     let first = cluster.nodes[0].port;
@@ -154,7 +154,7 @@ fn slots_move_under_the_highest_write_rate_and_nothing_is_lost_or_counted_twice(
     let filled = Instant::now();
     std::thread::sleep(Duration::from_secs(1));
     let began = Instant::now();
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     wait_job(&cluster, 0);
     let ended = Instant::now();
     std::thread::sleep(Duration::from_millis(500));
@@ -191,14 +191,14 @@ fn nobody_waits_for_a_target_that_is_busy_when_the_slots_are_to_change_hands() {
     let key = &keys_below(MOVING, 1)[0];
     assert_eq!(source.ask(&format!("SET {key} 0")), "OK");
     assert_eq!(source.ask("DEBUG MIGRATION-HOLD 1"), "OK");
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     until("its key has moved", || (job(&cluster, 0).1 > 0).then_some(()));
     let longest = std::thread::scope(|scope| {
         let (mut client, lasts) = (target.open(), BUSY.as_micros().to_string());
         let busy = scope.spawn(move || client.request(&["EVAL", script, "0", &lasts]).unwrap());
         until("the script runs", || {
-            let patience = Duration::from_millis(50);
-            let answer = Connection::open_for(target.port, patience).unwrap().text("PING");
+            let timeout = Duration::from_millis(50);
+            let answer = Connection::open_for(target.port, timeout).unwrap().text("PING");
             (answer != "PONG").then_some(())
         });
         assert_eq!(source.ask("DEBUG MIGRATION-HOLD 0"), "OK");
@@ -227,7 +227,7 @@ enum Stage {
     /// They are closed.
     Closed,
     /// The target was told to take them and has not claimed them.
-    Told,
+    Requested,
     Claimed,
 }
 
@@ -244,10 +244,10 @@ fn episode(cluster: &mut Cluster, from: usize, to: usize, stage: Stage, victims:
         Stage::Copying => assert_eq!(rate(20_000), "OK"),
         Stage::Near => hold(from, 1),
         Stage::Closed => hold(from, 2),
-        Stage::Told => hold(to, 3),
+        Stage::Requested => hold(to, 3),
         Stage::Claimed => {}
     }
-    order(cluster, from, to);
+    start_migration(cluster, from, to);
     if stage == Stage::Claimed {
         until("the claim is heard", || {
             let slots = cluster.nodes[from].state().slots;
@@ -309,7 +309,7 @@ fn deaths(is_loaded: bool) {
     }
     let stop = Arc::new(AtomicBool::new(!is_loaded));
     let pusher = push(ports.clone(), keys.clone(), Arc::clone(&stop));
-    let stages = [Stage::Copying, Stage::Near, Stage::Closed, Stage::Told, Stage::Claimed];
+    let stages = [Stage::Copying, Stage::Near, Stage::Closed, Stage::Requested, Stage::Claimed];
     for stage in stages {
         for victims in [[true, false], [false, true], [true, true]] {
             let from = owner(&cluster);
@@ -379,14 +379,14 @@ fn whoever_dies_at_whatever_stage_at_rest_every_key_is_there_once_with_one_owner
 }
 
 #[test]
-fn a_target_that_dies_right_after_the_hand_over_has_a_replica_that_has_everything() {
+fn a_target_that_dies_right_after_the_transfer_has_a_replica_that_has_everything() {
     let mut cluster = Cluster::create(3, 1, EXTRA);
     let ports = cluster.ports();
     let keys = keys_below(MOVING, 2000);
     let value = "v".repeat(500);
-    let sets = keys.iter().map(|key| words(&format!("SET {key} {value}")));
+    let sets = keys.iter().map(|key| args_of(&format!("SET {key} {value}")));
     pour(cluster.nodes[0].port, &sets.collect::<Vec<_>>());
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     until("the claim is heard", || {
         (cluster.nodes[0].state().slots == [(MOVING, 5460)]).then_some(())
     });
@@ -402,11 +402,11 @@ fn a_target_that_dies_right_after_the_hand_over_has_a_replica_that_has_everythin
 #[test]
 fn what_is_on_its_way_in_is_seen_by_nobody_and_gone_when_the_job_is_cancelled() {
     let cluster = Cluster::create(3, 0, EXTRA);
-    let sets = keys_below(MOVING, 500).into_iter().map(|key| words(&format!("SET {key} v")));
+    let sets = keys_below(MOVING, 500).into_iter().map(|key| args_of(&format!("SET {key} v")));
     pour(cluster.nodes[0].port, &sets.collect::<Vec<_>>());
     let (source, target) = (&cluster.nodes[0], &cluster.nodes[2]);
     assert_eq!(source.ask("DEBUG MIGRATION-HOLD 1"), "OK");
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     until("all keys have moved", || (job(&cluster, 0).1 >= 500).then_some(()));
     assert_eq!(target.ask("DBSIZE"), "0");
     assert_eq!(target.ask("RANDOMKEY"), "(nil)");
@@ -425,7 +425,7 @@ fn what_is_on_its_way_in_is_seen_by_nobody_and_gone_when_the_job_is_cancelled() 
         (!conf.contains("strays") && used(target) == "0").then_some(())
     });
     assert_eq!(source.ask("DEBUG MIGRATION-HOLD 0"), "OK");
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     wait_job(&cluster, 0);
     assert_eq!((target.ask("DBSIZE").as_str(), source.ask("DBSIZE").as_str()), ("500", "0"));
 }
@@ -437,9 +437,9 @@ fn every_type_arrives_as_it_was_while_commands_read_what_has_not_been_sent() {
     // {b} lies in slot 3300; all of these keys move with it.
     assert_eq!(key_slot(b"{b}"), key_slot(b"b"));
     let mut here = source.open();
-    let mut run = |words: &str| {
-        let answer = here.text(words);
-        assert!(!answer.starts_with('-'), "{words}: {answer}");
+    let mut run = |request: &str| {
+        let answer = here.text(request);
+        assert!(!answer.starts_with('-'), "{request}: {answer}");
     };
     let large = (0..3000).flat_map(|n| {
         [
@@ -450,7 +450,7 @@ fn every_type_arrives_as_it_was_while_commands_read_what_has_not_been_sent() {
             format!("XADD {{b}}stream {}-1 field value-with-some-length-{n}", n + 1),
         ]
     });
-    pour(source.port, &large.map(|line| words(&line)).collect::<Vec<_>>());
+    pour(source.port, &large.map(|line| args_of(&line)).collect::<Vec<_>>());
     run("XGROUP CREATE {b}stream group 0");
     run("XREADGROUP GROUP group consumer COUNT 5 STREAMS {b}stream >");
     // Pending entries outlive these.
@@ -463,8 +463,8 @@ fn every_type_arrives_as_it_was_while_commands_read_what_has_not_been_sent() {
     let slot = key_slot(b"b").0;
     assert_eq!(source.ask("CONFIG SET holdfast-migration-rate 1000000"), "OK");
     assert_eq!(source.ask("DEBUG MIGRATION-HOLD 1"), "OK");
-    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", target.id());
-    assert_eq!(source.control().text(&order), "OK");
+    let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", target.id());
+    assert_eq!(source.control().text(&command), "OK");
     for n in 0..10 {
         run("SINTERSTORE {b}inter {b}set0 {b}set1");
         run("SUNIONSTORE {b}union {b}set1 {b}set2");

@@ -56,10 +56,10 @@ impl ClusterClient {
             };
             let Value::Error(error) = &value else { return Ok(value) };
             let error = String::from_utf8_lossy(error).into_owned();
-            let mut words = error.split(' ');
-            match words.next() {
+            let mut tokens = error.split(' ');
+            match tokens.next() {
                 Some(kind @ ("MOVED" | "ASK")) => {
-                    let address = words.nth(1).unwrap_or_default();
+                    let address = tokens.nth(1).unwrap_or_default();
                     port = address.rsplit(':').next().and_then(|p| p.parse().ok()).unwrap();
                     asking = kind == "ASK";
                     if !asking {
@@ -86,8 +86,8 @@ impl ClusterClient {
     ) -> io::Result<Option<Value>> {
         let connection = match self.connections.entry(port) {
             Entry::Occupied(open) => open.into_mut(),
-            Entry::Vacant(place) => match connect(port) {
-                Ok(connection) => place.insert(connection),
+            Entry::Vacant(vacant) => match connect(port) {
+                Ok(connection) => vacant.insert(connection),
                 Err(_) => return Ok(None),
             },
         };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::atomic_migration::{EXTRA, order, wait_job};
+use crate::atomic_migration::{EXTRA, start_migration, wait_job};
 use crate::client::text;
 use crate::nodes::{Cluster, Server, until};
 
@@ -79,7 +79,7 @@ fn a_stream_moves_with_its_idempotency_records_and_released_entries() {
     ask(0, "XGROUP CREATE # g 0");
     ask(0, "XREADGROUP GROUP g c STREAMS # >");
     assert_eq!(ask(0, &format!("XNACK # g FAIL IDS 1 {id}")), "1");
-    order(&cluster, 0, 1);
+    start_migration(&cluster, 0, 1);
     wait_job(&cluster, 0);
     assert_eq!(ask(1, "XADD # IDMP producer message * f v"), id);
     assert!(ask(1, "XREADGROUP GROUP g d CLAIM 9999999 STREAMS # >").contains(&id));

@@ -241,7 +241,7 @@ fn restarted_voters_reveal_a_rollback_while_the_other_copy_is_away() {
     let [primary, replica] = &mut cluster.nodes[..] else { unreachable!() };
     let has_saved = |node: &Server| {
         let text = std::fs::read_to_string(node.dir.join("nodes.conf")).unwrap();
-        let point = text.split(' ').skip_while(|word| !word.starts_with("committed:")).nth(1);
+        let point = text.split(' ').skip_while(|token| !token.starts_with("committed:")).nth(1);
         point.and_then(|point| point.rsplit(',').next()?.parse().ok()) > Some(100_000)
     };
     roll_back(primary, replica, || {
@@ -289,7 +289,7 @@ fn the_mode_switches_on_and_off_under_writes_a_migration_and_a_switchover() {
 }
 
 #[test]
-fn what_would_break_the_promise_is_refused() {
+fn what_would_break_the_guarantee_is_refused() {
     let (cluster, _arbiters) = shard(&[]);
     let [primary, replica] = &cluster.nodes[..] else { unreachable!() };
     for (node, line, error) in [

@@ -11,23 +11,26 @@ use crate::nodes::{Cluster, TIMEOUT, free_port, until};
 fn who_came_from_outside_is_sent_on_to_addresses_outside() {
     let cluster = Cluster::create(3, 0, &[]);
     let listeners: Vec<u16> = cluster.nodes.iter().map(|_| free_port()).collect();
-    for (node, door) in cluster.nodes.iter().zip(&listeners) {
+    for (node, listener) in cluster.nodes.iter().zip(&listeners) {
         assert_eq!(
-            node.control().text(&format!("HOLDFAST EXTERNAL localhost:{door} {door}")),
+            node.control().text(&format!("HOLDFAST EXTERNAL localhost:{listener} {listener}")),
             "OK"
         );
     }
-    let (first, door) = (&cluster.nodes[0], listeners[0]);
+    let (first, listener) = (&cluster.nodes[0], listeners[0]);
     let ask = |port: u16, line: &str| Connection::open(port).unwrap().text(line);
     until("every outer address is known", || {
-        let slots = ask(door, "CLUSTER SLOTS");
-        listeners.iter().all(|door| slots.contains(&format!("localhost, {door}"))).then_some(())
+        let slots = ask(listener, "CLUSTER SLOTS");
+        listeners
+            .iter()
+            .all(|listener| slots.contains(&format!("localhost, {listener}")))
+            .then_some(())
     });
     // "foo" lies at the third node.
     let slot = key_slot(b"foo");
-    assert!(ask(door, "GET foo").contains(&format!("MOVED {slot} localhost:{}", listeners[2])));
-    assert!(ask(door, "CLUSTER NODES").contains(&format!("localhost:{}@", listeners[2])));
-    assert!(ask(door, "CLUSTER SHARDS").contains(&format!("port, {}", listeners[2])));
+    assert!(ask(listener, "GET foo").contains(&format!("MOVED {slot} localhost:{}", listeners[2])));
+    assert!(ask(listener, "CLUSTER NODES").contains(&format!("localhost:{}@", listeners[2])));
+    assert!(ask(listener, "CLUSTER SHARDS").contains(&format!("port, {}", listeners[2])));
     let inside = cluster.nodes[2].port;
     assert!(first.ask("GET foo").contains(&format!("MOVED {slot} 127.0.0.1:{inside}")));
     for view in ["CLUSTER SLOTS", "CLUSTER NODES", "CLUSTER SHARDS"] {
@@ -42,6 +45,6 @@ fn who_came_from_outside_is_sent_on_to_addresses_outside() {
     // An address that is taken back is told to nobody any more.
     assert_eq!(cluster.nodes[2].control().text("HOLDFAST EXTERNAL -"), "OK");
     until("the third node has no outer address", || {
-        ask(door, "GET foo").contains(&format!("127.0.0.1:{inside}")).then_some(())
+        ask(listener, "GET foo").contains(&format!("127.0.0.1:{inside}")).then_some(())
     });
 }

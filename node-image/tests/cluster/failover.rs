@@ -125,8 +125,8 @@ fn a_primary_that_dies_before_its_file_holds_the_data_does_not_bring_older_data_
         until("it has everything", || cluster.nodes[successor].state().link_up.then_some(()));
         let writes = format!("aof_rewrite_in_progress:{}", u8::from(delay != "0"));
         // The operator hands nothing over to it meanwhile.
-        let tells = || cluster.nodes[successor].state().owes_file == (delay != "0");
-        until(&writes, || (says(successor, &writes) && tells()).then_some(()));
+        let reports = || cluster.nodes[successor].state().owes_file == (delay != "0");
+        until(&writes, || (says(successor, &writes) && reports()).then_some(()));
     }
     until("it takes over", || {
         let _ = cluster.nodes[successor].ask("CLUSTER FAILOVER");

@@ -1,6 +1,8 @@
 //! FLUSHALL during a slot migration empties the node that received it, and no key reappears.
 
-use crate::atomic_migration::{EXTRA, MOVING, job, keys_below, order, pour, wait_job, words};
+use crate::atomic_migration::{
+    EXTRA, MOVING, args_of, job, keys_below, pour, start_migration, wait_job,
+};
 use crate::nodes::{Cluster, until};
 
 /// Keys in slots of the last node.
@@ -10,12 +12,12 @@ const OWN: usize = 50;
 fn nearly_moved() -> (Cluster, Vec<String>) {
     let cluster = Cluster::create(3, 0, EXTRA);
     let moving = keys_below(MOVING, 100);
-    let set = |key: &String| words(&format!("SET {key} 1"));
+    let set = |key: &String| args_of(&format!("SET {key} 1"));
     pour(cluster.nodes[0].port, &moving.iter().map(set).collect::<Vec<_>>());
     let own = (0..OWN).map(|n| format!("{{key:3}}:{n}"));
     pour(cluster.nodes[2].port, &own.map(|key| set(&key)).collect::<Vec<_>>());
     cluster.nodes[0].ask("DEBUG MIGRATION-HOLD 1");
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     until("all keys have come", || (job(&cluster, 0).1 == 100).then_some(()));
     (cluster, moving)
 }
@@ -30,7 +32,7 @@ fn finish(cluster: &Cluster) -> Vec<String> {
 fn a_flush_in_a_transaction_about_a_moving_slot_spares_the_node_that_it_moves_to() {
     let (cluster, moving) = nearly_moved();
     let set = format!("SET {} 2", moving[0]);
-    let transaction = ["MULTI", &set, "FLUSHALL", "EXEC"].map(words);
+    let transaction = ["MULTI", &set, "FLUSHALL", "EXEC"].map(args_of);
     pour(cluster.nodes[0].port, &transaction);
     assert_eq!(finish(&cluster), ["0", "0", &OWN.to_string()]);
 }

@@ -1,6 +1,6 @@
 //! A PSYNC client that is not a member of the shard weakens no safeguard of a slot migration.
 
-use crate::atomic_migration::{EXTRA, job, order, wait_job};
+use crate::atomic_migration::{EXTRA, job, start_migration, wait_job};
 use crate::nodes::{Cluster, Server, until};
 
 const SETTINGS: &[&str] = &["--cluster-node-timeout", "60000", "--repl-diskless-sync-delay", "0"];
@@ -45,7 +45,7 @@ fn slots_wait_for_the_replica_of(side: usize, own_key: &str) {
     assert_eq!(primary.ask(&format!("SET {own_key} 1")), "OK");
     assert_eq!(primary.ask("WAIT 1 4000"), "1", "WAIT counts the outsider, as in Redis");
     let notices = calls(&outsider, "replconf");
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     until("the job has waited for the replica once in vain", || {
         // The source repeats its notice; the target is asked how its replicas stand.
         let has_waited = match side {
@@ -97,7 +97,7 @@ fn a_stock_replica_that_belongs_to_the_shard_counts_on_both_sides() {
     }
     wait_known_as_replica(&cluster.nodes, primary);
     for (from, to) in [(0, 2), (2, 0)] {
-        order(&cluster, from, to);
+        start_migration(&cluster, from, to);
         wait_job(&cluster, from);
     }
     for stock in [&valkey, &redis] {

@@ -121,12 +121,12 @@ fn nodes_of_different_cluster_ids_never_join() {
 }
 
 #[test]
-fn the_control_port_refuses_without_the_password_and_orders_with_an_old_token() {
+fn the_control_port_refuses_without_the_password_and_commands_with_an_old_token() {
     let root = tempfile::tempdir().unwrap();
     let node = Server::node(root.path(), &[]);
-    let mut stranger = Connection::open(node.control_port).unwrap();
-    assert!(stranger.text("HOLDFAST STATE").starts_with("-NOAUTH"));
-    assert!(stranger.text("AUTH holdfast wrong").starts_with("-WRONGPASS"));
+    let mut unauthenticated = Connection::open(node.control_port).unwrap();
+    assert!(unauthenticated.text("HOLDFAST STATE").starts_with("-NOAUTH"));
+    assert!(unauthenticated.text("AUTH holdfast wrong").starts_with("-WRONGPASS"));
     let (mut old, mut new) = (node.control(), node.control());
     assert_eq!(old.text("HOLDFAST FENCE 3"), "OK");
     assert_eq!(old.text("CLUSTER ADDSLOTSRANGE 0 5"), "OK");

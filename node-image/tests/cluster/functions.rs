@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::atomic_migration::{EXTRA, job, order, wait_job};
+use crate::atomic_migration::{EXTRA, job, start_migration, wait_job};
 use crate::client::{Connection, text};
 use crate::nodes::{Cluster, Server, until};
 
@@ -33,7 +33,7 @@ fn the_target_gets_the_libraries_that_it_lacks_and_keeps_its_own() {
     load(source, "clashing", "taken", "source");
     load(target, "own", "taken", "target");
     // The slots have no keys.
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     wait_job(&cluster, 0);
     for library in ["versioned", "clashing"] {
         assert!(source.log().contains(&format!("library '{library}' is not copied")));
@@ -60,7 +60,7 @@ fn libraries_that_change_during_a_move_reach_the_target_and_its_replica() {
         load(source, name, name, "old");
     }
     replica.signal("STOP");
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     until("the libraries are copied", || (call(target, "replaced") == "old").then_some(()));
     load(target, "adopted", "adopted", "target");
     for name in ["replaced", "adopted", "added"] {
@@ -82,7 +82,7 @@ fn a_change_of_libraries_waits_while_the_slots_are_closed() {
     let source = &cluster.nodes[0];
     load(source, "library", "function", "source");
     assert_eq!(source.ask("DEBUG MIGRATION-HOLD 2"), "OK");
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     // A slow target reopens the slots for a moment, and lets the command through.
     let mut waiting = until("the command waits", || {
         let mut client = Connection::open_for(source.port, Duration::from_millis(500)).unwrap();
@@ -102,12 +102,12 @@ fn a_target_that_forbids_functions_gets_the_slots_and_one_that_is_full_does_not(
     let (source, target) = (&cluster.nodes[0], &cluster.nodes[2]);
     load(source, "library", "function", "source");
     assert_eq!(target.ask("CONFIG SET maxmemory 1"), "OK");
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     until("the job fails", || (job(&cluster, 0).0 == "failed").then_some(()));
     assert!(job(&cluster, 0).2.contains("OOM"), "{:?}", job(&cluster, 0));
     assert_eq!(target.ask("CONFIG SET maxmemory 0"), "OK");
     assert_eq!(target.ask("ACL SETUSER default -function"), "OK");
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     wait_job(&cluster, 0);
     assert!(source.log().contains("Load them there with FUNCTION LOAD"));
 }

@@ -91,7 +91,7 @@ fn a_primary_that_was_replaced_within_a_turn_does_not_acknowledge_what_it_wrote_
 /// The story: a write waited for a slow disk while its node was cut off and replaced, and was
 /// acknowledged when the disk had it.
 #[test]
-fn what_the_disk_has_late_is_not_acknowledged_without_leave() {
+fn what_the_disk_has_late_is_not_acknowledged_without_a_lease() {
     let durable = ["--appendonly", "yes", "--appendfsync", "always"];
     let long_timeout = ["--cluster-node-timeout", "20000", "--enable-debug-command", "yes"];
     let options = [durable, long_timeout].concat();

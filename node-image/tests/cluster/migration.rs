@@ -66,12 +66,12 @@ pub(crate) fn wait_job(cluster: &Cluster, node: usize) -> u64 {
 }
 
 #[test]
-fn slots_move_under_writes_and_every_acknowledged_write_stays_in_its_place() {
+fn slots_move_under_writes_and_every_acknowledged_write_stays_in_position() {
     move_under_writes(PLAIN);
 }
 
 #[test]
-fn slots_move_under_scripts_and_every_acknowledged_write_stays_in_its_place() {
+fn slots_move_under_scripts_and_every_acknowledged_write_stays_in_position() {
     move_under_writes(SCRIPT);
 }
 
@@ -86,8 +86,8 @@ fn move_under_writes(push: &'static [&'static str]) {
         (sizes.sum::<usize>() == LISTS).then_some(())
     });
     let target = cluster.nodes[2].id();
-    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 5460 NODE {target}");
-    assert_eq!(cluster.nodes[0].control().text(&order), "OK");
+    let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 5460 NODE {target}");
+    assert_eq!(cluster.nodes[0].control().text(&command), "OK");
     let moved = wait_job(&cluster, 0);
     assert!(moved > 10, "only {moved} keys moved");
     std::thread::sleep(Duration::from_millis(200));
@@ -120,13 +120,13 @@ fn a_job_cut_off_by_the_death_of_its_source_is_begun_again_and_ends_well() {
         assert_eq!(text(&reply), "OK");
     }
     let target = cluster.nodes[2].id();
-    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 5460 NODE {target}");
-    assert_eq!(cluster.nodes[0].control().text(&order), "OK");
+    let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 5460 NODE {target}");
+    assert_eq!(cluster.nodes[0].control().text(&command), "OK");
     until("some keys have moved", || (job_state(&cluster, 0).1 > 0).then_some(()));
     cluster.nodes[0].kill();
     cluster.nodes[0].restart();
     cluster.wait_ok();
-    assert_eq!(cluster.nodes[0].control().text(&order), "OK");
+    assert_eq!(cluster.nodes[0].control().text(&command), "OK");
     wait_job(&cluster, 0);
     let sizes: u64 = cluster.nodes.iter().map(|n| n.ask("DBSIZE").parse::<u64>().unwrap()).sum();
     assert_eq!(sizes, 3000, "every key is somewhere, and only once");
@@ -150,8 +150,8 @@ fn a_key_deleted_after_its_copy_was_sent_into_silence_stays_deleted() {
         let reply = client.call(&["SET", &format!("key:{n}"), &value], TIMEOUT).unwrap();
         assert_eq!(text(&reply), "OK");
     }
-    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 5460 NODE {}", target.id());
-    assert_eq!(source.control().text(&order), "OK");
+    let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 5460 NODE {}", target.id());
+    assert_eq!(source.control().text(&command), "OK");
     until("some keys have moved", || (job_state(&cluster, 0).1 > 0).then_some(()));
     target.signal("STOP");
     until("the job gives up", || (job_state(&cluster, 0).0 == "failed").then_some(()));
@@ -162,7 +162,7 @@ fn a_key_deleted_after_its_copy_was_sent_into_silence_stays_deleted() {
     assert!(deleted > 0, "every key had moved before the target was stopped");
     target.signal("CONT");
     // It was silent for long enough to be marked as failed; its first answer ends that.
-    until("the target is heard again", || (source.control().text(&order) == "OK").then_some(()));
+    until("the target is heard again", || (source.control().text(&command) == "OK").then_some(()));
     wait_job(&cluster, 0);
     let sizes: usize =
         cluster.nodes.iter().map(|n| n.ask("DBSIZE").parse::<usize>().unwrap()).sum();
@@ -176,20 +176,20 @@ fn listed(cluster: &Cluster, node: usize, field: &str) -> Option<String> {
     else {
         panic!("no list");
     };
-    let Some(Value::Array(words)) = jobs.first() else { return None };
-    words.chunks(2).find(|pair| text(&pair[0]) == field).map(|pair| text(&pair[1]))
+    let Some(Value::Array(tokens)) = jobs.first() else { return None };
+    tokens.chunks(2).find(|pair| text(&pair[0]) == field).map(|pair| text(&pair[1]))
 }
 
 #[test]
 fn both_sides_list_a_job_by_the_same_name_and_report_how_it_ended() {
     let cluster = Cluster::create(3, 0, &["--enable-debug-command", "yes"]);
     let target = cluster.nodes[2].id();
-    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 99 NODE {target}");
+    let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 99 NODE {target}");
     assert_eq!(cluster.nodes[0].ask("DEBUG MIGRATION-HOLD 1"), "OK");
     let both = |field| (listed(&cluster, 0, field).unwrap(), listed(&cluster, 2, field).unwrap());
     for (is_cancelled, ends) in [(true, ("cancelled", "failed")), (false, ("success", "success"))] {
         let before = listed(&cluster, 0, "name");
-        assert_eq!(cluster.nodes[0].ask(&order), "OK");
+        assert_eq!(cluster.nodes[0].ask(&command), "OK");
         until("both list it", || {
             let name = listed(&cluster, 0, "name");
             (name != before && name == listed(&cluster, 2, "name")).then_some(())
@@ -219,8 +219,8 @@ fn a_job_to_a_dead_target_fails_with_its_reason_and_the_source_goes_on_serving()
     let mut cluster = Cluster::create(3, 0, &["--cluster-node-timeout", "60000"]);
     let target = cluster.nodes[2].id();
     cluster.nodes[2].kill();
-    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 10 NODE {target}");
-    let answer = cluster.nodes[0].control().text(&order);
+    let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 10 NODE {target}");
+    let answer = cluster.nodes[0].control().text(&command);
     let reason = if answer == "OK" {
         until("the job fails", || {
             let (state, _, error) = job_state(&cluster, 0);
@@ -240,8 +240,8 @@ fn a_replica_takes_no_slots_and_says_so_at_once() {
     let cluster = Cluster::create(3, 1, &[]);
     let replica = &cluster.nodes[4];
     until("it is a replica", || (replica.state().role == NodeRole::Replica).then_some(()));
-    let order = format!("HOLDFAST TAKEIN {} 0 10", cluster.nodes[0].id());
-    assert!(replica.ask(&order).contains("not a primary that can import"));
+    let command = format!("HOLDFAST TAKEIN {} 0 10", cluster.nodes[0].id());
+    assert!(replica.ask(&command).contains("not a primary that can import"));
 }
 
 #[test]
@@ -252,7 +252,7 @@ fn redis_cli_reshards_in_the_classic_way_under_writes() {
     let stop = Arc::new(AtomicBool::new(false));
     let writers = writer(PLAIN, ports.clone(), Arc::clone(&stop));
     std::thread::sleep(Duration::from_millis(200));
-    let words = [
+    let tokens = [
         "--cluster",
         "reshard",
         &format!("127.0.0.1:{}", ports[0]),
@@ -264,7 +264,7 @@ fn redis_cli_reshards_in_the_classic_way_under_writes() {
         "300",
         "--cluster-yes",
     ];
-    let output = redis_cli(&words.map(str::to_owned));
+    let output = redis_cli(&tokens.map(str::to_owned));
     stop.store(true, Ordering::Relaxed);
     let acknowledged = writers.join().unwrap();
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -287,8 +287,8 @@ fn asking_before_multi_speaks_of_the_whole_transaction() {
     let source_id = source.id();
     assert_eq!(target.ask(&format!("CLUSTER SETSLOT 12182 IMPORTING {source_id}")), "OK");
     let mut asking = target.open();
-    for (words, said) in [("ASKING", "OK"), ("MULTI", "OK"), ("SET foo bar", "QUEUED")] {
-        assert_eq!(asking.text(words), said);
+    for (tokens, said) in [("ASKING", "OK"), ("MULTI", "OK"), ("SET foo bar", "QUEUED")] {
+        assert_eq!(asking.text(tokens), said);
     }
     let said = asking.text("EXEC");
     assert!(!said.starts_with('-'), "{said}");
@@ -373,8 +373,8 @@ fn a_key_that_a_script_wrote_without_naming_it_while_it_moved_stays_here() {
     assert_eq!(node.ask("SET foo old"), "OK");
     let target = SlowTarget::start();
     let (mut mover, mut waiting) = (node.open(), node.open());
-    let order = format!("MIGRATE 127.0.0.1 {} foo 0 20000", target.port);
-    let mover = std::thread::spawn(move || mover.text(&order));
+    let command = format!("MIGRATE 127.0.0.1 {} foo 0 20000", target.port);
+    let mover = std::thread::spawn(move || mover.text(&command));
     target.taken.recv().unwrap();
     let named = ["EVAL", "return redis.call('APPEND', KEYS[1], ARGV[1])", "1", "foo", "!"];
     let named = std::thread::spawn(move || text(&waiting.request(&named).unwrap()));

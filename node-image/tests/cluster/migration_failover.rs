@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use holdfast_wire::resp::Value;
 
-use crate::atomic_migration::{EXTRA, MOVING, job, keys_below, order, pour, wait_job, words};
+use crate::atomic_migration::{
+    EXTRA, MOVING, args_of, job, keys_below, pour, start_migration, wait_job,
+};
 use crate::client::{ClusterClient, Connection, text};
 use crate::nodes::{Cluster, Server, TIMEOUT, until};
 
@@ -19,7 +21,7 @@ fn replica_of(cluster: &Cluster, node: usize) -> usize {
 fn five_shards() -> (Cluster, Vec<String>) {
     let cluster = Cluster::create(5, 1, EXTRA);
     let keys = keys_below(MOVING, 300);
-    let sets = keys.iter().map(|key| words(&format!("SET {key} value")));
+    let sets = keys.iter().map(|key| args_of(&format!("SET {key} value")));
     pour(cluster.nodes[0].port, &sets.collect::<Vec<_>>());
     (cluster, keys)
 }
@@ -38,7 +40,7 @@ fn a_source_that_dies_for_good_while_the_claim_waits_for_the_disk_leaves_the_slo
     let (mut cluster, keys) = five_shards();
     let successor = replica_of(&cluster, 0);
     assert_eq!(cluster.nodes[2].ask("DEBUG MIGRATION-HOLD 4"), "OK");
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     until("the target claims", || {
         cluster.nodes[2].log().contains("Taking over 2000").then_some(())
     });
@@ -99,7 +101,7 @@ fn dies_before_the_claim(is_busy: bool) {
     let (mut cluster, keys) = five_shards();
     let successor = replica_of(&cluster, 0);
     assert_eq!(cluster.nodes[2].ask("DEBUG MIGRATION-HOLD 3"), "OK");
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     wait_bound(&cluster.nodes[0]);
     if is_busy {
         keep_busy(&cluster.nodes[2]);
@@ -119,13 +121,13 @@ fn dies_before_the_claim(is_busy: bool) {
 fn slots_stay_where_they_are_until_the_replicas_of_both_sides_keep_up() {
     let long_timeout = ["--cluster-node-timeout", "60000"];
     let cluster = Cluster::create(3, 1, &[EXTRA, &long_timeout[..]].concat());
-    let sets = keys_below(MOVING, 500).into_iter().map(|key| words(&format!("SET {key} value")));
+    let sets = keys_below(MOVING, 500).into_iter().map(|key| args_of(&format!("SET {key} value")));
     pour(cluster.nodes[0].port, &sets.collect::<Vec<_>>());
     // There and back again: once it is the target's replica that lags, once the source's.
     for (from, to) in [(0, 2), (2, 0)] {
         let slow = &cluster.nodes[replica_of(&cluster, 2)];
         slow.signal("STOP");
-        order(&cluster, from, to);
+        start_migration(&cluster, from, to);
         std::thread::sleep(Duration::from_secs(4));
         assert_eq!(job(&cluster, from).0, "running");
         assert_eq!(cluster.nodes[from].state().slots.first().map(|range| range.0), Some(0));

@@ -139,8 +139,8 @@ fn our_replica_follows_a_valkey_that_is_being_given_slots() {
     }
     assert_eq!(source.ask("SET foo 1"), "OK");
     assert_eq!(source.ask("DEBUG SLOTMIGRATION PREVENT-PAUSE 1"), "OK");
-    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 12182 12182 NODE {}", target.id());
-    assert_eq!(source.ask(&order), "OK");
+    let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 12182 12182 NODE {}", target.id());
+    assert_eq!(source.ask(&command), "OK");
     until("the slot is on its way", || {
         source.ask("CLUSTER GETSLOTMIGRATIONS").contains("waiting-to-pause").then_some(())
     });

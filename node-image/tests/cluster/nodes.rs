@@ -179,7 +179,7 @@ impl Cluster {
         for node in &self.nodes {
             eventually(&format!("{} knows all nodes", node.port), || {
                 let view = node.ask("CLUSTER NODES");
-                let count = |word| view.matches(word).count();
+                let count = |token| view.matches(token).count();
                 [count("master"), count("slave"), count("disconnected")] == [primaries, replicas, 0]
             });
         }

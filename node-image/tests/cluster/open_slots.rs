@@ -27,8 +27,8 @@ fn idle_ms(node: &Server) -> u64 {
 }
 
 fn migrate_slot(source: &Server, target: &Server) {
-    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}", target.id());
-    assert_eq!(source.ask(&order), "OK");
+    let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}", target.id());
+    assert_eq!(source.ask(&command), "OK");
 }
 
 fn until_job_fails(source: &Server) -> String {
@@ -85,16 +85,16 @@ fn movekeys_empties_open_slots_under_writes() {
     let stop = Arc::new(AtomicBool::new(false));
     let writer = writer(PLAIN, cluster.ports(), Arc::clone(&stop));
     until("there are keys", || (source.ask("DBSIZE").parse::<u32>().unwrap() > 50).then_some(()));
-    let order = |node: &Server, words: String| {
-        assert_eq!(node.control().text(&format!("HOLDFAST {words} 0 3999")), "OK");
+    let command = |node: &Server, line: String| {
+        assert_eq!(node.control().text(&format!("HOLDFAST {line} 0 3999")), "OK");
     };
-    order(target, format!("SETSLOTS IMPORTING {}", source.id()));
-    order(source, format!("SETSLOTS MIGRATING {}", target.id()));
+    command(target, format!("SETSLOTS IMPORTING {}", source.id()));
+    command(source, format!("SETSLOTS MIGRATING {}", target.id()));
     until("the slots are empty", || {
-        order(source, format!("MOVEKEYS {}", target.id()));
+        command(source, format!("MOVEKEYS {}", target.id()));
         source.state().open_slots.filter(|open| open.drained == [(0, 3999)])
     });
-    order(target, format!("SETSLOTS NODE {}", target.id()));
+    command(target, format!("SETSLOTS NODE {}", target.id()));
     until_reported(source, "the slots are closed", OpenSlots::is_empty);
     let elapsed_ms = began.elapsed().as_millis() as u64;
     assert!(idle_ms(source) >= elapsed_ms, "the operator's commands are not a person's");
@@ -131,21 +131,21 @@ fn after_a_crash_only_keys_that_a_manual_reshard_left_are_reported() {
 fn a_key_that_is_deleted_after_a_failed_batch_is_deleted_on_the_target() {
     let cluster = managed(0);
     let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
-    let order = |node: &Server, words: String| {
-        assert_eq!(node.control().text(&format!("HOLDFAST {words} 3168 3300")), "OK");
+    let command = |node: &Server, line: String| {
+        assert_eq!(node.control().text(&format!("HOLDFAST {line} 3168 3300")), "OK");
     };
     assert_eq!(source.ask("SET b 1"), "OK");
     assert_eq!(source.ask("SET f 1"), "OK");
     // The target accepts `b` and refuses `f`.
     assert_eq!(target.ask(&format!("CLUSTER SETSLOT 3300 IMPORTING {}", source.id())), "OK");
-    order(source, format!("SETSLOTS MIGRATING {}", target.id()));
-    order(source, format!("MOVEKEYS {}", target.id()));
+    command(source, format!("SETSLOTS MIGRATING {}", target.id()));
+    command(source, format!("MOVEKEYS {}", target.id()));
     until_reported(source, "the batch fails", |open| !open.move_error.is_empty());
     assert_eq!(target.ask("CLUSTER COUNTKEYSINSLOT 3300"), "1");
     assert_eq!(source.ask("DEL b"), "1");
-    order(target, format!("SETSLOTS IMPORTING {}", source.id()));
+    command(target, format!("SETSLOTS IMPORTING {}", source.id()));
     until("the slots are empty", || {
-        order(source, format!("MOVEKEYS {}", target.id()));
+        command(source, format!("MOVEKEYS {}", target.id()));
         source.state().open_slots.filter(|open| open.drained == [(3168, 3300)])
     });
     assert_eq!(target.ask("CLUSTER COUNTKEYSINSLOT 3300"), "0");

@@ -28,11 +28,11 @@ fn replicate_and_move_slots(passwords: [&str; 3], limits: &str) {
         Server::node(root.path(), &["--requirepass-file", &file, "--masterauth-file", &file])
     };
     let [primary, replica, target] = passwords.map(start);
-    let order = |node: &Server, words: &str| node.control().text(words);
-    assert_eq!(order(&primary, "CLUSTER ADDSLOTSRANGE 0 16383"), "OK");
+    let command = |node: &Server, line: &str| node.control().text(line);
+    assert_eq!(command(&primary, "CLUSTER ADDSLOTSRANGE 0 16383"), "OK");
     for other in [&replica, &target] {
         let meet = format!("CLUSTER MEET 127.0.0.1 {} {}", other.port, other.bus_port);
-        assert_eq!(order(&primary, &meet), "OK");
+        assert_eq!(command(&primary, &meet), "OK");
         until("they have met", || other.state().cluster_ok.then_some(()));
     }
     let mut client = primary.open();
@@ -50,10 +50,10 @@ fn replicate_and_move_slots(passwords: [&str; 3], limits: &str) {
         assert_eq!(client.text(&format!("CONFIG SET {limits}")), "OK");
     }
 
-    assert_eq!(order(&replica, &format!("CLUSTER REPLICATE {}", primary.state().node_id)), "OK");
+    assert_eq!(command(&replica, &format!("CLUSTER REPLICATE {}", primary.state().node_id)), "OK");
     until("the replica has the key", || (replica.state().keys == 1).then_some(()));
     let away = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 4000 NODE {}", target.state().node_id);
-    assert_eq!(order(&primary, &away), "OK");
+    assert_eq!(command(&primary, &away), "OK");
     until("the target has it", || (target.state().keys == 1).then_some(()));
 }
 

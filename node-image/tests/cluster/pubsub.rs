@@ -22,9 +22,9 @@ fn a_message_reaches_every_node_and_a_shards_message_its_shard_alone() {
     let serves = |node: &&Server| node.ask("SPUBLISH {news}probe x") == "0";
     let shard: Vec<&Server> = cluster.nodes.iter().filter(serves).collect();
     assert_eq!(shard.len(), 2, "a primary and its replica");
-    let stranger = cluster.nodes.iter().find(|node| !serves(node)).unwrap();
-    assert!(stranger.ask("SPUBLISH news x").starts_with("-MOVED "));
-    assert!(stranger.ask("SSUBSCRIBE news").starts_with("-MOVED "));
+    let foreign = cluster.nodes.iter().find(|node| !serves(node)).unwrap();
+    assert!(foreign.ask("SPUBLISH news x").starts_with("-MOVED "));
+    assert!(foreign.ask("SSUBSCRIBE news").starts_with("-MOVED "));
     for (from, to) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
         let heard = hears(shard[from], shard[to], "SSUBSCRIBE news", "SPUBLISH news shard");
         assert_eq!(heard, "[smessage, news, shard]");

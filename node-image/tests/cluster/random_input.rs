@@ -58,13 +58,13 @@ fn a_thousand_connections_to_the_bus_leave_it_serving() {
 }
 
 /// How long the node keeps a connection on which these bytes came.
-fn kept(port: u16, bytes: &[u8], patience: Duration) -> Duration {
+fn kept(port: u16, bytes: &[u8], timeout: Duration) -> Duration {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
     let began = Instant::now();
     let _ = stream.write_all(bytes);
-    stream.set_read_timeout(Some(patience)).unwrap();
+    stream.set_read_timeout(Some(timeout)).unwrap();
     match stream.read(&mut [0; 64]) {
-        Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => patience,
+        Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => timeout,
         _ => began.elapsed(),
     }
 }
@@ -84,8 +84,8 @@ fn an_unknown_peer_on_the_bus_gets_little_memory_and_little_time() {
     assert!(kept(node.bus_port, &long, Duration::from_secs(5)) < Duration::from_secs(5));
     // A whole frame that says nothing buys no time for the half one behind it.
     let nonsense = [frame(3000, 3000), frame(900_000, 500_000)].concat();
-    let patience = Duration::from_secs(20);
-    assert!(kept(node.bus_port, &nonsense, patience) < patience);
+    let timeout = Duration::from_secs(20);
+    assert!(kept(node.bus_port, &nonsense, timeout) < timeout);
     assert_eq!(node.ask("PING"), "PONG");
 }
 

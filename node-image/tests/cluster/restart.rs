@@ -75,15 +75,15 @@ fn a_fencing_token_that_cannot_be_written_is_not_granted() {
 fn a_migration_whose_source_exits_leaves_the_slot_served_and_can_be_started_again() {
     let mut cluster = Cluster::create(3, 0, &["--enable-debug-command", "yes"]);
     let target = cluster.nodes[1].id();
-    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 5 5 NODE {target}");
+    let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 5 5 NODE {target}");
     assert_eq!(cluster.nodes[0].ask("DEBUG MIGRATION-HOLD 1"), "OK");
-    assert_eq!(cluster.nodes[0].ask(&order), "OK");
+    assert_eq!(cluster.nodes[0].ask(&command), "OK");
     cluster.nodes[0].kill();
     cluster.nodes[0].restart();
     // Jobs do not outlive the process, and nothing half done does either (docs/adr/0008).
     assert!(cluster.nodes[0].state().migrations.is_empty());
     until("it is served again", || (cluster.nodes[0].info("cluster_state") == "ok").then_some(()));
-    until("it is taken", || (cluster.nodes[0].ask(&order) == "OK").then_some(()));
+    until("it is taken", || (cluster.nodes[0].ask(&command) == "OK").then_some(()));
     until("the other node owns it", || {
         let jobs = cluster.nodes[0].state().migrations;
         jobs.iter().any(|job| job.outgoing && job.state == "success").then_some(())
@@ -142,9 +142,9 @@ fn the_keys_of_a_slot_that_was_lost_go_in_slices_and_on_the_replica_too() {
     let (loser, winner) = (&cluster.nodes[2], &cluster.nodes[0]);
     let mut connection = loser.open();
     for n in 0..200 {
-        let mut words = vec!["MSET".to_owned()];
-        (0..200).for_each(|m| words.extend([format!("{{foo}}:{n}:{m}"), "value".to_owned()]));
-        connection.request(&words).unwrap();
+        let mut args = vec!["MSET".to_owned()];
+        (0..200).for_each(|m| args.extend([format!("{{foo}}:{n}:{m}"), "value".to_owned()]));
+        connection.request(&args).unwrap();
     }
     let id = loser.id();
     let replica = cluster.nodes.iter().find(|node| node.state().primary_id == id).unwrap();

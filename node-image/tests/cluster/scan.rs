@@ -11,8 +11,8 @@ use crate::nodes::{Cluster, TIMEOUT};
 fn walk(client: &mut ClusterClient, options: &[&str]) -> Vec<String> {
     let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
     loop {
-        let words = [&["CLUSTERSCAN", cursor.as_str()], options].concat();
-        let Value::Array(reply) = client.call(&words, TIMEOUT).unwrap() else { panic!("no reply") };
+        let args = [&["CLUSTERSCAN", cursor.as_str()], options].concat();
+        let Value::Array(reply) = client.call(&args, TIMEOUT).unwrap() else { panic!("no reply") };
         let Value::Array(keys) = &reply[1] else { panic!("no keys") };
         found.extend(keys.iter().map(text));
         cursor = text(&reply[0]);

@@ -6,7 +6,7 @@ use crate::client::Writer;
 use crate::nodes::{Cluster, Server, until};
 
 #[test]
-fn a_primary_that_is_asked_to_exit_hands_over_first_and_no_acknowledged_write_is_lost() {
+fn a_primary_that_is_asked_to_exit_switches_over_first_and_no_acknowledged_write_is_lost() {
     let mut cluster = Cluster::create(3, 1, &[]);
     let leaving = cluster.nodes[0].id();
     let successor = cluster.nodes.iter().position(|n| n.state().primary_id == leaving).unwrap();
@@ -31,7 +31,7 @@ fn a_node_without_slots_ends_at_once() {
 }
 
 #[test]
-fn a_second_signal_ends_a_node_whose_hand_over_does_not_come_to_an_end() {
+fn a_second_signal_ends_a_node_whose_switchover_does_not_come_to_an_end() {
     let mut cluster = Cluster::create(3, 1, &[]);
     let leaving = cluster.nodes[0].id();
     let successor = cluster.nodes.iter().position(|n| n.state().primary_id == leaving).unwrap();
@@ -50,7 +50,7 @@ fn a_second_signal_ends_a_node_whose_hand_over_does_not_come_to_an_end() {
 /// The story: all pods were deleted at once. A replica that had closed its file went on with the
 /// stream, was handed over to, and came back as the primary without the last writes.
 #[test]
-fn a_replica_that_has_closed_its_file_is_not_handed_over_to() {
+fn a_replica_that_has_closed_its_file_is_no_switchover_target() {
     let mut cluster =
         Cluster::create(3, 1, &["--appendonly", "yes", "--enable-debug-command", "yes"]);
     let leaving = cluster.nodes[0].id();

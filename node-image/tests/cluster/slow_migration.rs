@@ -23,9 +23,9 @@ fn filled(rate: &str) -> Cluster {
     cluster
 }
 
-fn order(cluster: &Cluster, from: usize, to: usize) {
-    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 4000 NODE {}", cluster.nodes[to].id());
-    assert_eq!(cluster.nodes[from].control().text(&order), "OK");
+fn start_migration(cluster: &Cluster, from: usize, to: usize) {
+    let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 4000 NODE {}", cluster.nodes[to].id());
+    assert_eq!(cluster.nodes[from].control().text(&command), "OK");
 }
 
 fn keys_at(cluster: &Cluster, node: usize) -> u64 {
@@ -45,13 +45,13 @@ fn a_move_goes_on_where_its_link_broke_and_no_change_is_run_twice() {
     let (source, target) = (&cluster.nodes[0], &cluster.nodes[2]);
     let writing = writer(PLAIN, cluster.ports(), Arc::clone(&stop));
     assert_eq!(source.ask("DEBUG MIGRATION-HOLD 1"), "OK");
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     for round in 1..=10 {
         until("more has moved", || (job_state(&cluster, 0).1 > round * 100).then_some(()));
         let id = until("the link carries", || {
             let clients = target.ask("CLIENT LIST");
             let link = clients.lines().find(|line| line.contains("cmd=holdfast|feed"))?;
-            Some(link.split(' ').find_map(|word| word.strip_prefix("id="))?.to_owned())
+            Some(link.split(' ').find_map(|token| token.strip_prefix("id="))?.to_owned())
         });
         assert_eq!(target.ask(&format!("CLIENT KILL ID {id}")), "1");
         let resumed = || source.log().matches("resumed after").count() as u64;
@@ -71,7 +71,7 @@ fn a_target_that_persists_by_snapshots_saves_the_keys_that_it_has_imported() {
     let target = &cluster.nodes[2];
     assert_eq!(cluster.nodes[0].ask("SET b 1"), "OK");
     assert_eq!(reported(target, "rdb_saves"), 0);
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     wait_job(&cluster, 0);
     until("the target has saved", || (reported(target, "rdb_saves") == 1).then_some(()));
     assert_eq!((keys_at(&cluster, 2), reported(target, "rdb_changes_since_last_save")), (1, 0));
@@ -140,7 +140,7 @@ fn left_behind() -> Cluster {
     let cluster = filled("0");
     let source = &cluster.nodes[0];
     assert_eq!(source.ask("DEBUG MIGRATION-HOLD 1"), "OK");
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     until("all is sent", || source.log().contains("all keys sent").then_some(()));
     assert_eq!(source.ask("CONFIG SET holdfast-migration-rate 1"), "OK");
     assert_eq!(source.ask("DEBUG MIGRATION-HOLD 0"), "OK");
@@ -163,7 +163,7 @@ fn keys_that_have_left_make_room_at_once_when_memory_is_short() {
 #[test]
 fn slots_that_come_back_do_not_wait_for_the_rate() {
     let cluster = left_behind();
-    order(&cluster, 2, 0);
+    start_migration(&cluster, 2, 0);
     wait_job(&cluster, 2);
     assert_eq!(keys_at(&cluster, 0), KEYS);
 }
@@ -176,7 +176,7 @@ fn a_value_that_is_read_again_and_again_goes_ahead_once() {
     assert_eq!(source.text("SETRANGE a0 999999 x"), "1000000");
     // The walk goes by slots, and at this rate does not get past the first that has keys.
     assert!((3301..4000).contains(&key_slot(b"a0").0));
-    order(&cluster, 0, 2);
+    start_migration(&cluster, 0, 2);
     until("the walk has begun", || (job_state(&cluster, 0).1 > 0).then_some(()));
     for _ in 0..50 {
         assert_eq!(source.text("BITOP AND {a0}:copy a0"), "1000000");

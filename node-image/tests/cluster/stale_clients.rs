@@ -101,8 +101,8 @@ fn migrateslots_reaches_the_clients_of_the_source_and_of_its_replica() {
     let read = "XREAD BLOCK 0 STREAMS {b}s $";
     let readers = [source, replica].map(|node| block(node, Some("READONLY"), read));
     let move_slot = |slot: u16| {
-        let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", target.id());
-        assert_eq!(source.ask(&order), "OK");
+        let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", target.id());
+        assert_eq!(source.ask(&command), "OK");
         wait_job(&cluster, 0);
     };
     move_slot(0);
@@ -125,13 +125,13 @@ fn migrateslots_reaches_the_clients_of_the_source_and_of_its_replica() {
 fn a_slot_that_is_given_up_invalidates_absent_keys() {
     let cluster = Cluster::create(3, 0, &["--cluster-require-full-coverage", "no"]);
     let node = &cluster.nodes[0];
-    for order in [format!("CLUSTER DELSLOTS {SLOT}"), "CLUSTER RESET".to_owned()] {
+    for command in [format!("CLUSTER DELSLOTS {SLOT}"), "CLUSTER RESET".to_owned()] {
         node.ask(&format!("CLUSTER ADDSLOTS {SLOT}"));
         let (mut cache, mut watcher) = (Cache::new(node, ""), watch_absent(node));
         let mut popper = block(node, None, "BLPOP {b}l 0");
-        assert_eq!(node.ask(&order), "OK");
+        assert_eq!(node.ask(&command), "OK");
         cache.expect("[{b}absent]");
-        assert!(popper.read().unwrap().starts_with("-CLUSTERDOWN"), "{order}");
-        assert_eq!(watcher.text("EXEC"), "(nil)", "{order}");
+        assert!(popper.read().unwrap().starts_with("-CLUSTERDOWN"), "{command}");
+        assert_eq!(watcher.text("EXEC"), "(nil)", "{command}");
     }
 }

@@ -41,11 +41,11 @@ struct SecuredCluster {
 fn create(primaries: usize, replicas: usize) -> SecuredCluster {
     let folder = tempfile::tempdir().unwrap().keep();
     certificates(&folder);
-    let words = directives(&folder);
+    let args = directives(&folder);
     let nodes = |root: &Path| {
         let one = |_| {
             let port = free_port().to_string();
-            let mut all: Vec<&str> = words.iter().map(String::as_str).collect();
+            let mut all: Vec<&str> = args.iter().map(String::as_str).collect();
             all.extend(["--tls-port", &port, "--cluster-allow-replica-migration", "no"]);
             Server::node(root, &all)
         };
@@ -67,8 +67,8 @@ fn a_cluster_forms_replicates_moves_slots_and_fails_over_by_tls_alone() {
         assert_eq!(text(&reply), "OK");
     }
     let target = cluster.nodes[2].id();
-    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 1000 NODE {target}");
-    assert_eq!(cluster.nodes[0].control().text(&order), "OK");
+    let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 1000 NODE {target}");
+    assert_eq!(cluster.nodes[0].control().text(&command), "OK");
     until("the slots have moved", || {
         let jobs = cluster.nodes[0].state().migrations;
         let job = jobs.into_iter().rfind(|job| job.outgoing)?;
@@ -97,15 +97,15 @@ fn a_client_is_sent_on_to_ports_that_speak_as_it_does() {
     let plain: Vec<String> = cluster.nodes.iter().map(|node| node.port.to_string()).collect();
     let tls: Vec<String> = cluster.nodes.iter().map(tls_port).collect();
     let path = |file: &str| folder.join(file).display().to_string();
-    let secured = |words: &[&str]| {
+    let secured = |line: &[&str]| {
         let (ca, cert, key) = (path("ca"), path("cert"), path("key"));
         let mut all = vec!["-h", "localhost", "-p", &tls[0], "--tls", "--cacert", &ca];
         all.extend(["--cert", &cert, "--key", &key]);
-        all.extend(words);
+        all.extend(line);
         let all: Vec<String> = all.into_iter().map(str::to_owned).collect();
         String::from_utf8_lossy(&redis_cli(&all).stdout).into_owned()
     };
-    let in_clear = |words: &str| cluster.nodes[0].ask(words);
+    let in_clear = |line: &str| cluster.nodes[0].ask(line);
     for (asked, ports, others) in [
         (secured(&["CLUSTER", "SLOTS"]), &tls, &plain),
         (in_clear("CLUSTER SLOTS"), &plain, &tls),
@@ -126,14 +126,14 @@ fn a_client_is_sent_on_to_ports_that_speak_as_it_does() {
 }
 
 #[test]
-fn a_node_of_another_authority_gets_no_word_in() {
+fn a_node_of_another_authority_is_not_heard() {
     let SecuredCluster { cluster, folder } = create(3, 0);
     let (root, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     certificates(other.path());
-    let words = directives(other.path());
-    let stranger = Server::node(root.path(), &words.iter().map(String::as_str).collect::<Vec<_>>());
+    let args = directives(other.path());
+    let foreign = Server::node(root.path(), &args.iter().map(String::as_str).collect::<Vec<_>>());
     let plain = Server::node(root.path(), &[]);
-    for guest in [&stranger, &plain] {
+    for guest in [&foreign, &plain] {
         let meet = format!("CLUSTER MEET 127.0.0.1 {} {}", guest.port, guest.bus_port);
         assert_eq!(cluster.nodes[0].ask(&meet), "OK");
         let home = &cluster.nodes[0];
@@ -143,7 +143,7 @@ fn a_node_of_another_authority_gets_no_word_in() {
     // Longer than a handshake lasts.
     std::thread::sleep(Duration::from_secs(3));
     assert_eq!(cluster.nodes[0].info("cluster_known_nodes"), "3");
-    for guest in [&stranger, &plain] {
+    for guest in [&foreign, &plain] {
         assert_eq!(guest.info("cluster_known_nodes"), "1");
     }
     std::fs::remove_dir_all(folder).unwrap();

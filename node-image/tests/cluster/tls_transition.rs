@@ -23,8 +23,8 @@ impl File {
     /// Writes what the operator renders for this stage.
     fn write(&self, stage: TlsStage) {
         let folder = self.path.parent().unwrap().display();
-        let word = |is_on| if is_on { "yes" } else { "no" };
-        let (opens, both) = (word(stage.opens_tls()), word(stage.accepts_both()));
+        let keyword = |is_on| if is_on { "yes" } else { "no" };
+        let (opens, both) = (keyword(stage.opens_tls()), keyword(stage.accepts_both()));
         // A busy host must not look like a failure.
         let mut text = "holdfast-silence-ms 5000\ncluster-allow-replica-migration no\n".to_owned();
         if stage != Plaintext {
@@ -84,8 +84,8 @@ fn wait_connected(cluster: &Cluster) {
 
 fn move_slots(source: &Server, target: &Server, first: u16) {
     let range = format!("{first} {}", first + 99);
-    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {range} NODE {}", target.id());
-    assert_eq!(source.control().text(&order), "OK");
+    let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {range} NODE {}", target.id());
+    assert_eq!(source.control().text(&command), "OK");
     until("the slots have moved", || {
         let jobs = source.state().migrations;
         let job = jobs.into_iter().find(|job| job.slots == [(first, first + 99)])?;

@@ -29,7 +29,7 @@ fn databases_transactions_and_relative_expiries_come_back_as_they_were() {
     let root = tempfile::tempdir().unwrap();
     let mut server = Server::ours(root.path(), ALWAYS);
     let mut client = server.connect();
-    for words in [
+    for args in [
         "SELECT 1",
         "SET there x EX 1000",
         "MULTI",
@@ -42,9 +42,9 @@ fn databases_transactions_and_relative_expiries_come_back_as_they_were() {
         "LPOP nothing",
         "COPY here copy DB 1",
     ] {
-        let words: Vec<&str> = words.split(' ').collect();
-        let reply = client.call(&words).unwrap();
-        assert!(!reply.starts_with('-'), "{words:?}: {reply}");
+        let args: Vec<&str> = args.split(' ').collect();
+        let reply = client.call(&args).unwrap();
+        assert!(!reply.starts_with('-'), "{args:?}: {reply}");
     }
     until("the short one is over", || (server.ask("EXISTS gone") == "0").then_some(()));
     let before = content(&server, 2);
@@ -265,7 +265,7 @@ fn read_a_base_of_commands(start_other: Start) {
         // The reply to `later` does not wait for the disk.
         until(&format!("{name} has a time"), || {
             let bytes = std::fs::read(folder.join(name)).unwrap();
-            bytes.windows(4).any(|piece| piece == b"#TS:").then_some(())
+            bytes.windows(4).any(|chunk| chunk == b"#TS:").then_some(())
         });
     }
     ours.terminate();

@@ -101,9 +101,9 @@ fn a_replica_whose_disk_takes_nothing_stops_reading_and_goes_on_when_it_may() {
     until("the link is up", || (replica.info("master_link_status") == "up").then_some(()));
     // The sync begins a set of its own, and only the next increment is the device.
     until("its file is begun", || (replica.info("aof_rewrites") == "1").then_some(()));
-    let place = |seq| replica.dir.join(format!("appendonlydir/appendonly.aof.{seq}.incr.aof"));
-    let next = (1..100).rfind(|seq| place(*seq).exists()).unwrap() + 1;
-    std::os::unix::fs::symlink("/dev/full", place(next)).unwrap();
+    let path = |seq| replica.dir.join(format!("appendonlydir/appendonly.aof.{seq}.incr.aof"));
+    let next = (1..100).rfind(|seq| path(*seq).exists()).unwrap() + 1;
+    std::os::unix::fs::symlink("/dev/full", path(next)).unwrap();
     assert!(replica.ask("BGREWRITEAOF").starts_with("Background"));
     until("the file is the device", || (replica.info("aof_rewrites") == "2").then_some(()));
     write_all(&primary, "x").join().unwrap();

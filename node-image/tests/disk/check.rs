@@ -30,8 +30,8 @@ fn a_damaged_append_only_file_is_repaired_up_to_the_damage_and_kept_as_it_was() 
         (dir.join("appendonly.aof.manifest"), dir.join("appendonly.aof.1.incr.aof"));
     assert!(check(&["check-aof"], &manifest).0);
     let mut bytes = std::fs::read(&file).unwrap();
-    let place = bytes.windows(5).position(|bytes| bytes == b"key10").unwrap();
-    bytes[place + 4] = b'7';
+    let index = bytes.windows(5).position(|bytes| bytes == b"key10").unwrap();
+    bytes[index + 4] = b'7';
     std::fs::write(&file, &bytes).unwrap();
     // The changed key would make a fine command: only the sum tells.
     server.launch();
@@ -56,7 +56,7 @@ fn a_start_that_ends_at_a_command_says_how_to_go_on_without_it() {
     let file = server.dir.join("appendonlydir/appendonly.aof.1.incr.aof");
     let commands =
         [&["SELECT", "0"][..], &["SET", "a", "1"], &["LPUSH", "a", "x"], &["SET", "b", "2"]];
-    let bytes: Vec<u8> = commands.iter().flat_map(|words| encode(words)).collect();
+    let bytes: Vec<u8> = commands.iter().flat_map(|args| encode(args)).collect();
     std::fs::write(&file, &bytes).unwrap();
     server.launch();
     assert_eq!(server.exit_code(), Some(1));

@@ -40,7 +40,7 @@ struct Acknowledged {
 /// Works until the node has gone, refuses, or has lived through a round behind the fault.
 fn work(port: u16, disk: &FaultyDisk, seen: &mut Acknowledged) -> Option<()> {
     let mut client = Connection::open(port).ok()?;
-    let mut call = |words: &str| client.call(&words.split(' ').collect::<Vec<_>>()).ok();
+    let mut call = |line: &str| client.call(&line.split(' ').collect::<Vec<_>>()).ok();
     (call(&format!("CLUSTER ADDSLOTS {SLOT}"))? == "OK").then(|| seen.slots += 1)?;
     for round in 0.. {
         let is_last = disk.get(Note::IsMet) == 1;
@@ -138,8 +138,8 @@ fn check(
 
 #[test]
 fn a_node_comes_back_with_what_it_owes_whichever_disk_operation_fails_or_is_its_last() {
-    let place = tempfile::tempdir().unwrap();
-    let disk = faulty_disk::build(place.path());
+    let dir = tempfile::tempdir().unwrap();
+    let disk = faulty_disk::build(dir.path());
     let desired = std::env::var("HOLDFAST_CRASH_POINTS").map(|text| text.parse().unwrap());
     let (last, step) = desired.map_or((POINTS, 7), |last| (last, 1));
     // Below those that the kernel gives to connections, of which there are many meanwhile.

@@ -68,8 +68,8 @@ fn a_failover_that_the_replica_refuses_leaves_everything_as_it_was() {
     assert_eq!(replica.ask("ACL SETUSER default -psync"), "OK");
     replica.signal("STOP");
     // It cannot answer yet, so that the attempt lasts as long as it takes to look at it.
-    let order = format!("FAILOVER TO 127.0.0.1 {} FORCE TIMEOUT 100", replica.port);
-    assert_eq!(primary.ask(&order), "OK");
+    let command = format!("FAILOVER TO 127.0.0.1 {} FORCE TIMEOUT 100", replica.port);
+    assert_eq!(primary.ask(&command), "OK");
     until("the replica is asked", || {
         (primary.info("master_failover_state") == "failover-in-progress").then_some(())
     });

@@ -20,8 +20,8 @@ pub fn synchronise(replica: &Server, primary: &Server) {
 fn count(primary: &Server, from: usize, to: usize) {
     let mut client = primary.connect();
     for n in from..to {
-        for words in [&["INCR", "added"][..], &["SET", "replaced", &(n + 1).to_string()]] {
-            client.call(words).unwrap();
+        for args in [&["INCR", "added"][..], &["SET", "replaced", &(n + 1).to_string()]] {
+            client.call(args).unwrap();
         }
     }
 }
@@ -178,9 +178,9 @@ fn try_point(root: &Path, primary: &Server, call: &str, nth: usize) -> bool {
     replica.terminate();
     let mut faulty = Faulty::launch(&mut replica, call, "signal=SIGKILL", nth, &[]);
     if replica.is_ready_or_gone() {
-        let order = format!("127.0.0.1 {}", primary.port);
-        let words: Vec<&str> = ["REPLICAOF"].into_iter().chain(order.split(' ')).collect();
-        let reported = replica.try_ask(&words);
+        let command = format!("127.0.0.1 {}", primary.port);
+        let args: Vec<&str> = ["REPLICAOF"].into_iter().chain(command.split(' ')).collect();
+        let reported = replica.try_ask(&args);
         until("the base is written or the node has gone", || {
             let info = reported.as_ref().and_then(|_| replica.try_ask(&["INFO", "persistence"]));
             info.is_none_or(|text| text.contains("aof_rewrites:1")).then_some(())
@@ -189,11 +189,11 @@ fn try_point(root: &Path, primary: &Server, call: &str, nth: usize) -> bool {
     let was_met = faulty.end(&mut replica);
     let context = format!("{call} {nth}");
     // Its next life writes a base in whose place the other one stood; and that one is read.
-    for life in 0..2 {
+    for incarnation in 0..2 {
         replica.launch();
         let is_up = replica.is_ready_or_gone();
-        assert!(is_up, "{context}: life {life} does not begin\n{}", replica.log());
-        if life == 0 {
+        assert!(is_up, "{context}: life {incarnation} does not begin\n{}", replica.log());
+        if incarnation == 0 {
             synchronise(&replica, primary);
             replica.ask("BGREWRITEAOF");
             wait_whole(&replica);

@@ -24,8 +24,8 @@ fn check_pair(primary: &Server, replica: &Server) {
     wait_equal(primary, replica);
     fill(primary, 500, 600);
     let mut client = primary.connect();
-    for words in ["SELECT 1", "MULTI", "SET a 1", "LPUSH l x y", "EXEC", "SELECT 0", "DEL hash:3"] {
-        client.call(&words.split(' ').collect::<Vec<_>>()).unwrap();
+    for args in ["SELECT 1", "MULTI", "SET a 1", "LPUSH l x y", "EXEC", "SELECT 0", "DEL hash:3"] {
+        client.call(&args.split(' ').collect::<Vec<_>>()).unwrap();
     }
     wait_equal(primary, replica);
     until("the offsets are equal", || {
@@ -322,8 +322,8 @@ fn replicate_along_a_chain(start_other: Start) {
         wait_up(replica);
     }
     let mut client = first.connect();
-    for words in ["SELECT 1", "SET a 1", "MULTI", "SET b 1", "SET c 2", "EXEC"] {
-        client.call(&words.split(' ').collect::<Vec<_>>()).unwrap();
+    for args in ["SELECT 1", "SET a 1", "MULTI", "SET b 1", "SET c 2", "EXEC"] {
+        client.call(&args.split(' ').collect::<Vec<_>>()).unwrap();
     }
     fill(&first, 100, 200);
     for replica in [&second, &third, &other] {
@@ -435,8 +435,8 @@ fn a_replica_with_a_file_holds_its_primarys_data_after_a_crash() {
     wait_up(&replica);
     until("the new base is written", || (replica.info("aof_rewrites") == "1").then_some(()));
     let mut client = primary.connect();
-    for words in ["SELECT 1", "MULTI", "SET a 1", "LPUSH l x y", "EXEC", "SELECT 0", "SET b 2"] {
-        client.call(&words.split(' ').collect::<Vec<_>>()).unwrap();
+    for args in ["SELECT 1", "MULTI", "SET a 1", "LPUSH l x y", "EXEC", "SELECT 0", "SET b 2"] {
+        client.call(&args.split(' ').collect::<Vec<_>>()).unwrap();
     }
     wait_equal(&primary, &replica);
     until("the file is synced", || (replica.info("aof_pending_bio_fsync") == "0").then_some(()));

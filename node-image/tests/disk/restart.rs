@@ -172,8 +172,8 @@ fn redis_own_check_accepts_the_file_with_its_lines() {
     let mut server = Server::ours(root.path(), FILE);
     fill(&server, 0, 50);
     let mut client = server.connect();
-    for words in ["SELECT 1", "MULTI", "INCR a", "RPUSH l 1 2", "EXEC"] {
-        client.call(&words.split(' ').collect::<Vec<_>>()).unwrap();
+    for args in ["SELECT 1", "MULTI", "INCR a", "RPUSH l 1 2", "EXEC"] {
+        client.call(&args.split(' ').collect::<Vec<_>>()).unwrap();
     }
     let before = content(&server, 2);
     server.terminate();
@@ -194,8 +194,8 @@ fn replicas_hear_of_keys_whose_time_ended_while_their_primary_was_away() {
     let replica = Server::ours(root.path(), &[]);
     assert!(replica.ask(&format!("REPLICAOF 127.0.0.1 {}", primary.port)).starts_with("OK"));
     until("the link is up", || (replica.info("master_link_status") == "up").then_some(()));
-    for order in ["DEBUG SET-ACTIVE-EXPIRE 0", "SET stays 1", "SET goes 1 PX 5"] {
-        assert_eq!(primary.ask(order), "OK");
+    for command in ["DEBUG SET-ACTIVE-EXPIRE 0", "SET stays 1", "SET goes 1 PX 5"] {
+        assert_eq!(primary.ask(command), "OK");
     }
     until("both have come", || (replica.ask("DBSIZE") == "2").then_some(()));
     until("its time is over", || (replica.ask("EXISTS goes") == "0").then_some(()));

@@ -10,8 +10,8 @@ pub type Start = fn(&std::path::Path, &[&str]) -> Server;
 pub fn fill(server: &Server, from: usize, to: usize) {
     let mut requests = Vec::new();
     let mut count = 0;
-    let mut say = |words: &[&str]| {
-        requests.extend(encode(words));
+    let mut say = |args: &[&str]| {
+        requests.extend(encode(args));
         count += 1;
     };
     for n in from..to {
@@ -56,8 +56,8 @@ pub fn content(server: &Server, databases: usize) -> String {
 fn sorted_hash(connection: &mut Connection, key: &str) -> String {
     let fields = connection.call(&["HGETALL", key]).unwrap();
     let fields = fields.trim_start_matches('[').trim_end_matches(']');
-    let words: Vec<&str> = fields.split(", ").collect();
-    let mut pairs: Vec<&[&str]> = words.chunks(2).collect();
+    let args: Vec<&str> = fields.split(", ").collect();
+    let mut pairs: Vec<&[&str]> = args.chunks(2).collect();
     pairs.sort_unstable();
     format!("{pairs:?}")
 }

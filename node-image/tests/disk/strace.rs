@@ -22,8 +22,8 @@ impl Faulty {
         let inject = format!("inject={call}:{what}:when={nth}");
         let trace = format!("trace={call}");
         let notes = server.dir.join("strace");
-        let place = notes.display().to_string();
-        let strace = ["strace", "-f", "-q", "-o", &place, "-e", &trace, "-e", &inject];
+        let path = notes.display().to_string();
+        let strace = ["strace", "-f", "-q", "-o", &path, "-e", &trace, "-e", &inject];
         let end = ["setpriv", "--pdeathsig", "KILL"];
         server.spawn(&[&strace[..], only, &end].concat()).unwrap();
         Self { notes }

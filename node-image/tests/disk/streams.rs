@@ -8,10 +8,10 @@ use super::servers::{Server, until};
 /// make several nodes, in which trimming and deleting left marks.
 fn fill_streams(server: &Server) {
     let mut client = server.connect();
-    let mut say = |words: String| {
-        let words: Vec<&str> = words.split(' ').collect();
-        let reply = client.call(&words).unwrap();
-        assert!(!reply.starts_with('-'), "{words:?}: {reply}");
+    let mut say = |line: String| {
+        let line: Vec<&str> = line.split(' ').collect();
+        let reply = client.call(&line).unwrap();
+        assert!(!reply.starts_with('-'), "{line:?}: {reply}");
     };
     for n in 1..=300 {
         let same = if n % 7 == 0 { "other 1 field" } else { "field" };
@@ -37,7 +37,7 @@ fn fill_streams(server: &Server) {
 }
 
 fn reported(server: &Server, questions: &[&str]) -> String {
-    let answers: Vec<String> = questions.iter().map(|words| server.ask(words)).collect();
+    let answers: Vec<String> = questions.iter().map(|args| server.ask(args)).collect();
     answers.join("\n")
 }
 
@@ -72,20 +72,20 @@ fn replicated(server: &Server) -> String {
 
 /// Without what Redis 7.0 does not tell: when a consumer was last given something.
 fn common(reported: &str) -> String {
-    let mut words = reported.split(", ");
+    let mut args = reported.split(", ");
     let mut kept = Vec::new();
-    while let Some(word) = words.next() {
-        if word == "active-time" {
-            words.next();
+    while let Some(arg) = args.next() {
+        if arg == "active-time" {
+            args.next();
         } else {
-            kept.push(word);
+            kept.push(arg);
         }
     }
     kept.join(", ")
 }
 
 /// One server saves, the other one loads.
-fn hand_over(from: &Server, to: &mut Server) {
+fn switch_over(from: &Server, to: &mut Server) {
     fill_streams(from);
     assert!(from.ask("SAVE").contains("OK"));
     let before = all_of(from);
@@ -100,14 +100,14 @@ fn hand_over(from: &Server, to: &mut Server) {
 fn a_stock_server_loads_our_streams_and_we_load_its_streams() {
     let root = tempfile::tempdir().unwrap();
     let ours = |root: &Path| Server::ours(root, &[]);
-    hand_over(&ours(root.path()), &mut Server::stock(root.path(), &[]));
-    hand_over(&Server::stock(root.path(), &[]), &mut ours(root.path()));
+    switch_over(&ours(root.path()), &mut Server::stock(root.path(), &[]));
+    switch_over(&Server::stock(root.path(), &[]), &mut ours(root.path()));
 }
 
 #[test]
 fn streams_are_loaded_from_a_snapshot() {
     let root = tempfile::tempdir().unwrap();
-    hand_over(&Server::ours(root.path(), &[]), &mut Server::ours(root.path(), &[]));
+    switch_over(&Server::ours(root.path(), &[]), &mut Server::ours(root.path(), &[]));
 }
 
 fn follow_and_compare(primary: &Server, replica: &Server) {

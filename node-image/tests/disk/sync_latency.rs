@@ -27,18 +27,18 @@ fn write_key(out: &mut Vec<u8>, n: usize) {
     let text = format!("{n:0>20}{}", "x".repeat(n % 200));
     let key = format!("key:{n}");
     let size = if n % 10_000 < 2 { 1000 } else { 5 };
-    let mut words = match n % 5 {
+    let mut args = match n % 5 {
         0 => vec!["RPUSH".to_owned(), key],
         1 => vec!["HSET".to_owned(), key],
         _ => return out.extend(encode(&["SET", &key, &text])),
     };
     for element in 0..size {
         if n % 5 == 1 {
-            words.push(format!("field:{element}"));
+            args.push(format!("field:{element}"));
         }
-        words.push(format!("element:{element}:{n}"));
+        args.push(format!("element:{element}:{n}"));
     }
-    out.extend(encode(&words));
+    out.extend(encode(&args));
 }
 
 fn fill(server: &Server, keys: usize) {
@@ -153,8 +153,8 @@ fn sync(what: &str, primary: &Server, replicas: &[&Server]) -> u64 {
 #[test]
 fn a_full_sync_never_stops_a_core_for_long() {
     let root = tempfile::tempdir().unwrap();
-    let words = ["--loglevel", "debug", "--client-output-buffer-limit", "slave 0 0 0"];
-    let [primary, one, two] = [(); 3].map(|()| Server::ours(root.path(), &words));
+    let args = ["--loglevel", "debug", "--client-output-buffer-limit", "slave 0 0 0"];
+    let [primary, one, two] = [(); 3].map(|()| Server::ours(root.path(), &args));
     fill(&primary, keys());
     println!("{} keys, {} bytes", primary.ask("DBSIZE"), primary.info("used_memory"));
     let mut longest = sync("one empty replica", &primary, &[&one]);

@@ -182,7 +182,7 @@ fn included_files_may_be_many_or_none() {
 /// A node that was made a replica by order was a primary again after a restart, and the other way
 /// round.
 #[test]
-fn whom_a_node_follows_by_order_stands_in_its_file() {
+fn whom_a_node_follows_by_command_stands_in_its_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("node.conf");
     std::fs::write(&path, "# kept\n").unwrap();
@@ -206,8 +206,8 @@ fn the_program_is_a_client_of_the_node_whose_configuration_it_reads() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("node.conf");
     std::fs::write(&path, format!("port {}\nrequirepass secret\n", node.port)).unwrap();
-    let ask = |words: &[&str]| {
-        let output = run_to_end(&[&["cli", "--config", path.to_str().unwrap()], words].concat());
+    let ask = |args: &[&str]| {
+        let output = run_to_end(&[&["cli", "--config", path.to_str().unwrap()], args].concat());
         (output.status.success(), String::from_utf8(output.stdout).unwrap())
     };
     assert_eq!(ask(&["SET", "key", "two words"]), (true, "OK\n".to_owned()));

@@ -45,11 +45,11 @@ impl Recorded {
                     continue;
                 }
                 let Some((value, used)) = parser.next(rest).unwrap() else { break };
-                let words = value.as_array().unwrap().iter();
-                let words: Vec<_> = words
-                    .map(|word| String::from_utf8_lossy(word.as_bytes().unwrap()).into_owned())
+                let args = value.as_array().unwrap().iter();
+                let args: Vec<_> = args
+                    .map(|arg| String::from_utf8_lossy(arg.as_bytes().unwrap()).into_owned())
                     .collect();
-                lines.push(words.join(" "));
+                lines.push(args.join(" "));
                 rest = &rest[used..];
             }
         }
@@ -243,7 +243,7 @@ fn fields_keep_their_expiry_through_a_rewrite() {
 }
 
 #[test]
-fn strings_set_under_a_condition_are_reported_in_words_that_redis_knows() {
+fn strings_set_under_a_condition_are_reported_in_arguments_that_redis_knows() {
     let mut recorded = Recorded::start();
     for (request, effect) in [
         ("SET a 1 IFEQ 0", ""),

@@ -22,9 +22,9 @@ fn fill(client: &mut Client, prefix: &str, count: usize, options: &[&str]) {
         let keys = batch * 500..(batch * 500 + 500).min(count);
         for n in keys.clone() {
             let key = format!("{prefix}:{n}");
-            let mut words = vec!["SET", &key, &value];
-            words.extend(options);
-            client.send(&words);
+            let mut args = vec!["SET", &key, &value];
+            args.extend(options);
+            client.send(&args);
         }
         for _ in keys {
             assert_eq!(text(&client.receive()), "OK");
@@ -143,17 +143,17 @@ fn who_has_read_a_key_hears_of_its_end_before_the_reply_that_came_after_it() {
     reader.ask("MGET stays goes");
     reader.send(&["MULTI"]);
     assert_eq!(text(&reader.receive()), "OK");
-    for words in [vec!["CONFIG", "SET", "maxmemory", "1"], vec!["GET", "stays"]] {
-        reader.send(&words);
+    for args in [vec!["CONFIG", "SET", "maxmemory", "1"], vec!["GET", "stays"]] {
+        reader.send(&args);
         assert_eq!(text(&reader.receive()), "QUEUED");
     }
     reader.send(&["EXEC"]);
     assert_eq!(text(&reader.receive()), "[OK 1]");
     reader.send(&["PING"]);
     match reader.receive() {
-        Value::Push(words) => {
-            let words: Vec<String> = words.iter().map(text).collect();
-            assert_eq!(words, ["invalidate", "[goes]"]);
+        Value::Push(args) => {
+            let args: Vec<String> = args.iter().map(text).collect();
+            assert_eq!(args, ["invalidate", "[goes]"]);
         }
         other => panic!("not a push: {other:?}"),
     }
@@ -169,9 +169,9 @@ fn large_values_count_until_they_are_freed_and_making_room_waits_for_it() {
     for set in 0..20 {
         let key = format!("set:{set}");
         let members: Vec<String> = (0..5_000).map(|n| format!("member:{n}")).collect();
-        let mut words = vec!["SADD", &key];
-        words.extend(members.iter().map(String::as_str));
-        assert_eq!(text(&client.call(&words)), "5000");
+        let mut args = vec!["SADD", &key];
+        args.extend(members.iter().map(String::as_str));
+        assert_eq!(text(&client.call(&args)), "5000");
     }
     let used = number(&mut client, "used_memory");
     let half = base + (used - base) / 2;

@@ -126,7 +126,7 @@ fn an_idle_client_is_cut_and_one_that_waits_is_not() {
 }
 
 #[test]
-fn unknown_commands_are_named_with_their_first_words() {
+fn unknown_commands_are_named_with_their_first_arguments() {
     let node = Node::start(&[]);
     let mut client = node.client();
     assert_eq!(

@@ -75,9 +75,9 @@ fn memory_is_reported_in_parts_that_add_up_and_comes_back() {
     let mut client = node.client();
     let base: i64 = info(&mut client, "used_memory").parse().unwrap();
     let members: Vec<String> = (0..100_000).map(|n| n.to_string()).collect();
-    let mut words = vec!["SADD", "set"];
-    words.extend(members.iter().map(String::as_str));
-    client.call(&words);
+    let mut args = vec!["SADD", "set"];
+    args.extend(members.iter().map(String::as_str));
+    client.call(&args);
     let number = |client: &mut crate::harness::Client, field: &str| -> i64 {
         info(client, field).parse().unwrap()
     };
@@ -91,8 +91,8 @@ fn memory_is_reported_in_parts_that_add_up_and_comes_back() {
     assert!(of_key > 1_000_000 && data > of_key && used > data, "{of_key} {data} {used}");
     assert_eq!(of("used_memory_overhead") + data, used);
     let stats = client.ask("MEMORY STATS");
-    for word in ["peak.allocated", "startup.allocated", "keys.count 1", "overhead.hashtable.main"] {
-        assert!(stats.contains(word), "{word} in {stats}");
+    for arg in ["peak.allocated", "startup.allocated", "keys.count 1", "overhead.hashtable.main"] {
+        assert!(stats.contains(arg), "{arg} in {stats}");
     }
     assert!(client.ask("MEMORY DOCTOR").len() > 10);
     assert!(client.ask("MEMORY MALLOC-STATS").contains("rss"));
@@ -115,8 +115,8 @@ fn an_idle_client_keeps_no_room_for_requests_and_little_for_replies() {
     let field = |admin: &mut crate::harness::Client, name: &str| -> i64 {
         let list = admin.ask("CLIENT LIST");
         let line = list.lines().find(|line| line.contains("name=idler")).unwrap().to_owned();
-        let word = line.split(' ').find_map(|word| word.strip_prefix(&format!("{name}=")));
-        word.unwrap().parse().unwrap()
+        let arg = line.split(' ').find_map(|arg| arg.strip_prefix(&format!("{name}=")));
+        arg.unwrap().parse().unwrap()
     };
     assert!(field(&mut admin, "qbuf-free") > 32_768);
     assert!(field(&mut admin, "rbs") <= 16_384);
@@ -133,8 +133,8 @@ fn debug_object_reports_what_a_value_takes_in_a_snapshot_and_when_it_was_used() 
     let clock: i64 = info(&mut client, "lru_clock").parse().unwrap();
     let said = client.ask("DEBUG OBJECT k");
     let of = |name: &str| -> i64 {
-        let word = said.split(' ').find_map(|word| word.strip_prefix(name));
-        word.unwrap().parse().unwrap()
+        let arg = said.split(' ').find_map(|arg| arg.strip_prefix(name));
+        arg.unwrap().parse().unwrap()
     };
     // As Redis 7.0 tells it: the length, and five letters.
     assert_eq!(of("serializedlength:"), 6, "{said}");

@@ -2,8 +2,8 @@
 
 use crate::harness::{Client, Node, eventually};
 
-fn lets_in(node: &Node, words: &str) -> bool {
-    node.client().ask(words) == "OK"
+fn lets_in(node: &Node, line: &str) -> bool {
+    node.client().ask(line) == "OK"
 }
 
 fn masterauth(client: &mut Client) -> String {

@@ -107,8 +107,8 @@ fn a_listener_that_does_not_read_is_cut_off() {
     let limit = "client-output-buffer-limit pubsub 1mb 0 0";
     let node = Node::start(&[]);
     let (mut listener, mut other) = (node.client(), node.client());
-    let words: Vec<&str> = limit.splitn(2, ' ').collect();
-    assert_eq!(text(&other.call(&["CONFIG", "SET", words[0], words[1]])), "OK");
+    let args: Vec<&str> = limit.splitn(2, ' ').collect();
+    assert_eq!(text(&other.call(&["CONFIG", "SET", args[0], args[1]])), "OK");
     listener.ask("SUBSCRIBE a");
     let message = "x".repeat(100_000);
     eventually("it is cut off", || text(&other.call(&["PUBLISH", "a", &message])) == "0");

@@ -174,8 +174,8 @@ fn scripts_ask_for_rights_and_never_run_scripts() {
     assert!(said.contains("not allowed from script"), "{said}");
     client.ask("DEBUG SET-DISABLE-DENY-SCRIPTS 0");
     assert_eq!(client.ask("AUTH bob pw"), "OK");
-    let mut may = |words: &str| {
-        let script = format!("return redis.acl_check_cmd({words})");
+    let mut may = |line: &str| {
+        let script = format!("return redis.acl_check_cmd({line})");
         text(&client.call(&["EVAL", &script, "0"]))
     };
     assert_eq!(may("'set', 'xx', 1"), "1");
@@ -187,7 +187,7 @@ fn scripts_ask_for_rights_and_never_run_scripts() {
 
 /// Words of the language in any order, and bytes in any order.
 fn noise(seed: u64) -> String {
-    const WORDS: &[&str] = &[
+    const TOKENS: &[&str] = &[
         "local ",
         "a",
         "b",
@@ -237,7 +237,7 @@ fn noise(seed: u64) -> String {
     if seed.is_multiple_of(5) {
         return (0..count).map(|_| char::from((next() % 128) as u8)).collect();
     }
-    (0..count).map(|_| WORDS[next() % WORDS.len()]).collect()
+    (0..count).map(|_| TOKENS[next() % TOKENS.len()]).collect()
 }
 
 #[test]
@@ -370,7 +370,7 @@ fn a_script_that_is_debugged_stops_at_its_lines_and_shows_what_it_does() {
     let script = "local n = redis.call('incr', KEYS[1])\nredis.debug({n, a = 'b'})\n\
                   redis.call('incr', KEYS[1])\nreturn n";
     assert!(text(&client.call(&["EVAL", script, "1", "k"])).contains("Stopped at 1"));
-    for (order, reported) in [
+    for (command, reported) in [
         ("step", "<redis> incr k <reply> (integer) 1 * Stopped at 2"),
         ("break 4", "#4   return n"),
         ("continue", "<debug> line 2: {1; \"a\"=\"b\"} * Stopped at 4, stop reason = break point"),
@@ -380,22 +380,22 @@ fn a_script_that_is_debugged_stops_at_its_lines_and_shows_what_it_does() {
         ("trace", "->#4"),
         ("c", "<endsession>"),
     ] {
-        let answer = client.ask(order);
-        assert!(answer.contains(reported), "{order}: {answer}");
+        let answer = client.ask(command);
+        assert!(answer.contains(reported), "{command}: {answer}");
     }
     assert_eq!(client.receive(), Value::Integer(1));
     assert_eq!(text(&node.client().call(&["EVAL", script, "1", "k"])), "3");
 }
 
 #[test]
-fn a_script_that_stands_in_the_debugger_ends_by_an_order_or_with_its_client() {
+fn a_script_that_stands_in_the_debugger_ends_by_a_command_or_with_its_client() {
     let node = Node::start(&["--busy-reply-threshold", "20"]);
     let mut other = node.client();
-    for (order, goes) in [("help", false), ("eval while 1 do end", false), ("help", true)] {
+    for (command, goes) in [("help", false), ("eval while 1 do end", false), ("help", true)] {
         let mut client = node.client();
         client.ask("SCRIPT DEBUG SYNC");
         client.call(&["EVAL", "return 1", "0"]);
-        client.send_raw(format!("{order}\r\n").as_bytes());
+        client.send_raw(format!("{command}\r\n").as_bytes());
         assert!(other.ask("PING").starts_with("-BUSY"));
         if goes {
             drop(client);

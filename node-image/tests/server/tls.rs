@@ -111,8 +111,8 @@ struct Tls {
 }
 
 impl Tls {
-    fn try_call(&mut self, words: &[&[u8]]) -> std::io::Result<Value> {
-        self.stream.write_all(&encode(words))?;
+    fn try_call(&mut self, args: &[&[u8]]) -> std::io::Result<Value> {
+        self.stream.write_all(&encode(args))?;
         self.answer()
     }
 
@@ -131,8 +131,8 @@ impl Tls {
         }
     }
 
-    fn call(&mut self, words: &[&[u8]]) -> Value {
-        self.try_call(words).unwrap()
+    fn call(&mut self, args: &[&[u8]]) -> Value {
+        self.try_call(args).unwrap()
     }
 
     fn shown(&self) -> Vec<u8> {

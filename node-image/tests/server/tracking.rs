@@ -7,7 +7,7 @@ use crate::harness::{Client, Node, eventually, info, text};
 /// A push as words.
 fn push(client: &mut Client) -> String {
     match client.receive() {
-        Value::Push(words) => words.iter().map(text).collect::<Vec<_>>().join(" "),
+        Value::Push(args) => args.iter().map(text).collect::<Vec<_>>().join(" "),
         other => panic!("not a push: {other:?}"),
     }
 }

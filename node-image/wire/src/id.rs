@@ -23,9 +23,9 @@ pub struct ParseIdError {
 const WORTH: [u8; 256] = {
     let mut table = [u8::MAX; 256];
     let (mut rest, mut byte) = (table.as_mut_slice(), 0u8);
-    while let [place, behind @ ..] = rest {
+    while let [cell, behind @ ..] = rest {
         if let Some(worth) = (byte as char).to_digit(16) {
-            *place = worth as u8;
+            *cell = worth as u8;
         }
         (rest, byte) = (behind, byte.wrapping_add(1));
     }

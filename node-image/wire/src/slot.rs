@@ -310,8 +310,8 @@ mod tests {
         assert_eq!(key_slot(b"foo{}{bar}").0, crc16(b"foo{}{bar}") % SLOTS);
         assert_eq!(key_slot(b"foo{{bar}}zap").0, crc16(b"{bar") % SLOTS);
         assert_eq!(key_slot(b"foo{bar").0, crc16(b"foo{bar") % SLOTS);
-        for place in 0..20 {
-            let key = format!("{}{{tag}}{}", "k".repeat(place), "z|".repeat(20 - place));
+        for index in 0..20 {
+            let key = format!("{}{{tag}}{}", "k".repeat(index), "z|".repeat(20 - index));
             assert_eq!(key_slot(key.as_bytes()), key_slot(b"tag"), "{key}");
         }
     }

@@ -230,9 +230,9 @@ impl ClientMode {
     }
 
     /// The mode that a value of the directive names.
-    pub fn named(word: &str) -> Self {
+    pub fn named(token: &str) -> Self {
         let mut others = [Self::Transition, Self::Standalone].into_iter();
-        others.find(|mode| mode.as_str() == word).unwrap_or_default()
+        others.find(|mode| mode.as_str() == token).unwrap_or_default()
     }
 }
 

@@ -16,13 +16,13 @@ fn object() -> Arc<RedisCluster> {
     Arc::new(serde_json::from_value(object).unwrap())
 }
 
-fn words(step: &Step) -> Vec<String> {
+fn args_of(step: &Step) -> Vec<String> {
     let effects = effects_of(step, &object());
-    let order = |e: &Effect| match e {
-        Effect::Order(order) => format!("{}: {}", order.at.pod, order.words.join(" ")),
+    let command = |e: &Effect| match e {
+        Effect::Order(command) => format!("{}: {}", command.at.pod, command.words.join(" ")),
         other => other.in_prose(),
     };
-    effects.iter().map(order).collect()
+    effects.iter().map(command).collect()
 }
 
 #[test]
@@ -32,18 +32,18 @@ fn slots_are_named_by_inclusive_ranges() {
     let step = Step::MigrateSlots { source: address("cache-0-0"), target, slots };
     let target = "b".repeat(40);
     let expected = format!("cache-0-0: CLUSTER MIGRATESLOTS SLOTSRANGE 0 99 200 200 NODE {target}");
-    assert_eq!(words(&step), [expected]);
+    assert_eq!(args_of(&step), [expected]);
     let step = Step::AddSlots {
         on: address("cache-0-0"),
         slots: SlotSet::from_ranges(&[(5461, 10922)]),
         lost: false,
     };
     let add = "cache-0-0: CLUSTER ADDSLOTSRANGE 5461 10922";
-    assert_eq!(words(&step), [add]);
+    assert_eq!(args_of(&step), [add]);
     let Step::AddSlots { on, slots, .. } = step else { unreachable!() };
     let reassignment = Step::AddSlots { on, slots, lost: true };
     assert_eq!(
-        words(&reassignment),
+        args_of(&reassignment),
         ["cache-0-0: CLUSTER BUMPEPOCH", add],
         "it outdoes old claims"
     );
@@ -54,9 +54,9 @@ fn a_dataless_owner_gives_up_its_slots_only_while_it_is_empty() {
     let on = address("cache-0-0");
     let slots = SlotSet::from_ranges(&[(0, 99)]);
     let own = Step::FreeSlots { on: on.clone(), node_id: on.node_id, slots: slots.clone() };
-    assert_eq!(words(&own), ["cache-0-0: CLUSTER FLUSHSLOTS"]);
+    assert_eq!(args_of(&own), ["cache-0-0: CLUSTER FLUSHSLOTS"]);
     let believed = Step::FreeSlots { on, node_id: "d".repeat(40).parse().unwrap(), slots };
-    assert_eq!(words(&believed), ["cache-0-0: CLUSTER DELSLOTSRANGE 0 99"]);
+    assert_eq!(args_of(&believed), ["cache-0-0: CLUSTER DELSLOTSRANGE 0 99"]);
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn a_death_is_reported_to_everybody_at_once() {
         evidence: "its container has ended".into(),
     };
     let tail = format!("HOLDFAST DEAD {} {} 7", "d".repeat(40), "0f".repeat(16));
-    assert_eq!(words(&step), [format!("cache-0-0: {tail}"), format!("cache-1-0: {tail}")]);
+    assert_eq!(args_of(&step), [format!("cache-0-0: {tail}"), format!("cache-1-0: {tail}")]);
 }
 
 #[test]
@@ -77,18 +77,18 @@ fn a_node_that_has_forgotten_already_is_as_desired() {
     let node_id = "b".repeat(40).parse().unwrap();
     let step = Step::Forget { on: address("cache-0-0"), node_id };
     let effects = effects_of(&step, &object());
-    let Some(Effect::Order(order)) = effects.first() else { unreachable!("{effects:?}") };
-    assert_eq!(order.already, ["ERR Unknown node"]);
+    let Some(Effect::Order(command)) = effects.first() else { unreachable!("{effects:?}") };
+    assert_eq!(command.already, ["ERR Unknown node"]);
 }
 
 #[test]
 fn a_node_that_has_met_others_needs_no_first_epoch_any_more() {
     let step = Step::SetConfigEpoch { on: address("cache-0-0"), epoch: 1 };
     let effects = effects_of(&step, &object());
-    let Some(Effect::Order(order)) = effects.first() else { unreachable!("{effects:?}") };
+    let Some(Effect::Order(command)) = effects.first() else { unreachable!("{effects:?}") };
     let refusal = "ERR The user can assign a config epoch only when the node does not know any \
                    other node.";
-    assert!(order.already.iter().any(|already| refusal.starts_with(already)));
+    assert!(command.already.iter().any(|already| refusal.starts_with(already)));
 }
 
 #[test]

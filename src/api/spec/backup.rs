@@ -64,7 +64,7 @@ pub struct StoreLocation {
 
 impl StoreLocation {
     /// Identifies the store, whatever the credentials are.
-    pub(crate) fn place(&self) -> String {
+    pub(crate) fn store_id(&self) -> String {
         [&self.url, &self.claim_name, &self.endpoint]
             .map(|part| part.as_deref().unwrap_or_default())
             .join(" ")

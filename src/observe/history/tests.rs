@@ -146,7 +146,7 @@ fn a_departed_pod_is_remembered_for_as_long_as_somebody_speaks_of_its_node() {
 }
 
 #[test]
-fn the_last_word_about_a_container_reaches_the_departed_pod() {
+fn the_last_report_about_a_container_reaches_the_departed_pod() {
     let mut history = ClusterHistory::default();
     pass(&mut history, vec![pod("p", "c1", Some(state(A, "boot1"))), pod("q", "c9", None)]);
     let mut gone = pod("p", "", None);

@@ -94,8 +94,8 @@ fn spread(context: &Context<'_>) -> Option<Step> {
         let voters = Voters::new(domain, &pods, ARBITERS);
         let crowded = voters.crowded().next().filter(|_| rule == Spreading::Preferred)?;
         let hosts = observed.placement.hosts.iter().flatten();
-        let mut places = hosts.map(|host| domain.select(&host.name, &host.zone));
-        let free = places.find(|place| !place.is_empty() && voters.count(place) == 0)?;
+        let mut domains = hosts.map(|host| domain.select(&host.name, &host.zone));
+        let free = domains.find(|location| !location.is_empty() && voters.count(location) == 0)?;
         let pod = pods.iter().rfind(|pod| domain.of(pod) == crowded)?;
         Some(delete(pod, &format!("{crowded} has two arbiters and {free} has none")))
     })

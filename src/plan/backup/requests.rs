@@ -10,9 +10,9 @@ use crate::resources::backup_directory;
 
 /// Whether the backup is in the store and the directory that the cluster uses now.
 pub(super) fn is_in_store(context: &Context<'_>, status: &RedisBackupStatus) -> bool {
-    let current = context.cluster.backups.backup.as_ref().map(|one| one.destination.place());
+    let current = context.cluster.backups.backup.as_ref().map(|one| one.destination.store_id());
     status.directory == Some(backup_directory(context.cluster, &context.cluster_id.to_string()))
-        && status.destination.as_ref().map(StoreLocation::place) == current
+        && status.destination.as_ref().map(StoreLocation::store_id) == current
 }
 
 pub(super) fn can_serve(context: &Context<'_>, backup: &RedisBackup) -> bool {

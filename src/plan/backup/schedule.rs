@@ -18,8 +18,8 @@ const RETRY_MS_MAX: i64 = 3_600_000;
 /// store and a recreated cluster give another name, so that they get a backup at once.
 pub(crate) fn due(cluster: &ValidatedCluster, now_ms: i64) -> Option<(String, String)> {
     let time = second_of(cluster.backups.due_ms(now_ms)?);
-    let place = cluster.backups.backup.as_ref()?.destination.place();
-    let suffix = fnv64(format!("{}{place}", cluster.uid).as_bytes()) as u16;
+    let location = cluster.backups.backup.as_ref()?.destination.store_id();
+    let suffix = fnv64(format!("{}{location}", cluster.uid).as_bytes()) as u16;
     let name = format!(
         "{}-{:.13}-{suffix:04x}",
         cluster.name,

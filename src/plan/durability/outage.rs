@@ -117,9 +117,10 @@ fn is_sound(member: &Member<'_>) -> bool {
 
 /// Whether a voter outside the shard may still return. One whose pod runs another node cannot.
 fn may_regain_voters(topology: &Topology<'_>, voting: &Voting<'_>, shard: u16) -> bool {
-    let is_taken = |place| topology.members.values().any(|m| (m.pod.shard, m.pod.ordinal) == place);
+    let is_taken =
+        |position| topology.members.values().any(|m| (m.pod.shard, m.pod.ordinal) == position);
     let mut silent = topology.heard.values().filter(|node| node.shard != Some(shard));
-    silent.any(|node| !node.place.is_some_and(is_taken))
+    silent.any(|node| !node.position.is_some_and(is_taken))
         || voting.voters.has_arbiters() && voting.arbiters.len() < ARBITERS
 }
 
@@ -153,7 +154,7 @@ fn outage<'t, 'a>(
     let may_regain_voters = may_regain_voters(topology, voting, shard);
     let silent = || topology.heard.values().filter(|node| node.shard == Some(shard));
     let in_set = silent().filter(|node| set.members.contains(&node.id.to_string()));
-    let ordinals = in_set.filter_map(|node| Some(node.place?.1));
+    let ordinals = in_set.filter_map(|node| Some(node.position?.1));
     let missing = ordinals.filter(|ordinal| members.iter().all(|one| one.pod.ordinal != *ordinal));
     let last_seen: Vec<_> = silent().map(|node| (&node.boot_id, node.offset)).collect();
     let state = (set.version, candidate.map(|one| &one.state.boot_id), last_seen);

@@ -19,7 +19,7 @@ pub(super) fn applies(context: &Context<'_>, down: &FailedPrimary<'_, '_>) -> bo
 }
 
 /// Plans an election if one is due and no other is planned. Returns true if it did.
-pub(super) fn order(
+pub(super) fn request_failover(
     context: &Context<'_>,
     down: &FailedPrimary<'_, '_>,
     is_busy: bool,

@@ -110,9 +110,11 @@ impl fmt::Display for Proof {
             Self::ContainerEnded { container_id } => {
                 write!(f, "container {container_id} has exited")
             }
-            Self::MachineGone { machine } => write!(f, "Kubernetes node {machine} is gone"),
-            Self::MachineOutOfService { machine } => {
-                write!(f, "Kubernetes node {machine} is out of service")
+            Self::MachineGone { machine: kube_node } => {
+                write!(f, "Kubernetes node {kube_node} is gone")
+            }
+            Self::MachineOutOfService { machine: kube_node } => {
+                write!(f, "Kubernetes node {kube_node} is out of service")
             }
             Self::NewerBoot { boot_id } => write!(f, "the node restarted with boot ID {boot_id}"),
             Self::Lame => f.write_str("the node restarted without its data"),

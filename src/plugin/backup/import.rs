@@ -35,8 +35,9 @@ pub(super) async fn cut_over(
     force: bool,
     wait: &Wait,
 ) -> Result<(), PluginError> {
-    let words = [(full, " full"), (force, " force")].map(|(is, word)| if is { word } else { "" });
-    let request = format!("{} pause={pause_seconds}{}", Timestamp::now(), words.concat());
+    let tokens =
+        [(full, " full"), (force, " force")].map(|(is, token)| if is { token } else { "" });
+    let request = format!("{} pause={pause_seconds}{}", Timestamp::now(), tokens.concat());
     let (status, reason) = read(session, name).await?;
     if status.stage < BootstrapStage::Opening {
         // Only the agent knows whether it has a copy of a source that has failed.

@@ -80,9 +80,9 @@ fn an_old_event_does_not_undo_what_was_just_written() {
 #[test]
 fn an_object_without_the_label_belongs_to_nobody() {
     let cache = Cache::default();
-    let mut stranger = pod("a");
-    stranger.labels_mut().clear();
-    assert!(cache.take_in(Event::Apply(stranger), None, by_label).is_empty());
+    let mut foreign = pod("a");
+    foreign.labels_mut().clear();
+    assert!(cache.take_in(Event::Apply(foreign), None, by_label).is_empty());
     assert!(names(&cache).is_empty());
 }
 

@@ -46,10 +46,10 @@ async fn converse(
     let mut buffer = [0; 4096];
     while let Ok(n @ 1..) = stream.read(&mut buffer).await {
         text.push_str(std::str::from_utf8(&buffer[..n]).unwrap());
-        while let Some((words, rest)) = first_request(&text) {
+        while let Some((args, rest)) = first_request(&text) {
             text = rest;
-            reported.lock().unwrap().push(words.clone());
-            let reply = replies(&words);
+            reported.lock().unwrap().push(args.clone());
+            let reply = replies(&args);
             if reply == "close" {
                 return;
             }
@@ -68,32 +68,32 @@ async fn converse(
 fn first_request(text: &str) -> Option<(String, String)> {
     let mut lines = text.split_inclusive("\r\n");
     let count: usize = lines.next()?.trim().strip_prefix('*')?.parse().ok()?;
-    let mut words = Vec::new();
+    let mut args = Vec::new();
     for _ in 0..count {
         lines.next()?;
-        words.push(lines.next()?.strip_suffix("\r\n")?.to_owned());
+        args.push(lines.next()?.strip_suffix("\r\n")?.to_owned());
     }
-    Some((words.join(" "), lines.collect()))
+    Some((args.join(" "), lines.collect()))
 }
 
-fn good(words: &str) -> String {
-    match words {
+fn good(line: &str) -> String {
+    match line {
         "CLUSTER MYID" => format!("$40\r\n{NODE}\r\n"),
         _ => "+OK\r\n".to_owned(),
     }
 }
 
-fn command(words: &str) -> Cmd {
-    let mut words = words.split(' ');
-    let mut cmd = redis::cmd(words.next().unwrap());
-    words.for_each(|word| {
-        cmd.arg(word);
+fn command(line: &str) -> Cmd {
+    let mut line = line.split(' ');
+    let mut cmd = redis::cmd(line.next().unwrap());
+    line.for_each(|arg| {
+        cmd.arg(arg);
     });
     cmd
 }
 
 #[tokio::test]
-async fn an_order_comes_after_the_token_and_after_the_node_has_said_who_it_is() {
+async fn a_command_comes_after_the_token_and_after_the_node_has_said_who_it_is() {
     let (at, heard) = node(good).await;
     let links = links();
     links.order(&at, "secret", 7, NODE, &command("CLUSTER BUMPEPOCH")).await.unwrap();
@@ -104,33 +104,33 @@ async fn an_order_comes_after_the_token_and_after_the_node_has_said_who_it_is() 
 }
 
 #[tokio::test]
-async fn nothing_is_ordered_from_another_node_than_the_one_that_was_meant() {
+async fn nothing_is_requested_from_another_node_than_the_one_that_was_meant() {
     let (at, heard) = node(good).await;
     let other = "b".repeat(40);
-    let order = command("CLUSTER BUMPEPOCH");
-    let error = links().order(&at, "s", 7, &other, &order).await.unwrap_err();
+    let request = command("CLUSTER BUMPEPOCH");
+    let error = links().order(&at, "s", 7, &other, &request).await.unwrap_err();
     assert!(matches!(error, LinkError::OtherNode { .. }), "{error}");
     assert!(!heard.lock().unwrap().contains(&"CLUSTER BUMPEPOCH".to_owned()));
 }
 
 #[tokio::test]
-async fn nothing_is_ordered_once_a_later_operator_was_seen() {
-    let fenced = |words: &str| match words {
+async fn nothing_is_requested_once_a_later_operator_was_seen() {
+    let fenced = |line: &str| match line {
         "HOLDFAST FENCE 7" => "-FENCED a higher token 8 was seen\r\n".to_owned(),
-        _ => good(words),
+        _ => good(line),
     };
     let (at, heard) = node(fenced).await;
-    let order = command("CLUSTER BUMPEPOCH");
-    let error = links().order(&at, "s", 7, NODE, &order).await.unwrap_err();
+    let request = command("CLUSTER BUMPEPOCH");
+    let error = links().order(&at, "s", 7, NODE, &request).await.unwrap_err();
     assert!(matches!(error, LinkError::Fenced { .. }), "{error}");
     assert!(!heard.lock().unwrap().contains(&"CLUSTER BUMPEPOCH".to_owned()));
 }
 
 #[tokio::test]
 async fn a_connection_is_kept_and_made_again_when_it_broke() {
-    let (at, heard) = node(|words| match words {
+    let (at, heard) = node(|args| match args {
         "QUIT" => "close".to_owned(),
-        _ => good(words),
+        _ => good(args),
     })
     .await;
     let links = links();
@@ -145,9 +145,9 @@ async fn a_connection_is_kept_and_made_again_when_it_broke() {
 
 #[tokio::test]
 async fn a_node_that_never_answers_costs_its_second_and_no_more() {
-    let (at, _) = node(|words| match words {
+    let (at, _) = node(|args| match args {
         "PING" => "silence".to_owned(),
-        _ => good(words),
+        _ => good(args),
     })
     .await;
     let links = links();
@@ -158,10 +158,10 @@ async fn a_node_that_never_answers_costs_its_second_and_no_more() {
 }
 
 #[tokio::test]
-async fn the_node_s_own_words_reach_the_error_and_the_password_does_not() {
-    let (at, _) = node(|words| match words {
+async fn the_node_s_own_message_reaches_the_error_and_the_password_does_not() {
+    let (at, _) = node(|args| match args {
         "CLUSTER FORGET x" => "-ERR Unknown node x\r\n".to_owned(),
-        _ => good(words),
+        _ => good(args),
     })
     .await;
     let links = links();
@@ -172,9 +172,9 @@ async fn the_node_s_own_words_reach_the_error_and_the_password_does_not() {
 
 #[tokio::test]
 async fn a_connection_that_breaks_while_nobody_asks_wakes_its_cluster() {
-    let (at, _) = node(|words| match words {
+    let (at, _) = node(|args| match args {
         "HANGUP" => "later".to_owned(),
-        _ => good(words),
+        _ => good(args),
     })
     .await;
     let (broken, mut news) = tokio::sync::mpsc::unbounded_channel();

@@ -45,17 +45,19 @@ pub(super) fn check_mounts(
             let why = format!("spec.podTemplate.volumes has no volume named {:?}", mount.name);
             faults.add(format!("{path}.name"), why);
         }
-        let place = Path::new(&mount.mount_path);
-        let overlaps = |own: &&&str| place.starts_with(own) || Path::new(own).starts_with(place);
-        let why = if !place.has_root() || place.components().any(|c| c == Component::ParentDir) {
-            "must be an absolute path without '..'".to_owned()
-        } else if let Some(own) = reserved.iter().find(overlaps) {
-            format!("overlaps {own}, which the operator uses; choose another path")
-        } else if mounts.iter().take(at).any(|other| Path::new(&other.mount_path) == place) {
-            "is already used by another mount".to_owned()
-        } else {
-            continue;
-        };
+        let location = Path::new(&mount.mount_path);
+        let overlaps =
+            |own: &&&str| location.starts_with(own) || Path::new(own).starts_with(location);
+        let why =
+            if !location.has_root() || location.components().any(|c| c == Component::ParentDir) {
+                "must be an absolute path without '..'".to_owned()
+            } else if let Some(own) = reserved.iter().find(overlaps) {
+                format!("overlaps {own}, which the operator uses; choose another path")
+            } else if mounts.iter().take(at).any(|other| Path::new(&other.mount_path) == location) {
+                "is already used by another mount".to_owned()
+            } else {
+                continue;
+            };
         faults.add(format!("{path}.mountPath"), why);
     }
 }

@@ -49,9 +49,9 @@ fn ratio(server: &Server, client: &mut Client) -> Result<f64, Failure> {
 }
 
 fn defragment(client: &mut Client) -> Result<Option<Duration>, Failure> {
-    let order =
+    let command =
         "CONFIG SET active-defrag-cycle-min 25 active-defrag-ignore-bytes 10mb activedefrag yes";
-    if client.ask(&order.split(' ').collect::<Vec<_>>())? != b"+OK\r\n" {
+    if client.ask(&command.split(' ').collect::<Vec<_>>())? != b"+OK\r\n" {
         return Ok(None);
     }
     let (began, mut ran) = (Instant::now(), Instant::now());

@@ -64,9 +64,9 @@ impl Client {
     }
 
     /// Says one command: its reply.
-    pub fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Vec<u8>, Failure> {
+    pub fn ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Vec<u8>, Failure> {
         self.settle()?;
-        self.socket.write_all(&request::encode(words))?;
+        self.socket.write_all(&request::encode(args))?;
         Ok(self.reply()?)
     }
 
@@ -85,8 +85,8 @@ impl Client {
     }
 
     /// Says one command among many; a refusal shows up at the latest in [`Client::settle`].
-    pub fn say<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<(), Failure> {
-        request::encode_into(&mut self.unsent, words);
+    pub fn say<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<(), Failure> {
+        request::encode_into(&mut self.unsent, args);
         self.waiting += 1;
         if self.waiting >= BATCH { self.settle() } else { Ok(()) }
     }
@@ -140,7 +140,7 @@ impl Client {
     }
 
     /// Whether a section of `INFO` has this text.
-    pub fn tells(&mut self, section: &str, text: &str) -> Result<bool, Failure> {
+    pub fn reports(&mut self, section: &str, text: &str) -> Result<bool, Failure> {
         Ok(String::from_utf8_lossy(&self.ask(&["INFO", section])?).contains(text))
     }
 

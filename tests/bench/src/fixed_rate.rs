@@ -45,10 +45,10 @@ pub fn run(
     let mut events = Events::with_capacity(1024);
     let mut random = Random(shape.seed.wrapping_mul(0x1234_5678_9ABC_DEF1) + 1);
     let mut all = Vec::new();
-    for place in 0..shape.connections {
+    for index in 0..shape.connections {
         let mut connection = Connection::new(server.port())?;
         let interest = Interest::READABLE | Interest::WRITABLE;
-        poll.registry().register(&mut connection.socket, Token(place), interest)?;
+        poll.registry().register(&mut connection.socket, Token(index), interest)?;
         all.push((connection, VecDeque::new()));
     }
     let mut scratch = vec![0; 64 * 1024];
@@ -63,8 +63,8 @@ pub fn run(
             return Err(format!("the server cannot bear {per_second} requests a second").into());
         }
         while sent < total && due(sent) <= began.elapsed() {
-            let place = sent as usize % all.len();
-            if let Some((connection, waiting)) = all.get_mut(place) {
+            let index = sent as usize % all.len();
+            if let Some((connection, waiting)) = all.get_mut(index) {
                 connection.add(workload, keys, &mut random)?;
                 waiting.push_back(sent);
             }

@@ -192,10 +192,10 @@ pub fn run_until(
     let mut events = Events::with_capacity(1024);
     let mut random = Random(shape.seed.wrapping_mul(0x1234_5678_9ABC_DEF1) + 1);
     let mut connections = Vec::new();
-    for place in 0..shape.connections {
+    for index in 0..shape.connections {
         let mut connection = Connection::new(server.port())?;
         let interest = Interest::READABLE | Interest::WRITABLE;
-        poll.registry().register(&mut connection.socket, Token(place), interest)?;
+        poll.registry().register(&mut connection.socket, Token(index), interest)?;
         connection.begin(workload, keys, &mut random)?;
         connections.push(connection);
     }

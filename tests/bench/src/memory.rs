@@ -93,33 +93,33 @@ fn fill(client: &mut Client, key: &[u8], content: &Content) -> Result<(), Failur
             }
         }
         Content::Fields(count) => {
-            let mut words = vec![b"HSET".to_vec(), key.to_vec()];
+            let mut args = vec![b"HSET".to_vec(), key.to_vec()];
             for n in 0..*count {
-                words.push(format!("field:{n:010}").into_bytes());
-                words.push(format!("value:{n:010}").into_bytes());
+                args.push(format!("field:{n:010}").into_bytes());
+                args.push(format!("value:{n:010}").into_bytes());
             }
-            client.say(&words)
+            client.say(&args)
         }
         Content::Members(count) => {
-            let mut words = vec![b"ZADD".to_vec(), key.to_vec()];
+            let mut args = vec![b"ZADD".to_vec(), key.to_vec()];
             for n in 0..*count {
-                words.push(n.to_string().into_bytes());
-                words.push(format!("member:{n:09}").into_bytes());
+                args.push(n.to_string().into_bytes());
+                args.push(format!("member:{n:09}").into_bytes());
             }
-            client.say(&words)
+            client.say(&args)
         }
         Content::Names(command, count) => {
             let mut random = Random(key.iter().fold(0, |sum, byte| sum * 31 + u64::from(*byte)));
-            let mut words = vec![command.as_bytes().to_vec(), key.to_vec()];
+            let mut args = vec![command.as_bytes().to_vec(), key.to_vec()];
             for _ in 0..*count {
                 let name = format!("{:016x}", random.below(usize::MAX)).into_bytes();
                 match *command {
-                    "HSET" => words.extend([name.clone(), name]),
-                    "ZADD" => words.extend([random.below(10_000).to_string().into_bytes(), name]),
-                    _ => words.push(name),
+                    "HSET" => args.extend([name.clone(), name]),
+                    "ZADD" => args.extend([random.below(10_000).to_string().into_bytes(), name]),
+                    _ => args.push(name),
                 }
             }
-            client.say(&words)
+            client.say(&args)
         }
     }
 }

@@ -10,7 +10,7 @@ use holdfast_wire::resp::request::encode_into;
 use crate::Failure;
 use crate::cgroup::Confined;
 use crate::client::Client;
-use crate::persistence::{KEY_BYTES, LOOK_EVERY, TIMEOUT, value};
+use crate::persistence::{KEY_BYTES, POLL_INTERVAL, TIMEOUT, value};
 use crate::servers::{Program, SLOTS_END, Server};
 use crate::workloads::{Keys, Random};
 
@@ -34,10 +34,10 @@ pub fn measure(program: &Program, bytes: f64) -> Result<(), Failure> {
         println!("the kernel allows it {} MB", group.limit(LIMIT_TIMES)? / 1_000_000);
     }
     let (rest_bytes, began) = (source.rss_bytes()?, Instant::now());
-    order(&mut replica.client()?, &format!("CLUSTER REPLICATE {}", id(&source)?))?;
+    run_command(&mut replica.client()?, &format!("CLUSTER REPLICATE {}", id(&source)?))?;
     let (last, to) = (SLOTS_END / 2, id(&target)?);
-    order(&mut client, &format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 {last} NODE {to}"))?;
-    order(&mut client, "BGSAVE")?;
+    run_command(&mut client, &format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 {last} NODE {to}"))?;
+    run_command(&mut client, "BGSAVE")?;
     let mut load = BufReader::new(TcpStream::connect(("127.0.0.1", source.port()))?);
     let (mut peak_bytes, mut writes) = (rest_bytes, 0);
     while !is_done(&mut client)? {
@@ -62,27 +62,31 @@ pub fn measure(program: &Program, bytes: f64) -> Result<(), Failure> {
 fn join(program: &Program, ports: u16, member: &mut Client) -> Result<Server, Failure> {
     let options = ["--cluster-enabled", "yes", "--cluster-require-full-coverage", "no"];
     let server = Program { cluster: false, ..program.beside(ports) }.start_with(&options)?;
-    order(member, &format!("CLUSTER MEET 127.0.0.1 {}", server.port()))?;
+    run_command(member, &format!("CLUSTER MEET 127.0.0.1 {}", server.port()))?;
     Ok(server)
 }
 
-fn order(client: &mut Client, words: &str) -> Result<String, Failure> {
-    let reply = String::from_utf8(client.ask(&words.split(' ').collect::<Vec<_>>())?)?;
-    if reply.starts_with('-') { Err(format!("{words}: {reply}").into()) } else { Ok(reply) }
+fn run_command(client: &mut Client, line: &str) -> Result<String, Failure> {
+    let reply = String::from_utf8(client.ask(&line.split(' ').collect::<Vec<_>>())?)?;
+    if reply.starts_with('-') { Err(format!("{line}: {reply}").into()) } else { Ok(reply) }
 }
 
 fn id(server: &Server) -> Result<String, Failure> {
-    Ok(order(&mut server.client()?, "CLUSTER MYID")?.lines().nth(1).unwrap_or_default().to_owned())
+    Ok(run_command(&mut server.client()?, "CLUSTER MYID")?
+        .lines()
+        .nth(1)
+        .unwrap_or_default()
+        .to_owned())
 }
 
 fn is_done(client: &mut Client) -> Result<bool, Failure> {
-    let job = order(client, "CLUSTER GETSLOTMIGRATIONS")?;
-    if job.contains("failed") || !client.tells("persistence", "rdb_last_bgsave_status:ok")? {
+    let job = run_command(client, "CLUSTER GETSLOTMIGRATIONS")?;
+    if job.contains("failed") || !client.reports("persistence", "rdb_last_bgsave_status:ok")? {
         return Err(format!("the save or the migration failed: {job}").into());
     }
     Ok(job.contains("success")
         && client.info("persistence", "rdb_bgsave_in_progress")? == 0
-        && client.tells("replication", "state=online")?)
+        && client.reports("replication", "state=online")?)
 }
 
 /// Tells how many writes were taken: those for slots that have left are not.
@@ -92,7 +96,7 @@ fn write_a_while(
     random: &mut Random,
 ) -> Result<usize, Failure> {
     let (began, mut taken, mut requests) = (Instant::now(), 0, Vec::new());
-    while began.elapsed() < LOOK_EVERY {
+    while began.elapsed() < POLL_INTERVAL {
         requests.clear();
         for _ in 0..PIPELINE {
             encode_into(&mut requests, &[b"SET", keys.any(random), value(random)]);

@@ -29,7 +29,7 @@ pub const KEY_BYTES: usize = 1120;
 /// A replica that lacks less has caught up.
 const NEAR_BYTES: u64 = 8 << 20;
 const BEFORE: Duration = Duration::from_secs(3);
-pub const LOOK_EVERY: Duration = Duration::from_millis(50);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Records with names that repeat and contents that do not: compression saves about half.
@@ -166,7 +166,7 @@ impl Bench<'_> {
             .under_load(&|| self.server.client()?.ask(&["BGSAVE"]).map(drop), &|client| {
                 Ok(client.info("persistence", "rdb_bgsave_in_progress")? == 0)
             })?;
-        let is_saved = self.server.client()?.tells("persistence", "rdb_last_bgsave_status:ok")?;
+        let is_saved = self.server.client()?.reports("persistence", "rdb_last_bgsave_status:ok")?;
         if is_saved { Ok(row) } else { Err("the save failed".into()) }
     }
 
@@ -176,11 +176,11 @@ impl Bench<'_> {
         let sink = TcpStream::connect(("127.0.0.1", self.server.port()))?;
         let mut reader = BufReader::with_capacity(1 << 20, sink.try_clone()?);
         std::thread::spawn(move || std::io::copy(&mut reader, &mut std::io::sink()));
-        let say = |words: &[u8]| Ok((&sink).write_all(words)?);
+        let say = |args: &[u8]| Ok((&sink).write_all(args)?);
         say(b"REPLCONF capa eof\r\n")?;
         let row = self.under_load(&|| say(b"PSYNC ? -1\r\n"), &|client| {
             say(b"REPLCONF ACK 0\r\n")?;
-            Ok(client.tells("replication", "state=online")?
+            Ok(client.reports("replication", "state=online")?
                 && client.info("memory", "mem_clients_slaves")? < NEAR_BYTES)
         });
         sink.shutdown(Shutdown::Both)?;
@@ -190,13 +190,13 @@ impl Bench<'_> {
     /// A real replica on the same processors, until it has caught up, with one full sync.
     fn sync(&self) -> Result<Row, Failure> {
         let replica = self.program.beside(4).start_with(&["--repl-diskless-load", "swapdb"])?;
-        let order = ["REPLICAOF", "127.0.0.1", &self.server.port().to_string()];
-        self.under_load(&|| replica.client()?.ask(&order).map(drop), &|client| {
+        let command = ["REPLICAOF", "127.0.0.1", &self.server.port().to_string()];
+        self.under_load(&|| replica.client()?.ask(&command).map(drop), &|client| {
             if client.info("stats", "sync_full")? > 1 {
                 return Err("the full sync began anew".into());
             }
             let offset = |client: &mut Client| client.info("replication", "master_repl_offset");
-            Ok(client.tells("replication", "state=online")?
+            Ok(client.reports("replication", "state=online")?
                 && offset(client)? < offset(&mut replica.client()?)? + NEAR_BYTES)
         })
     }
@@ -255,7 +255,7 @@ impl Bench<'_> {
                     client.info("persistence", "current_cow_size")?
                 };
                 peak_bytes = peak_bytes.max(self.server.rss_bytes()? + copied);
-                std::thread::sleep(LOOK_EVERY);
+                std::thread::sleep(POLL_INTERVAL);
             }
             Ok(peak_bytes)
         };
@@ -265,7 +265,7 @@ impl Bench<'_> {
                 scope.spawn(|| probe(&self.server, &self.keys, &is_over)),
                 scope.spawn(|| probe(&self.control, &self.keys, &is_over)),
             ];
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
             let peak_bytes = watch();
             is_over.store(true, Relaxed);
             (peak_bytes, threads.map(|one| one.join().unwrap_or(Err("a client ended".into()))))

@@ -25,8 +25,8 @@ pub fn median<R>(runs: &[R], of: fn(&R) -> f64) -> Option<f64> {
     all.get(all.len() / 2).copied()
 }
 
-fn shown(figure: Option<f64>, places: usize) -> String {
-    figure.map_or_else(|| "missing".to_owned(), |figure| format!("{figure:.places$}"))
+fn shown(figure: Option<f64>, decimals: usize) -> String {
+    figure.map_or_else(|| "missing".to_owned(), |figure| format!("{figure:.decimals$}"))
 }
 
 fn ratio(over: Option<f64>, under: Option<f64>) -> Option<f64> {
@@ -46,8 +46,8 @@ impl Report {
         let (rate, cpu) = (both(|run| run.per_second), both(|run| run.cpu_us));
         let times = [both(|run| run.p50_us), both(|run| run.p99_us), both(|run| run.p999_us)];
         let cpu_ratio = ratio(cpu[1], cpu[0]);
-        let pair = |pair: [Option<f64>; 2], places| {
-            format!("{} / {}", shown(pair[0], places), shown(pair[1], places))
+        let pair = |pair: [Option<f64>; 2], decimals| {
+            format!("{} / {}", shown(pair[0], decimals), shown(pair[1], decimals))
         };
         println!(
             "{name:<18} {:>19} {:>15} {:>6} {:>17} {:>17} {:>17}",
@@ -87,7 +87,7 @@ impl Report {
                 "bytes per key", "used_memory", "ratio", "resident"
             );
         }
-        let of = |place: usize, of: fn(&Bytes) -> f64| both.get(place)?.as_ref().map(of);
+        let of = |decimal: usize, of: fn(&Bytes) -> f64| both.get(decimal)?.as_ref().map(of);
         let used = [of(0, |bytes| bytes.used), of(1, |bytes| bytes.used)];
         let resident = [of(0, |bytes| bytes.resident), of(1, |bytes| bytes.resident)];
         let pair =

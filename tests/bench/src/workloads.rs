@@ -167,9 +167,9 @@ fn xadd(out: &mut Vec<u8>, keys: &Keys, random: &mut Random, workload: &Workload
 }
 
 fn mget(out: &mut Vec<u8>, keys: &Keys, random: &mut Random, _: &Workload) {
-    let mut words = vec![b"MGET".to_vec()];
-    words.extend(siblings(few(keys, random)));
-    encode_into(out, &words);
+    let mut args = vec![b"MGET".to_vec()];
+    args.extend(siblings(few(keys, random)));
+    encode_into(out, &args);
 }
 
 fn eval(out: &mut Vec<u8>, keys: &Keys, random: &mut Random, _: &Workload) {

@@ -23,9 +23,9 @@ pub struct Api {
 
 /// Spawns a program that is terminated when the [`Child`] is dropped or this process exits for any
 /// reason. Both close its standard input.
-pub fn tethered(words: &[&str]) -> Child {
+pub fn tethered(args: &[&str]) -> Child {
     let mut shell = command("sh");
-    shell.args(["-c", r#""$@" & exec >&-; read -r _; kill $!"#, "sh"]).args(words);
+    shell.args(["-c", r#""$@" & exec >&-; read -r _; kill $!"#, "sh"]).args(args);
     shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap()
 }
 

@@ -62,11 +62,11 @@ pub(crate) fn assert_none(world: &World) {
     } else {
         sources.push([OPERATORS, &world.namespace].into_iter().flat_map(served_logs).collect());
     }
-    for places in sources {
-        assert!(!places.is_empty(), "logs, metrics or processes are out of reach");
-        for (place, text) in places {
+    for locations in sources {
+        assert!(!locations.is_empty(), "logs, metrics or processes are out of reach");
+        for (location, text) in locations {
             let shows = PASSWORDS.lock().unwrap().iter().any(|password| text.contains(password));
-            assert!(!shows, "a password shows in {place}");
+            assert!(!shows, "a password shows in {location}");
         }
     }
 }
@@ -101,8 +101,8 @@ fn metrics(namespace: &str, port: u16) -> Vec<(String, String)> {
 fn processes() -> Vec<(String, String)> {
     let ours = glob::glob("/proc/[0-9]*").unwrap().flatten().filter_map(|process| {
         let read = |file| std::fs::read(process.join(file)).ok().map(|bytes| text(&bytes));
-        let words = read("cmdline").filter(|words| words.starts_with("/holdfast"))?;
-        Some((process.display().to_string(), words + &read("environ")?))
+        let args = read("cmdline").filter(|args| args.starts_with("/holdfast"))?;
+        Some((process.display().to_string(), args + &read("environ")?))
     });
     ours.collect()
 }

@@ -47,10 +47,10 @@ struct Writer {
 }
 
 impl Writer {
-    fn note_unanswered(&mut self, error: &redis::RedisError, word: &str) {
+    fn note_unanswered(&mut self, error: &redis::RedisError, token: &str) {
         self.unknown += 1;
         if !error.is_timeout() {
-            *self.refused.entry(word.to_owned()).or_insert(0) += 1;
+            *self.refused.entry(token.to_owned()).or_insert(0) += 1;
         }
     }
 }
@@ -172,8 +172,8 @@ impl Outcome {
     fn add(&mut self, writer: &Writer, stored: &[String], broken: &[(Instant, Instant)]) {
         self.acknowledged += writer.acknowledged.len() as u64;
         self.unknown += writer.unknown;
-        for (word, count) in &writer.refused {
-            *self.refused.entry(word.clone()).or_insert(0) += count;
+        for (token, count) in &writer.refused {
+            *self.refused.entry(token.clone()).or_insert(0) += count;
         }
         self.longest_gaps.push(writer.longest_gap);
         let mut seen = std::collections::BTreeSet::new();
@@ -198,7 +198,7 @@ impl Outcome {
     /// is attributed to the host, and shows as a gap.
     pub fn assert_unharmed(&self) {
         self.assert_kept();
-        assert!(self.refused.keys().all(|word| word == "MOVED"), "{self}");
+        assert!(self.refused.keys().all(|token| token == "MOVED"), "{self}");
     }
 
     /// The longest gap of any writer.

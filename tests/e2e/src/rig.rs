@@ -28,8 +28,8 @@ pub fn fault_tool(name: &str) -> String {
 }
 
 /// Runs a fault tool, such as `crash` or `restart`, on a Kubernetes node.
-pub fn do_to_machine(tool: &str, machine: &str) {
-    run(&fault_tool(tool), &["node", machine], None);
+pub fn do_to_machine(tool: &str, kube_node: &str) {
+    run(&fault_tool(tool), &["node", kube_node], None);
 }
 
 /// The files below `/var` that match `pattern`, on all Kubernetes nodes.

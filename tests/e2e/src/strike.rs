@@ -22,12 +22,14 @@ pub fn strike(world: &World, round: u32, harm: impl Fn(&Pod), repair: impl Fn(&P
     let (victim, began) = (world.wait("a primary", PATIENCE, leader), Instant::now());
     harm(&victim);
     world.wait("another pod leads", PATIENCE, || leader().filter(|pod| pod.name != victim.name));
-    let led_at = Instant::now();
-    world.wait("every writer writes", PATIENCE, || load.has_written_since(led_at).then_some(()));
+    let promoted_at = Instant::now();
+    world.wait("every writer writes", PATIENCE, || {
+        load.has_written_since(promoted_at).then_some(())
+    });
     load.stop();
     repair(&victim);
     world.wait_whole("cache", &password);
-    let outcome = load.finish(world, "cache", &[(began, led_at)]);
+    let outcome = load.finish(world, "cache", &[(began, promoted_at)]);
     assert_eq!((outcome.lost_older_than(WINDOW), outcome.doubled), (0, 0), "{outcome}");
     outcome
 }

@@ -163,8 +163,8 @@ impl World {
         let object = self.object(name).unwrap_or_default();
         let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
         conditions.find(|found| found["type"] == kind).map_or(String::new(), |found| {
-            let word = |field: &str| found[field].as_str().unwrap_or_default();
-            format!("{} {}: {}", word("status"), word("reason"), word("message"))
+            let token = |field: &str| found[field].as_str().unwrap_or_default();
+            format!("{} {}: {}", token("status"), token("reason"), token("message"))
         })
     }
 
@@ -335,20 +335,20 @@ pub fn required_program(variable: &str, default: &str, probe: &[&str], what: &st
 }
 
 fn pod(item: &Value) -> Pod {
-    let word = |path: &str| item.pointer(path).and_then(Value::as_str).unwrap_or("").to_owned();
+    let token = |path: &str| item.pointer(path).and_then(Value::as_str).unwrap_or("").to_owned();
     let conditions = item.pointer("/status/conditions").and_then(Value::as_array);
     let ready = conditions.into_iter().flatten().any(|condition| {
         condition.get("type").and_then(Value::as_str) == Some("Ready")
             && condition.get("status").and_then(Value::as_str) == Some("True")
     });
     Pod {
-        name: word("/metadata/name"),
-        ip: word("/status/podIP"),
-        shard: word("/metadata/labels/holdfast.dev~1shard").parse().unwrap_or(0),
-        uid: word("/metadata/uid"),
+        name: token("/metadata/name"),
+        ip: token("/status/podIP"),
+        shard: token("/metadata/labels/holdfast.dev~1shard").parse().unwrap_or(0),
+        uid: token("/metadata/uid"),
         runs: item.pointer("/status/containerStatuses/0/state/running").is_some(),
         ready: ready && item["metadata"]["deletionTimestamp"].is_null(),
-        machine: word("/spec/nodeName"),
+        machine: token("/spec/nodeName"),
     }
 }
 

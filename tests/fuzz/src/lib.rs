@@ -4,7 +4,7 @@
 //! the real core and its event loop; what is missing are the other threads (disk, bus) and the
 //! network: connections are pairs of local sockets. Not known here: what is sent.
 
-pub mod words;
+pub mod arguments;
 
 use std::alloc::System;
 use std::io::{ErrorKind, Read, Write};

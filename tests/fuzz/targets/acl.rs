@@ -14,11 +14,11 @@ fn made_of(rules: &[Vec<u8>]) -> User {
 }
 
 fuzz_target!(|text: &[u8]| {
-    let words: Vec<&[u8]> = text.split(|byte| *byte == b' ' || *byte == b'\n').collect();
-    let Ok(rules) = joined_selectors(&words) else { return };
+    let argv: Vec<&[u8]> = text.split(|byte| *byte == b' ' || *byte == b'\n').collect();
+    let Ok(rules) = joined_selectors(&argv) else { return };
     let user = made_of(&rules);
     for request in [&["get", "k"][..], &["config", "get", "x"], &["mset", "a", "1", "b", "2"]] {
-        let args: Vec<&[u8]> = request.iter().map(|word| word.as_bytes()).collect();
+        let args: Vec<&[u8]> = request.iter().map(|arg| arg.as_bytes()).collect();
         let command = table::find(args[0]).expect("it exists");
         let _ = user.check(command, &args);
     }

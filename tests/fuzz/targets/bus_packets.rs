@@ -125,9 +125,9 @@ fn with_cluster_id(said: &Said) -> Vec<u8> {
     if let Body::Ping(beat) | Body::Pong(beat) | Body::Meet(beat) = &mut packet.body {
         let bit = |n: u8| said.counts.1 >> n & 1 == 1;
         let cluster = if bit(0) { Some(ClusterId::default()) } else { CLUSTER.parse().ok() };
-        let (lame, take_over, leases) = (bit(1), bit(2), !bit(3));
+        let (lost_data, take_over, leases) = (bit(1), bit(2), !bit(3));
         beat.extensions.holdfast =
-            Some(Holdfast { cluster, lame, take_over, leases, ..Holdfast::default() });
+            Some(Holdfast { cluster, lame: lost_data, take_over, leases, ..Holdfast::default() });
         let three =
             |first: u8| arbiters([0, 1, 2].map(|n| id(first % 8 + n))).filter(|_| first < 192);
         let mut voters = Voters::default();
@@ -168,9 +168,9 @@ fn frame(said: &Said) -> Vec<u8> {
     put(2253, &[said.message_flags]);
     let mut body = said.body.clone();
     if let Some((at, n)) = said.id_at
-        && let Some(place) = body.get_mut(usize::from(at)..usize::from(at) + 40)
+        && let Some(cell) = body.get_mut(usize::from(at)..usize::from(at) + 40)
     {
-        place.copy_from_slice(id(n));
+        cell.copy_from_slice(id(n));
     }
     frame.extend(body);
     let length = frame.len() as u32;
@@ -191,17 +191,17 @@ impl World {
         let node = Node::new(config, Some(NODES_CONF), [7; 32]).expect("a sound file");
         let mut world =
             Self { node, now: Millis(1_700_000_000_000), links: Vec::new(), text: String::new() };
-        world.tell(Event::Tick);
+        world.notify(Event::Tick);
         for number in 0..5 {
             let link = LinkId::inbound(number);
             let [peer_ip, local_ip] = [number as u8 + 1, 1].map(|n| [10, 0, 0, n].into());
-            world.tell(Event::Accepted { link, peer_ip, local_ip });
+            world.notify(Event::Accepted { link, peer_ip, local_ip });
             world.links.push(link);
         }
         world
     }
 
-    fn tell(&mut self, event: Event) {
+    fn notify(&mut self, event: Event) {
         let mut events = vec![event];
         while let Some(event) = events.pop() {
             let ready = self.node.handle(self.now, event);
@@ -238,14 +238,14 @@ fuzz_target!(|packets: Vec<Said>| {
     let cluster_id = CLUSTER.parse().ok().filter(|_| has_id);
     let config = Config { cluster_id, arbiter: packets.len() % 5 == 4, ..Config::default() };
     let mut world = World::new(config.clone());
-    world.tell(Event::Booted { has_data_mark: false, keys: 0 });
+    world.notify(Event::Booted { has_data_mark: false, keys: 0 });
     for said in packets.iter().take(24) {
         let link = world.links[usize::from(said.link) % world.links.len()];
         world.now = world.now.plus(u64::from(said.after_ms));
-        world.tell(Event::Packet { link, frame: any_frame(said, world.now) });
+        world.notify(Event::Packet { link, frame: any_frame(said, world.now) });
     }
     world.now = world.now.plus(60_000);
-    world.tell(Event::Tick);
+    world.notify(Event::Tick);
     let again = Node::new(config, Some(&world.text), [8; 32]);
     assert_eq!(again.expect("it starts again").id(), world.node.id());
 });

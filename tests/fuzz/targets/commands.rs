@@ -3,7 +3,7 @@
 #![no_main]
 
 use arbitrary::Unstructured;
-use holdfast_fuzz::{Node, kill_scripts_by, words};
+use holdfast_fuzz::{Node, kill_scripts_by, arguments};
 use holdfast_wire::resp::{Value, request, value};
 use libfuzzer_sys::fuzz_target;
 
@@ -62,11 +62,11 @@ fuzz_target!(|data: &[u8]| {
         node.talk(&mut client, b"HELLO 3\r\n");
     }
     let (mut u, mut last) = (Unstructured::new(rest), Vec::new());
-    for _ in 0..words::REQUESTS_MAX {
-        let Ok(words) = words::request(&mut u, &last) else { break };
+    for _ in 0..arguments::REQUESTS_MAX {
+        let Ok(args) = arguments::request(&mut u, &last) else { break };
         let from_other = u.ratio(1, 8).unwrap_or(false);
         let client = if from_other { &mut other } else { &mut client };
-        last = check(&node.talk(client, &request::encode(&words)));
+        last = check(&node.talk(client, &request::encode(&args)));
         if u.is_empty() {
             break;
         }

@@ -7,11 +7,11 @@ use std::fmt::Write as _;
 use holdfast_wire::resp::request::{Limits, Parser, Step, split_words};
 use libfuzzer_sys::fuzz_target;
 
-fn quoted(words: &[Vec<u8>]) -> String {
+fn quoted(args: &[Vec<u8>]) -> String {
     let mut line = String::new();
-    for word in words {
+    for arg in args {
         line.push('"');
-        for byte in word {
+        for byte in arg {
             write!(line, "\\x{byte:02x}").expect("a string takes everything");
         }
         line.push_str("\" ");
@@ -20,15 +20,15 @@ fn quoted(words: &[Vec<u8>]) -> String {
 }
 
 fuzz_target!(|line: &[u8]| {
-    if let Some(words) = split_words(line) {
-        assert_eq!(split_words(quoted(&words).as_bytes()), Some(words));
+    if let Some(args) = split_words(line) {
+        assert_eq!(split_words(quoted(&args).as_bytes()), Some(args));
     }
     if !line.starts_with(b"*") {
         let mut parser = Parser::new();
         let step = parser.next(line, 0, &Limits::authenticated(1 << 20));
-        if let Ok(Step::Inline { words, end }) = step {
+        if let Ok(Step::Inline { words: args, end }) = step {
             assert!(end <= line.len());
-            assert!(words.iter().map(Vec::len).sum::<usize>() <= end);
+            assert!(args.iter().map(Vec::len).sum::<usize>() <= end);
         }
     }
 });

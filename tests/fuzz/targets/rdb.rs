@@ -5,10 +5,10 @@ use holdfast_store::rdb::{Item, Reader, dump_payload, restore_payload};
 use holdfast_store::{HashSeed, Limits, Value};
 use libfuzzer_sys::fuzz_target;
 
-fn read(bytes: &[u8], piece_bytes: usize, limits: Limits) -> (Vec<Item>, bool) {
+fn read(bytes: &[u8], chunk_bytes: usize, limits: Limits) -> (Vec<Item>, bool) {
     let (mut reader, mut items) = (Reader::new(limits), Vec::new());
-    for piece in bytes.chunks(piece_bytes) {
-        reader.feed(piece);
+    for chunk in bytes.chunks(chunk_bytes) {
+        reader.feed(chunk);
         loop {
             match reader.next_item() {
                 Ok(Some(item)) => items.push(item),

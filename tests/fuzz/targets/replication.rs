@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use arbitrary::Unstructured;
-use holdfast_fuzz::{Node, words};
+use holdfast_fuzz::{Node, arguments};
 use holdfast_wire::resp::request::encode;
 use libfuzzer_sys::fuzz_target;
 
@@ -20,7 +20,7 @@ const NOT_HERE: &str = "replicaof slaveof migrate shutdown failover save bgrewri
 
 fn is_harmless(bytes: &[u8]) -> bool {
     let text = String::from_utf8_lossy(bytes).to_ascii_lowercase();
-    !NOT_HERE.split(' ').any(|word| text.contains(word))
+    !NOT_HERE.split(' ').any(|arg| text.contains(arg))
 }
 
 fuzz_target!(|data: &[u8]| {
@@ -30,8 +30,8 @@ fuzz_target!(|data: &[u8]| {
         said = b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+CONTINUE\r\n".to_vec();
         let mut u = Unstructured::new(rest);
         while !u.is_empty() && said.len() < 32 << 10 {
-            let Ok(words) = words::request(&mut u, b"") else { break };
-            said.extend(Some(encode(&words)).filter(|one| is_harmless(one)).unwrap_or_default());
+            let Ok(args) = arguments::request(&mut u, b"") else { break };
+            said.extend(Some(encode(&args)).filter(|one| is_harmless(one)).unwrap_or_default());
         }
     } else if !is_harmless(rest) {
         return;
@@ -45,8 +45,8 @@ fuzz_target!(|data: &[u8]| {
     link.set_nodelay(true).unwrap();
     link.set_nonblocking(true).unwrap();
     node.turn();
-    for piece in said.chunks(said.len() / 3 + usize::from(*kind) + 1) {
-        let _ = link.write(piece);
+    for chunk in said.chunks(said.len() / 3 + usize::from(*kind) + 1) {
+        let _ = link.write(chunk);
         node.turn();
     }
     drop(link);

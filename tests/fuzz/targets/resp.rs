@@ -10,10 +10,10 @@ type Requests = (Vec<Vec<Vec<u8>>>, Option<String>);
 
 /// Reads the bytes in pieces of the given lengths (over and over); gives the requests, and the
 /// error that ended them.
-fn read(bytes: &[u8], pieces: &[u8], limits: &Limits) -> Requests {
+fn read(bytes: &[u8], chunks: &[u8], limits: &Limits) -> Requests {
     let (mut parser, mut requests) = (Parser::new(), Vec::new());
     let (mut start, mut here) = (0, 0);
-    for piece in pieces.iter().cycle() {
+    for chunk in chunks.iter().cycle() {
         loop {
             match parser.next(&bytes[..here], start, limits) {
                 Ok(Step::Incomplete) => break,
@@ -22,8 +22,8 @@ fn read(bytes: &[u8], pieces: &[u8], limits: &Limits) -> Requests {
                     requests.push(args.collect());
                     start = end;
                 }
-                Ok(Step::Inline { words, end }) => {
-                    requests.push(words);
+                Ok(Step::Inline { words: argv, end }) => {
+                    requests.push(argv);
                     start = end;
                 }
                 Err(error) => return (requests, Some(error.to_string())),
@@ -32,18 +32,18 @@ fn read(bytes: &[u8], pieces: &[u8], limits: &Limits) -> Requests {
         if here == bytes.len() {
             break;
         }
-        here = bytes.len().min(here + usize::from(*piece).max(1));
+        here = bytes.len().min(here + usize::from(*chunk).max(1));
     }
     (requests, None)
 }
 
 fuzz_target!(|input: (Vec<u8>, bool, &[u8])| {
-    let (pieces, authenticated, bytes) = input;
+    let (chunks, authenticated, bytes) = input;
     let limits =
         if authenticated { Limits::authenticated(512 << 20) } else { Limits::UNAUTHENTICATED };
     let whole = read(bytes, &[255], &limits);
-    if !pieces.is_empty() {
-        assert_eq!(read(bytes, &pieces, &limits), whole);
+    if !chunks.is_empty() {
+        assert_eq!(read(bytes, &chunks, &limits), whole);
     }
     let _ = value::Parser::default().next(bytes);
 });

@@ -43,8 +43,9 @@ impl StandIns {
         let kubeconfig = serde_json::from_value(kubeconfig).unwrap();
         let options = KubeConfigOptions::default();
         let config = kube::Config::from_custom_kubeconfig(kubeconfig, &options).await.unwrap();
-        let door = http::Server { api: api.clone(), token: credentials.token, logs: "".into() };
-        tokio::spawn(http::serve(listener, credentials.tls, Arc::new(door)));
+        let client_listener =
+            http::Server { api: api.clone(), token: credentials.token, logs: "".into() };
+        tokio::spawn(http::serve(listener, credentials.tls, Arc::new(client_listener)));
         let last_ip = Ipv4Addr::new(127, 255, 0, 0).to_bits();
         Self { api, client: config.try_into().unwrap(), clusters: BTreeMap::new(), last_ip }
     }
@@ -126,16 +127,16 @@ async fn converse(mut socket: TcpStream, nodes: Nodes, own: usize) -> Option<()>
         for _ in 0..2 * count {
             request.push(lines.next_line().await.ok()??);
         }
-        let words: Vec<&str> = request.iter().skip(1).step_by(2).map(String::as_str).collect();
-        let reply = obey(&mut nodes.lock().unwrap(), own, &words);
+        let args: Vec<&str> = request.iter().skip(1).step_by(2).map(String::as_str).collect();
+        let reply = obey(&mut nodes.lock().unwrap(), own, &args);
         to.write_all(reply.as_bytes()).await.ok()?;
     }
 }
 
-fn obey(nodes: &mut [(usize, NodeState)], own: usize, words: &[&str]) -> String {
+fn obey(nodes: &mut [(usize, NodeState)], own: usize, args: &[&str]) -> String {
     let bulk = |text: &str| format!("${}\r\n{text}\r\n", text.len());
     let node = &mut nodes[own].1;
-    match *words {
+    match *args {
         ["AUTH", ..] | ["HOLDFAST", "FENCE", _] => {}
         ["HOLDFAST", "STATE"] => return bulk(&serde_json::to_string(&view(nodes, own)).unwrap()),
         ["CLUSTER", "MYID"] => return bulk(&node.node_id),

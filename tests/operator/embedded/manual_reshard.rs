@@ -72,14 +72,14 @@ impl Nodes {
     }
 
     fn run(&mut self, line: &str, tag: &str) {
-        let words: Vec<&str> = line.split(' ').collect();
-        let at: usize = words[0].parse().unwrap();
-        let other = &self.primaries[words.get(2).map_or(at, |word| word.parse().unwrap())];
+        let args: Vec<&str> = line.split(' ').collect();
+        let at: usize = args[0].parse().unwrap();
+        let other = &self.primaries[args.get(2).map_or(at, |arg| arg.parse().unwrap())];
         let (slot, keys) = (key_slot(tag.as_bytes()).0, keys(tag));
         let mut migrate = redis::cmd("MIGRATE");
         migrate.arg(&[&other.ip, "6379", "", "0", "60000", "AUTH", &self.password]);
         let (mut all, last) = (redis::pipe(), &keys[KEYS - 1]);
-        match words[1] {
+        match args[1] {
             "half" => all.add_command(migrate).arg("KEYS").arg(&keys[..KEYS / 2]),
             "all" => all.add_command(migrate).arg("KEYS").arg(&keys),
             "stale" => {
@@ -87,13 +87,13 @@ impl Nodes {
                 all.set(last, last)
             }
             "bumpepoch" => all.cmd("CLUSTER").arg("BUMPEPOCH"),
-            "addslots" | "delslots" => all.cmd("CLUSTER").arg(words[1]).arg(slot),
+            "addslots" | "delslots" => all.cmd("CLUSTER").arg(args[1]).arg(slot),
             "stable" => all.cmd("CLUSTER").arg("SETSLOT").arg(slot).arg("STABLE"),
             verb => all.cmd("CLUSTER").arg("SETSLOT").arg(slot).arg(verb).arg(&other.id),
         };
         let result = all.exec(&mut self.primaries[at].connection);
         // A heartbeat may give the slot back between DELSLOTS and ADDSLOTS.
-        if words[1] == "addslots" && result.is_err() {
+        if args[1] == "addslots" && result.is_err() {
             self.run(&format!("{at} delslots"), tag);
             return self.run(line, tag);
         }

@@ -16,23 +16,24 @@ use tokio::process::{Child, Command};
 
 use crate::fake_nodes::StandIns;
 use crate::{HOLDFAST, TIMEOUT, is_all_asked_for};
-use Step::{Acquire, Fence, Look, Order};
+use Step::{Acquire, Fence, Observe, Request};
 
 #[derive(Clone, Copy)]
 enum Step {
     Acquire,
     /// Asks the nodes for the highest token, and tries to raise its own above it.
-    Look,
+    Observe,
     Fence(usize),
-    Order(usize),
+    Request(usize),
 }
 
 const FORMER: [Step; 8] =
-    [Fence(0), Order(0), Fence(1), Order(1), Look, Fence(0), Order(0), Order(1)];
-const LATER: [Step; 8] = [Acquire, Look, Fence(0), Order(0), Look, Fence(1), Order(1), Order(0)];
+    [Fence(0), Request(0), Fence(1), Request(1), Observe, Fence(0), Request(0), Request(1)];
+const LATER: [Step; 8] =
+    [Acquire, Observe, Fence(0), Request(0), Observe, Fence(1), Request(1), Request(0)];
 
 /// Every command that the operator sends. `ID` stands for a node ID.
-const ORDERS: [&str; 16] = [
+const COMMANDS: [&str; 16] = [
     "CLUSTER MEET 127.0.0.1 1 2",
     "CLUSTER FORGET ID",
     "CLUSTER SET-CONFIG-EPOCH 1",
@@ -57,12 +58,12 @@ fn start_node(folder: &Path) -> (Child, [Connection; 2]) {
     std::fs::write(folder.join("password"), "secret").unwrap();
     let free = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let [port, bus, control] = free.map(|listener| listener.local_addr().unwrap().port());
-    let words = format!(
+    let args = format!(
         "node --bind 127.0.0.1 --port {port} --cluster-enabled yes --cluster-port {bus} \
          --control-port {control} --control-password-file password --loglevel nothing"
     );
     let mut command = Command::new(HOLDFAST);
-    command.args(words.split(' ')).current_dir(folder).stdout(Stdio::null()).kill_on_drop(true);
+    command.args(args.split(' ')).current_dir(folder).stdout(Stdio::null()).kill_on_drop(true);
     let (node, began) = (command.spawn().unwrap(), Instant::now());
     let client = redis::Client::open(format!("redis://holdfast:secret@127.0.0.1:{control}"));
     let client = client.unwrap();
@@ -73,13 +74,13 @@ fn start_node(folder: &Path) -> (Child, [Connection; 2]) {
     (node, [(); 2].map(|()| client.get_connection().unwrap()))
 }
 
-fn say(node: &mut Connection, words: &str) -> redis::RedisResult<String> {
-    let words = words.replace("ID", &"1".repeat(40));
-    redis::Cmd::new().arg(words.split(' ').collect::<Vec<_>>()).query(node)
+fn say(node: &mut Connection, line: &str) -> redis::RedisResult<String> {
+    let line = line.replace("ID", &"1".repeat(40));
+    redis::Cmd::new().arg(line.split(' ').collect::<Vec<_>>()).query(node)
 }
 
-fn is_fenced(node: &mut Connection, words: &str) -> bool {
-    say(node, words).is_err_and(|e| e.code().unwrap() == "FENCED")
+fn is_fenced(node: &mut Connection, line: &str) -> bool {
+    say(node, line).is_err_and(|e| e.code().unwrap() == "FENCED")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -96,14 +97,14 @@ async fn no_node_obeys_a_former_leader_once_it_has_heard_a_later_one() {
         retry_period: TIMEOUT,
     };
     let mut leaders: Vec<Leadership> = vec![acquire(&world.client, &settings).await];
-    let (mut orders, mut runs, mut refused) = (ORDERS.iter().cycle(), 0, 0);
+    let (mut commands, mut runs, mut refused) = (COMMANDS.iter().cycle(), 0, 0);
     let interleavings = (0..=u16::MAX).filter(|turns| turns.count_ones() == 8);
     for turns in interleavings.step_by(if is_all_asked_for() { 1 } else { 97 }) {
         let (mut steps, mut has_heard_later) = ([FORMER.iter(), LATER.iter()], [false; 2]);
         for who in (0..16).map(|turn| usize::from(turns >> turn & 1)) {
             match *steps[who].next().unwrap() {
                 Acquire => leaders.push(acquire(&world.client, &settings).await),
-                Look => {
+                Observe => {
                     let tokens = nodes.iter_mut().map(|(_, links)| {
                         let state = say(&mut links[who], "HOLDFAST STATE").unwrap();
                         serde_json::from_str::<NodeState>(&state).unwrap().fence_token
@@ -115,11 +116,11 @@ async fn no_node_obeys_a_former_leader_once_it_has_heard_a_later_one() {
                     let fence = format!("HOLDFAST FENCE {}", leaders[who].show_token());
                     has_heard_later[at] |= !is_fenced(&mut nodes[at].1[who], &fence) && who == 1;
                 }
-                Order(at) => {
-                    let (order, is_stale) =
-                        (orders.next().unwrap(), who == 0 && has_heard_later[at]);
-                    let was_fenced = is_fenced(&mut nodes[at].1[who], order);
-                    assert_eq!(was_fenced, is_stale, "{order} of {who} in {turns:016b}");
+                Request(at) => {
+                    let (command, is_stale) =
+                        (commands.next().unwrap(), who == 0 && has_heard_later[at]);
+                    let was_fenced = is_fenced(&mut nodes[at].1[who], command);
+                    assert_eq!(was_fenced, is_stale, "{command} of {who} in {turns:016b}");
                     refused += usize::from(is_stale);
                 }
             }

@@ -126,7 +126,8 @@ fn the_operator_may_delete_every_kind_whose_owner_it_changes() {
                  poddisruptionbudgets certificates podmonitors";
     for kind in kinds.split(' ') {
         let allows = |rule: &str| {
-            let has = |key: &str, word| rule.lines().any(|l| l.contains(key) && l.contains(word));
+            let has =
+                |key: &str, keyword| rule.lines().any(|l| l.contains(key) && l.contains(keyword));
             has("resources: [", kind) && has("verbs: [", "delete")
         };
         assert!(rules.split("- apiGroups:").any(allows), "{kind}");

@@ -56,9 +56,12 @@ fn type_of(kind: Kind) -> String {
         Kind::Bytes { min, max } => format!("size{}", bounds(min, max)),
         Kind::BytesOrPercent => "size or percentage".to_owned(),
         Kind::Octal => "octal".to_owned(),
-        Kind::Word(words) => {
-            words.iter().flat_map(|word| word.split('|')).map(code).collect::<Vec<_>>().join(", ")
-        }
+        Kind::Word(keywords) => keywords
+            .iter()
+            .flat_map(|keyword| keyword.split('|'))
+            .map(code)
+            .collect::<Vec<_>>()
+            .join(", "),
         Kind::Text | Kind::Checked(_) => "string".to_owned(),
     }
 }

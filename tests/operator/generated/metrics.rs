@@ -49,8 +49,8 @@ type Families = BTreeMap<String, (String, String)>;
 fn families(text: &str) -> Families {
     let mut found = Families::new();
     for line in text.lines() {
-        let words: Vec<&str> = line.splitn(4, ' ').collect();
-        match words.as_slice() {
+        let tokens: Vec<&str> = line.splitn(4, ' ').collect();
+        match tokens.as_slice() {
             ["#", "HELP", name, help] => {
                 (*help).clone_into(&mut found.entry((*name).to_owned()).or_default().1);
             }
@@ -140,12 +140,12 @@ fn every_metric_stands_in_the_docs() {
 /// The words in `text` that have the prefix of a metric name.
 fn names_in(text: &str) -> BTreeSet<String> {
     let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let words = text.split(|c| !is_part(c));
-    let is_name = |word: &&str| word.starts_with("holdfast_") || word.starts_with("redis_");
+    let tokens = text.split(|c| !is_part(c));
+    let is_name = |token: &&str| token.starts_with("holdfast_") || token.starts_with("redis_");
     // `holdfast_dev_*` are labels that Prometheus derives from pod labels.
-    words
+    tokens
         .filter(is_name)
-        .filter(|word| !word.starts_with("holdfast_dev_"))
+        .filter(|token| !token.starts_with("holdfast_dev_"))
         .map(str::to_owned)
         .collect()
 }

@@ -27,10 +27,10 @@ use operator::{Operator, Trouble};
 use scenarios::{SCENARIOS, Scenario};
 
 /// An undisturbed world must converge within this many reconciles (L1).
-const LOOKS_MAX: usize = 200;
+const RECONCILES_MAX: usize = 200;
 
 /// Reconciles without effects that must follow each run with faults.
-const QUIET_LOOKS: usize = 4;
+const QUIET_RECONCILES: usize = 4;
 
 /// Runs of each scenario, unless the exhaustive run is requested.
 const SAMPLE: usize = 6;
@@ -50,7 +50,7 @@ fn run_clean(scenario: &Scenario) -> Clean {
     let mut operator = scenario.begin();
     let mut passes = Vec::new();
     while !operator.is_at_rest {
-        assert!(passes.len() < LOOKS_MAX, "{} does not converge by itself", scenario.name);
+        assert!(passes.len() < RECONCILES_MAX, "{} does not converge by itself", scenario.name);
         passes.push(operator.clone());
         operator.pass(scenario);
     }
@@ -71,10 +71,10 @@ fn run_troubled(
     let mut operator = before.ok_or("there is no such pass")?.clone();
     operator.troubles = troubles.to_vec();
     operator.is_at_rest = false;
-    let mut looks = 0;
+    let mut reconciles = 0;
     while !operator.is_at_rest {
-        looks += 1;
-        if looks > LOOKS_MAX {
+        reconciles += 1;
+        if reconciles > RECONCILES_MAX {
             return Err(format!("it does not converge: {}", operator.say_plan()));
         }
         operator.pass(scenario);
@@ -90,7 +90,8 @@ fn check_end(
 ) -> Result<(), String> {
     let effects = operator.effects;
     // The clean run must stay idle for as long as it was busy. Other runs are compared with it.
-    for _ in 0..if wanted.is_none() { effects.max(QUIET_LOOKS) + 1 } else { QUIET_LOOKS } {
+    for _ in 0..if wanted.is_none() { effects.max(QUIET_RECONCILES) + 1 } else { QUIET_RECONCILES }
+    {
         operator.pass(scenario);
     }
     if operator.effects != effects {

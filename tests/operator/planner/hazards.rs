@@ -391,7 +391,7 @@ fn no_takeover_from_a_primary_whose_new_process_only_its_replica_has_reached() {
         (state.link_up, *for_ms) = (link_up, replica_ms);
         (state.peers[0].boot_id, state.peers[0].connected) = (boot_id.into(), !boot_id.is_empty());
         let steps = plan(&world.cluster(), &observed).steps;
-        let is_ordered = steps.iter().any(|step| matches!(step, Step::Failover { .. }));
-        assert_eq!(is_ordered, takes_over, "{link_up} {replica_ms} {boot_id}");
+        let is_requested = steps.iter().any(|step| matches!(step, Step::Failover { .. }));
+        assert_eq!(is_requested, takes_over, "{link_up} {replica_ms} {boot_id}");
     }
 }

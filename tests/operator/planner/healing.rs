@@ -77,8 +77,8 @@ impl Run {
         assert_eq!(self.world.slots_with_their_key().len(), SLOTS);
     }
 
-    fn pods_on(&self, machine: &str) -> Vec<String> {
-        let there = self.world.pods.iter().filter(|(_, pod)| pod.machine == machine);
+    fn pods_on(&self, kube_node: &str) -> Vec<String> {
+        let there = self.world.pods.iter().filter(|(_, pod)| pod.kube_node == kube_node);
         there.map(|(name, _)| name.clone()).collect()
     }
 }
@@ -114,7 +114,7 @@ fn one_replica_moves_to_an_empty_kubernetes_node_and_takes_over() {
 #[test]
 fn a_replica_moves_to_an_unused_zone() {
     let mut run = Run::crowded(json!({"shards": 3}), |world| {
-        world.machines = 5;
+        world.kube_nodes = 5;
         zones(world, &["a", "b", "c", "a", "b"]);
     });
     run.assert_condition("MajorityAtRisk", &["True"]);
@@ -128,8 +128,8 @@ fn every_node_learns_its_zone_also_after_its_pod_is_replaced() {
     let mut run = Run::crowded(json!({"shards": 3}), |world| zones(world, &["a", "b", "c"]));
     run.pass(60, 5);
     assert!(!run.deleted.is_empty());
-    for (machine, zone) in &run.world.zones {
-        let pods = run.pods_on(machine);
+    for (kube_node, zone) in &run.world.zones {
+        let pods = run.pods_on(kube_node);
         assert!(!pods.is_empty());
         for pod in pods {
             assert!(run.world.nodes.values().any(|node| node.pod == pod && node.zone == *zone));
@@ -150,7 +150,7 @@ fn attempts_are_bounded_across_operator_restarts_until_the_user_asks_again() {
     run.assert_condition("MajorityAtRisk", &["True", ANNOTATION_SPREAD_ATTEMPT]);
     // Other Kubernetes nodes allow further attempts, but those end too.
     for number in 3..9 {
-        run.world.machines += 1;
+        run.world.kube_nodes += 1;
         run.world.scheduler.full.insert(format!("machine-{number}"));
         run.pass(40, 600);
     }
@@ -165,8 +165,8 @@ fn attempts_are_bounded_across_operator_restarts_until_the_user_asks_again() {
 fn no_pod_moves_where_that_cannot_help_or_is_not_wanted() {
     type Prepare = fn(&mut World);
     let cases: [(Prepare, &str); 8] = [
-        (|world| world.machines = 1, "at least 3 Kubernetes nodes"),
-        (|world| world.machines = 2, "at least 3 Kubernetes nodes"),
+        (|world| world.kube_nodes = 1, "at least 3 Kubernetes nodes"),
+        (|world| world.kube_nodes = 2, "at least 3 Kubernetes nodes"),
         (|world| world.spec["shards"] = json!(4), "at least 4 Kubernetes nodes"),
         (|world| world.scheduler.is_hidden = true, "at least 3 Kubernetes nodes"),
         (|world| world.spec["failover"] = json!({"failback": "Never"}), "failback"),
@@ -274,7 +274,7 @@ fn a_drained_kubernetes_node_keeps_its_local_volumes() {
     let pod = run.pods_on(LOST).remove(0);
     run.world.pods.get_mut(&pod).unwrap().deleting = true;
     run.pass(20, 600);
-    assert_eq!((run.deleted.len(), run.world.pods[&pod].machine.as_str()), (0, ""));
+    assert_eq!((run.deleted.len(), run.world.pods[&pod].kube_node.as_str()), (0, ""));
 }
 
 #[test]
@@ -282,7 +282,7 @@ fn a_lost_pod_stays_if_it_has_the_last_copy_or_the_user_says_so() {
     type Prepare = fn(&mut World);
     let cases: [(Prepare, &str); 4] = [
         (|world| world.spec["replicasPerShard"] = json!(0), "no other pod"),
-        (|world| world.machines = 1, "no other pod"),
+        (|world| world.kube_nodes = 1, "no other pod"),
         (|world| world.spec["failover"] = json!({"lostNode": {"policy": "Wait"}}), "is Wait"),
         (
             |world| {
@@ -314,8 +314,8 @@ fn a_lost_durable_shard_keeps_its_volume_although_it_has_announced_no_slot() {
     run.world.spec["shards"] = json!(4);
     run.pass(20, 0);
     run.deleted.clear();
-    run.world.machines += 1;
-    run.world.pods.get_mut("cache-3-0").unwrap().machine = "machine-3".to_owned();
+    run.world.kube_nodes += 1;
+    run.world.pods.get_mut("cache-3-0").unwrap().kube_node = "machine-3".to_owned();
     run.world.power_off("machine-3");
     run.pass(20, 600);
     assert_eq!(run.deleted, [""; 0]);
@@ -373,7 +373,7 @@ fn a_lost_local_claim_stays_while_the_primary_s_claim_is_being_deleted() {
     let mut run = Run::new(durable(), local_volumes);
     run.world.power_off(LOST);
     run.pass(10, 0);
-    let others = run.world.pods.iter().filter(|(_, pod)| pod.machine != LOST);
+    let others = run.world.pods.iter().filter(|(_, pod)| pod.kube_node != LOST);
     run.world.claims.terminating = others.map(|(name, _)| format!("data-{name}")).collect();
     run.pass(20, 600);
     assert_eq!(run.deleted, [""; 0]);

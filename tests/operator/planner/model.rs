@@ -59,7 +59,7 @@ pub(crate) struct Pod {
     pub(crate) shard: u16,
     pub(crate) ordinal: u16,
     pub(crate) ip: String,
-    pub(crate) machine: String,
+    pub(crate) kube_node: String,
     pub(crate) revision: String,
     /// The pod template that it was created from.
     pub(crate) template: Rc<Value>,
@@ -124,7 +124,7 @@ pub(crate) struct World {
     pub(crate) agent: agent::Agent,
     /// Keys in databases other than 0.
     pub(crate) other_keys: u64,
-    pub(crate) machines_gone: BTreeSet<String>,
+    pub(crate) kube_nodes_gone: BTreeSet<String>,
     pub(crate) memory: Memory,
     pub(crate) mounts: mounts::Mounts,
     /// The nodes are of version 0.1.0, which does not report open slots.
@@ -135,7 +135,7 @@ pub(crate) struct World {
     pub(crate) move_error: &'static str,
     /// The nodes elect by themselves where they have a majority.
     pub(crate) elections: bool,
-    pub(crate) machines: u16,
+    pub(crate) kube_nodes: u16,
     pub(crate) scheduler: placement::Scheduler,
     /// The scheduler enforces required anti-affinity, so a spec may be unsatisfiable.
     pub(crate) keeps_apart: bool,
@@ -181,14 +181,14 @@ impl World {
             in_sync: durability::InSync::default(),
             agent: agent::Agent::default(),
             other_keys: 0,
-            machines_gone: BTreeSet::new(),
+            kube_nodes_gone: BTreeSet::new(),
             memory: Memory::default(),
             mounts: mounts::Mounts::default(),
             has_old_nodes: false,
             key_bytes: None,
             move_error: "",
             elections: true,
-            machines: 3,
+            kube_nodes: 3,
             scheduler: placement::Scheduler::default(),
             keeps_apart: false,
             default_limit: None,
@@ -370,15 +370,15 @@ impl World {
             let mut others = self.pods.values().filter(|pod| pod.shard == shard);
             let must_be_apart = self.keeps_apart
                 && (repels(&set.template) || others.any(|pod| repels(&pod.template)));
-            let fits = !(is_wanted_nowhere || must_be_apart && ordinal >= self.machines);
-            let machine = (fits && has_volume && !self.scheduler.balances)
-                .then(|| format!("machine-{}", (shard + ordinal) % self.machines));
+            let fits = !(is_wanted_nowhere || must_be_apart && ordinal >= self.kube_nodes);
+            let kube_node = (fits && has_volume && !self.scheduler.balances)
+                .then(|| format!("machine-{}", (shard + ordinal) % self.kube_nodes));
             let pod = Pod {
                 uid: format!("pod-{number}"),
                 shard,
                 ordinal,
                 ip: format!("10.0.{}.{}", number / 250, number % 250 + 1),
-                machine: machine.unwrap_or_default(),
+                kube_node: kube_node.unwrap_or_default(),
                 revision: set.revision.clone(),
                 template: Rc::clone(&set.template),
                 role_label: String::new(),
@@ -401,7 +401,7 @@ impl World {
             if pod.broken || !pod.container.running_id.is_empty() {
                 continue;
             }
-            if pod.machine.is_empty() || self.machines_gone.contains(&pod.machine) {
+            if pod.kube_node.is_empty() || self.kube_nodes_gone.contains(&pod.kube_node) {
                 continue;
             }
             let image = pod.template["spec"]["containers"][0]["image"].as_str().unwrap();

@@ -23,7 +23,7 @@ use crate::model::World;
 use crate::random::Dice;
 use crate::script::{plan_of, say};
 
-const LOOKS_MAX: usize = 400;
+const RECONCILES_MAX: usize = 400;
 
 /// The model's gossip is cubic. Larger specs are planned once here, and run in
 /// `tests/operator/embedded`.
@@ -114,12 +114,12 @@ impl Walk {
         (self.world, self.story) = (world.clone(), format!("{} shards", world.spec["shards"]));
     }
 
-    fn edit(&mut self, field: &Field, value: Option<&Value>, looks: usize) {
-        self.story += &format!("\n{} = {}, {looks} looks", field.path.join("."), json!(value));
-        self.set_spec(field.set(&self.world.spec, value), looks);
+    fn edit(&mut self, field: &Field, value: Option<&Value>, reconciles: usize) {
+        self.story += &format!("\n{} = {}, {reconciles} looks", field.path.join("."), json!(value));
+        self.set_spec(field.set(&self.world.spec, value), reconciles);
     }
 
-    fn set_spec(&mut self, spec: Value, looks: usize) {
+    fn set_spec(&mut self, spec: Value, reconciles: usize) {
         let mut object = (*self.store.get(&Self::target("cache")).unwrap()).clone();
         object["spec"] = spec;
         let spec = match self.store.update(&Self::target("cache"), object, &Context::new(0, "t")) {
@@ -142,9 +142,9 @@ impl Walk {
             }
             Ok(_) => {
                 self.counts.transitions += usize::from(is_new);
-                let plan = live(&mut self.world, looks);
+                let plan = live(&mut self.world, reconciles);
                 assert_eq!(self.world.violations, [""; 0], "{}", self.story);
-                if looks == LOOKS_MAX && is_new {
+                if reconciles == RECONCILES_MAX && is_new {
                     self.judge(&plan);
                 }
             }
@@ -177,7 +177,7 @@ impl Walk {
         self.story += "\nand back";
         let others = |c: &Counts| (c.refused, c.invalid, c.waiting_for_a_person, c.not_lived);
         let before = others(&self.counts);
-        self.set_spec(good, LOOKS_MAX);
+        self.set_spec(good, RECONCILES_MAX);
         assert_eq!(others(&self.counts), before, "{}", self.story);
     }
 }
@@ -208,9 +208,9 @@ fn is_blocked(world: &World, plan: &Plan) -> bool {
     plan.steps.is_empty() && plan.waiting_on.iter().any(|waiting| is_desired(waiting.reason))
 }
 
-/// Reconciles until done or blocked, at most `looks` times. Returns the remaining plan.
-fn live(world: &mut World, looks: usize) -> Plan {
-    for _ in 0..looks {
+/// Reconciles until done or blocked, at most `reconciles` times. Returns the remaining plan.
+fn live(world: &mut World, reconciles: usize) -> Plan {
+    for _ in 0..reconciles {
         let plan = plan_of(world);
         if plan == Plan::default() || is_blocked(world, &plan) {
             return plan;
@@ -225,7 +225,7 @@ fn live(world: &mut World, looks: usize) -> Plan {
 fn made(spec: &Value) -> World {
     let mut world = World::new(spec.clone());
     world.passwords.insert("a".to_owned(), "digest".to_owned());
-    live(&mut world, LOOKS_MAX);
+    live(&mut world, RECONCILES_MAX);
     world.write();
     world
 }
@@ -262,8 +262,8 @@ fn assert_as_desired(world: &World, story: &str) {
     }
     let objects = json!(world.objects.values().collect::<Vec<_>>()).to_string();
     for pod in world.pods.values() {
-        for &(field, place) in IN_PODS {
-            let [requested, has] = [spec.pointer(field), pod.template.pointer(place)];
+        for &(field, location) in IN_PODS {
+            let [requested, has] = [spec.pointer(field), pod.template.pointer(location)];
             let has = has.map_or(json!({}), |has| json!({ field: has }));
             let is_met =
                 requested.is_none_or(|requested| is_within(&json!({ field: requested }), &has));
@@ -295,7 +295,7 @@ fn every_value_of_every_field_is_refused_by_name_or_comes_true() {
         let edits = fields.iter().flat_map(|field| field.values.iter().map(move |v| (field, v)));
         for (field, value) in edits.step_by(if is_all_asked_for() { 1 } else { 61 }) {
             walk.begin(&world);
-            walk.edit(field, value.as_ref(), LOOKS_MAX);
+            walk.edit(field, value.as_ref(), RECONCILES_MAX);
         }
     }
     let (fields, counts) = (fields.len(), walk.counts);
@@ -326,7 +326,7 @@ fn wander(mut dice: Dice, transitions: usize) -> usize {
             let part = dice.one_of(&parts);
             let field = dice.one_of(part);
             let value = dice.one_of(&field.values).as_ref();
-            walk.edit(field, value, *dice.one_of(&[1, 2, 5, LOOKS_MAX]));
+            walk.edit(field, value, *dice.one_of(&[1, 2, 5, RECONCILES_MAX]));
         }
         walk.heal(&world.spec);
     }
@@ -336,13 +336,13 @@ fn wander(mut dice: Dice, transitions: usize) -> usize {
 /// The replica's new pod is not yet assigned to its primary. The primary must not be treated as
 /// having no replica, or it would be restarted with the only copy of its keys.
 #[test]
-fn leave_to_restart_primaries_without_replicas_is_none_for_one_whose_replica_is_new() {
+fn permission_to_restart_primaries_without_replicas_is_none_for_one_whose_replica_is_new() {
     let mut walk = Walk::new();
     let world = made(&walk.create(&json!({"shards": 3, "update": {"noReplica": "Proceed"}})));
     walk.begin(&world);
     let mut spec = world.spec.clone();
     spec["podTemplate"] = json!({"labels": {"team": "a"}});
-    walk.set_spec(spec, LOOKS_MAX);
+    walk.set_spec(spec, RECONCILES_MAX);
     assert_eq!(walk.counts.transitions, 1);
 }
 
@@ -361,11 +361,11 @@ fn a_shard_that_has_no_slots_yet_is_updated_and_shrinks() {
         ] {
             let mut spec = walk.world.spec.clone();
             spec[field] = value;
-            walk.set_spec(spec, LOOKS_MAX);
+            walk.set_spec(spec, RECONCILES_MAX);
             // The plan always waits for the user, so `live` returns early.
             for _ in 0..50 {
                 walk.world.tick();
-                live(&mut walk.world, LOOKS_MAX);
+                live(&mut walk.world, RECONCILES_MAX);
             }
         }
         let labels = walk.world.pods.values().map(|pod| &pod.template["metadata"]["labels"]);

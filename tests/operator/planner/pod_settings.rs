@@ -102,13 +102,13 @@ fn a_replacement_proves_a_death_only_after_the_former_pods_grace_period() {
         json!({"shards": 1, "podTemplate": {"terminationGracePeriodSeconds": 600}}),
     );
     world.write();
-    let machine = world.pods["cache-0-0"].machine.clone();
+    let kube_node = world.pods["cache-0-0"].kube_node.clone();
     world.force_delete("cache-0-0");
     world.kill_lingering();
     (0..4).for_each(|_| world.tick());
     let is_proven = |mut observed: Observed, answering_ms: u64| {
         let successor = &mut observed.pods[0];
-        (successor.machine, successor.grace_seconds) = (machine.clone(), 60);
+        (successor.machine, successor.grace_seconds) = (kube_node.clone(), 60);
         let NodeView::Answered { for_ms, .. } = &mut successor.view else { panic!("silent") };
         *for_ms = answering_ms;
         let steps = plan(&world.cluster(), &observed).steps;

@@ -19,7 +19,7 @@ enum Happening {
     DeletePod(usize),
     OperatorRestarts,
     Recreated,
-    Looks(u8),
+    Reconciles(u8),
 }
 
 fn happening() -> impl Strategy<Value = Happening> {
@@ -31,7 +31,7 @@ fn happening() -> impl Strategy<Value = Happening> {
         2 => (0..32_usize).prop_map(Happening::DeletePod),
         1 => Just(Happening::OperatorRestarts),
         1 => Just(Happening::Recreated),
-        4 => (1..12_u8).prop_map(Happening::Looks),
+        4 => (1..12_u8).prop_map(Happening::Reconciles),
     ]
 }
 
@@ -58,8 +58,8 @@ fn is_done(plan: &Plan) -> bool {
 }
 
 /// Reconciles until there is nothing to do, within a bounded number of reconciles (L1).
-fn converge(world: &mut World, looks_max: u32) {
-    for _ in 0..looks_max {
+fn converge(world: &mut World, reconciles_max: u32) {
+    for _ in 0..reconciles_max {
         let plan = plan_of(world);
         if is_done(&plan) {
             return;
@@ -102,7 +102,7 @@ fn happen(world: &mut World, happening: &Happening, image: &mut u8) {
         }
         Happening::OperatorRestarts => world.restart_operator(),
         Happening::Recreated => world.recreate(),
-        Happening::Looks(count) => {
+        Happening::Reconciles(count) => {
             for _ in 0..*count {
                 let plan = plan_of(world);
                 carry_out_all(world, &plan);
@@ -153,16 +153,16 @@ proptest! {
         world.arbiters.is_supported = has_arbiters;
         for spec in [set_spec(shards, replicas, 0), set_spec(then_shards, then_replicas, 1)] {
             world.spec = spec;
-            let mut looks = 0;
+            let mut reconciles = 0;
             loop {
                 let plan = plan_of(&mut world);
                 if is_done(&plan) {
                     break;
                 }
-                looks += 1;
-                prop_assert!(looks < 600, "{}", stuck(&mut world, &plan));
+                reconciles += 1;
+                prop_assert!(reconciles < 600, "{}", stuck(&mut world, &plan));
                 if !plan.steps.is_empty() {
-                    let choice = choices[looks % choices.len()].index(plan.steps.len());
+                    let choice = choices[reconciles % choices.len()].index(plan.steps.len());
                     let _ = world.carry_out(&plan.steps[choice]);
                     world.restart_operator();
                 }

@@ -73,7 +73,7 @@ fn perform(world: &mut World, command: &str) -> String {
         "force-delete-pod" => world.force_delete(rest),
         "kill-lingering" => world.kill_lingering(),
         "delete-all-pods" => world.pods.values_mut().for_each(|pod| pod.deleting = true),
-        "lose-machine" => world.lose_machine(rest),
+        "lose-machine" => world.lose_kube_node(rest),
         "make-anew" => {
             world.recreate();
             world.spec = serde_norway::from_str(rest).unwrap();
@@ -96,8 +96,8 @@ fn perform(world: &mut World, command: &str) -> String {
         "delete-claim-of" => world.delete_claim(rest),
         // The volume's nodes.conf claims these slots with this epoch.
         "claim" => {
-            let words: Vec<&str> = rest.split(' ').collect();
-            let [volume, epoch, first, last] = words[..] else { panic!("{rest}") };
+            let args: Vec<&str> = rest.split(' ').collect();
+            let [volume, epoch, first, last] = args[..] else { panic!("{rest}") };
             let node = world.volumes[volume].1.unwrap();
             let node = world.nodes.get_mut(&node).unwrap();
             node.config_epoch = epoch.parse().unwrap();
@@ -150,7 +150,7 @@ fn perform(world: &mut World, command: &str) -> String {
         "pod-quota" => world.pod_quota = rest.parse().unwrap(),
         "keep-apart" => world.keeps_apart = true,
         "elections" => world.elections = rest == "on",
-        "machines" => world.machines = rest.parse().unwrap(),
+        "machines" => world.kube_nodes = rest.parse().unwrap(),
         "zones" => {
             let zones = rest.split(' ').enumerate();
             world.zones = zones.map(|(at, zone)| (format!("machine-{at}"), zone.into())).collect();

@@ -205,28 +205,28 @@ fn the_connection_secret_gets_a_password_only_after_every_node_has_it() {
 fn without_the_larger_side(pod: &str) -> (World, String) {
     let mut world = standalone();
     steps(&mut world, 70);
-    let machine = world.pods[pod].machine.clone();
+    let kube_node = world.pods[pod].kube_node.clone();
     for (ordinal, arbiter) in world.arbiters.pods.values_mut().enumerate() {
-        arbiter.machine = if ordinal < 2 { machine.clone() } else { "elsewhere".to_owned() };
+        arbiter.kube_node = if ordinal < 2 { kube_node.clone() } else { "elsewhere".to_owned() };
     }
-    world.scheduler.cordoned.extend((0..world.machines).map(|n| format!("machine-{n}")));
-    world.power_off(&machine);
-    (world, machine)
+    world.scheduler.cordoned.extend((0..world.kube_nodes).map(|n| format!("machine-{n}")));
+    world.power_off(&kube_node);
+    (world, kube_node)
 }
 
 #[test]
 fn losing_two_arbiters_and_a_data_pod_is_reported_and_ends_when_their_pods_are_gone() {
     for (pod, reason) in [("cache-0-1", "ArbitersUnreachable"), ("cache-0-0", "SlotsNotServed")] {
-        let (mut world, machine) = without_the_larger_side(pod);
+        let (mut world, kube_node) = without_the_larger_side(pod);
         steps(&mut world, 40);
         assert_eq!(condition(&mut world, "Available"), format!("False {reason}"));
         assert_eq!(condition(&mut world, "MajorityAtRisk"), "True ArbiterMissing");
         // The Node object is deleted, and its pods with it.
-        world.scheduler.not_ready.remove(&machine);
+        world.scheduler.not_ready.remove(&kube_node);
         let plan = (0..15).map(|_| say(&step(&mut world))).collect::<String>();
         assert!(plan.contains(" abandon "), "{pod}: {plan}");
         assert_eq!(condition(&mut world, "Available"), "True AllSlotsServed", "{pod}: {plan}");
-        world.power_on(&machine);
+        world.power_on(&kube_node);
         world.scheduler.cordoned.clear();
         converge(&mut world);
         assert!(arbiters_vote(&world));
@@ -243,10 +243,10 @@ fn losing_two_arbiters_and_a_shard_without_slots_leaves_the_other_shard_availabl
         .any(|_| step(&mut world).steps.iter().any(|step| matches!(step, Step::Replicate { .. })));
     assert!(has_joined);
     for pod in ["cache-1-0", "cache-1-1"] {
-        world.pods.get_mut(pod).unwrap().machine = "lost".to_owned();
+        world.pods.get_mut(pod).unwrap().kube_node = "lost".to_owned();
     }
-    world.arbiters.pods.values_mut().take(2).for_each(|pod| pod.machine = "lost".to_owned());
-    world.scheduler.cordoned.extend((0..world.machines).map(|n| format!("machine-{n}")));
+    world.arbiters.pods.values_mut().take(2).for_each(|pod| pod.kube_node = "lost".to_owned());
+    world.scheduler.cordoned.extend((0..world.kube_nodes).map(|n| format!("machine-{n}")));
     world.power_off("lost");
     world.scheduler.not_ready.remove("lost");
     let plan = say(&steps(&mut world, 30));
@@ -256,7 +256,7 @@ fn losing_two_arbiters_and_a_shard_without_slots_leaves_the_other_shard_availabl
 #[test]
 fn arbiters_that_cannot_start_hold_back_only_a_spec_that_asks_for_them() {
     let mut world = created(json!({"shards": 1, "arbiters": {"enabled": false}}));
-    world.scheduler.cordoned.extend((0..world.machines).map(|n| format!("machine-{n}")));
+    world.scheduler.cordoned.extend((0..world.kube_nodes).map(|n| format!("machine-{n}")));
     for (arbiters, ready) in [(json!({}), "True"), (json!({"enabled": true}), "False")] {
         world.spec["arbiters"] = arbiters;
         steps(&mut world, 5);
@@ -284,8 +284,8 @@ fn a_lost_arbiter_is_replaced_although_the_spec_is_invalid() {
 
 #[test]
 fn cluster_mode_waits_for_a_pod_whose_volume_may_have_other_databases() {
-    let (mut world, machine) = without_the_larger_side("cache-0-1");
-    world.scheduler.not_ready.remove(&machine);
+    let (mut world, kube_node) = without_the_larger_side("cache-0-1");
+    world.scheduler.not_ready.remove(&kube_node);
     world.spec["mode"] = json!("Cluster");
     let plan = steps(&mut world, 30);
     assert!(waits_for(&plan, WaitingFor::ModeChange).contains("every pod runs"));

@@ -76,12 +76,12 @@ pub struct Acknowledged {
 
 impl Acknowledged {
     /// This host acknowledged an element in each of these slots.
-    pub fn append(&mut self, host: HostId, place: &mut Host, slots: u16) {
+    pub fn append(&mut self, host: HostId, host_state: &mut Host, slots: u16) {
         for at in bits(slots) {
-            place.lists.now[at] += 1;
+            host_state.lists.now[at] += 1;
             if self.owner[at].is_some_and(|(owner, _)| owner == host) {
-                self.acknowledged[at] = place.lists.now[at];
-                place.lists.held[at] = place.lists.now[at];
+                self.acknowledged[at] = host_state.lists.now[at];
+                host_state.lists.held[at] = host_state.lists.now[at];
             } else {
                 // It was replaced but its lease has not expired: the asynchronous window.
                 self.lost += 1;

@@ -72,10 +72,10 @@ pub struct DiskEpochs {
 /// Reads the last line of a nodes.conf.
 pub fn disk_epochs(text: &str) -> Option<DiskEpochs> {
     let vars = text.lines().find_map(|line| line.strip_prefix("vars "))?;
-    let words: Vec<&str> = vars.split_whitespace().take(4).collect();
+    let tokens: Vec<&str> = vars.split_whitespace().take(4).collect();
     let after = |name: &str| {
-        let at = words.iter().position(|word| *word == name)?;
-        words.get(at + 1)?.parse().ok()
+        let at = tokens.iter().position(|token| *token == name)?;
+        tokens.get(at + 1)?.parse().ok()
     };
     Some(DiskEpochs { current: after("currentEpoch")?, last_vote: after("lastVoteEpoch")? })
 }

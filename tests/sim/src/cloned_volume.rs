@@ -16,13 +16,13 @@ pub fn copied(world: &mut World) -> Result<(), String> {
     let primaries: Vec<HostId> = (0..twin).filter(|host| world.hosts[*host].owns != 0).collect();
     let Some(origin) = world.dice.one_of(&primaries).copied() else { return Ok(()) };
     world.coverage.fault("cloned volume");
-    let place = &world.hosts[origin];
+    let host_state = &world.hosts[origin];
     let copy = Host {
-        durable: place.durable.clone(),
-        offset: place.offset,
-        keys: place.keys,
-        lists: place.lists,
-        has_data_mark: place.has_data_mark,
+        durable: host_state.durable.clone(),
+        offset: host_state.offset,
+        keys: host_state.keys,
+        lists: host_state.lists,
+        has_data_mark: host_state.has_data_mark,
         ..Host::new(twin)
     };
     world.hosts.push(copy);

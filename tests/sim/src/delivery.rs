@@ -64,41 +64,41 @@ impl World {
         };
         self.coverage.frames += 1;
         let packet = Event::Packet { link: end.link, frame: frame.to_vec() };
-        self.give(end.host, end.life, packet)
+        self.give(end.host, end.incarnation, packet)
     }
 
     pub(crate) fn connect(
         &mut self,
         host: HostId,
-        life: u32,
+        incarnation: u32,
         requested: &holdfast_cluster::Connect,
     ) -> Result<(), String> {
-        if self.hosts[host].life != life {
+        if self.hosts[host].incarnation != incarnation {
             return Ok(());
         }
         let (ip, link) = (requested.address.ip(), requested.link);
         let target = self.hosts.iter().position(|other| other.ip == ip);
         let Some(target) = target.filter(|target| self.network.reaches(host, *target)) else {
-            return self.give(host, life, Event::ConnectFailed { link, refused: false });
+            return self.give(host, incarnation, Event::ConnectFailed { link, refused: false });
         };
         if self.hosts[target].node.is_none() {
-            return self.give(host, life, Event::ConnectFailed { link, refused: true });
+            return self.give(host, incarnation, Event::ConnectFailed { link, refused: true });
         }
         if requested.address.port() != self.config.bus_port {
             // A probe of a client port: the process is listening.
             let local_ip = self.hosts[host].ip;
-            return self.give(host, life, Event::Connected { link, local_ip });
+            return self.give(host, incarnation, Event::Connected { link, local_ip });
         }
         self.hosts[target].accepted += 1;
         let accepted = LinkId::inbound(self.hosts[target].accepted);
-        let from = End { host, life, link };
-        let to = End { host: target, life: self.hosts[target].life, link: accepted };
+        let from = End { host, incarnation, link };
+        let to = End { host: target, incarnation: self.hosts[target].incarnation, link: accepted };
         let conn = self.network.open(from, to);
         self.hosts[host].links.insert(link, conn);
         self.hosts[target].links.insert(accepted, conn);
         let (peer_ip, local_ip) = (self.hosts[host].ip, self.hosts[target].ip);
-        self.give(target, to.life, Event::Accepted { link: accepted, peer_ip, local_ip })?;
-        self.give(host, life, Event::Connected { link, local_ip: peer_ip })
+        self.give(target, to.incarnation, Event::Accepted { link: accepted, peer_ip, local_ip })?;
+        self.give(host, incarnation, Event::Connected { link, local_ip: peer_ip })
     }
 
     pub(crate) fn hang_up(&mut self, host: HostId, link: LinkId) {

@@ -112,8 +112,8 @@ pub(crate) fn on_ready(world: &mut World, host: HostId, ready: &Ready) -> Result
     if let Some(persist) = &ready.persist {
         checks::saved(world, host, &persist.text)?;
     }
-    let place = &mut world.hosts[host];
-    let (server, is_first) = (&mut place.server, place.routing.is_none());
+    let host_state = &mut world.hosts[host];
+    let (server, is_first) = (&mut host_state.server, host_state.routing.is_none());
     ready.role.iter().for_each(|role| server.set_role(role));
     ready.commit_rules.iter().for_each(|rules| server.commit.set_rules(rules.clone()));
     server.migrations.inherit(&ready.inherited_handoffs);
@@ -190,12 +190,12 @@ fn recover(world: &mut World) -> Result<(), String> {
     loop {
         world.run_until(world.now + 100)?;
         let lags = |host: &HostId| {
-            let (place, durable) = (&world.hosts[*host], &world.durable);
-            let copies = place.node.as_ref().map_or(0, holdfast_cluster::Node::in_sync_copies);
+            let (host_state, durable) = (&world.hosts[*host], &world.durable);
+            let copies = host_state.node.as_ref().map_or(0, holdfast_cluster::Node::in_sync_copies);
             let all = (1 + replicas_of(world, *host).len()).max(2);
             copies != if world.config.is_durable { all } else { 0 }
-                || !place.server.migrations.is_idle()
-                || durable.is_promised && place.owns != 0 && durable.served_at[*host] <= since
+                || !host_state.server.migrations.is_idle()
+                || durable.is_promised && host_state.owns != 0 && durable.served_at[*host] <= since
         };
         let lagging = primaries(world).into_iter().find(lags);
         let problem = lagging.map(|host| format!("host {host} does not commit with all copies"));
@@ -220,7 +220,11 @@ fn switch(world: &mut World, is_durable: bool) -> Result<(), String> {
             let host = hosts.swap_remove(world.dice.index(hosts.len()));
             if let Some(node) = &world.hosts[host].node {
                 let config = Config { is_durable, ..node.config().clone() };
-                world.give(host, world.hosts[host].life, Event::Reconfigured(config.into()))?;
+                world.give(
+                    host,
+                    world.hosts[host].incarnation,
+                    Event::Reconfigured(config.into()),
+                )?;
             }
             let ms = world.dice.between(0, 100);
             world.run_until(world.now + ms)?;
@@ -314,7 +318,7 @@ fn race(world: &mut World) -> Result<(), String> {
     world.network.cut(replica, primary);
     let (before_ms, after_ms) = (world.dice.between(850, 1200), world.dice.between(0, 200));
     world.run_until(world.now + before_ms)?;
-    world.tell(replica, ClusterCommand::Failover(FailoverKind::Takeover))?;
+    world.submit(replica, ClusterCommand::Failover(FailoverKind::Takeover))?;
     world.run_until(world.now + after_ms)?;
     let victim = pick(world, &[primary, replica]);
     let ms = strike(world, victim);
@@ -354,7 +358,7 @@ fn join(world: &mut World, host: HostId, member: HostId) -> Result<(), String> {
         let primary = world.routing(member).map(|map| map.my_primary.unwrap_or(map.my_id));
         let is_alive = |id: &_| world.hosts.iter().any(|one| one.id == *id && !one.is_retired);
         if let Some(primary) = primary.filter(is_alive) {
-            world.tell(host, ClusterCommand::Replicate(primary))?;
+            world.submit(host, ClusterCommand::Replicate(primary))?;
         }
         world.run_until(world.now + 100)?;
         if matches!(world.hosts[host].role, RoleChange::ReplicaOf { .. }) {
@@ -391,7 +395,7 @@ fn lose_volume(world: &mut World) -> Result<(), String> {
     let host = add_node(world)?;
     join(world, host, other)?;
     for host in 0..world.hosts.len() {
-        world.tell(host, ClusterCommand::Forget(world.hosts[victim].id))?;
+        world.submit(host, ClusterCommand::Forget(world.hosts[victim].id))?;
     }
     Ok(())
 }

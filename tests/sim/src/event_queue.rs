@@ -30,9 +30,9 @@ impl<T> EventQueue<T> {
     /// Schedules an event `ms` milliseconds after `now`.
     pub(crate) fn put(&mut self, now: u64, ms: u64, due: T) {
         if ms < SOON_MS {
-            let place = (now + ms) % SOON_MS;
-            self.soon[place as usize].push_back(due);
-            self.taken |= 1 << place;
+            let index = (now + ms) % SOON_MS;
+            self.soon[index as usize].push_back(due);
+            self.taken |= 1 << index;
         } else {
             self.number += 1;
             self.later.insert((now + ms, self.number), due);
@@ -50,11 +50,11 @@ impl<T> EventQueue<T> {
         if at > until {
             return None;
         }
-        let place = &mut self.soon[(at % SOON_MS) as usize];
-        if place.len() == 1 {
+        let index = &mut self.soon[(at % SOON_MS) as usize];
+        if index.len() == 1 {
             self.taken &= !(1 << (at % SOON_MS));
         }
-        Some((at, place.pop_front()?))
+        Some((at, index.pop_front()?))
     }
 }
 

@@ -41,7 +41,7 @@ pub enum Kind {
     Loss,
     /// A replica gets `CLUSTER FAILOVER FORCE` or `TAKEOVER` while its primary is alive, often
     /// during a partition.
-    Order,
+    Command,
 }
 
 const KINDS: [Kind; 14] = [
@@ -58,7 +58,7 @@ const KINDS: [Kind; 14] = [
     Kind::DiskFails,
     Kind::Slow,
     Kind::Loss,
-    Kind::Order,
+    Kind::Command,
 ];
 
 /// A planned fault.
@@ -95,7 +95,7 @@ pub(crate) fn fail_over(
     kind: FailoverKind,
 ) -> Result<(), String> {
     world.failover_until = world.now + 5000;
-    world.tell(replica, ClusterCommand::Failover(kind)).map(drop)
+    world.submit(replica, ClusterCommand::Failover(kind)).map(drop)
 }
 
 impl Fault {
@@ -169,7 +169,7 @@ impl Fault {
                 world.coverage.fault("failing disk");
                 world.hosts[victim].disk_fails_until = world.now + self.lasts_ms;
             }
-            Kind::Order => self.order(world, victim)?,
+            Kind::Command => self.run_command(world, victim)?,
             Kind::Slow => {
                 world.coverage.fault("slow network");
                 world.latency_ms_max = *world.dice.one_of(&[50, 300, 1000, 5000]).unwrap_or(&50);
@@ -190,12 +190,12 @@ impl Fault {
         world.after(self.lasts_ms, Due::Start(victim));
     }
 
-    fn order(self, world: &mut World, first: HostId) -> Result<(), String> {
+    fn run_command(self, world: &mut World, first: HostId) -> Result<(), String> {
         let hosts = world.hosts.len();
         // Skip replicas without a copy: promoting one loses data by request.
         let is_replica = |at: &HostId| {
-            let place = &world.hosts[*at];
-            matches!(place.role, RoleChange::ReplicaOf { id, .. } if place.copy_of == Some(id))
+            let one = &world.hosts[*at];
+            matches!(one.role, RoleChange::ReplicaOf { id, .. } if one.copy_of == Some(id))
         };
         let Some(replica) = (first..hosts).chain(0..first).find(is_replica) else { return Ok(()) };
         if world.dice.percent(60) {

@@ -53,7 +53,7 @@ pub struct Host {
     /// It never starts again.
     pub is_retired: bool,
     /// The incarnation number of the process.
-    pub life: u32,
+    pub incarnation: u32,
     /// Its address; may change when it starts.
     pub ip: IpAddr,
     /// The offset of its clock from virtual time, in milliseconds.
@@ -134,7 +134,7 @@ impl Host {
             id: NodeId::default(),
             is_arbiter: false,
             is_retired: false,
-            life: 0,
+            incarnation: 0,
             ip: address(number, 0),
             clock_ms: 0,
             durable: None,

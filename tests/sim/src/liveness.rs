@@ -91,7 +91,7 @@ pub fn usurped(world: &mut World) -> Result<(), String> {
     world.coverage.fault("takeover from a live primary");
     world.network.cut(primary, successor);
     world.network.cut(successor, primary);
-    world.tell(successor, ClusterCommand::Failover(FailoverKind::Force))?;
+    world.submit(successor, ClusterCommand::Failover(FailoverKind::Force))?;
     let until = world.now + 500;
     while world.now < until && world.hosts[successor].owns == 0 {
         world.run_until(world.now + 1)?;
@@ -134,22 +134,22 @@ pub fn recruited(world: &mut World) -> Result<(), String> {
     };
     let recruits: Vec<HostId> = (0..hosts)
         .filter(|host| {
-            let place = &world.hosts[*host];
-            matches!(place.role, RoleChange::ReplicaOf { .. })
-                && place.link_up
-                && place.offset > world.hosts[primary].offset
+            let host_state = &world.hosts[*host];
+            matches!(host_state.role, RoleChange::ReplicaOf { .. })
+                && host_state.link_up
+                && host_state.offset > world.hosts[primary].offset
         })
         .collect();
     let Some(recruit) = world.dice.one_of(&recruits).copied() else { return Ok(()) };
     world.coverage.fault("replica moved to another shard");
-    world.tell(recruit, ClusterCommand::Replicate(world.hosts[primary].id))?;
-    let order = match world.dice.index(3) {
+    world.submit(recruit, ClusterCommand::Replicate(world.hosts[primary].id))?;
+    let command = match world.dice.index(3) {
         0 => Some(FailoverKind::Graceful),
         1 => Some(FailoverKind::Force),
         _ => None,
     };
-    if let Some(kind) = order {
-        world.tell(recruit, ClusterCommand::Failover(kind))?;
+    if let Some(kind) = command {
+        world.submit(recruit, ClusterCommand::Failover(kind))?;
     } else {
         world.crash(primary, false);
         world.start(primary)?;
@@ -218,9 +218,9 @@ fn has_successor(world: &World, host: HostId) -> bool {
 
 /// True if `host` is an in-sync replica of `primary`.
 pub(crate) fn is_successor(world: &World, host: HostId, primary: HostId) -> bool {
-    let (place, id) = (&world.hosts[host], world.hosts[primary].id);
-    let follows = matches!(place.role, RoleChange::ReplicaOf { id: of, .. } if of == id);
-    follows && place.copy_of == Some(id) && place.link_up
+    let (host_state, id) = (&world.hosts[host], world.hosts[primary].id);
+    let follows = matches!(host_state.role, RoleChange::ReplicaOf { id: of, .. } if of == id);
+    follows && host_state.copy_of == Some(id) && host_state.link_up
 }
 
 fn lose(world: &mut World, victim: HostId, kind: &str) {

@@ -25,7 +25,7 @@ use crate::replication::{SAMPLES, samples_in};
 use crate::world::{Due, START_MS, World};
 
 /// The polling interval of the simulated servers, during the migration and after it.
-const LOOK_MS: [u64; 2] = [2, 20];
+const CHECK_MS: [u64; 2] = [2, 20];
 /// A migration without faults finishes within this time.
 const MOVE_MS: u64 = 1500;
 /// Coverage labels for the stage at which a fault hits the migration.
@@ -41,7 +41,7 @@ const STRUCK: [&str; 6] = [
 /// What the source waits for.
 #[derive(Debug, Clone, Copy)]
 enum Question {
-    Leave,
+    Permit,
     Outcome,
     Keep,
 }
@@ -50,7 +50,7 @@ struct Move {
     source: HostId,
     target: HostId,
     /// Their incarnations at the start. The connection ends when either one does.
-    lives: [u32; 2],
+    incarnations: [u32; 2],
     /// Bitmask of the sample slots among the migrating slots.
     samples: u16,
     slots: SlotSet,
@@ -59,7 +59,7 @@ struct Move {
     course_incarnation: u32,
     asked: Option<(Question, u64)>,
     /// The highest epoch for the claim, once the permission is durable.
-    leave: Option<u64>,
+    permit: Option<u64>,
     gone_since: Option<u64>,
     /// A TAKE in flight: its earliest arrival time and its epoch.
     take: Option<(u64, u64)>,
@@ -94,7 +94,7 @@ pub(crate) fn moved_between(
     let Some(mut one) = Move::begin(world, source, target, drains)? else { return Ok(()) };
     let usual_ms = std::mem::replace(&mut world.replicate_ms, 20);
     let stage = world.dice.index(STRUCK.len());
-    one.run(world, LOOK_MS[0], MOVE_MS, |one| one.stage() >= stage)?;
+    one.run(world, CHECK_MS[0], MOVE_MS, |one| one.stage() >= stage)?;
     world.coverage.fault(STRUCK[one.stage()]);
     let ms = world.dice.between(0, 24);
     one.run(world, 1, ms, |_| false)?;
@@ -105,11 +105,11 @@ pub(crate) fn moved_between(
         lasts_ms = strike(world, *victim).max(lasts_ms);
     }
     world.replicate_ms = usual_ms;
-    one.run(world, LOOK_MS[1], lasts_ms + LOOK_MS[1], |_| false)?;
+    one.run(world, CHECK_MS[1], lasts_ms + CHECK_MS[1], |_| false)?;
     let bound = crate::scenario::HEAL_TIMEOUTS_MAX * world.config.node_timeout_ms;
-    one.run(world, LOOK_MS[1], bound, Move::is_over)?;
+    one.run(world, CHECK_MS[1], bound, Move::is_over)?;
     // A replica may still be waiting for the outcome.
-    one.run(world, LOOK_MS[1], 1000, |_| false)?;
+    one.run(world, CHECK_MS[1], 1000, |_| false)?;
     if !one.is_over() {
         return Err(format!("M1: {bound} ms after the faults the source is {:?}", one.course));
     }
@@ -163,17 +163,17 @@ impl Move {
         let few = SlotSet::from_ranges(&[(SAMPLES[sample], SAMPLES[sample] + 9)]);
         let slots = if drains { routing.slots_of(routing.my_id) } else { few };
         let samples = samples_in(&slots);
-        let lives = [source, target].map(|host| world.hosts[host].life);
+        let incarnations = [source, target].map(|host| world.hosts[host].incarnation);
         let one = Self {
             source,
             target,
-            lives,
+            incarnations,
             samples,
             slots,
             course: SourceState::Flowing,
-            course_incarnation: lives[0],
+            course_incarnation: incarnations[0],
             asked: None,
-            leave: None,
+            permit: None,
             gone_since: None,
             take: None,
             arrival: Some(TargetState::Flowing),
@@ -218,13 +218,13 @@ impl Move {
     fn run(
         &mut self,
         world: &mut World,
-        look_ms: u64,
+        check_ms: u64,
         ms_max: u64,
         is_enough: impl Fn(&Self) -> bool,
     ) -> Result<(), String> {
         let until = world.now + ms_max;
         while world.now < until && !is_enough(self) {
-            world.run_until(world.now + look_ms)?;
+            world.run_until(world.now + check_ms)?;
             self.at_source(world)?;
             self.at_target(world)?;
             self.at_successors(world)?;
@@ -234,10 +234,10 @@ impl Move {
 
     /// True if the connection has ended, because a side died or the source closed it.
     fn is_hung_up(&self, world: &World) -> bool {
-        let is_dead = |(host, life): (HostId, u32)| {
-            world.hosts[host].node.is_none() || world.hosts[host].life != life
+        let is_dead = |(host, incarnation): (HostId, u32)| {
+            world.hosts[host].node.is_none() || world.hosts[host].incarnation != incarnation
         };
-        self.is_over() || [self.source, self.target].into_iter().zip(self.lives).any(is_dead)
+        self.is_over() || [self.source, self.target].into_iter().zip(self.incarnations).any(is_dead)
     }
 
     fn passes(&self, world: &World) -> bool {
@@ -245,19 +245,22 @@ impl Move {
     }
 
     fn at_source(&mut self, world: &mut World) -> Result<(), String> {
-        let place = &world.hosts[self.source];
-        if !place.runs(world.now) {
+        let host_state = &world.hosts[self.source];
+        if !host_state.runs(world.now) {
             return Ok(());
         }
-        if std::mem::replace(&mut self.course_incarnation, place.life) != place.life {
-            self.course = if place.closed == 0 { SourceState::Stayed } else { SourceState::Bound };
+        if std::mem::replace(&mut self.course_incarnation, host_state.incarnation)
+            != host_state.incarnation
+        {
+            self.course =
+                if host_state.closed == 0 { SourceState::Stayed } else { SourceState::Bound };
             (self.asked, self.gone_since) = (None, None);
         }
         if self.is_over() {
             return Ok(());
         }
         let Some(news) = self.news(world) else { return Ok(()) };
-        let (question, order) = match self.course.on(news) {
+        let (question, command) = match self.course.on(news) {
             Step::Nothing if self.course == SourceState::Moved => {
                 world.hosts[self.source].closed = 0;
                 return Ok(());
@@ -273,15 +276,15 @@ impl Move {
             }
             Step::Open | Step::Revoke => {
                 world.hosts[self.source].closed = 0;
-                return world.tell(self.source, self.transit(TransitChange::Stay)).map(drop);
+                return world.submit(self.source, self.transit(TransitChange::Stay)).map(drop);
             }
             Step::AskLeave => {
-                (Question::Leave, self.transit(TransitChange::Leave(world.hosts[self.target].id)))
+                (Question::Permit, self.transit(TransitChange::Leave(world.hosts[self.target].id)))
             }
             Step::AskOutcome => (Question::Outcome, self.question(world)),
             Step::Keep => (Question::Keep, self.transit(TransitChange::Keep)),
         };
-        self.asked = Some((question, world.tell(self.source, order)?));
+        self.asked = Some((question, world.submit(self.source, command)?));
         Ok(())
     }
 
@@ -295,8 +298,8 @@ impl Move {
             let answer = world.answers.remove(&token)?;
             self.asked = None;
             match (question, answer) {
-                (Question::Leave, Ok(Reply::Integer(epoch))) => self.leave = Some(epoch as u64),
-                (Question::Leave, _) => return Some(SourceEvent::GiveUp),
+                (Question::Permit, Ok(Reply::Integer(epoch))) => self.permit = Some(epoch as u64),
+                (Question::Permit, _) => return Some(SourceEvent::GiveUp),
                 (Question::Outcome, Ok(_)) => return Some(SourceEvent::Void),
                 (Question::Keep, Ok(_)) => {
                     world.coverage.fault("slots kept after the target was lost");
@@ -328,7 +331,7 @@ impl Move {
                 replicas(self.target).all(has_it).then_some(SourceEvent::NearlyDone)
             }
             SourceState::Asking if replicas(self.source).all(knows) => {
-                self.leave.map(SourceEvent::MayLeave)
+                self.permit.map(SourceEvent::MayLeave)
             }
             SourceState::Closing(_) => Some(SourceEvent::AllSent),
             _ => None,
@@ -336,22 +339,22 @@ impl Move {
     }
 
     fn is_gone(&mut self, world: &World) -> bool {
-        let place = &world.hosts[self.source];
-        let has_failed = place.routing.as_ref().is_some_and(|routing| {
+        let host_state = &world.hosts[self.source];
+        let has_failed = host_state.routing.as_ref().is_some_and(|routing| {
             routing.ok && routing.node(world.hosts[self.target].id).is_none_or(|node| node.failed)
         });
-        let counts = has_failed && place.lease.allows(place.local(world.now));
+        let counts = has_failed && host_state.lease.allows(host_state.local(world.now));
         self.gone_since = counts.then(|| self.gone_since.unwrap_or(world.now));
         self.gone_since.is_some_and(|since| world.now - since >= gone_ms(world))
     }
 
     fn at_target(&mut self, world: &mut World) -> Result<(), String> {
-        let place = &world.hosts[self.target];
-        let Some(mut arrival) = self.arrival.filter(|_| place.runs(world.now)) else {
+        let host_state = &world.hosts[self.target];
+        let Some(mut arrival) = self.arrival.filter(|_| host_state.runs(world.now)) else {
             return Ok(());
         };
-        let is_restarted = place.life != self.lives[1];
-        if place.owns & self.samples != 0 {
+        let is_restarted = host_state.incarnation != self.incarnations[1];
+        if host_state.owns & self.samples != 0 {
             self.arrival = None;
             return Ok(());
         }
@@ -362,7 +365,7 @@ impl Move {
         {
             let (slots, from) = (self.slots.clone(), world.hosts[self.source].id);
             let claim = ClusterCommand::ClaimSlots { slots, from, epoch_max };
-            self.claim = Some(world.tell(self.target, claim)?);
+            self.claim = Some(world.submit(self.target, claim)?);
         }
         let has_lost = self.claim.and_then(|token| world.answers.remove(&token)).is_some();
         let is_left = self.is_hung_up(world) && self.take.is_none();
@@ -370,7 +373,7 @@ impl Move {
         if is_restarted || has_lost || (is_left && arrival.abandoned() == Verdict::Drop) {
             self.arrival = None;
             world.hosts[self.target].lists.delete(self.samples);
-            world.tell(self.target, self.transit(TransitChange::Clean))?;
+            world.submit(self.target, self.transit(TransitChange::Clean))?;
         }
         Ok(())
     }
@@ -385,9 +388,9 @@ impl Move {
                 Some(None) => {}
                 Some(Some(Ok(_))) => {
                     self.successors.remove(&host);
-                    world.tell(host, self.transit(TransitChange::Stay))?;
+                    world.submit(host, self.transit(TransitChange::Stay))?;
                 }
-                _ => _ = self.successors.insert(host, world.tell(host, self.question(world))?),
+                _ => _ = self.successors.insert(host, world.submit(host, self.question(world))?),
             }
         }
         Ok(())

@@ -25,7 +25,7 @@ pub struct End {
     /// The host at this end.
     pub host: HostId,
     /// The host's incarnation. A later one does not know the connection.
-    pub life: u32,
+    pub incarnation: u32,
     /// The link id on that host.
     pub link: LinkId,
 }

@@ -12,30 +12,38 @@ use crate::world::{Due, World};
 
 impl World {
     /// Starts writing a text. The previous write may still be in progress.
-    pub(crate) fn write(&mut self, host: HostId, life: u32, persist: Persist) {
+    pub(crate) fn write(&mut self, host: HostId, incarnation: u32, persist: Persist) {
         let ms = self.dice.between(1, 20);
         self.hosts[host].writing = Some(persist.clone());
-        self.after(ms, Due::Disk(host, life, Box::new(persist)));
+        self.after(ms, Due::Disk(host, incarnation, Box::new(persist)));
     }
 
-    pub(crate) fn disk(&mut self, host: HostId, life: u32, persist: Persist) -> Result<(), String> {
+    pub(crate) fn disk(
+        &mut self,
+        host: HostId,
+        incarnation: u32,
+        persist: Persist,
+    ) -> Result<(), String> {
         let Persist { ticket, text, .. } = persist;
-        let place = &mut self.hosts[host];
-        if place.life != life || place.node.is_none() || ticket < place.durable_ticket {
+        let host_state = &mut self.hosts[host];
+        if host_state.incarnation != incarnation
+            || host_state.node.is_none()
+            || ticket < host_state.durable_ticket
+        {
             return Ok(());
         }
-        if place.disk_fails_until > self.now {
-            return self.give(host, life, Event::PersistFailed { ticket });
+        if host_state.disk_fails_until > self.now {
+            return self.give(host, incarnation, Event::PersistFailed { ticket });
         }
-        if place.writing.as_ref().is_some_and(|writing| writing.ticket <= ticket) {
-            place.writing = None;
+        if host_state.writing.as_ref().is_some_and(|writing| writing.ticket <= ticket) {
+            host_state.writing = None;
         }
         self.checks.persisted(host, &text)?;
-        place.durable = Some(text);
-        place.durable_ticket = ticket;
+        host_state.durable = Some(text);
+        host_state.durable_ticket = ticket;
         self.release(host, ticket)?;
         self.answer(host);
-        self.give(host, life, Event::Persisted { ticket })
+        self.give(host, incarnation, Event::Persisted { ticket })
     }
 
     fn release(&mut self, host: HostId, durable: Ticket) -> Result<(), String> {
@@ -91,25 +99,26 @@ impl World {
         if self.clock_steps_ms > 0 {
             self.hosts[host].clock_ms = self.dice.between(0, self.clock_steps_ms);
         }
-        let place = &mut self.hosts[host];
-        place.life += 1;
-        place.id = node.id();
-        place.node = Some(node);
-        if place.keys > 0 {
-            place.data.loaded();
+        let host_state = &mut self.hosts[host];
+        host_state.incarnation += 1;
+        host_state.id = node.id();
+        host_state.node = Some(node);
+        if host_state.keys > 0 {
+            host_state.data.loaded();
         }
-        let (has_data_mark, keys, life) = (place.has_data_mark, place.keys, place.life);
-        self.give(host, life, Event::Tick)?;
+        let (has_data_mark, keys, incarnation) =
+            (host_state.has_data_mark, host_state.keys, host_state.incarnation);
+        self.give(host, incarnation, Event::Tick)?;
         if self.durable.is_simulated {
             crate::durable::server::on_loaded(self, host)?;
         }
-        self.give(host, life, Event::Booted { has_data_mark, keys })?;
-        let place = &mut self.hosts[host];
-        place.booted = true;
+        self.give(host, incarnation, Event::Booted { has_data_mark, keys })?;
+        let host_state = &mut self.hosts[host];
+        host_state.booted = true;
         // Slots that an earlier incarnation promised are not served until the outcome is known.
-        let leaving = place.routing.as_ref().map(|routing| routing.transit.leaving_slots());
-        place.closed = crate::replication::samples_in(&leaving.unwrap_or_default());
-        crate::replication::look_at_routing(self, host)
+        let leaving = host_state.routing.as_ref().map(|routing| routing.transit.leaving_slots());
+        host_state.closed = crate::replication::samples_in(&leaving.unwrap_or_default());
+        crate::replication::observe_routing(self, host)
     }
 
     /// Gives a dead host another address.

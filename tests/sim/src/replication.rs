@@ -43,19 +43,21 @@ pub fn samples_in(slots: &SlotSet) -> u16 {
 ///
 /// # Errors
 /// It now owns a slot of which it has lost elements (R1).
-pub fn look_at_routing(world: &mut World, host: HostId) -> Result<(), String> {
-    let place = &mut world.hosts[host];
-    let Some(routing) = place.routing.as_ref().filter(|_| place.booted) else { return Ok(()) };
+pub fn observe_routing(world: &mut World, host: HostId) -> Result<(), String> {
+    let host_state = &mut world.hosts[host];
+    let Some(routing) = host_state.routing.as_ref().filter(|_| host_state.booted) else {
+        return Ok(());
+    };
     let transit = &routing.transit;
-    place.says =
+    host_state.says =
         TransitRecord { leaving: transit.leaving.clone(), is_taking: !transit.strays.is_empty() };
-    place.serves = mask(|slot| routing.route(slot, WRITE, || Presence::All) == Route::Here);
+    host_state.serves = mask(|slot| routing.route(slot, WRITE, || Presence::All) == Route::Here);
     let mine = |slot| routing.owner(slot).is_some_and(|owner| owner.id == routing.my_id);
     let owns = if routing.lame { 0 } else { mask(mine) };
-    let new = owns & !std::mem::replace(&mut place.owns, owns);
-    let epoch = place.node.as_ref().map_or(0, holdfast_cluster::Node::own_config_epoch);
+    let new = owns & !std::mem::replace(&mut host_state.owns, owns);
+    let epoch = host_state.node.as_ref().map_or(0, holdfast_cluster::Node::own_config_epoch);
     // A new epoch is a new claim on all of them.
-    let new = if std::mem::replace(&mut place.owns_by, epoch) == epoch { new } else { owns };
+    let new = if std::mem::replace(&mut host_state.owns_by, epoch) == epoch { new } else { owns };
     if new == 0 || world.checks.taken_over || world.durable.is_simulated {
         return Ok(());
     }
@@ -93,14 +95,14 @@ pub fn check_owners(world: &mut World) -> Result<(), String> {
 /// An invariant was violated.
 pub fn flow(world: &mut World) -> Result<(), String> {
     for host in 0..world.hosts.len() {
-        let place = &mut world.hosts[host];
-        let slots = place.accepts(world.now);
+        let host_state = &mut world.hosts[host];
+        let slots = host_state.accepts(world.now);
         if slots != 0 {
             world.coverage.accepted_writes += u64::from(slots.count_ones());
-            world.truth.append(host, place, slots);
-            place.offset += u64::from(slots.count_ones()) * 100;
-            place.keys = place.keys.max(1);
-            place.has_data_mark = true;
+            world.truth.append(host, host_state, slots);
+            host_state.offset += u64::from(slots.count_ones()) * 100;
+            host_state.keys = host_state.keys.max(1);
+            host_state.has_data_mark = true;
         }
     }
     for host in 0..world.hosts.len() {
@@ -114,8 +116,8 @@ pub fn flow(world: &mut World) -> Result<(), String> {
             continue;
         }
         let facts = facts(world, host);
-        let life = world.hosts[host].life;
-        world.give(host, life, Event::Replication(facts))?;
+        let incarnation = world.hosts[host].incarnation;
+        world.give(host, incarnation, Event::Replication(facts))?;
     }
     Ok(())
 }
@@ -124,11 +126,11 @@ fn follow(world: &mut World, host: HostId, primary: NodeId) {
     let now = world.now;
     let source = world.hosts.iter().position(|other| other.id == primary);
     let reachable = source.filter(|source| {
-        let place = &world.hosts[*source];
-        let lame = place.routing.as_ref().is_some_and(|routing| routing.lame);
+        let host_state = &world.hosts[*source];
+        let lost_data = host_state.routing.as_ref().is_some_and(|routing| routing.lame);
         // A replica without a link refuses to be a source, as the server does.
-        let has_data = place.link_up || matches!(place.role, RoleChange::Primary { .. });
-        place.runs(now) && !lame && has_data && world.network.reaches(host, *source)
+        let has_data = host_state.link_up || matches!(host_state.role, RoleChange::Primary { .. });
+        host_state.runs(now) && !lost_data && has_data && world.network.reaches(host, *source)
     });
     if !world.hosts[host].runs(now) {
         return;
@@ -140,52 +142,55 @@ fn follow(world: &mut World, host: HostId, primary: NodeId) {
     };
     let Host { offset, keys, lists, .. } = world.hosts[source];
     let sync_ms = world.dice.between(50, 400);
-    let place = &mut world.hosts[host];
-    if place.copy_of != Some(primary) || place.offset > offset {
-        match place.sync_ends {
+    let host_state = &mut world.hosts[host];
+    if host_state.copy_of != Some(primary) || host_state.offset > offset {
+        match host_state.sync_ends {
             Some((of, ends)) if of == primary && ends <= now => {
-                place.copy_of = Some(primary);
-                place.sync_ends = None;
+                host_state.copy_of = Some(primary);
+                host_state.sync_ends = None;
             }
             Some((of, _)) if of == primary => {}
-            _ => place.sync_ends = Some((primary, now + sync_ms)),
+            _ => host_state.sync_ends = Some((primary, now + sync_ms)),
         }
-        if place.copy_of != Some(primary) {
-            place.link_up = false;
+        if host_state.copy_of != Some(primary) {
+            host_state.link_up = false;
             return;
         }
     }
-    place.offset = offset;
-    place.keys = keys;
-    place.lists.copy(&lists);
-    place.has_data_mark |= keys > 0;
-    place.link_up = true;
-    place.data.streamed(place.local(now));
+    host_state.offset = offset;
+    host_state.keys = keys;
+    host_state.lists.copy(&lists);
+    host_state.has_data_mark |= keys > 0;
+    host_state.link_up = true;
+    host_state.data.streamed(host_state.local(now));
 }
 
 /// Passes a primary's slot migration state to an in-sync replica.
 fn hear(world: &mut World, host: HostId, primary: NodeId) -> Result<(), String> {
-    let place = &world.hosts[host];
-    if world.checks.moving == 0 || !place.link_up || !place.runs(world.now) {
+    let host_state = &world.hosts[host];
+    if world.checks.moving == 0 || !host_state.link_up || !host_state.runs(world.now) {
         return Ok(());
     }
     let says = world.hosts.iter().find(|other| other.id == primary).map(|other| &other.says);
-    let Some(word) = says.filter(|says| **says != place.heard).cloned() else { return Ok(()) };
-    world.hosts[host].heard = word.clone();
-    let order = ClusterCommand::HearPrimary { promised: word.leaving, is_taking: word.is_taking };
-    world.tell(host, order).map(drop)
+    let Some(report) = says.filter(|says| **says != host_state.heard).cloned() else {
+        return Ok(());
+    };
+    world.hosts[host].heard = report.clone();
+    let command =
+        ClusterCommand::HearPrimary { promised: report.leaving, is_taking: report.is_taking };
+    world.submit(host, command).map(drop)
 }
 
 pub(crate) fn facts(world: &World, host: HostId) -> ReplicationFacts {
-    let place = &world.hosts[host];
+    let host_state = &world.hosts[host];
     let synced = |other: &&Host| {
-        let follows = matches!(other.role, RoleChange::ReplicaOf { id, .. } if id == place.id);
+        let follows = matches!(other.role, RoleChange::ReplicaOf { id, .. } if id == host_state.id);
         follows && other.link_up && other.runs(world.now)
     };
     ReplicationFacts {
-        offset: place.offset,
-        link_up: place.link_up,
-        copy: place.data.copy(),
+        offset: host_state.offset,
+        link_up: host_state.link_up,
+        copy: host_state.data.copy(),
         synced_replicas: world
             .hosts
             .iter()

@@ -178,7 +178,7 @@ pub(crate) fn end_faults(world: &mut World) -> Result<(), String> {
         world.hosts[host].crash_after_vote = false;
         world.hosts[host].stopped_until = 0;
         world.hosts[host].disk_fails_until = 0;
-        world.go_on(host, world.hosts[host].life)?;
+        world.go_on(host, world.hosts[host].incarnation)?;
         world.start(host)?;
     }
     Ok(())

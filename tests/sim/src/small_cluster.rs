@@ -198,7 +198,7 @@ impl Operator {
         let mut until = world.now;
         for (at, fault) in faults::plan(&mut world.dice, FAULTS_MS, self.lasts_ms_max) {
             // A forced failover needs leases, or it leaves two primaries by request.
-            let is_safe = fault.kind != faults::Kind::Order || !world.voter_checks.are_leases_off;
+            let is_safe = fault.kind != faults::Kind::Command || !world.voter_checks.are_leases_off;
             if is_safe && self.lasts_ms_max > 0 {
                 world.after(at, Due::Fault(fault));
                 until = until.max(world.now + at + fault.lasts_ms);
@@ -256,11 +256,11 @@ impl Operator {
         };
         for arbiter in &self.arbiters {
             if lags(world, *arbiter) {
-                world.tell(host, meet(world, *arbiter))?;
+                world.submit(host, meet(world, *arbiter))?;
             }
         }
         if lags(world, host) {
-            world.tell(host, ClusterCommand::Voters(desired))?;
+            world.submit(host, ClusterCommand::Voters(desired))?;
             let has_primary =
                 (0..world.hosts.len()).any(|primary| is_successor(world, host, primary));
             if has_primary && !world.voter_checks.are_leases_off && world.dice.percent(20) {
@@ -285,7 +285,7 @@ impl Operator {
             if world.hosts[host].is_arbiter && !self.arbiters.contains(&host) {
                 retire(world, host);
                 for member in 0..world.hosts.len() {
-                    world.tell(member, ClusterCommand::Forget(world.hosts[host].id))?;
+                    world.submit(member, ClusterCommand::Forget(world.hosts[host].id))?;
                 }
             }
         }

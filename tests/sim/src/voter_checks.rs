@@ -144,7 +144,7 @@ fn knows_writer(world: &World, set: &VoterSet, at: usize) -> bool {
 }
 
 fn stored_voters(text: &str) -> Option<Voters> {
-    text.split_whitespace().skip_while(|word| *word != "voters").nth(1)?.parse().ok()
+    text.split_whitespace().skip_while(|token| *token != "voters").nth(1)?.parse().ok()
 }
 
 /// The config epoch of a slot's owner in a nodes.conf.

@@ -152,21 +152,23 @@ impl World {
 
     fn happen(&mut self, due: Due) -> Result<(), String> {
         match due {
-            Due::Wake(host, life) => self.wake(host, life),
-            Due::GoOn(host, life) => self.go_on(host, life),
+            Due::Wake(host, incarnation) => self.wake(host, incarnation),
+            Due::GoOn(host, incarnation) => self.go_on(host, incarnation),
             Due::Arrive(conn, side) => self.arrive(conn, side),
-            Due::Connect(host, life, requested) => self.connect(host, life, &requested),
+            Due::Connect(host, incarnation, requested) => {
+                self.connect(host, incarnation, &requested)
+            }
             Due::Hangup(end) => {
                 if self.hosts[end.host].links.remove(&end.link).is_none() {
                     return Ok(());
                 }
-                self.give(end.host, end.life, Event::Closed { link: end.link, reset: true })
+                self.give(end.host, end.incarnation, Event::Closed { link: end.link, reset: true })
             }
-            Due::Disk(host, life, persist) => self.disk(host, life, *persist),
-            Due::Resolve(host, life, requested) => {
+            Due::Disk(host, incarnation, persist) => self.disk(host, incarnation, *persist),
+            Due::Resolve(host, incarnation, requested) => {
                 let found = self.hosts.iter().find(|other| other.id == requested.node);
                 let ip = found.filter(|other| other.node.is_some()).map(|other| other.ip);
-                self.give(host, life, Event::Resolved { node: requested.node, ip })
+                self.give(host, incarnation, Event::Resolved { node: requested.node, ip })
             }
             Due::Replicate => {
                 self.after(self.replicate_ms, Due::Replicate);
@@ -186,67 +188,67 @@ impl World {
     }
 
     /// Wakes a node. Only its latest wake-up request counts.
-    fn wake(&mut self, host: HostId, life: u32) -> Result<(), String> {
-        let place = &mut self.hosts[host];
-        if place.life != life || place.wake_at != self.now {
+    fn wake(&mut self, host: HostId, incarnation: u32) -> Result<(), String> {
+        let host_state = &mut self.hosts[host];
+        if host_state.incarnation != incarnation || host_state.wake_at != self.now {
             return Ok(());
         }
-        place.wake_at = 0;
-        self.give(host, life, Event::Tick)
+        host_state.wake_at = 0;
+        self.give(host, incarnation, Event::Tick)
     }
 
     /// Stops a process for a while. Its events are queued meanwhile.
     pub fn stop(&mut self, host: HostId, ms: u64) {
-        let life = self.hosts[host].life;
+        let incarnation = self.hosts[host].incarnation;
         // Otherwise a dead host's next process would start stopped, and count as up before it has
         // checked its data.
         if self.hosts[host].node.is_none() {
             return;
         }
         self.hosts[host].stopped_until = self.now + ms;
-        self.after(ms, Due::GoOn(host, life));
+        self.after(ms, Due::GoOn(host, incarnation));
     }
 
     /// Resumes a stopped process, unless it was stopped again, and delivers its queued events.
     ///
     /// # Errors
     /// An invariant was violated.
-    pub fn go_on(&mut self, host: HostId, life: u32) -> Result<(), String> {
-        let place = &mut self.hosts[host];
-        if place.life != life || place.stopped_until > self.now {
+    pub fn go_on(&mut self, host: HostId, incarnation: u32) -> Result<(), String> {
+        let host_state = &mut self.hosts[host];
+        if host_state.incarnation != incarnation || host_state.stopped_until > self.now {
             return Ok(());
         }
-        let mut backlog = std::mem::take(&mut place.backlog).into_iter().peekable();
+        let mut backlog = std::mem::take(&mut host_state.backlog).into_iter().peekable();
         while let Some(event) = backlog.next() {
             let node = self.hosts[host].node.as_ref();
             let more = node.map_or_else(Vec::new, |node| batch_after(node, &event, &mut backlog));
-            self.give_batch(host, life, event, more)?;
+            self.give_batch(host, incarnation, event, more)?;
         }
         Ok(())
     }
 
     /// Delivers an event to a host's node, if it is still that incarnation.
-    pub fn give(&mut self, host: HostId, life: u32, event: Event) -> Result<(), String> {
-        self.give_batch(host, life, event, Vec::new())
+    pub fn give(&mut self, host: HostId, incarnation: u32, event: Event) -> Result<(), String> {
+        self.give_batch(host, incarnation, event, Vec::new())
     }
 
     fn give_batch(
         &mut self,
         host: HostId,
-        life: u32,
+        incarnation: u32,
         event: Event,
         more: Vec<Event>,
     ) -> Result<(), String> {
-        let place = &mut self.hosts[host];
-        if place.life != life {
+        let host_state = &mut self.hosts[host];
+        if host_state.incarnation != incarnation {
             return Ok(());
         }
-        if place.stopped_until > self.now {
-            place.backlog.extend([event].into_iter().chain(more));
+        if host_state.stopped_until > self.now {
+            host_state.backlog.extend([event].into_iter().chain(more));
             return Ok(());
         }
-        let now = place.local(self.now);
-        let Some(node) = place.node.as_mut() else { return Ok(()) };
+        let now = host_state.local(self.now);
+        let Some(node) = host_state.node.as_mut() else { return Ok(()) };
         self.coverage.steps += 1;
         if self.verbose && !matches!(event, Event::Tick | Event::Replication(_)) {
             println!("{:>8} host {host} {}", self.now - START_MS, shorten(&event));
@@ -261,7 +263,7 @@ impl World {
     }
 
     fn carry_out(&mut self, host: HostId, ready: Ready) -> Result<(), String> {
-        let life = self.hosts[host].life;
+        let incarnation = self.hosts[host].incarnation;
         if self.verbose {
             for line in &ready.log {
                 println!("{:>8} host {host} says: {}", self.now - START_MS, line.text);
@@ -269,11 +271,11 @@ impl World {
         }
         let wait = ready.wake_at.since(self.hosts[host].local(self.now)).max(1);
         if let Some(persist) = ready.persist {
-            self.write(host, life, persist);
+            self.write(host, incarnation, persist);
         }
         for requested in ready.connect {
             let ms = self.dice.between(1, self.latency_ms_max);
-            self.after(ms, Due::Connect(host, life, Box::new(requested)));
+            self.after(ms, Due::Connect(host, incarnation, Box::new(requested)));
         }
         let durable = self.hosts[host].durable_ticket;
         for send in ready.send {
@@ -290,75 +292,75 @@ impl World {
         }
         for requested in ready.resolve {
             let ms = self.dice.between(2, 300);
-            self.after(ms, Due::Resolve(host, life, Box::new(requested)));
+            self.after(ms, Due::Resolve(host, incarnation, Box::new(requested)));
         }
         if !ready.answers.is_empty() {
             self.hosts[host].held_answers.extend(ready.answers);
             self.answer(host);
         }
-        let place = &mut self.hosts[host];
-        if place.node.is_none() || place.life != life {
+        let host_state = &mut self.hosts[host];
+        if host_state.node.is_none() || host_state.incarnation != incarnation {
             return Ok(());
         }
-        place.lease = ready.lease.unwrap_or(place.lease);
-        place.watch_offset = ready.watch_offset.or(place.watch_offset);
+        host_state.lease = ready.lease.unwrap_or(host_state.lease);
+        host_state.watch_offset = ready.watch_offset.or(host_state.watch_offset);
         if let Some(slots) = ready.drop_slots {
-            place.lists.delete(replication::samples_in(&slots));
+            host_state.lists.delete(replication::samples_in(&slots));
         }
         if ready.flush_all {
-            place.flush();
+            host_state.flush();
         }
-        if place.wake_at != self.now + wait {
-            place.wake_at = self.now + wait;
-            self.after(wait, Due::Wake(host, life));
+        if host_state.wake_at != self.now + wait {
+            host_state.wake_at = self.now + wait;
+            self.after(wait, Due::Wake(host, incarnation));
         }
         if let Some(role) = ready.role {
             self.change_role(host, role);
         }
         if let Some(routing) = ready.routing {
             self.hosts[host].routing = Some(routing);
-            replication::look_at_routing(self, host)?;
+            replication::observe_routing(self, host)?;
         }
         if let Some(pause) = ready.pause {
-            self.pause(host, life, pause)?;
+            self.pause(host, incarnation, pause)?;
         }
         replication::check_owners(self)
     }
 
     /// Releases the replies whose tickets are durable.
     pub(crate) fn answer(&mut self, host: HostId) {
-        let place = &mut self.hosts[host];
-        let durable = Some(place.durable_ticket);
-        for answer in place.held_answers.extract_if(.., |answer| answer.after <= durable) {
+        let host_state = &mut self.hosts[host];
+        let durable = Some(host_state.durable_ticket);
+        for answer in host_state.held_answers.extract_if(.., |answer| answer.after <= durable) {
             self.answers.insert(answer.token.0, answer.result);
         }
     }
 
     fn change_role(&mut self, host: HostId, role: RoleChange) {
         use RoleChange::{Primary, ReplicaOf};
-        let place = &mut self.hosts[host];
-        if matches!((&place.role, &role), (ReplicaOf { .. }, Primary { .. })) {
+        let host_state = &mut self.hosts[host];
+        if matches!((&host_state.role, &role), (ReplicaOf { .. }, Primary { .. })) {
             self.coverage.failovers += 1;
         }
-        if let (ReplicaOf { id: old, .. }, ReplicaOf { id: new, .. }) = (&place.role, &role)
+        if let (ReplicaOf { id: old, .. }, ReplicaOf { id: new, .. }) = (&host_state.role, &role)
             && old != new
         {
-            place.sync_ends = None;
-            place.link_up = false;
+            host_state.sync_ends = None;
+            host_state.link_up = false;
         }
-        if place.data.take_role(&role, place.keys > 0) {
-            place.heard = TransitRecord::default();
+        if host_state.data.take_role(&role, host_state.keys > 0) {
+            host_state.heard = TransitRecord::default();
         }
-        place.role = role;
+        host_state.role = role;
     }
 
-    fn pause(&mut self, host: HostId, life: u32, pause: Pause) -> Result<(), String> {
+    fn pause(&mut self, host: HostId, incarnation: u32, pause: Pause) -> Result<(), String> {
         match pause {
             Pause::Writes { until } => {
-                let place = &mut self.hosts[host];
-                place.paused_until = self.now + until.since(place.local(self.now));
-                let offset = place.offset;
-                self.give(host, life, Event::WritesPaused { offset })
+                let host_state = &mut self.hosts[host];
+                host_state.paused_until = self.now + until.since(host_state.local(self.now));
+                let offset = host_state.offset;
+                self.give(host, incarnation, Event::WritesPaused { offset })
             }
             Pause::Resume => {
                 self.hosts[host].paused_until = 0;
@@ -373,7 +375,7 @@ impl World {
     /// The reply is an error, or none came.
     pub fn command(&mut self, host: HostId, command: ClusterCommand) -> Result<Reply, String> {
         let text = format!("{command:?}");
-        let token = self.tell(host, command)?;
+        let token = self.submit(host, command)?;
         self.run_until(self.now + 100)?;
         if !self.answers.contains_key(&token) {
             // The reply also waits for a failed write of nodes.conf, retried after a second.
@@ -388,20 +390,20 @@ impl World {
     ///
     /// # Errors
     /// An invariant was violated.
-    pub fn tell(&mut self, host: HostId, command: ClusterCommand) -> Result<u64, String> {
+    pub fn submit(&mut self, host: HostId, command: ClusterCommand) -> Result<u64, String> {
         self.number += 1;
         let token = Token(self.number);
         let facts = CommandFacts { keys: self.hosts[host].keys, ..CommandFacts::default() };
-        let life = self.hosts[host].life;
-        self.give(host, life, Event::Command { token, command, facts })?;
+        let incarnation = self.hosts[host].incarnation;
+        self.give(host, incarnation, Event::Command { token, command, facts })?;
         Ok(token.0)
     }
 
     /// The routing of a host, while it runs.
     pub fn routing(&self, host: HostId) -> Option<Arc<holdfast_cluster::SlotMap>> {
-        let place = &self.hosts[host];
-        place.node.as_ref()?;
-        place.routing.clone()
+        let host_state = &self.hosts[host];
+        host_state.node.as_ref()?;
+        host_state.routing.clone()
     }
 }
 

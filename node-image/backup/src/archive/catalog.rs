@@ -34,7 +34,7 @@ pub(crate) struct Catalog {
 }
 
 /// Slots to take from a snapshot, or from the state that a chain reaches from it at some time.
-pub(crate) struct Piece<'a> {
+pub(crate) struct ChainRange<'a> {
     pub(crate) slots: SlotSet,
     pub(crate) base: &'a Snapshot,
     pub(crate) replay: Option<(&'a Chain, i64)>,
@@ -141,7 +141,7 @@ impl Catalog {
     }
 
     /// Exactly one source for each slot at this time, or `None`.
-    pub(crate) fn plan(&self, at_ms: i64) -> Option<Vec<Piece<'_>>> {
+    pub(crate) fn plan(&self, at_ms: i64) -> Option<Vec<ChainRange<'_>>> {
         let (mut owners, mut claims) = (Vec::new(), Vec::new());
         for chain in self.chains.iter().rev() {
             let (before, after) = chain.changes_around(at_ms);
@@ -160,17 +160,17 @@ impl Catalog {
         }
         owners.sort_by_key(|(_, epoch, ..)| std::cmp::Reverse(*epoch));
         claims.sort_by_key(|(.., time_ms)| *time_ms);
-        let (mut missing, mut pieces) = (SlotSet::full(), Vec::new());
+        let (mut missing, mut segments) = (SlotSet::full(), Vec::new());
         for (chain, _, slots, until_ms) in owners.into_iter().chain(claims) {
             if chain.covers(until_ms) && slots.intersects(&missing) {
                 // If this chain is damaged, the next one would give the slots as of another time.
                 let base = chain.base_for(until_ms)?;
                 let slots = slots.intersection(&missing);
                 missing = missing.difference(&slots);
-                pieces.push(Piece { slots, base, replay: Some((chain, until_ms)) });
+                segments.push(ChainRange { slots, base, replay: Some((chain, until_ms)) });
             }
         }
-        missing.is_empty().then_some(pieces)
+        missing.is_empty().then_some(segments)
     }
 
     /// The first and the last whole second of each period that has a plan, in milliseconds.

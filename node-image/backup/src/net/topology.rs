@@ -109,6 +109,6 @@ pub(crate) fn unserved(shards: &[Shard]) -> SlotSet {
 
 /// The replication ID and the offset in `+FULLRESYNC`.
 pub(crate) fn full_sync(line: &str) -> Option<(String, u64)> {
-    let mut words = line.strip_prefix("+FULLRESYNC ")?.split(' ');
-    Some((words.next()?.to_owned(), words.next()?.parse::<i64>().ok()?.try_into().ok()?))
+    let mut tokens = line.strip_prefix("+FULLRESYNC ")?.split(' ');
+    Some((tokens.next()?.to_owned(), tokens.next()?.parse::<i64>().ok()?.try_into().ok()?))
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use holdfast_store::rdb::Item;
 
 use super::read_snapshot;
-use crate::archive::{Chain, History, Piece, mark_in};
+use crate::archive::{Chain, ChainRange, History, mark_in};
 use crate::error::{Reason, Result};
 use crate::format::{LOG, OBJECT_BYTES_MAX, Snapshot, parse_segment_name, segment_name};
 use crate::meter::{Meter, date};
@@ -90,12 +90,12 @@ fn load_base<'a>(
 pub(super) fn state_at(
     store: &dyn Store,
     history: &History,
-    piece: &Piece<'_>,
+    segment: &ChainRange<'_>,
     chain: &Chain,
     until_ms: i64,
     meter: &Meter,
 ) -> Result<Scratch> {
-    let (base, mut scratch) = load_base(store, piece.base, chain, meter)?;
+    let (base, mut scratch) = load_base(store, segment.base, chain, meter)?;
     let slices = slices(store, chain, base.offset)?;
 
     let (mut requests, mut last, mut stop) = (Requests::default(), base.mark.clone(), None);
@@ -143,7 +143,8 @@ pub(super) fn state_at(
             "the segment of {LOG}/{stream} with offset {offset} is missing; {remedy}"
         ));
     };
-    if stop.previous_ms != last.time_ms || !piece.slots.is_subset(&last.slots.union(&stop.slots)) {
+    if stop.previous_ms != last.time_ms || !segment.slots.is_subset(&last.slots.union(&stop.slots))
+    {
         return Reason::OutsideWindow
             .fail(format!("the archive has no mark for that time; {remedy}"));
     }

@@ -5,7 +5,7 @@ use std::fmt;
 use holdfast_wire::backup_agent::{Location, RecoveryJob};
 use holdfast_wire::slot::{SLOTS, SlotSet};
 
-use crate::archive::{History, Piece};
+use crate::archive::{ChainRange, History};
 use crate::error::{Reason, Result};
 use crate::format::{Manifest, SNAPSHOTS, ShardBackup};
 use crate::meter::date;
@@ -26,7 +26,7 @@ impl fmt::Display for Selection {
 }
 
 impl Selection {
-    pub(super) fn pieces<'a>(&'a self) -> Result<Vec<Piece<'a>>> {
+    pub(super) fn segments<'a>(&'a self) -> Result<Vec<ChainRange<'a>>> {
         match self {
             Self::Backup(Manifest { shards, .. }) => {
                 let all = shards.iter().fold(SlotSet::new(), |all, shard| all.union(&shard.slots));
@@ -35,12 +35,12 @@ impl Selection {
                     return Reason::CorruptObject
                         .fail(format!("{self} does not have each slot once"));
                 }
-                let piece = |one: &'a ShardBackup| Piece {
+                let segment = |one: &'a ShardBackup| ChainRange {
                     slots: one.slots.clone(),
                     base: &one.snapshot,
                     replay: None,
                 };
-                Ok(shards.iter().map(piece).collect())
+                Ok(shards.iter().map(segment).collect())
             }
             Self::Time(History { catalog, .. }, at_ms) => catalog.plan(*at_ms).ok_or_else(|| {
                 let mut windows = catalog.windows();

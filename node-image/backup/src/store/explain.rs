@@ -18,7 +18,7 @@ pub(super) fn is_unsupported(error: &object_store::Error) -> bool {
 
 pub(super) fn explain(error: &object_store::Error, is_read: bool) -> Error {
     let (text, said) = (error.to_string(), answer(error));
-    let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
+    let has = |tokens: &[&str]| tokens.iter().any(|token| text.contains(token));
     if has(&FULL) {
         Reason::StoreFull.error(format!(
             "the store is full ({said}); enlarge it, shorten retention or delete a backup"
@@ -56,5 +56,8 @@ fn answer(error: &object_store::Error) -> String {
 pub(super) fn redact(text: &str, credentials: &Credentials) -> String {
     let secrets = credentials.values().filter(|value| value.len() > 5);
     let text = secrets.fold(text.to_owned(), |text, value| text.replace(value, "***"));
-    text.split_whitespace().filter_map(|word| word.split('?').next()).collect::<Vec<_>>().join(" ")
+    text.split_whitespace()
+        .filter_map(|token| token.split('?').next())
+        .collect::<Vec<_>>()
+        .join(" ")
 }

@@ -36,18 +36,18 @@ fn collect_writes(commands: &[Value], names: &mut BTreeSet<String>) {
 fn arguments(line: &str, client: &mut Connection, sha: &str, other: u16) -> Vec<Vec<u8>> {
     let mut payload = |args: &[&str]| client.request(args).unwrap().as_bytes().unwrap().to_vec();
     let parts = line.split('`').enumerate();
-    let words = parts.flat_map(|(at, part)| match at % 2 {
+    let argv = parts.flat_map(|(at, part)| match at % 2 {
         0 => part.split_whitespace().collect(),
         _ => vec![part],
     });
-    let argument = |word: &str| match word {
+    let argument = |arg: &str| match arg {
         "<dump>" => payload(&["DUMP", "s9"]),
         "<functions>" => payload(&["FUNCTION", "DUMP"]),
         "<sha>" => sha.into(),
         "<other>" => other.to_string().into(),
-        _ => word.replace("\\n", "\n").into(),
+        _ => arg.replace("\\n", "\n").into(),
     };
-    words.map(argument).collect()
+    argv.map(argument).collect()
 }
 
 /// Sends `every_write.txt`. Panics if the source has a write command that has not succeeded.
@@ -71,8 +71,8 @@ pub(crate) fn send_all(source: &Source, has_databases: bool) {
             continue;
         }
         let name = |count| {
-            let words = args.iter().take(count).map(|word| word.escape_ascii().to_string());
-            words.collect::<Vec<_>>().join("|").to_lowercase()
+            let argv = args.iter().take(count).map(|arg| arg.escape_ascii().to_string());
+            argv.collect::<Vec<_>>().join("|").to_lowercase()
         };
         unsent.retain(|unsent| *unsent != name(1) && *unsent != name(2));
         if name(2) == "script|load" {

@@ -166,8 +166,8 @@ fn meet(ip: &[u8], port: &[u8], bus: Option<&[u8]>) -> Parsed {
 fn parse_set_slot(arguments: &[&[u8]]) -> Parsed {
     // Valkey clients may pass a TIMEOUT to wait for replicas. We do not wait, so it is ignored.
     let arguments = match arguments {
-        [rest @ .., word, time]
-            if word.eq_ignore_ascii_case(b"timeout") && number(time).is_some() =>
+        [rest @ .., arg, time]
+            if arg.eq_ignore_ascii_case(b"timeout") && number(time).is_some() =>
         {
             rest
         }
@@ -201,8 +201,8 @@ fn slot_node(argument: &[u8]) -> Result<NodeId, ParseError> {
 fn parse_failover(arguments: &[&[u8]]) -> Option<Parsed> {
     let kind = match arguments {
         [] => FailoverKind::Graceful,
-        [word] if word.eq_ignore_ascii_case(b"force") => FailoverKind::Force,
-        [word] if word.eq_ignore_ascii_case(b"takeover") => FailoverKind::Takeover,
+        [arg] if arg.eq_ignore_ascii_case(b"force") => FailoverKind::Force,
+        [arg] if arg.eq_ignore_ascii_case(b"takeover") => FailoverKind::Takeover,
         [_] => return Some(Err(wrong("ERR syntax error"))),
         _ => return None,
     };
@@ -212,8 +212,8 @@ fn parse_failover(arguments: &[&[u8]]) -> Option<Parsed> {
 fn parse_reset(arguments: &[&[u8]]) -> Option<Parsed> {
     let hard = match arguments {
         [] => false,
-        [word] if word.eq_ignore_ascii_case(b"hard") => true,
-        [word] if word.eq_ignore_ascii_case(b"soft") => false,
+        [arg] if arg.eq_ignore_ascii_case(b"hard") => true,
+        [arg] if arg.eq_ignore_ascii_case(b"soft") => false,
         [_] => return Some(Err(wrong("ERR syntax error"))),
         _ => return None,
     };

@@ -307,7 +307,9 @@ impl Node {
         // Two members can follow each other, if one has missed the record that names it.
         let lacks_primary = record.is_active
             && self.primary.map_or(!self.is_member(), |id| {
-                self.peers.get(&id).is_none_or(|peer| peer.failed() || peer.lame || peer.is_replica)
+                self.peers
+                    .get(&id)
+                    .is_none_or(|peer| peer.failed() || peer.lost_data || peer.is_replica)
             });
         let (resigns, asked_about_log) = (self.resigns(), self.asked_about_log());
         let is_large = self.has_many_peers();

@@ -106,12 +106,13 @@ impl Node {
     pub(crate) fn accept_loss(&mut self) -> Result<Reply, Refusal> {
         let serves = match self.primary {
             Some(id) => {
-                let is_well = self.peers.get(&id).is_some_and(|peer| peer.well() && !peer.lame);
+                let is_well =
+                    self.peers.get(&id).is_some_and(|peer| peer.well() && !peer.lost_data);
                 is_well && !self.is_outside_set(id)
             }
-            None => {
-                self.record().map_or(!self.lame, |one| self.in_sync_copies() >= one.members.len())
-            }
+            None => self
+                .record()
+                .map_or(!self.lost_data, |one| self.in_sync_copies() >= one.members.len()),
         };
         if serves || !self.in_sync.is_loaded || self.record().is_none() && !self.config.is_durable {
             return Err(Refusal::NoLoss);
@@ -121,7 +122,7 @@ impl Node {
         self.current_epoch += crate::forget::UNHEARD_EPOCHS;
         self.take_highest_epoch();
         self.replace_primary(false);
-        (self.lame, self.in_sync.is_confirmed) = (false, false);
+        (self.lost_data, self.in_sync.is_confirmed) = (false, false);
         let (slots, slots_epoch) = (self.slots.of(self.id), self.config_epoch);
         let unrecorded = Record { slots, slots_epoch, ..Record::default() };
         self.begin_records(self.record().cloned().unwrap_or(unrecorded));

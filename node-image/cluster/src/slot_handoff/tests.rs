@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 
-const LEAVE: u64 = 9;
+const PERMIT: u64 = 9;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct World {
@@ -28,7 +28,7 @@ struct World {
     /// The target knows that the source has kept them.
     beaten: bool,
     /// TAKE is in flight, on the connection that carried the keys.
-    order: bool,
+    take_request: bool,
     /// An outcome query is in flight, on another connection.
     question: bool,
     /// The target learns that its source's connection is gone.
@@ -53,13 +53,13 @@ impl World {
         done && self.target_lives
     }
 
-    fn tell(&self, news: SourceEvent) -> Self {
+    fn notify(&self, news: SourceEvent) -> Self {
         let mut next = self.clone();
         let Some(mut stage) = next.source else { return next };
         match stage.on(news) {
             Step::Nothing | Step::Close => {}
             Step::AskLeave => next.may_leave = true,
-            Step::SayTake(_) => next.order = true,
+            Step::SayTake(_) => next.take_request = true,
             Step::AskOutcome => next.question = true,
             Step::Keep => {
                 next.kept = true;
@@ -77,33 +77,36 @@ impl World {
         let mut all = Vec::new();
         if let Some(stage) = self.source {
             match stage {
-                SourceState::Flowing => all.push(self.tell(SourceEvent::NearlyDone)),
+                SourceState::Flowing => all.push(self.notify(SourceEvent::NearlyDone)),
                 SourceState::Asking => {
                     all.extend([
-                        self.tell(SourceEvent::MayLeave(LEAVE)),
-                        self.tell(SourceEvent::MayNot),
+                        self.notify(SourceEvent::MayLeave(PERMIT)),
+                        self.notify(SourceEvent::MayNot),
                     ]);
                 }
                 SourceState::Closing(_) => {
-                    all.extend([self.tell(SourceEvent::AllSent), self.tell(SourceEvent::TooSlow)]);
+                    all.extend([
+                        self.notify(SourceEvent::AllSent),
+                        self.notify(SourceEvent::TooSlow),
+                    ]);
                 }
                 SourceState::Bound => {
-                    if !self.order && !self.question && self.answer.is_none() {
-                        all.push(self.tell(SourceEvent::Silence));
+                    if !self.take_request && !self.question && self.answer.is_none() {
+                        all.push(self.notify(SourceEvent::Silence));
                     }
                     // A node counts as gone only after any announced claim has arrived.
                     if !self.target_lives && !self.heard {
-                        all.push(self.tell(SourceEvent::Gone));
+                        all.push(self.notify(SourceEvent::Gone));
                     }
                 }
                 SourceState::Moved | SourceState::Stayed => {}
             }
             if self.claimed && self.target_lives && !self.kept && !self.heard {
-                all.push(Self { heard: true, ..self.tell(SourceEvent::Claimed) });
+                all.push(Self { heard: true, ..self.notify(SourceEvent::Claimed) });
             }
             if let Some(void) = self.answer {
                 let news = if void { SourceEvent::Void } else { SourceEvent::Silence };
-                all.push(Self { answer: None, ..self.clone() }.tell(news));
+                all.push(Self { answer: None, ..self.clone() }.notify(news));
             }
         }
         self.target_steps(&mut all);
@@ -115,8 +118,8 @@ impl World {
             return;
         }
         let arrival = self.arrival;
-        if self.order {
-            let mut next = Self { order: false, ..self.clone() };
+        if self.take_request {
+            let mut next = Self { take_request: false, ..self.clone() };
             if let Some(mut arrival) = arrival {
                 arrival.take();
                 next.arrival = Some(arrival);
@@ -127,7 +130,7 @@ impl World {
             all.push(Self { claimed: true, arrival: None, ..self.clone() });
         }
         if self.cut && arrival.is_some_and(|arrival| arrival.abandoned() == Verdict::Drop) {
-            all.push(Self { cut: false, order: false, arrival: None, ..self.clone() });
+            all.push(Self { cut: false, take_request: false, arrival: None, ..self.clone() });
         }
         if self.question {
             let mut next = Self { question: false, ..self.clone() };
@@ -152,7 +155,7 @@ impl World {
         let silent = Self { cut: true, question: false, answer: None, ..world.clone() };
         match self.source {
             Some(SourceState::Bound) => all.push(silent.clone()),
-            Some(_) => all.push(silent.tell(SourceEvent::GiveUp)),
+            Some(_) => all.push(silent.notify(SourceEvent::GiveUp)),
             None => {}
         }
         match self.source {
@@ -164,7 +167,7 @@ impl World {
             }
         }
         all.push(if self.target_lives {
-            Self { target_lives: false, arrival: None, order: false, ..silent }
+            Self { target_lives: false, arrival: None, take_request: false, ..silent }
         } else {
             // It hears of newer epochs before it serves; see `cluster/src/lease.rs`.
             Self { target_lives: true, beaten: self.kept, ..world }
@@ -184,7 +187,7 @@ fn at_most_one_side_serves_whatever_dies_and_one_does_in_the_end() {
         arrival: Some(TargetState::Flowing),
         claimed: false,
         beaten: false,
-        order: false,
+        take_request: false,
         question: false,
         cut: false,
         answer: None,

@@ -287,17 +287,17 @@ fn a_dataless_primary_is_replaced_also_when_it_is_the_only_voter() {
         });
         assert!(took < 3000, "{took} ms with {primaries} primaries");
         net.run_until("ok", |net| net.nodes().all(|node| node.health.ok));
-        assert!(!net.node(0).lame && !net.node(0).is_primary());
+        assert!(!net.node(0).lost_data && !net.node(0).is_primary());
     }
 }
 
 #[test]
-fn a_primary_that_leaves_hands_over_first() {
+fn a_primary_that_leaves_switches_over_first() {
     let mut net = Net::cluster(3, 1);
     let new = net.id(3);
     net.feed(0, Event::Leave { deadline_ms: 5000 });
-    let took = net.run_until("an end", |net| net.hosts[0].hand_over.is_some());
-    assert_eq!(net.hosts[0].hand_over, Some(SwitchoverResult::Done));
+    let took = net.run_until("an end", |net| net.hosts[0].switchover.is_some());
+    assert_eq!(net.hosts[0].switchover, Some(SwitchoverResult::Done));
     assert!(took < 200, "{took} ms");
     net.run(200);
     assert_eq!(net.owner_of(0), new);
@@ -307,24 +307,24 @@ fn a_primary_that_leaves_hands_over_first() {
 fn a_primary_without_a_successor_and_a_replica_leave_at_once() {
     let mut net = Net::cluster(3, 1);
     net.feed(3, Event::Leave { deadline_ms: 5000 });
-    assert_eq!(net.hosts[3].hand_over, Some(SwitchoverResult::Done));
+    assert_eq!(net.hosts[3].switchover, Some(SwitchoverResult::Done));
     net.kill(3);
     net.run(500);
     net.feed(0, Event::Leave { deadline_ms: 5000 });
-    assert_eq!(net.hosts[0].hand_over, Some(SwitchoverResult::Failed));
+    assert_eq!(net.hosts[0].switchover, Some(SwitchoverResult::Failed));
 }
 
 /// A primary that is stopped right after its replica was set to no-failover must not switch over to
 /// that replica.
 #[test]
-fn a_replica_that_shall_not_fail_over_takes_no_hand_over_either() {
+fn a_replica_that_shall_not_fail_over_takes_no_switchover_either() {
     let mut net = Net::cluster(3, 1);
     let (old, mut config) = (net.id(0), net.hosts[3].config.clone());
     config.replica_no_failover = true;
     net.feed(3, Event::Reconfigured(Box::new(config)));
     net.feed(0, Event::Leave { deadline_ms: 5000 });
-    let took = net.run_until("an end", |net| net.hosts[0].hand_over.is_some());
-    assert_eq!(net.hosts[0].hand_over, Some(SwitchoverResult::Failed));
+    let took = net.run_until("an end", |net| net.hosts[0].switchover.is_some());
+    assert_eq!(net.hosts[0].switchover, Some(SwitchoverResult::Failed));
     assert!(took < 1000, "{took} ms");
     assert_eq!(net.owner_of(0), old);
 }

@@ -95,7 +95,7 @@ fn who_was_not_scheduled_accuses_nobody() {
 /// A host is suspended for longer than the node timeout. When it resumes, its nodes must not
 /// consider the others silent, by the adaptive timeout or by the node timeout.
 #[test]
-fn a_machine_that_slept_loses_nobody() {
+fn a_host_that_slept_loses_nobody() {
     for silence_ms in [600, 0] {
         let mut net = Net::new(6);
         for host in &mut net.hosts {

@@ -116,8 +116,8 @@ fn copies_of_a_clusters_volumes_that_start_in_another_one_change_nothing_in_it()
     for copy in 3..6 {
         // Remove the cluster id from the file. With it, the node would isolate itself.
         let text = net.hosts[copy - 3].disk.clone().unwrap();
-        let words: Vec<&str> = text.split(" clusterId ").collect();
-        let [head, tail] = words[..] else { panic!("{text}") };
+        let tokens: Vec<&str> = text.split(" clusterId ").collect();
+        let [head, tail] = tokens[..] else { panic!("{text}") };
         net.hosts[copy].disk = Some(format!("{head}{}", &tail[40..]));
         net.hosts[copy].config.cluster_id = Some(ClusterId([9; 20]));
         net.start(copy);
@@ -192,7 +192,7 @@ fn a_forgotten_node_does_not_come_back_by_gossip() {
 /// A FORGET sent to one node, which may be a Redis server, must apply on the others too. Otherwise
 /// their gossip would bring the forgotten node back.
 #[test]
-fn an_order_to_forget_travels() {
+fn a_command_to_forget_travels() {
     let mut net = Net::cluster(3, 1);
     let (id, primary) = (net.id(5), net.id(2));
     net.kill(5);
@@ -212,7 +212,7 @@ fn an_order_to_forget_travels() {
 }
 
 #[test]
-fn who_was_met_again_is_not_forgotten_by_an_older_order() {
+fn who_was_met_again_is_not_forgotten_by_an_older_command() {
     let mut net = Net::cluster(3, 1);
     let id = net.id(5);
     net.ok(0, ClusterCommand::Forget(id));

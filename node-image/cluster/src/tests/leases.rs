@@ -27,7 +27,7 @@ impl Net {
     }
 
     /// Checks every millisecond that a primary holds its lease.
-    fn keep_leave(&mut self, at: usize, ms: u64) {
+    fn keep_lease(&mut self, at: usize, ms: u64) {
         for _ in 0..ms {
             self.run(1);
             assert!(self.acknowledges(at), "host {at} of {} at {}", self.hosts.len(), self.now);
@@ -62,7 +62,7 @@ fn primaries(count: usize) -> Net {
 
 /// With 20 primaries, lease requests go out in rotation. With few, they go to all voters.
 #[test]
-fn a_primary_with_a_living_majority_keeps_its_leave_through_lost_packets() {
+fn a_primary_with_a_living_majority_keeps_its_lease_through_lost_packets() {
     for count in [3, 5, 20] {
         let mut net = primaries(count);
         for only_a_majority_lives in [false, true] {
@@ -74,9 +74,9 @@ fn a_primary_with_a_living_majority_keeps_its_leave_through_lost_packets() {
                 if count < 20 {
                     net.isolate(0);
                 }
-                net.keep_leave(0, 100);
+                net.keep_lease(0, 100);
                 net.cut.clear();
-                net.keep_leave(0, pause_ms);
+                net.keep_lease(0, pause_ms);
             }
         }
     }
@@ -85,7 +85,7 @@ fn a_primary_with_a_living_majority_keeps_its_leave_through_lost_packets() {
 /// Without rotation, 50 primaries send 24,500 lease requests per second, and four times as many
 /// while they have no lease. Two cores cannot answer in time, so none ever gets a lease.
 #[test]
-fn many_primaries_leave_a_small_machine_in_peace_and_miss_nobody() {
+fn many_primaries_leave_a_small_host_in_peace_and_miss_nobody() {
     let mut net = primaries(30);
     let sent = |net: &Net| net.node(0).counters.sent.lease;
     let before = sent(&net);
@@ -191,7 +191,7 @@ fn a_voter_keeps_its_promise_also_when_its_clock_is_faster_than_the_primarys() {
 /// With `appendfsync always`, replies wait for the disk. The last writes before a switchover must
 /// still be acknowledged, which is safe because the successor has them.
 #[test]
-fn a_primary_that_hands_over_may_say_for_a_lease_what_it_wrote_before() {
+fn a_primary_that_switches_over_may_say_for_a_lease_what_it_wrote_before() {
     let mut net = with_leases();
     net.ok(3, ClusterCommand::Failover(FailoverKind::Graceful));
     net.run_until("it gave its leave back", |net| net.node(0).manual.paused_offset.is_some());
@@ -312,7 +312,7 @@ fn a_process_whose_host_is_gone_is_soon_over() {
 }
 
 #[test]
-fn a_hand_over_passes_the_lease_on() {
+fn a_switchover_passes_the_lease_on() {
     let mut net = with_leases();
     net.ok(3, ClusterCommand::Failover(FailoverKind::Graceful));
     net.run_until("the pause", |net| net.hosts[0].paused);

@@ -87,7 +87,7 @@ fn a_successor_takes_all_slots_as_soon_as_it_knows_that_none_was_claimed() {
 }
 
 #[test]
-fn a_claim_on_the_disk_of_a_dead_target_is_worth_nothing_once_the_successor_leads() {
+fn a_claim_on_the_disk_of_a_dead_target_is_worth_nothing_once_the_successor_is_primary() {
     let (mut net, epoch_max) = let_leave(true);
     let (promised, is_taking) = (BTreeMap::new(), true);
     net.ok(TARGETS_SUCCESSOR, ClusterCommand::HearPrimary { promised, is_taking });
@@ -129,7 +129,7 @@ fn a_claim_that_nobody_has_heard_yields_to_a_successor_that_knew_nothing_of_it()
 }
 
 #[test]
-fn slots_of_a_primary_that_has_failed_are_not_claimed_by_its_word() {
+fn slots_of_a_primary_that_has_failed_are_not_claimed_on_its_request() {
     let (mut net, epoch_max) = let_leave(true);
     let from = net.id(SOURCE);
     net.kill(SOURCE);

@@ -9,7 +9,7 @@ use crate::{ClusterCommand, CommandFacts, Event, FailoverKind};
 const KINDS: [FailoverKind; 3] =
     [FailoverKind::Graceful, FailoverKind::Force, FailoverKind::Takeover];
 
-fn order(net: &mut Net, at: usize, kind: FailoverKind) -> Result<(), String> {
+fn request_failover(net: &mut Net, at: usize, kind: FailoverKind) -> Result<(), String> {
     net.command(at, ClusterCommand::Failover(kind), CommandFacts::default()).map(drop)
 }
 
@@ -41,7 +41,7 @@ fn a_replica_in_its_first_sync_takes_nobodys_place() {
     let primary = net.id(0);
     net.ok(4, ClusterCommand::Replicate(primary));
     for kind in KINDS {
-        let error = order(&mut net, 4, kind).unwrap_err();
+        let error = request_failover(&mut net, 4, kind).unwrap_err();
         assert!(error.contains("try again once its master_link_status is up"), "{error}");
     }
     net.run(1000);
@@ -64,8 +64,8 @@ fn slots_whose_data_is_lost_can_be_taken_over_without_a_copy() {
     net.ok(4, ClusterCommand::Replicate(primary));
     net.kill(0);
     net.run_until("a failure", |net| net.node(4).peers[&primary].failed());
-    assert!(order(&mut net, 4, FailoverKind::Force).unwrap_err().contains("TAKEOVER"));
-    order(&mut net, 4, FailoverKind::Takeover).unwrap();
+    assert!(request_failover(&mut net, 4, FailoverKind::Force).unwrap_err().contains("TAKEOVER"));
+    request_failover(&mut net, 4, FailoverKind::Takeover).unwrap();
     net.run_until("taken over", |net| net.nodes().all(|node| node.slots.has_slots(successor)));
 }
 
@@ -109,12 +109,12 @@ fn a_successor_that_dies_at_once_is_replaced_by_the_next_replica() {
 }
 
 #[test]
-fn a_primary_that_has_just_handed_over_takes_its_place_again_when_its_successor_dies() {
+fn a_primary_that_has_just_switched_over_takes_its_place_again_when_its_successor_dies() {
     let mut net = Net::cluster(3, 1);
     let (first, successor) = (net.id(0), net.id(3));
     net.hosts[0].syncs_for_ever = true;
     net.run(2000);
-    order(&mut net, 3, FailoverKind::Graceful).unwrap();
+    request_failover(&mut net, 3, FailoverKind::Graceful).unwrap();
     net.run_until("handed over", |net| net.nodes().all(|node| node.slots.has_slots(successor)));
     net.kill(3);
     net.run_until("taken back", |net| net.nodes().all(|node| node.slots.has_slots(first)));

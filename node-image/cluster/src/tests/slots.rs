@@ -143,12 +143,12 @@ fn a_replica_goes_on_with_the_slots_that_its_primary_was_importing() {
 #[test]
 fn errors_are_the_ones_that_redis_gives() {
     let mut net = Net::cluster(2, 1);
-    let stranger = NodeId([0xee; 20]);
+    let foreign = NodeId([0xee; 20]);
     let primary = net.id(0);
     let keys = CommandFacts { keys: 1, ..CommandFacts::default() };
     let mut error = |at, command| net.command(at, command, keys).unwrap_err();
     assert_eq!(error(0, ClusterCommand::AddSlots(share(1, 2))), "ERR Slot 8192 is already busy");
-    assert_eq!(error(0, ClusterCommand::Forget(stranger)), format!("ERR Unknown node {stranger}"));
+    assert_eq!(error(0, ClusterCommand::Forget(foreign)), format!("ERR Unknown node {foreign}"));
     assert_eq!(
         error(0, ClusterCommand::Forget(primary)),
         "ERR I tried hard but I can't forget myself..."
@@ -274,7 +274,7 @@ fn while_slots_may_be_claimed_their_owner_takes_no_epoch_that_could_beat_the_cla
 /// `redis-cli --cluster reshard` may finish a slot import on a primary during its switchover. A new
 /// epoch could beat the successor's, and both would own the shard for a while.
 #[test]
-fn a_primary_takes_no_epoch_while_it_hands_over() {
+fn a_primary_takes_no_epoch_while_it_switches_over() {
     let mut net = Net::cluster(3, 1);
     // In an epoch collision, the node with the smaller id takes a new epoch.
     let at = (0..3).min_by_key(|at| net.id(*at)).unwrap();

@@ -22,7 +22,7 @@ pub(crate) enum ControlRequest<'a> {
     /// `HOLDFAST FENCE token`.
     Fence(u64),
     /// Anything else.
-    Order(ControlCommand),
+    Command(ControlCommand),
 }
 
 /// A command to execute.
@@ -112,8 +112,8 @@ impl ControlCommand {
 }
 
 /// Parses a request. The error is the text of the reply.
-pub(crate) fn parse<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, CommandError> {
-    let Some((name, rest)) = words.split_first() else {
+pub(crate) fn parse<'a>(args: &[&'a [u8]]) -> Result<ControlRequest<'a>, CommandError> {
+    let Some((name, rest)) = args.split_first() else {
         return Err(CommandError::new("ERR empty request"));
     };
     match name.to_ascii_lowercase().as_slice() {
@@ -121,9 +121,9 @@ pub(crate) fn parse<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, Comman
             [user, password] => Ok(ControlRequest::Auth { user, password }),
             _ => Err(CommandError::wrong_arity("auth")),
         },
-        b"ping" => Ok(ControlRequest::Order(ControlCommand::Ping)),
+        b"ping" => Ok(ControlRequest::Command(ControlCommand::Ping)),
         b"holdfast" => holdfast(rest),
-        b"cluster" => cluster(rest).map(ControlRequest::Order),
+        b"cluster" => cluster(rest).map(ControlRequest::Command),
         _ => Err(CommandError::text(format!(
             "ERR unknown command '{}' on the control port",
             shown(name)
@@ -131,19 +131,19 @@ pub(crate) fn parse<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, Comman
     }
 }
 
-fn shown(word: &[u8]) -> String {
-    String::from_utf8_lossy(word).chars().take(128).collect()
+fn shown(arg: &[u8]) -> String {
+    String::from_utf8_lossy(arg).chars().take(128).collect()
 }
 
-fn number(word: &[u8]) -> Result<u64, CommandError> {
-    let number = std::str::from_utf8(word).ok().and_then(|text| text.parse().ok());
+fn number(arg: &[u8]) -> Result<u64, CommandError> {
+    let number = std::str::from_utf8(arg).ok().and_then(|text| text.parse().ok());
     number.ok_or(CommandError::NOT_AN_INTEGER)
 }
 
 /// `HOLDFAST VOTERS PRIMARIES`, or `HOLDFAST VOTERS id id id`.
-fn voters(words: &[&[u8]]) -> Result<ControlCommand, CommandError> {
-    let arbiters = match words {
-        [word] if word.eq_ignore_ascii_case(b"primaries") => None,
+fn voters(args: &[&[u8]]) -> Result<ControlCommand, CommandError> {
+    let arbiters = match args {
+        [arg] if arg.eq_ignore_ascii_case(b"primaries") => None,
         ids => {
             let ids = ids.iter().map(|id| node_id(id)).collect::<Result<Vec<_>, _>>()?;
             let error =
@@ -154,12 +154,12 @@ fn voters(words: &[&[u8]]) -> Result<ControlCommand, CommandError> {
     Ok(ControlCommand::Cluster(ClusterCommand::Voters(arbiters)))
 }
 
-fn holdfast<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, CommandError> {
-    let Some((name, rest)) = words.split_first() else {
+fn holdfast<'a>(args: &[&'a [u8]]) -> Result<ControlRequest<'a>, CommandError> {
+    let Some((name, rest)) = args.split_first() else {
         return Err(CommandError::wrong_arity("holdfast"));
     };
     match (name.to_ascii_lowercase().as_slice(), rest) {
-        (b"state", []) => Ok(ControlRequest::Order(ControlCommand::State)),
+        (b"state", []) => Ok(ControlRequest::Command(ControlCommand::State)),
         (b"state", _) => Err(CommandError::wrong_arity("holdfast|state")),
         (b"fence", [token]) => Ok(ControlRequest::Fence(number(token)?)),
         (b"fence", _) => Err(CommandError::wrong_arity("holdfast|fence")),
@@ -168,29 +168,30 @@ fn holdfast<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, CommandError> 
         (b"adopt", [cluster]) => {
             let former = ClusterId::from_ascii(cluster)
                 .map_err(|error| CommandError::text(format!("ERR {error}")))?;
-            Ok(ControlRequest::Order(ControlCommand::Cluster(ClusterCommand::Adopt(former))))
+            Ok(ControlRequest::Command(ControlCommand::Cluster(ClusterCommand::Adopt(former))))
         }
         (b"adopt", _) => Err(CommandError::wrong_arity("holdfast|adopt")),
-        (b"supersede", [id]) => Ok(ControlRequest::Order(ControlCommand::Cluster(
+        (b"supersede", [id]) => Ok(ControlRequest::Command(ControlCommand::Cluster(
             ClusterCommand::Supersede(node_id(id)?),
         ))),
         (b"accept-loss", []) => {
-            Ok(ControlRequest::Order(ControlCommand::Cluster(ClusterCommand::AcceptLoss)))
+            Ok(ControlRequest::Command(ControlCommand::Cluster(ClusterCommand::AcceptLoss)))
         }
-        (b"voters", ids) => voters(ids).map(ControlRequest::Order),
-        (b"zone", [zone]) => Ok(ControlRequest::Order(ControlCommand::Zone(
+        (b"voters", ids) => voters(ids).map(ControlRequest::Command),
+        (b"zone", [zone]) => Ok(ControlRequest::Command(ControlCommand::Zone(
             String::from_utf8_lossy(zone).into_owned(),
         ))),
         (b"zone", _) => Err(CommandError::wrong_arity("holdfast|zone")),
-        (b"external", [b"-"]) => {
-            Ok(ControlRequest::Order(ControlCommand::External { address: String::new(), port: 0 }))
-        }
-        (b"external", [address, port]) => external(address, port).map(ControlRequest::Order),
+        (b"external", [b"-"]) => Ok(ControlRequest::Command(ControlCommand::External {
+            address: String::new(),
+            port: 0,
+        })),
+        (b"external", [address, port]) => external(address, port).map(ControlRequest::Command),
         (b"external", _) => Err(CommandError::wrong_arity("holdfast|external")),
-        (b"setslots", [action, rest @ ..]) => set_slots(action, rest).map(ControlRequest::Order),
+        (b"setslots", [action, rest @ ..]) => set_slots(action, rest).map(ControlRequest::Command),
         (b"setslots", _) => Err(CommandError::wrong_arity("holdfast|setslots")),
         (b"movekeys", [target, ranges @ ..]) => {
-            Ok(ControlRequest::Order(ControlCommand::MoveKeys {
+            Ok(ControlRequest::Command(ControlCommand::MoveKeys {
                 target: node_id(target)?,
                 slots: slots(ranges)?,
             }))
@@ -202,8 +203,8 @@ fn holdfast<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, CommandError> 
     }
 }
 
-fn node_id(word: &[u8]) -> Result<NodeId, CommandError> {
-    NodeId::from_ascii(word).map_err(|error| CommandError::text(format!("ERR {error}")))
+fn node_id(arg: &[u8]) -> Result<NodeId, CommandError> {
+    NodeId::from_ascii(arg).map_err(|error| CommandError::text(format!("ERR {error}")))
 }
 
 fn slots(ranges: &[&[u8]]) -> Result<SlotSet, CommandError> {
@@ -245,7 +246,7 @@ fn dead<'a>(
         ),
     };
     let config_epoch = number(config_epoch)?;
-    Ok(ControlRequest::Order(ControlCommand::Dead { node, boot_id, config_epoch }))
+    Ok(ControlRequest::Command(ControlCommand::Dead { node, boot_id, config_epoch }))
 }
 
 fn external(address: &[u8], port: &[u8]) -> Result<ControlCommand, CommandError> {
@@ -259,11 +260,11 @@ fn external(address: &[u8], port: &[u8]) -> Result<ControlCommand, CommandError>
     }
 }
 
-fn cluster(words: &[&[u8]]) -> Result<ControlCommand, CommandError> {
-    if let Some(order) = migration::MigrationCommand::parse(words) {
-        return order.map(ControlCommand::Migration).map_err(CommandError::text);
+fn cluster(args: &[&[u8]]) -> Result<ControlCommand, CommandError> {
+    if let Some(request) = migration::MigrationCommand::parse(args) {
+        return request.map(ControlCommand::Migration).map_err(CommandError::text);
     }
-    match parse_cluster(words) {
+    match parse_cluster(args) {
         Ok(command) => Ok(ControlCommand::Cluster(command)),
         Err(ParseError::Unknown(name)) => Err(CommandError::text(format!(
             "ERR unknown subcommand '{name}' of CLUSTER on the control port"
@@ -277,15 +278,15 @@ mod tests {
     use super::*;
 
     fn read(line: &str) -> Result<bool, String> {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        match parse(&words).map_err(|error| error.0)? {
-            ControlRequest::Order(order) => Ok(order.changes_something()),
+        let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        match parse(&args).map_err(|error| error.0)? {
+            ControlRequest::Command(command) => Ok(command.changes_something()),
             said => Err(format!("{said:?}")),
         }
     }
 
     #[test]
-    fn looking_is_never_fenced_and_changing_always_is() {
+    fn reading_is_never_fenced_and_changing_always_is() {
         for line in ["HOLDFAST STATE", "cluster nodes", "CLUSTER SLOTS", "ping"] {
             assert_eq!(read(line), Ok(false), "{line}");
         }

@@ -55,7 +55,7 @@ fn move_all(road: &Channels, slots: &SlotSet, target: NodeId) -> Result<(), JobE
     while let Some(DrainBatch { lock, keys, deleted }) = road.ask_core(take)? {
         let result = send(road, &mut peer, target, &keys, &deleted);
         let count = keys.len() + deleted.len();
-        road.order(KeyRequest::Drain(DrainRequest::Finish {
+        road.request(KeyRequest::Drain(DrainRequest::Finish {
             lock,
             count,
             is_safe: result.is_ok(),

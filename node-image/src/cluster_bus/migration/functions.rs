@@ -116,7 +116,7 @@ fn transact(peer: &mut Peer, requests: &[[&[u8]; 3]]) -> Result<Vec<Value>, Peer
     }
     peer.call(&["MULTI"])?;
     let mut bytes = Vec::new();
-    requests.iter().for_each(|words| encode_into(&mut bytes, words));
+    requests.iter().for_each(|args| encode_into(&mut bytes, args));
     peer.send(&bytes)?;
     for _ in requests {
         if let Value::Error(text) = peer.answer()? {

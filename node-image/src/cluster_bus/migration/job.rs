@@ -38,7 +38,7 @@ const RETRY_FOR: Duration = Duration::from_secs(3);
 const ATTEMPTS_MAX: usize = 20;
 
 /// Polling interval for short waits.
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Channels to this node's threads.
 #[derive(Clone)]
@@ -81,16 +81,16 @@ impl JobError {
 }
 
 impl Channels {
-    pub(super) fn order(&self, order: KeyRequest) {
-        self.to_core.send(ToCore::Bus(FromBus::Keys(order)));
+    pub(super) fn request(&self, request: KeyRequest) {
+        self.to_core.send(ToCore::Bus(FromBus::Keys(request)));
     }
 
     pub(super) fn ask_core<T>(
         &self,
-        order: impl FnOnce(Sender<T>) -> KeyRequest,
+        request: impl FnOnce(Sender<T>) -> KeyRequest,
     ) -> Result<T, JobError> {
         let (sender, answers) = channel();
-        self.order(order(sender));
+        self.request(request(sender));
         answers.recv_timeout(OWN_TIMEOUT).map_err(|_| JobError::Deaf)
     }
 
@@ -166,7 +166,7 @@ fn move_all(job: &Job, road: &Channels) -> Result<(), JobError> {
             return Err(error);
         }
         tracing::warn!("Slot migration {} is restarting: {error}.", job.name);
-        std::thread::sleep(LOOK_EVERY * 5);
+        std::thread::sleep(POLL_INTERVAL * 5);
     }
     wait_until_clean(job, road)
 }
@@ -206,7 +206,7 @@ fn wait_until_clean(job: &Job, road: &Channels) -> Result<(), JobError> {
         } else if progress.elapsed() >= OWN_TIMEOUT {
             return Err(JobError::NotClean(left));
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -219,7 +219,7 @@ fn is_replaced(job: &Job, road: &Channels) -> bool {
 }
 
 /// Connects to the target's client port, at the address that the cluster knows now.
-pub(super) fn connect(road: &Channels, id: NodeId, patience: Duration) -> Result<Peer, PeerError> {
+pub(super) fn connect(road: &Channels, id: NodeId, timeout: Duration) -> Result<Peer, PeerError> {
     let unknown =
         |reason: &str| PeerError::Connect { address: id.to_string(), reason: reason.to_owned() };
     let state = road.shared.bus.state();
@@ -231,17 +231,17 @@ pub(super) fn connect(road: &Channels, id: NodeId, patience: Duration) -> Result
     }
     let contexts = cluster_tls(&road.shared);
     let names = (known.address.as_str(), known.hostname.as_str());
-    let patience = patience.min(ANSWER_TIMEOUT);
-    Peer::open(names, known.port, contexts.as_deref(), &credentials(&road.shared), patience)
+    let timeout = timeout.min(ANSWER_TIMEOUT);
+    Peer::open(names, known.port, contexts.as_deref(), &credentials(&road.shared), timeout)
 }
 
 /// The arguments of a `HOLDFAST` command that takes slot ranges.
-pub(super) fn slot_words(order: &str, source: NodeId, slots: &SlotSet) -> Vec<String> {
-    let mut words = vec!["HOLDFAST".to_owned(), order.to_owned(), source.to_string()];
+pub(super) fn slot_tokens(request: &str, source: NodeId, slots: &SlotSet) -> Vec<String> {
+    let mut args = vec!["HOLDFAST".to_owned(), request.to_owned(), source.to_string()];
     for (start, end) in slots.ranges() {
-        words.extend([start.to_string(), end.to_string()]);
+        args.extend([start.to_string(), end.to_string()]);
     }
-    words
+    args
 }
 
 /// Resolves who owns slots that the target was told to take, without a timeout. This node does not
@@ -272,10 +272,10 @@ pub(super) fn settle(job: &Job, road: &Channels, slots: &SlotSet, course: &mut S
                 if matches!(kept, Ok(Ok(_))) && course.on(SourceEvent::Kept) == Step::Open {
                     open_again(job, road, slots);
                 } else {
-                    std::thread::sleep(LOOK_EVERY);
+                    std::thread::sleep(POLL_INTERVAL);
                 }
             }
-            _ if *course == SourceState::Bound => std::thread::sleep(LOOK_EVERY),
+            _ if *course == SourceState::Bound => std::thread::sleep(POLL_INTERVAL),
             _ => {}
         }
     }
@@ -283,7 +283,7 @@ pub(super) fn settle(job: &Job, road: &Channels, slots: &SlotSet, course: &mut S
 
 /// Serves the slots again, then revokes the target's permission to claim them.
 pub(super) fn open_again(job: &Job, road: &Channels, slots: &SlotSet) {
-    road.order(KeyRequest::Open { job: job.number, slots: slots.clone() });
+    road.request(KeyRequest::Open { job: job.number, slots: slots.clone() });
     let answer = road.transit(slots, TransitChange::Stay).recv_timeout(OWN_TIMEOUT);
     if let Ok(Err(reason)) = answer {
         tracing::warn!(
@@ -305,8 +305,8 @@ pub(super) fn is_void(road: &Channels, (owner, target): (NodeId, NodeId), slots:
 fn is_gone(job: &Job, road: &Channels, since: &mut Option<Instant>) -> bool {
     let routing = road.shared.bus.routing();
     let is_failed = routing.node(job.target).is_none_or(|node| node.failed);
-    let has_leave = road.shared.leave.allows(road.shared.clock.now_ms());
-    if !(is_failed && routing.ok && has_leave) {
+    let has_lease = road.shared.leave.allows(road.shared.clock.now_ms());
+    if !(is_failed && routing.ok && has_lease) {
         *since = None;
         return false;
     }

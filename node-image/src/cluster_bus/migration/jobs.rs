@@ -150,15 +150,15 @@ impl Jobs {
     }
 
     /// Executes a command that starts, cancels or lists jobs.
-    pub(crate) fn take_order(
+    pub(crate) fn take_command(
         &mut self,
-        order: MigrationCommand,
+        command: MigrationCommand,
         routing: &SlotMap,
         now_ms: u64,
     ) -> Result<WriteReply, CommandError> {
         // CLUSTER RESET HARD gives a new id.
         self.me = routing.my_id;
-        match order {
+        match command {
             MigrationCommand::Start(parts) => self.start(parts, routing, now_ms)?,
             // An import can be cancelled only on its source.
             MigrationCommand::Cancel if self.exports().next().is_none() => {

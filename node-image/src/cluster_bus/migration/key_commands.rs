@@ -17,7 +17,7 @@ const WHOLE_BYTES: usize = 32 * 1024;
 
 /// Approximate limits on the bytes and arguments of one command.
 const COMMAND_BYTES: usize = 16 * 1024;
-const COMMAND_WORDS: usize = 256;
+const COMMAND_ARGS: usize = 256;
 
 /// Strings are sent in chunks of this size.
 const STRING_BYTES: usize = 256 * 1024;
@@ -26,22 +26,22 @@ const STRING_BYTES: usize = 256 * 1024;
 type Emit<'a> = dyn FnMut(&[&[u8]]) + 'a;
 
 /// Emits the commands that recreate this entry's key.
-pub(super) fn build(entry: &SnapshotEntry, limits: &Limits, tell: &mut Emit<'_>) {
+pub(super) fn build(entry: &SnapshotEntry, limits: &Limits, emit: &mut Emit<'_>) {
     let key = entry.key.as_slice();
     let at = entry.expires_at_ms.map(|at_ms| at_ms.max(1).to_string());
     match &entry.value {
-        Value::String(text) => return string(key, &text.text(), at.as_deref(), tell),
+        Value::String(text) => return string(key, &text.text(), at.as_deref(), emit),
         value if value.heap_bytes() <= WHOLE_BYTES || is_bare_stream(value) => {
             let (payload, ttl) = (dump_payload(value, limits), at.as_deref().unwrap_or("0"));
-            return tell(&[b"RESTORE", key, ttl.as_bytes(), &payload, b"REPLACE", b"ABSTTL"]);
+            return emit(&[b"RESTORE", key, ttl.as_bytes(), &payload, b"REPLACE", b"ABSTTL"]);
         }
         value => {
-            tell(&[b"DEL", key]);
-            collection(key, value, limits, tell);
+            emit(&[b"DEL", key]);
+            collection(key, value, limits, emit);
         }
     }
     if let Some(at) = at {
-        tell(&[b"PEXPIREAT", key, at.as_bytes()]);
+        emit(&[b"PEXPIREAT", key, at.as_bytes()]);
     }
 }
 
@@ -50,75 +50,75 @@ fn is_bare_stream(value: &Value) -> bool {
     matches!(value, Value::Stream(stream) if stream.log.is_empty())
 }
 
-fn string(key: &[u8], text: &[u8], at: Option<&str>, tell: &mut Emit<'_>) {
-    let mut pieces = text.chunks(STRING_BYTES);
-    let first = pieces.next().unwrap_or_default();
+fn string(key: &[u8], text: &[u8], at: Option<&str>, emit: &mut Emit<'_>) {
+    let mut chunks = text.chunks(STRING_BYTES);
+    let first = chunks.next().unwrap_or_default();
     match at {
-        Some(at) => tell(&[b"SET", key, first, b"PXAT", at.as_bytes()]),
-        None => tell(&[b"SET", key, first]),
+        Some(at) => emit(&[b"SET", key, first, b"PXAT", at.as_bytes()]),
+        None => emit(&[b"SET", key, first]),
     }
-    pieces.for_each(|piece| tell(&[b"APPEND", key, piece]));
+    chunks.for_each(|chunk| emit(&[b"APPEND", key, chunk]));
 }
 
 /// Accumulates arguments until they fill a command.
 struct CommandBuilder<'a, 'b> {
     head: [&'a [u8]; 2],
-    words: Vec<Vec<u8>>,
+    args: Vec<Vec<u8>>,
     bytes: usize,
-    tell: &'a mut Emit<'b>,
+    emit: &'a mut Emit<'b>,
 }
 
 impl<'a, 'b> CommandBuilder<'a, 'b> {
-    fn new(name: &'a str, key: &'a [u8], tell: &'a mut Emit<'b>) -> Self {
-        CommandBuilder { head: [name.as_bytes(), key], words: Vec::new(), bytes: 0, tell }
+    fn new(name: &'a str, key: &'a [u8], emit: &'a mut Emit<'b>) -> Self {
+        CommandBuilder { head: [name.as_bytes(), key], args: Vec::new(), bytes: 0, emit }
     }
 
     /// Adds arguments that must stay in one command.
-    fn add<const N: usize>(&mut self, words: [&[u8]; N]) {
-        for word in words {
-            self.bytes += word.len();
-            self.words.push(word.to_vec());
+    fn add<const N: usize>(&mut self, args: [&[u8]; N]) {
+        for arg in args {
+            self.bytes += arg.len();
+            self.args.push(arg.to_vec());
         }
-        if self.bytes >= COMMAND_BYTES || self.words.len() >= COMMAND_WORDS {
+        if self.bytes >= COMMAND_BYTES || self.args.len() >= COMMAND_ARGS {
             self.end();
         }
     }
 
     fn end(&mut self) {
-        if !self.words.is_empty() {
-            let words = self.words.iter().map(Vec::as_slice);
-            (self.tell)(&self.head.into_iter().chain(words).collect::<Vec<_>>());
+        if !self.args.is_empty() {
+            let args = self.args.iter().map(Vec::as_slice);
+            (self.emit)(&self.head.into_iter().chain(args).collect::<Vec<_>>());
         }
-        self.words.clear();
+        self.args.clear();
         self.bytes = 0;
     }
 }
 
-fn collection(key: &[u8], value: &Value, limits: &Limits, tell: &mut Emit<'_>) {
+fn collection(key: &[u8], value: &Value, limits: &Limits, emit: &mut Emit<'_>) {
     match value {
         Value::String(_) => {}
         Value::List(list) => {
-            let mut row = CommandBuilder::new("RPUSH", key, tell);
+            let mut row = CommandBuilder::new("RPUSH", key, emit);
             list.iter().for_each(|element| row.add([&element]));
             row.end();
         }
         Value::Set(set) => {
-            let mut row = CommandBuilder::new("SADD", key, tell);
+            let mut row = CommandBuilder::new("SADD", key, emit);
             set.iter().for_each(|member| row.add([&member]));
             row.end();
         }
         Value::SortedSet(set) => {
-            let mut row = CommandBuilder::new("ZADD", key, tell);
+            let mut row = CommandBuilder::new("ZADD", key, emit);
             set.iter().for_each(|(member, score)| row.add([&set.score_text(score), &member]));
             row.end();
         }
         Value::Hash(hash) => {
-            let mut row = CommandBuilder::new("HSET", key, tell);
+            let mut row = CommandBuilder::new("HSET", key, emit);
             hash.iter_timed().for_each(|(name, value, _)| row.add([&name, &value]));
             row.end();
             for (name, _, at_ms) in hash.iter_timed() {
                 let Some(at) = at_ms.map(|at_ms| at_ms.max(1).to_string()) else { continue };
-                tell(&[b"HPEXPIREAT", key, at.as_bytes(), b"FIELDS", b"1", &name]);
+                emit(&[b"HPEXPIREAT", key, at.as_bytes(), b"FIELDS", b"1", &name]);
             }
         }
         Value::Stream(stream) => {
@@ -126,12 +126,12 @@ fn collection(key: &[u8], value: &Value, limits: &Limits, tell: &mut Emit<'_>) {
                 // No command sets the producers' counters, so they travel in an empty stream.
                 let mut empty = Stream::new();
                 empty.log.producers.clone_from(&stream.log.producers);
-                tell(&[b"RESTORE", key, b"0", &dump_payload(&empty.into(), limits)]);
+                emit(&[b"RESTORE", key, b"0", &dump_payload(&empty.into(), limits)]);
             }
             let gone = pending_and_gone(stream);
-            entries(key, &stream.log, &gone, tell);
-            groups(key, stream, tell);
-            finish(key, &stream.log, &gone, tell);
+            entries(key, &stream.log, &gone, emit);
+            groups(key, stream, emit);
+            finish(key, &stream.log, &gone, emit);
         }
     }
 }
@@ -143,59 +143,59 @@ fn pending_and_gone(stream: &Stream) -> BTreeSet<StreamId> {
     pending.map(|(id, _)| id).filter(|id| stream.log.get(*id).is_none()).collect()
 }
 
-fn entries(key: &[u8], log: &Log, gone: &BTreeSet<StreamId>, tell: &mut Emit<'_>) {
+fn entries(key: &[u8], log: &Log, gone: &BTreeSet<StreamId>, emit: &mut Emit<'_>) {
     let mut gone = gone.iter().peekable();
-    let stand_in = |id: &StreamId, tell: &mut Emit<'_>| {
-        tell(&[b"XADD", key, id.to_string().as_bytes(), b"", b""]);
+    let stand_in = |id: &StreamId, emit: &mut Emit<'_>| {
+        emit(&[b"XADD", key, id.to_string().as_bytes(), b"", b""]);
     };
     for entry in log.iter(StreamId::MIN, StreamId::MAX) {
         while let Some(id) = gone.next_if(|id| **id < entry.id) {
-            stand_in(id, tell);
+            stand_in(id, emit);
         }
-        let mut words = vec![b"XADD".to_vec(), key.to_vec(), entry.id.to_string().into_bytes()];
-        words.extend(entry.fields().flat_map(|(name, value)| [name.to_vec(), value.to_vec()]));
-        tell(&words.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        let mut args = vec![b"XADD".to_vec(), key.to_vec(), entry.id.to_string().into_bytes()];
+        args.extend(entry.fields().flat_map(|(name, value)| [name.to_vec(), value.to_vec()]));
+        emit(&args.iter().map(Vec::as_slice).collect::<Vec<_>>());
     }
-    gone.for_each(|id| stand_in(id, tell));
+    gone.for_each(|id| stand_in(id, emit));
 }
 
 /// Removes the placeholders and sets the counters. Leading ones are trimmed, because a deletion
 /// would leave a trace that XSETID cannot undo.
-fn finish(key: &[u8], log: &Log, gone: &BTreeSet<StreamId>, tell: &mut Emit<'_>) {
+fn finish(key: &[u8], log: &Log, gone: &BTreeSet<StreamId>, emit: &mut Emit<'_>) {
     let first = log.first_id();
-    for id in gone.range(..first).step_by(COMMAND_WORDS).chain([&first]) {
-        tell(&[b"XTRIM", key, b"MINID", id.to_string().as_bytes()]);
+    for id in gone.range(..first).step_by(COMMAND_ARGS).chain([&first]) {
+        emit(&[b"XTRIM", key, b"MINID", id.to_string().as_bytes()]);
     }
-    let mut row = CommandBuilder::new("XDEL", key, tell);
+    let mut row = CommandBuilder::new("XDEL", key, emit);
     gone.range(first..).for_each(|id| row.add([id.to_string().as_bytes()]));
     row.end();
     let (last, added) = (log.last_id.to_string(), log.entries_added.to_string());
     let deleted = log.max_deleted_id.to_string();
     let (last, added, deleted) = (last.as_bytes(), added.as_bytes(), deleted.as_bytes());
-    tell(&[b"XSETID", key, last, b"ENTRIESADDED", added, b"MAXDELETEDID", deleted]);
+    emit(&[b"XSETID", key, last, b"ENTRIESADDED", added, b"MAXDELETEDID", deleted]);
 }
 
-fn groups(key: &[u8], stream: &Stream, tell: &mut Emit<'_>) {
+fn groups(key: &[u8], stream: &Stream, emit: &mut Emit<'_>) {
     for (name, group) in stream.groups.iter() {
         let last = group.last_id.to_string();
         let read = group.entries_read.map_or_else(|| "-1".to_owned(), |read| read.to_string());
         let (last, read) = (last.as_bytes(), read.as_bytes());
-        tell(&[b"XGROUP", b"CREATE", key, name, last, b"MKSTREAM", b"ENTRIESREAD", read]);
+        emit(&[b"XGROUP", b"CREATE", key, name, last, b"MKSTREAM", b"ENTRIESREAD", read]);
         for id in group.released() {
             let count = group.pending().get(id).map_or(0, |pending| pending.deliveries);
             let (id, count) = (id.to_string(), count.to_string());
             let options = ["FAIL", "IDS", "1", &id, "RETRYCOUNT", &count, "FORCE"];
-            tell(&[&[b"XNACK", key, name], &options.map(str::as_bytes)[..]].concat());
+            emit(&[&[b"XNACK", key, name], &options.map(str::as_bytes)[..]].concat());
         }
         for (consumer, facts) in group.consumers() {
-            tell(&[b"XGROUP", b"CREATECONSUMER", key, name, consumer]);
+            emit(&[b"XGROUP", b"CREATECONSUMER", key, name, consumer]);
             for id in facts.pending_from(StreamId::MIN) {
                 let Some(pending) = group.pending().get(id) else { continue };
                 let (id, at) = (id.to_string(), pending.delivered_ms.to_string());
                 let count = pending.deliveries.to_string();
                 let times: [&[u8]; 4] = [b"TIME", at.as_bytes(), b"RETRYCOUNT", count.as_bytes()];
                 let head: [&[u8]; 6] = [b"XCLAIM", key, name, consumer, b"0", id.as_bytes()];
-                tell(&[&head[..], &times[..], &[b"FORCE", b"JUSTID"]].concat());
+                emit(&[&head[..], &times[..], &[b"FORCE", b"JUSTID"]].concat());
             }
         }
     }
@@ -211,8 +211,8 @@ mod tests {
     fn reported(value: Value, expires_at_ms: Option<u64>) -> Vec<Vec<Vec<u8>>> {
         let mut all = Vec::new();
         let entry = SnapshotEntry { db: 0, key: b"k".to_vec(), value, expires_at_ms, usage: None };
-        build(&entry, &Limits::new(HashSeed([0; 16])), &mut |words| {
-            all.push(words.iter().map(|word| word.to_vec()).collect());
+        build(&entry, &Limits::new(HashSeed([0; 16])), &mut |args| {
+            all.push(args.iter().map(|arg| arg.to_vec()).collect());
         });
         all
     }
@@ -228,17 +228,17 @@ mod tests {
         assert_eq!(commands[0], [b"DEL".to_vec(), b"k".to_vec()]);
         assert_eq!(commands.last().unwrap()[0], b"PEXPIREAT");
         let pushed = &commands[1..commands.len() - 1];
-        let mut elements = pushed.iter().flat_map(|words| &words[2..]);
-        assert!(pushed.iter().all(|words| words.len() <= COMMAND_WORDS + 2));
+        let mut elements = pushed.iter().flat_map(|args| &args[2..]);
+        assert!(pushed.iter().all(|args| args.len() <= COMMAND_ARGS + 2));
         assert!((0..20_000).all(|n| elements.next().unwrap() == format!("element {n}").as_bytes()));
     }
 
     #[test]
-    fn a_long_string_goes_in_pieces() {
+    fn a_long_string_goes_in_chunks() {
         let text = vec![b'x'; STRING_BYTES * 2 + 1];
         let commands = reported(holdfast_store::string::StringValue::new(&text).into(), None);
-        let names: Vec<&[u8]> = commands.iter().map(|words| &words[0][..]).collect();
+        let names: Vec<&[u8]> = commands.iter().map(|args| &args[0][..]).collect();
         assert_eq!(names, [&b"SET"[..], b"APPEND", b"APPEND"]);
-        assert_eq!(commands.iter().map(|words| words[2].len()).sum::<usize>(), text.len());
+        assert_eq!(commands.iter().map(|args| args[2].len()).sum::<usize>(), text.len());
     }
 }

@@ -20,7 +20,7 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::Value;
 use holdfast_wire::slot::SlotSet;
 
-use super::job::{Channels, JobError, LOOK_EVERY, connect};
+use super::job::{Channels, JobError, POLL_INTERVAL, connect};
 use crate::messages::migration::{KeyRequest, ReplicaAcks};
 use crate::net::peer::{Peer, PeerError, is_disabled};
 
@@ -128,14 +128,14 @@ impl TargetReplicaAck {
                 self.quick = (took < QUICK).then_some(counting);
                 self.had_all = Some(Instant::now());
             }
-            Ok(Err(reason)) => return Err(not_handed_over(reason)),
+            Ok(Err(reason)) => return Err(not_transferred(reason)),
         }
         self.asked = None;
         Ok(self.had_all.is_some())
     }
 }
 
-fn not_handed_over(reason: &str) -> JobError {
+fn not_transferred(reason: &str) -> JobError {
     JobError::Refused { what: "transfer the slots", reason: reason.to_owned() }
 }
 
@@ -149,7 +149,7 @@ fn ask(road: &Channels, target: NodeId) -> Result<ReplicaProbe, JobError> {
             let _ = sender.send(answer);
         }
     });
-    begun.map_err(|error| not_handed_over(&error.to_string()))?;
+    begun.map_err(|error| not_transferred(&error.to_string()))?;
     Ok(ReplicaProbe { answer, _wanted: wanted })
 }
 
@@ -162,7 +162,7 @@ fn await_replica(
     let mut counting = Counting::Members;
     let (mut peer, mut before, mut since) = (None, BTreeMap::new(), Instant::now());
     while wanted.strong_count() > 0 {
-        match look(road, target, counting, &mut peer) {
+        match poll(road, target, counting, &mut peer) {
             Ok(ReplicaStatus::HasAll(took)) => return Some(Ok((took, counting))),
             Ok(ReplicaStatus::Syncs) => since = Instant::now(),
             Ok(ReplicaStatus::Offsets(offsets)) if offsets != before => {
@@ -177,7 +177,7 @@ fn await_replica(
             Err(_) => {
                 // The stream has its own connection, and reports the target's errors.
                 peer = None;
-                std::thread::sleep(LOOK_EVERY * 5);
+                std::thread::sleep(POLL_INTERVAL * 5);
             }
         }
         if since.elapsed() >= TIMEOUT {
@@ -198,7 +198,7 @@ enum ReplicaStatus {
     Offsets(BTreeMap<String, String>),
 }
 
-fn look(
+fn poll(
     road: &Channels,
     target: NodeId,
     counting: Counting,
@@ -271,7 +271,7 @@ impl ClaimPermit {
             return Some(SourceEvent::MayNot);
         }
         let (reply, heard) = channel();
-        road.order(KeyRequest::WhoHeard { slots: slots.clone(), reply });
+        road.request(KeyRequest::WhoHeard { slots: slots.clone(), reply });
         self.heard = Some(heard);
         None
     }
@@ -304,7 +304,7 @@ impl UnacknowledgedSince {
             return Ok(());
         }
         let id = replica.map(|id| format!(" ({id})")).unwrap_or_default();
-        Err(not_handed_over(&format!("a replica of this node{id} {SOURCE_ALONE}")))
+        Err(not_transferred(&format!("a replica of this node{id} {SOURCE_ALONE}")))
     }
 }
 

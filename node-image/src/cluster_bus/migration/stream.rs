@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::{self, Parser, encode_into};
 
-use super::job::{Channels, LOOK_EVERY, connect};
+use super::job::{Channels, POLL_INTERVAL, connect};
 use crate::base::clock::unix_ms;
 use crate::messages::migration::KeyRequest;
 use crate::messages::migration::flow_control::Flow;
@@ -116,8 +116,8 @@ impl<'a> MigrationStream<'a> {
     }
 
     /// Adds a request.
-    pub(super) fn request(&mut self, words: &[&[u8]]) -> Result<(), PeerError> {
-        encode_into(&mut self.buffer, words);
+    pub(super) fn request(&mut self, args: &[&[u8]]) -> Result<(), PeerError> {
+        encode_into(&mut self.buffer, args);
         if self.buffer.len() >= FEED_BYTES { self.flush() } else { Ok(()) }
     }
 
@@ -210,7 +210,7 @@ impl<'a> MigrationStream<'a> {
     fn resume(&mut self, error: PeerError) -> Result<(), PeerError> {
         let since = *self.broken_since.get_or_insert_with(Instant::now);
         while !self.hurries && !self.job.is_cancelled() && since.elapsed() < RESUME_FOR {
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
             match self.reconnect() {
                 Ok(()) => {
                     tracing::info!(
@@ -230,8 +230,8 @@ impl<'a> MigrationStream<'a> {
     fn reconnect(&mut self) -> Result<(), PeerError> {
         self.peer = connect(self.road, self.job.target, TRY_FOR)?;
         let theirs = self.peer.call(&["HOLDFAST", "RESUME", &self.job.name])?;
-        let mut places = self.unanswered.iter().map(|sent| sent.from).chain([self.end]);
-        let run = places.position(|place| theirs.as_bytes() == Some(place.to_string().as_bytes()));
+        let mut positions = self.unanswered.iter().map(|sent| sent.from).chain([self.end]);
+        let run = positions.position(|ours| theirs.as_bytes() == Some(ours.to_string().as_bytes()));
         let run = run.ok_or_else(|| {
             PeerError::Refused("the target's position in the stream does not match".to_owned())
         })?;
@@ -272,7 +272,7 @@ impl<'a> MigrationStream<'a> {
         self.job.acked_ms.store(now_ms, Relaxed);
         self.flow.lend(sent.bytes.len(), changes);
         if self.flow.taken(bytes, changes, now_ms as i64) {
-            self.road.order(KeyRequest::Look);
+            self.road.request(KeyRequest::Look);
         }
     }
 

@@ -11,7 +11,7 @@
 
 use holdfast_cluster::{SlotMap, TransitChange};
 
-use super::job::{Channels, LOOK_EVERY, OWN_TIMEOUT, is_void};
+use super::job::{Channels, OWN_TIMEOUT, POLL_INTERVAL, is_void};
 
 /// Starts a thread that queries the outcome until it is no longer needed.
 pub(super) fn start(road: Channels) -> std::io::Result<()> {
@@ -26,7 +26,7 @@ fn run(road: &Channels) {
             return;
         }
         ask(road, &routing);
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -22,7 +22,7 @@ use holdfast_wire::resp::request::encode_into;
 use holdfast_wire::slot::SlotSet;
 
 use super::functions::LibraryCopy;
-use super::job::{Channels, JobError, connect, open_again, settle, slot_words};
+use super::job::{Channels, JobError, connect, open_again, settle, slot_tokens};
 use super::key_commands;
 use super::replica_acks::{ClaimPermit, TargetReplicaAck, UnacknowledgedSince};
 use super::stream::{MigrationStream, TIMEOUT};
@@ -62,7 +62,7 @@ const HEARD_AGAIN_AFTER: Duration = Duration::from_secs(2);
 const REFUSALS_MAX: u32 = 50;
 
 /// The polling interval for other threads' messages, and the keepalive interval.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const SPEAK_EVERY: Duration = Duration::from_secs(1);
 
 /// The state of one attempt. See the module documentation.
@@ -79,7 +79,7 @@ pub(super) struct Transfer<'a> {
     /// How long they may stay closed on this try.
     closed_for: Duration,
     /// The target's claim permit, while it is being obtained.
-    leave: Option<ClaimPermit>,
+    permit: Option<ClaimPermit>,
     unheard: UnacknowledgedSince,
     /// The target's replica.
     second: TargetReplicaAck,
@@ -121,7 +121,7 @@ impl<'a> Transfer<'a> {
             is_walked: false,
             closed: None,
             closed_for: CLOSED_FOR,
-            leave: None,
+            permit: None,
             unheard: UnacknowledgedSince::default(),
             second: TargetReplicaAck::default(),
             refusals: 0,
@@ -129,7 +129,7 @@ impl<'a> Transfer<'a> {
         };
         let result = transfer.pump();
         let result = transfer.end(result);
-        road.order(KeyRequest::End { job: job.number });
+        road.request(KeyRequest::End { job: job.number });
         if result.is_err() {
             transfer.line.abandon();
         }
@@ -156,8 +156,8 @@ impl<'a> Transfer<'a> {
             if self.line.job.is_cancelled() {
                 return Err(JobError::Cancelled);
             }
-            match self.next_piece()? {
-                Some(piece) => self.pass_on(piece)?,
+            match self.next_chunk()? {
+                Some(chunk) => self.pass_on(chunk)?,
                 None if self.line.hurries => {}
                 None if self.line.is_flushed() && !self.line.is_idle() => self.line.hear()?,
                 None if !self.is_walked && self.line.spoke.elapsed() < GATHER_FOR => {
@@ -174,25 +174,25 @@ impl<'a> Transfer<'a> {
     }
 
     /// Returns the next chunk. Blocks only if there is nothing else to do.
-    fn next_piece(&mut self) -> Result<Option<ExportChunk>, JobError> {
+    fn next_chunk(&mut self) -> Result<Option<ExportChunk>, JobError> {
         // Once the slots are closed, wait for the command thread even if the target is silent.
         if self.line.is_idle() || self.line.hurries {
-            return match self.feed.recv_timeout(LOOK_EVERY) {
-                Ok(piece) => Ok(Some(piece)),
+            return match self.feed.recv_timeout(POLL_INTERVAL) {
+                Ok(chunk) => Ok(Some(chunk)),
                 Err(RecvTimeoutError::Timeout) => Ok(None),
                 Err(RecvTimeoutError::Disconnected) => Err(JobError::Deaf),
             };
         }
         match self.feed.try_recv() {
-            Ok(piece) => Ok(Some(piece)),
+            Ok(chunk) => Ok(Some(chunk)),
             Err(TryRecvError::Empty) => Ok(None),
             Err(TryRecvError::Disconnected) => Err(JobError::Deaf),
         }
     }
 
-    fn pass_on(&mut self, piece: ExportChunk) -> Result<(), JobError> {
+    fn pass_on(&mut self, chunk: ExportChunk) -> Result<(), JobError> {
         let line = &mut self.line;
-        match piece {
+        match chunk {
             ExportChunk::Keys(entries, bytes) => {
                 line.flow.streams(bytes);
                 for entry in &entries {
@@ -230,8 +230,8 @@ impl<'a> Transfer<'a> {
             && Instant::now() >= self.close_after
             && migration_held_at(&self.line.road.shared) != 1;
         match (self.course, self.closed) {
-            (SourceState::Flowing, _) if is_near => self.ask_leave()?,
-            (SourceState::Asking, _) if is_near => self.hear_leave()?,
+            (SourceState::Flowing, _) if is_near => self.ask_permit()?,
+            (SourceState::Asking, _) if is_near => self.poll_permit()?,
             (SourceState::Closing(_), Some(since)) => {
                 // The target executes TAKE even if the preceding requests failed, so all of them
                 // must be acknowledged before it is sent.
@@ -246,10 +246,10 @@ impl<'a> Transfer<'a> {
                     return Ok(());
                 }
                 while migration_held_at(&self.line.road.shared) == 2 {
-                    std::thread::sleep(LOOK_EVERY);
+                    std::thread::sleep(POLL_INTERVAL);
                 }
                 if let Step::SayTake(epoch_max) = self.course.on(SourceEvent::AllSent) {
-                    self.hand_over(epoch_max)?;
+                    self.transfer_ownership(epoch_max)?;
                 }
             }
             _ => {}
@@ -269,30 +269,30 @@ impl<'a> Transfer<'a> {
         }
     }
 
-    fn ask_leave(&mut self) -> Result<(), JobError> {
+    fn ask_permit(&mut self) -> Result<(), JobError> {
         // Libraries first, so that the wait for the target's replica covers them.
         if self.copy_libraries()?
             && self.is_held_twice()?
             && self.course.on(SourceEvent::NearlyDone) == Step::AskLeave
         {
             let (job, road) = (self.line.job, self.line.road);
-            self.leave = Some(ClaimPermit::ask(road, &self.slots, job.target));
+            self.permit = Some(ClaimPermit::ask(road, &self.slots, job.target));
         }
         Ok(())
     }
 
-    fn hear_leave(&mut self) -> Result<(), JobError> {
+    fn poll_permit(&mut self) -> Result<(), JobError> {
         let road = self.line.road;
-        let Some(leave) = &mut self.leave else { return Ok(()) };
-        let Some(news) = leave.hear(road, &self.slots) else { return Ok(()) };
-        let is_unheard = news == SourceEvent::MayNot && leave.is_unheard();
-        let missing = leave.missing();
-        self.leave = None;
+        let Some(permit) = &mut self.permit else { return Ok(()) };
+        let Some(news) = permit.hear(road, &self.slots) else { return Ok(()) };
+        let is_unheard = news == SourceEvent::MayNot && permit.is_unheard();
+        let missing = permit.missing();
+        self.permit = None;
         if self.course.on(news) == Step::Close {
             tracing::info!("Slot migration {}: transferring slot ownership.", self.line.job.name);
             self.unheard.ends();
             self.line.hurries = true;
-            road.order(KeyRequest::Close { job: self.line.job.number });
+            road.request(KeyRequest::Close { job: self.line.job.number });
             return Ok(());
         }
         // A permit that could not be persisted is still in memory, and would bind the node.
@@ -324,7 +324,7 @@ impl<'a> Transfer<'a> {
     }
 
     /// Sends TAKE to the target and handles the reply.
-    fn hand_over(&mut self, epoch_max: u64) -> Result<(), JobError> {
+    fn transfer_ownership(&mut self, epoch_max: u64) -> Result<(), JobError> {
         let (mut bytes, wait) = (Vec::new(), self.second.quick_wait(QUICK_REPLICA_MS));
         if let Some(wait) = &wait {
             encode_into(&mut bytes, wait);
@@ -367,9 +367,9 @@ fn build(
     limits: &Limits,
 ) -> Result<(), PeerError> {
     let mut result = line.select(entry.db as usize);
-    key_commands::build(entry, limits, &mut |words| {
+    key_commands::build(entry, limits, &mut |args| {
         if result.is_ok() {
-            result = line.request(words);
+            result = line.request(args);
         }
     });
     result
@@ -378,11 +378,11 @@ fn build(
 /// Prepares the target, which may first have to delete its old keys of these slots.
 fn take_in(job: &Job, peer: &mut Peer, slots: &SlotSet) -> Result<(), JobError> {
     let began = Instant::now();
-    let mut words = slot_words("TAKEIN", job.source, slots);
-    let unnamed = words.len();
-    words.extend(["JOB".to_owned(), job.name.clone()]);
+    let mut args = slot_tokens("TAKEIN", job.source, slots);
+    let unnamed = args.len();
+    args.extend(["JOB".to_owned(), job.name.clone()]);
     loop {
-        match peer.call(&words) {
+        match peer.call(&args) {
             Err(PeerError::Refused(text)) if text.starts_with("TRYAGAIN") => {
                 if job.is_cancelled() {
                     return Err(JobError::Cancelled);
@@ -390,10 +390,10 @@ fn take_in(job: &Job, peer: &mut Peer, slots: &SlotSet) -> Result<(), JobError> 
                 if began.elapsed() >= CLEANING_TIMEOUT {
                     return Err(PeerError::Refused(text).into());
                 }
-                std::thread::sleep(LOOK_EVERY);
+                std::thread::sleep(POLL_INTERVAL);
             }
             // An older target parses the job name as a slot range.
-            Err(PeerError::Refused(_)) if words.len() > unnamed => words.truncate(unnamed),
+            Err(PeerError::Refused(_)) if args.len() > unnamed => args.truncate(unnamed),
             answer => return Ok(answer.map(drop)?),
         }
     }

@@ -93,7 +93,7 @@ fn unknown_form(args: &[&[u8]]) -> CommandError {
 pub(super) fn log(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let shown = match args {
         [_, _] => SHOWN,
-        [_, _, word] if word.eq_ignore_ascii_case(b"reset") => {
+        [_, _, arg] if arg.eq_ignore_ascii_case(b"reset") => {
             ctx.core.acl.log.clear();
             ctx.reply.ok();
             return Ok(Outcome::Done);

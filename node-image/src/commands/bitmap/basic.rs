@@ -5,7 +5,7 @@ use holdfast_store::bits::{self};
 use holdfast_store::number::parse_i64;
 
 use super::offset;
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
@@ -52,8 +52,8 @@ impl Unit {
     fn parse(arg: Option<&&[u8]>) -> Result<Self, CommandError> {
         match arg {
             None => Ok(Unit::Byte),
-            Some(arg) if is_word(arg, "byte") => Ok(Unit::Byte),
-            Some(arg) if is_word(arg, "bit") => Ok(Unit::Bit),
+            Some(arg) if is_keyword(arg, "byte") => Ok(Unit::Byte),
+            Some(arg) if is_keyword(arg, "bit") => Ok(Unit::Bit),
             Some(_) => Err(CommandError::SYNTAX),
         }
     }
@@ -65,7 +65,7 @@ impl Unit {
             Unit::Byte => bytes as i64,
             Unit::Bit => (bytes as i64).saturating_mul(8),
         };
-        let from_start = |place: i64| if place < 0 { (size + place).max(0) } else { place };
+        let from_start = |index: i64| if index < 0 { (size + index).max(0) } else { index };
         let (start, end) = (from_start(start), from_start(end).min(size - 1));
         if start > end {
             return None;
@@ -123,13 +123,13 @@ pub(super) fn bitpos(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let text = string.text();
     let range = unit.range(start, end.unwrap_or(-1), text.len());
     let found = range.and_then(|(first, last)| bits::position(&text, wanted, first, last));
-    let place = match (found, range) {
-        (Some(place), _) => place as i64,
+    let index = match (found, range) {
+        (Some(index), _) => index as i64,
         // Without an explicit end, the string counts as padded with clear bits.
         (None, Some((_, last))) if !wanted && end.is_none() => last as i64 + 1,
         (None, _) => -1,
     };
-    reply.integer(place);
+    reply.integer(index);
     DONE
 }
 

@@ -5,7 +5,7 @@ use holdfast_store::bits::{FieldType, Overflow};
 use holdfast_store::number::parse_i64;
 
 use super::{BAD_OFFSET, offset};
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx, KeyUse};
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
@@ -36,7 +36,7 @@ impl Step {
 
 /// How BITFIELD uses its key: without SET or INCRBY it only reads.
 pub(super) fn bitfield_keys(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)) -> bool {
-    let changes = |arg: &&[u8]| is_word(arg, "SET") || is_word(arg, "INCRBY");
+    let changes = |arg: &&[u8]| is_keyword(arg, "SET") || is_keyword(arg, "INCRBY");
     let writes = args.iter().skip(2).any(changes);
     if args.len() > 1 {
         visit(1, if writes { KeyUse::ReadWrite } else { KeyUse::Read });
@@ -51,22 +51,22 @@ fn parse(ctx: &Ctx<'_>, args: &[&[u8]]) -> Result<Vec<Step>, CommandError> {
     loop {
         rest = match rest {
             [] => return Ok(steps),
-            [word, how, rest @ ..] if is_word(word, "overflow") => {
+            [option, how, rest @ ..] if is_keyword(option, "overflow") => {
                 overflow = parse_overflow(how)?;
                 rest
             }
-            [word, kind, at, rest @ ..] if is_word(word, "get") => {
-                let (kind, at) = parse_place(ctx, kind, at)?;
+            [option, kind, at, rest @ ..] if is_keyword(option, "get") => {
+                let (kind, at) = parse_field(ctx, kind, at)?;
                 steps.push(Step { kind, at, what: What::Get });
                 rest
             }
-            [word, kind, at, value, rest @ ..] if is_word(word, "set") => {
-                let (kind, at) = parse_place(ctx, kind, at)?;
+            [option, kind, at, value, rest @ ..] if is_keyword(option, "set") => {
+                let (kind, at) = parse_field(ctx, kind, at)?;
                 steps.push(Step { kind, at, what: What::Set(integer(value)?, overflow) });
                 rest
             }
-            [word, kind, at, by, rest @ ..] if is_word(word, "incrby") => {
-                let (kind, at) = parse_place(ctx, kind, at)?;
+            [option, kind, at, by, rest @ ..] if is_keyword(option, "incrby") => {
+                let (kind, at) = parse_field(ctx, kind, at)?;
                 steps.push(Step { kind, at, what: What::Add(integer(by)?, overflow) });
                 rest
             }
@@ -75,17 +75,17 @@ fn parse(ctx: &Ctx<'_>, args: &[&[u8]]) -> Result<Vec<Step>, CommandError> {
     }
 }
 
-fn parse_overflow(word: &[u8]) -> Result<Overflow, CommandError> {
-    match word {
-        _ if is_word(word, "wrap") => Ok(Overflow::Wrap),
-        _ if is_word(word, "sat") => Ok(Overflow::Saturate),
-        _ if is_word(word, "fail") => Ok(Overflow::Fail),
+fn parse_overflow(option: &[u8]) -> Result<Overflow, CommandError> {
+    match option {
+        _ if is_keyword(option, "wrap") => Ok(Overflow::Wrap),
+        _ if is_keyword(option, "sat") => Ok(Overflow::Saturate),
+        _ if is_keyword(option, "fail") => Ok(Overflow::Fail),
         _ => Err(CommandError::new("ERR Invalid OVERFLOW type specified")),
     }
 }
 
 /// Parses a type and an offset. `#7` means 7 times the type's width.
-fn parse_place(ctx: &Ctx<'_>, kind: &[u8], at: &[u8]) -> Result<(FieldType, u64), CommandError> {
+fn parse_field(ctx: &Ctx<'_>, kind: &[u8], at: &[u8]) -> Result<(FieldType, u64), CommandError> {
     let kind = FieldType::parse(kind).ok_or(CommandError::new(
         "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported \
          but i64 is.",

@@ -87,11 +87,11 @@ impl Filter {
     }
 
     /// Reads options in pairs; only ID has several values.
-    pub(super) fn parse(core: &Core, words: &[&[u8]]) -> Result<Self, CommandError> {
+    pub(super) fn parse(core: &Core, args: &[&[u8]]) -> Result<Self, CommandError> {
         let mut filter = Self::default();
-        let mut words = words;
-        while let [option, value, rest @ ..] = words {
-            words = rest;
+        let mut args = args;
+        while let [option, value, rest @ ..] = args {
+            args = rest;
             let lower = option.to_ascii_lowercase();
             let (name, holds) = match lower.strip_prefix(b"not-") {
                 Some(name) => (name, false),
@@ -107,11 +107,11 @@ impl Filter {
                 }
                 b"id" => {
                     let mut serials = BTreeSet::from([serial(value)?]);
-                    while let [more, rest @ ..] = words
+                    while let [more, rest @ ..] = args
                         && parse_i64(more).is_some()
                     {
                         serials.insert(serial(more)?);
-                        words = rest;
+                        args = rest;
                     }
                     filter.add(Test::Serial(serials), holds);
                 }
@@ -124,7 +124,7 @@ impl Filter {
                 _ => filter.add(test(core, name, value)?, holds),
             }
         }
-        if words.is_empty() { Ok(filter) } else { Err(CommandError::SYNTAX) }
+        if args.is_empty() { Ok(filter) } else { Err(CommandError::SYNTAX) }
     }
 
     /// If an option is repeated, the last one wins. ID values accumulate instead.

@@ -5,7 +5,7 @@
 use holdfast_store::number::parse_i64;
 
 use super::me;
-use crate::commands::parse::is_word;
+use crate::commands::parse::is_keyword;
 use crate::commands::{CommandError, Ctx};
 use crate::engine::clients::tracking::{Tracking, redirection};
 use crate::engine::keyspace::access::{CommandResult, DONE};
@@ -25,29 +25,29 @@ fn redirect(ctx: &Ctx<'_>, before: Option<u64>, arg: &[u8]) -> Result<Option<u64
     known.map(Some).ok_or(missing)
 }
 
-fn parse(ctx: &Ctx<'_>, words: &[&[u8]]) -> Result<(Tracking, Vec<Vec<u8>>), CommandError> {
+fn parse(ctx: &Ctx<'_>, args: &[&[u8]]) -> Result<(Tracking, Vec<Vec<u8>>), CommandError> {
     let mut requested = Tracking::default();
     let mut prefixes = Vec::new();
-    let mut rest = words;
+    let mut rest = args;
     loop {
         rest = match rest {
             [] => return Ok((requested, prefixes)),
-            [word, serial, others @ ..] if is_word(word, "REDIRECT") => {
+            [arg, serial, others @ ..] if is_keyword(arg, "REDIRECT") => {
                 requested.redirect = redirect(ctx, requested.redirect, serial)?;
                 others
             }
-            [word, prefix, others @ ..] if is_word(word, "PREFIX") => {
+            [arg, prefix, others @ ..] if is_keyword(arg, "PREFIX") => {
                 prefixes.push(prefix.to_vec());
                 others
             }
-            [word, others @ ..] => {
+            [arg, others @ ..] => {
                 let option = [
                     ("BCAST", &mut requested.broadcast),
                     ("OPTIN", &mut requested.opt_in),
                     ("OPTOUT", &mut requested.opt_out),
                     ("NOLOOP", &mut requested.no_loop),
                 ];
-                let option = option.into_iter().find(|(name, _)| is_word(word, name));
+                let option = option.into_iter().find(|(name, _)| is_keyword(arg, name));
                 *option.ok_or(CommandError::SYNTAX)?.1 = true;
                 others
             }
@@ -123,19 +123,19 @@ pub(crate) fn tracking(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `CLIENT CACHING YES|NO`
 pub(super) fn caching(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let word = args.get(2).copied().unwrap_or_default();
+    let option = args.get(2).copied().unwrap_or_default();
     let tracking = me(ctx)?.tracking.as_deref_mut().filter(|t| t.opt_in || t.opt_out);
     let tracking = tracking.ok_or(text(
         "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or \
          OPTOUT mode enabled",
     ))?;
-    if is_word(word, "YES") {
+    if is_keyword(option, "YES") {
         if !tracking.opt_in {
             return Err(text(
                 "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.",
             ));
         }
-    } else if is_word(word, "NO") {
+    } else if is_keyword(option, "NO") {
         if !tracking.opt_out {
             return Err(text(
                 "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.",

@@ -12,8 +12,8 @@
 use holdfast_store::number::{parse_i64, parse_u64};
 use holdfast_wire::slot::{SLOTS, Slot, key_slot, tag_of_slot};
 
-use crate::commands::generic::{ScanOptions, look_at_keys};
-use crate::commands::parse::is_word;
+use crate::commands::generic::{ScanOptions, inspect_keys};
+use crate::commands::parse::is_keyword;
 use crate::commands::{CommandError, Ctx, Outcome};
 use crate::engine::core::Core;
 use crate::engine::dispatch::spec::KeyUse;
@@ -33,7 +33,7 @@ pub(super) fn find_cursor(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)) 
 struct At {
     slot: Slot,
     /// The cursor within the slot.
-    place: u64,
+    position: u64,
 }
 
 /// Identifies this node's hash table order. Cursors with another order restart their slot.
@@ -43,18 +43,18 @@ fn order(core: &Core) -> String {
 
 fn read_cursor(text: &[u8], order: &str) -> Option<At> {
     let mut parts = text.split(|byte| *byte == b'-');
-    let (known, _, place) = (parts.next()?, parts.next()?, parts.next()?);
-    let place = parse_u64(place)?;
+    let (known, _, position) = (parts.next()?, parts.next()?, parts.next()?);
+    let position = parse_u64(position)?;
     let is_ours = parts.next().is_none().then_some(known == order.as_bytes())?;
-    Some(At { slot: key_slot(text), place: if is_ours { place } else { 0 } })
+    Some(At { slot: key_slot(text), position: if is_ours { position } else { 0 } })
 }
 
 /// Splits the arguments after the cursor into the SLOT option and the rest.
-fn take_slot<'a>(words: &[&'a [u8]]) -> Result<(Vec<&'a [u8]>, Option<Slot>), CommandError> {
+fn take_slot<'a>(args: &[&'a [u8]]) -> Result<(Vec<&'a [u8]>, Option<Slot>), CommandError> {
     let (mut rest, mut only) = (Vec::new(), None);
-    for pair in words.chunks(2) {
+    for pair in args.chunks(2) {
         match pair {
-            [word, number] if is_word(word, "SLOT") => {
+            [option, number] if is_keyword(option, "SLOT") => {
                 let slot = parse_i64(number).and_then(|n| u64::try_from(n).ok());
                 let slot = slot.and_then(Slot::new);
                 only = Some(slot.ok_or(CommandError::new("ERR Invalid or out of range slot"))?);
@@ -69,10 +69,10 @@ fn take_slot<'a>(words: &[&'a [u8]]) -> Result<(Vec<&'a [u8]>, Option<Slot>), Co
 pub(super) fn cluster_scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     super::must_be_cluster(ctx)?;
     let cursor = args.get(1).copied().unwrap_or_default();
-    let (words, only) = take_slot(args.get(2..).unwrap_or_default())?;
-    let options = ScanOptions::parse(&words, 0, true)?;
+    let (argv, only) = take_slot(args.get(2..).unwrap_or_default())?;
+    let options = ScanOptions::parse(&argv, 0, true)?;
     if cursor == b"0" {
-        let first = At { slot: only.or(options.slot()).unwrap_or(Slot(0)), place: 0 };
+        let first = At { slot: only.or(options.slot()).unwrap_or(Slot(0)), position: 0 };
         write(ctx, "0", Some(first), &[]);
         return Ok(Outcome::Done);
     }
@@ -113,9 +113,9 @@ fn step(
     if ctx.core.store.slot_len(at.slot) == 0 {
         return None;
     }
-    let cursor = at.place << SLOT_BITS | u64::from(at.slot.0);
-    let next = look_at_keys(ctx, (Some(at.slot), cursor), options, found, expired);
-    (next != 0).then_some(At { slot: at.slot, place: next >> SLOT_BITS })
+    let cursor = at.position << SLOT_BITS | u64::from(at.slot.0);
+    let next = inspect_keys(ctx, (Some(at.slot), cursor), options, found, expired);
+    (next != 0).then_some(At { slot: at.slot, position: next >> SLOT_BITS })
 }
 
 /// The next slot after this one that has keys here or is served by another node.
@@ -125,7 +125,7 @@ fn next_filled(core: &Core, slot: Slot) -> Option<At> {
         core.store.slot_len(*slot) > 0
             || (core.routing.owner(*slot).is_some() && !is_here(core, *slot))
     })?;
-    Some(At { slot: next, place: 0 })
+    Some(At { slot: next, position: 0 })
 }
 
 fn is_here(core: &Core, slot: Slot) -> bool {
@@ -136,9 +136,9 @@ fn is_here(core: &Core, slot: Slot) -> bool {
 fn write(ctx: &mut Ctx<'_>, order: &str, next: Option<At>, found: &[Vec<u8>]) {
     ctx.reply.array(2);
     match next {
-        Some(At { slot, place }) => {
+        Some(At { slot, position }) => {
             let tag = tag_of_slot(slot);
-            ctx.reply.bulk(format!("{order}-{{{tag}}}-{place}").as_bytes());
+            ctx.reply.bulk(format!("{order}-{{{tag}}}-{position}").as_bytes());
         }
         None => ctx.reply.bulk(b"0"),
     }
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn a_cursor_of_another_order_begins_its_slot_again() {
         let text = format!("0123abcd-{{{}}}-77", tag_of_slot(Slot(5)));
-        let at = |place| Some(At { slot: Slot(5), place });
+        let at = |position| Some(At { slot: Slot(5), position });
         assert_eq!(read_cursor(text.as_bytes(), "0123abcd"), at(77));
         assert_eq!(read_cursor(text.as_bytes(), "ffffffff"), at(0));
     }

@@ -3,7 +3,7 @@
 use holdfast_store::number::parse_i64;
 use holdfast_wire::slot::{SLOTS, Slot};
 
-use crate::commands::parse::is_word;
+use crate::commands::parse::is_keyword;
 use crate::commands::{CommandError, Ctx, Outcome};
 
 /// What slots can be ordered by, with its name.
@@ -75,7 +75,7 @@ pub(super) fn slot_stats(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, C
         return Err(CommandError::new("ERR This instance has cluster support disabled"));
     }
     match args {
-        [_, _, word, first, last] if is_word(word, "SLOTSRANGE") => {
+        [_, _, option, first, last] if is_keyword(option, "SLOTSRANGE") => {
             let (first, last) = (slot(first)?, slot(last)?);
             if first > last {
                 return Err(CommandError::text(format!(
@@ -88,7 +88,7 @@ pub(super) fn slot_stats(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, C
             write(ctx, &slots);
             Ok(Outcome::Done)
         }
-        [_, _, word, metric, options @ ..] if is_word(word, "ORDERBY") => {
+        [_, _, option, metric, options @ ..] if is_keyword(option, "ORDERBY") => {
             ordered(ctx, metric, options)
         }
         _ => Err(CommandError::new(
@@ -101,14 +101,14 @@ pub(super) fn slot_stats(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, C
 fn ordered(ctx: &mut Ctx<'_>, name: &[u8], args: &[&[u8]]) -> Result<Outcome, CommandError> {
     const TWICE: CommandError =
         CommandError::new("ERR Multiple filters of the same type are disallowed.");
-    let found = Metric::ALL.into_iter().find(|(word, _)| is_word(name, word));
+    let found = Metric::ALL.into_iter().find(|(keyword, _)| is_keyword(name, keyword));
     let (_, metric) = found
         .filter(|(_, metric)| metric.is_shown(ctx))
         .ok_or(CommandError::new("ERR Unrecognized sort metric for ORDERBY."))?;
     let (mut limit, mut ascending) = (None, None);
     let mut args = args.iter();
     while let Some(arg) = args.next() {
-        if is_word(arg, "LIMIT") {
+        if is_keyword(arg, "LIMIT") {
             let number = parse_i64(args.next().ok_or(CommandError::SYNTAX)?);
             let number = number.filter(|number| (1..=i64::from(SLOTS)).contains(number));
             let number = number.ok_or(CommandError::new(
@@ -117,8 +117,8 @@ fn ordered(ctx: &mut Ctx<'_>, name: &[u8], args: &[&[u8]]) -> Result<Outcome, Co
             if limit.replace(number as usize).is_some() {
                 return Err(TWICE);
             }
-        } else if is_word(arg, "ASC") || is_word(arg, "DESC") {
-            if ascending.replace(is_word(arg, "ASC")).is_some() {
+        } else if is_keyword(arg, "ASC") || is_keyword(arg, "DESC") {
+            if ascending.replace(is_keyword(arg, "ASC")).is_some() {
                 return Err(TWICE);
             }
         } else {

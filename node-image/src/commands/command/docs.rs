@@ -39,7 +39,7 @@ fn write_command(reply: &mut ReplyBuf, command: &Command) {
     write_text(reply, "complexity", command.complexity);
     if !doc_flags.is_empty() {
         reply.bulk_str("doc_flags");
-        write_words(reply, &doc_flags);
+        write_keywords(reply, &doc_flags);
     }
     if let Some((since, instead)) = page.deprecated {
         write_text(reply, "deprecated_since", since);
@@ -77,10 +77,10 @@ fn write_text(reply: &mut ReplyBuf, name: &str, text: &str) {
     reply.bulk_str(text);
 }
 
-fn write_words(reply: &mut ReplyBuf, words: &[&str]) {
-    reply.set(words.len());
-    for word in words {
-        reply.simple(word);
+fn write_keywords(reply: &mut ReplyBuf, keywords: &[&str]) {
+    reply.set(keywords.len());
+    for keyword in keywords {
+        reply.simple(keyword);
     }
 }
 
@@ -111,9 +111,9 @@ fn write_argument(reply: &mut ReplyBuf, argument: &Argument) {
     reply.map(fields);
     write_text(reply, "name", &argument.name);
     write_text(reply, "type", argument.kind.name());
-    if let Some(place) = argument.key_spec {
+    if let Some(index) = argument.key_spec {
         reply.bulk_str("key_spec_index");
-        reply.integer(place as i64);
+        reply.integer(index as i64);
     }
     if let Some(token) = argument.token {
         write_text(reply, "token", token);
@@ -126,7 +126,7 @@ fn write_argument(reply: &mut ReplyBuf, argument: &Argument) {
     }
     if !flags.is_empty() {
         reply.bulk_str("flags");
-        write_words(reply, &flags);
+        write_keywords(reply, &flags);
     }
     if has_parts {
         reply.bulk_str("arguments");

@@ -8,8 +8,8 @@ use crate::engine::persistence::{self, save};
 pub(super) fn reload(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     allowed(ctx)?;
     let (mut saves, mut flushes, mut over) = (true, true, LoadTarget::Kept);
-    for word in args.get(2..).unwrap_or_default() {
-        match word.to_ascii_lowercase().as_slice() {
+    for arg in args.get(2..).unwrap_or_default() {
+        match arg.to_ascii_lowercase().as_slice() {
             b"nosave" => saves = false,
             b"noflush" => flushes = false,
             b"merge" => over = LoadTarget::Merge,

@@ -1,6 +1,6 @@
 //! Commands that test, delete, rename and copy keys.
 
-use crate::commands::parse::{integer_32, integer_or, is_word};
+use crate::commands::parse::{integer_32, integer_or, is_keyword};
 use crate::commands::{CommandError, Ctx, connection};
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
@@ -170,9 +170,9 @@ pub(super) fn copy(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut target_db, mut replace) = (db, false);
     let mut at = 3;
     while let Some(arg) = args.get(at) {
-        if is_word(arg, "REPLACE") {
+        if is_keyword(arg, "REPLACE") {
             replace = true;
-        } else if is_word(arg, "DB") && at + 1 < args.len() {
+        } else if is_keyword(arg, "DB") && at + 1 < args.len() {
             at += 1;
             target_db = database(ctx, args[at])?;
         } else {

@@ -3,7 +3,7 @@
 use holdfast_store::number::{IntText, parse_i64};
 use holdfast_store::rdb::{Problem, RdbError, dump_payload, restore_payload, with_right_sum};
 
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::config::Name;
 use crate::engine::keyspace::access::{CommandResult, DONE};
@@ -72,15 +72,15 @@ impl Options {
         let mut args = args.iter();
         while let Some(arg) = args.next() {
             let exclusive = options.idle_s.is_none() && options.frequency.is_none();
-            if is_word(arg, "REPLACE") {
+            if is_keyword(arg, "REPLACE") {
                 options.replace = true;
-            } else if is_word(arg, "ABSTTL") {
+            } else if is_keyword(arg, "ABSTTL") {
                 options.absolute = true;
-            } else if is_word(arg, "IDLETIME") && exclusive {
+            } else if is_keyword(arg, "IDLETIME") && exclusive {
                 let number = integer(args.next().ok_or(CommandError::SYNTAX)?)?;
                 let invalid = CommandError::new("ERR Invalid IDLETIME value, must be >= 0");
                 options.idle_s = Some(u64::try_from(number).map_err(|_| invalid)?);
-            } else if is_word(arg, "FREQ") && exclusive {
+            } else if is_keyword(arg, "FREQ") && exclusive {
                 let number = integer(args.next().ok_or(CommandError::SYNTAX)?)?;
                 let invalid = CommandError::new("ERR Invalid FREQ value, must be >= 0 and <= 255");
                 options.frequency = Some(u8::try_from(number).map_err(|_| invalid)?);
@@ -143,11 +143,11 @@ pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     }
     ctx.touched(key);
     let at = IntText::new(at_ms.unwrap_or(0));
-    let mut words = [&[b"RESTORE", key, &at, payload], args.get(4..).unwrap_or_default()].concat();
+    let mut argv = [&[b"RESTORE", key, &at, payload], args.get(4..).unwrap_or_default()].concat();
     if at_ms.is_some() && !options.absolute {
-        words.push(b"ABSTTL");
+        argv.push(b"ABSTTL");
     }
-    ctx.effect(&words);
+    ctx.effect(&argv);
     ctx.notify(EventClass::Generic, "restore", key);
     ctx.reply.ok();
     DONE

@@ -8,7 +8,7 @@ use holdfast_store::{KeyView, glob};
 use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::slot::Slot;
 
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx, cursor};
 use crate::engine::keyspace::access::{CommandResult, DONE};
 
@@ -33,17 +33,17 @@ impl<'a> ScanOptions<'a> {
     ) -> Result<Self, CommandError> {
         let mut options = Self { pattern: None, type_name: None, count: 10, names_only: false };
         let (pairs, rest) = args.get(first..).unwrap_or_default().as_chunks::<2>();
-        for [word, argument] in pairs {
-            if is_word(word, "COUNT") {
+        for [option, argument] in pairs {
+            if is_keyword(option, "COUNT") {
                 let count = integer(argument)?;
                 if count < 1 {
                     return Err(CommandError::SYNTAX);
                 }
                 options.count = count as usize;
-            } else if is_word(word, "MATCH") {
+            } else if is_keyword(option, "MATCH") {
                 options.pattern = (*argument != b"*").then_some(argument);
-            } else if is_word(word, "TYPE") && may_name_type {
-                if !TYPES.iter().any(|name| is_word(argument, name)) {
+            } else if is_keyword(option, "TYPE") && may_name_type {
+                if !TYPES.iter().any(|name| is_keyword(argument, name)) {
                     let name = String::from_utf8_lossy(argument);
                     return Err(CommandError::text(format!("ERR unknown type name '{name:.128}'")));
                 }
@@ -64,13 +64,13 @@ impl<'a> ScanOptions<'a> {
         rest: &'a mut Vec<&'a [u8]>,
     ) -> Result<Self, CommandError> {
         let mut names_only = false;
-        let mut words = args.get(first..).unwrap_or_default().iter();
-        while let Some(word) = words.next() {
-            if is_word(word, names_alone) {
+        let mut argv = args.get(first..).unwrap_or_default().iter();
+        while let Some(option) = argv.next() {
+            if is_keyword(option, names_alone) {
                 names_only = true;
             } else {
-                rest.push(word);
-                rest.extend(words.next());
+                rest.push(option);
+                rest.extend(argv.next());
             }
         }
         Ok(Self { names_only, ..Self::parse(rest, 0, false)? })
@@ -126,7 +126,7 @@ fn write_head(reply: &mut ReplyBuf, cursor: u64, count: usize) {
 
 /// Scans the bucket at a cursor, and collects matching keys and expired keys separately. Returns
 /// the next cursor. With a slot, the scan ends at the end of that slot.
-pub(in crate::commands) fn look_at_keys(
+pub(in crate::commands) fn inspect_keys(
     ctx: &Ctx<'_>,
     (slot, cursor): (Option<Slot>, u64),
     options: &ScanOptions<'_>,
@@ -135,7 +135,7 @@ pub(in crate::commands) fn look_at_keys(
 ) -> u64 {
     let show = |view: KeyView<'_>| {
         let type_name = view.value_type().name();
-        let other_type = options.type_name.is_some_and(|wanted| !is_word(wanted, type_name));
+        let other_type = options.type_name.is_some_and(|wanted| !is_keyword(wanted, type_name));
         if other_type || !options.fits(view.key) {
             return;
         }
@@ -157,7 +157,7 @@ pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     // One buffer for all names: an allocation for each takes several times the reply's size.
     let (mut bucket, mut names, mut ends) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..options.steps() {
-        cursor = look_at_keys(ctx, (slot, cursor), &options, &mut bucket, &mut expired);
+        cursor = inspect_keys(ctx, (slot, cursor), &options, &mut bucket, &mut expired);
         for key in bucket.drain(..) {
             names.extend(key);
             ends.push(names.len());

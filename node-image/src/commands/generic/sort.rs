@@ -10,7 +10,7 @@ use holdfast_store::Value;
 use holdfast_store::float;
 use holdfast_store::list::{End, List};
 
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx, KeyUse};
 use crate::engine::acl;
 use crate::engine::keyspace::access::{CommandResult, DONE, Keyspace};
@@ -21,8 +21,8 @@ use crate::engine::keyspace::notify::EventClass;
 pub fn find_keys(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)) -> bool {
     let mut store = None;
     let mut at = 2;
-    while let Some(word) = args.get(at) {
-        at += match word.to_ascii_lowercase().as_slice() {
+    while let Some(arg) = args.get(at) {
+        at += match arg.to_ascii_lowercase().as_slice() {
             b"limit" => 3,
             b"by" | b"get" => 2,
             b"store" if at + 1 < args.len() => {
@@ -66,21 +66,21 @@ impl<'a> Options<'a> {
         let mut options = Self::default();
         let mut args = args.iter();
         while let Some(arg) = args.next() {
-            if is_word(arg, "ASC") {
+            if is_keyword(arg, "ASC") {
                 options.descending = false;
-            } else if is_word(arg, "DESC") {
+            } else if is_keyword(arg, "DESC") {
                 options.descending = true;
-            } else if is_word(arg, "ALPHA") {
+            } else if is_keyword(arg, "ALPHA") {
                 options.alpha = true;
-            } else if is_word(arg, "LIMIT") {
+            } else if is_keyword(arg, "LIMIT") {
                 let [start, count] =
                     [args.next(), args.next()].map(|arg| arg.map(|arg| integer(arg)));
                 let (start, count) =
                     (start.ok_or(CommandError::SYNTAX)??, count.ok_or(CommandError::SYNTAX)??);
                 options.limit = Some((start, count));
-            } else if is_word(arg, "STORE") && !read_only {
+            } else if is_keyword(arg, "STORE") && !read_only {
                 options.store = Some(args.next().ok_or(CommandError::SYNTAX)?);
-            } else if is_word(arg, "BY") {
+            } else if is_keyword(arg, "BY") {
                 let pattern = args.next().ok_or(CommandError::SYNTAX)?;
                 let names_keys = pattern.contains(&b'*');
                 // Once set, this stays set, even if a later BY pattern names keys.
@@ -89,7 +89,7 @@ impl<'a> Options<'a> {
                     patterns("BY")?;
                 }
                 options.by = Some(pattern);
-            } else if is_word(arg, "GET") {
+            } else if is_keyword(arg, "GET") {
                 let pattern = args.next().ok_or(CommandError::SYNTAX)?;
                 patterns("GET")?;
                 options.get.push(pattern);
@@ -307,8 +307,8 @@ fn effect(ctx: &mut Ctx<'_>, target: &[u8], output: &[Option<Vec<u8>>]) {
     }
     ctx.effect(&[&b"DEL"[..], target]);
     let elements = output.iter().map(|element| element.as_deref().unwrap_or_default());
-    let words: Vec<&[u8]> = [b"RPUSH", target].into_iter().chain(elements).collect();
-    ctx.effect(&words);
+    let args: Vec<&[u8]> = [b"RPUSH", target].into_iter().chain(elements).collect();
+    ctx.effect(&args);
 }
 
 #[cfg(test)]

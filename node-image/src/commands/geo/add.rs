@@ -4,7 +4,7 @@ use holdfast_store::float;
 use holdfast_store::geo::Point;
 use holdfast_store::number::IntText;
 
-use crate::commands::parse::is_word;
+use crate::commands::parse::is_keyword;
 use crate::commands::sorted_set::write::{Conditions, set_scores};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
@@ -26,12 +26,12 @@ pub(super) fn geoadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let mut conditions = Conditions::default();
     let mut rest = args.get(2..).unwrap_or_default();
-    while let Some((word, behind)) = rest.split_first() {
-        if is_word(word, "NX") {
+    while let Some((option, behind)) = rest.split_first() {
+        if is_keyword(option, "NX") {
             conditions.only_new = true;
-        } else if is_word(word, "XX") {
+        } else if is_keyword(option, "XX") {
             conditions.only_old = true;
-        } else if is_word(word, "CH") {
+        } else if is_keyword(option, "CH") {
             conditions.count_changed = true;
         } else {
             break;
@@ -51,7 +51,8 @@ pub(super) fn geoadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let tally = set_scores(ctx, key, conditions, &pairs)?;
     if tally.has_changed() {
         ctx.touched(key);
-        let options = args.iter().take(args.len() - rest.len()).skip(2).map(|word| word.to_vec());
+        let options =
+            args.iter().take(args.len() - rest.len()).skip(2).map(|option| option.to_vec());
         let mut effect = vec![b"ZADD".to_vec(), key.to_vec()];
         effect.extend(options);
         for (score, member) in &pairs {

@@ -4,19 +4,19 @@ use holdfast_store::geo::Point;
 use holdfast_store::sorted_set::SortedSet;
 use holdfast_wire::resp::ReplyBuf;
 
-use crate::commands::parse::is_word;
+use crate::commands::parse::is_keyword;
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
 
 /// The length of a unit in metres.
 pub(super) fn unit(arg: &[u8]) -> Result<f64, CommandError> {
     const UNITS: [(&str, f64); 4] = [("m", 1.0), ("km", 1000.0), ("ft", 0.3048), ("mi", 1609.34)];
-    let found = UNITS.iter().find(|(name, _)| is_word(arg, name));
+    let found = UNITS.iter().find(|(name, _)| is_keyword(arg, name));
     found.map(|(_, metres)| *metres).ok_or(CommandError::BAD_UNIT)
 }
 
 /// The coordinates of a member.
-pub(super) fn place_of(set: &SortedSet, member: &[u8]) -> Option<Point> {
+pub(super) fn point_of(set: &SortedSet, member: &[u8]) -> Option<Point> {
     set.score(member).map(Point::from_score)
 }
 
@@ -45,7 +45,7 @@ pub(super) fn geopos(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let set = keys.sorted_set(args[1])?;
     reply.array(args.len() - 2);
     for member in args.iter().skip(2) {
-        match set.and_then(|set| place_of(set, member)) {
+        match set.and_then(|set| point_of(set, member)) {
             Some(point) => write_point(reply, point),
             None => reply.null_array(),
         }
@@ -59,7 +59,7 @@ pub(super) fn geohash(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let set = keys.sorted_set(args[1])?;
     reply.array(args.len() - 2);
     for member in args.iter().skip(2) {
-        match set.and_then(|set| place_of(set, member)) {
+        match set.and_then(|set| point_of(set, member)) {
             Some(point) => reply.bulk(&point.geohash()),
             None => reply.null(),
         }
@@ -76,8 +76,8 @@ pub(super) fn geodist(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     };
     let (mut keys, reply) = ctx.split();
     let set = keys.sorted_set(args[1])?;
-    let place = |member| set.and_then(|set| place_of(set, member));
-    match (place(args[2]), place(args[3])) {
+    let point = |member| set.and_then(|set| point_of(set, member));
+    match (point(args[2]), point(args[3])) {
         (Some(from), Some(to)) => write_distance(reply, from.distance(to) / metres),
         _ => reply.null(),
     }

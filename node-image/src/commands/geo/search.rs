@@ -7,8 +7,8 @@ use holdfast_store::geo::{Point, Shape};
 use holdfast_store::sorted_set::SortedSet;
 
 use super::add::point;
-use super::read::{place_of, unit, write_distance, write_point};
-use crate::commands::parse::{integer, is_word};
+use super::read::{point_of, unit, write_distance, write_point};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::sorted_set::bounds::Scores;
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
@@ -34,7 +34,7 @@ enum Order {
 #[derive(Debug)]
 struct Query<'a> {
     middle: Option<Point>,
-    is_placed: bool,
+    has_center: bool,
     shape: Option<Shape>,
     /// The length in metres of the unit for distances.
     unit: f64,
@@ -55,7 +55,7 @@ fn number(arg: &[u8], text: &'static str) -> Result<f64, CommandError> {
 impl<'a> Query<'a> {
     const EMPTY: Self = Self {
         middle: None,
-        is_placed: false,
+        has_center: false,
         shape: None,
         unit: 1.0,
         order: None,
@@ -69,10 +69,10 @@ impl<'a> Query<'a> {
     };
 
     /// Centres the search on a member. A missing key gives no results, so it needs no centre.
-    fn place_at(&mut self, set: Option<&SortedSet>, member: &[u8]) -> Result<(), CommandError> {
-        self.is_placed = true;
+    fn center_on(&mut self, set: Option<&SortedSet>, member: &[u8]) -> Result<(), CommandError> {
+        self.has_center = true;
         if let Some(set) = set {
-            let point = place_of(set, member);
+            let point = point_of(set, member);
             self.middle =
                 Some(point.ok_or(CommandError::new("ERR could not decode requested zset member"))?);
         }
@@ -119,16 +119,16 @@ impl<'a> Query<'a> {
         if count < 3 {
             return Err(TOO_FEW);
         }
-        let parts = count.checked_mul(2).and_then(|words| rest.split_at_checked(words));
-        let (words, rest) = parts.ok_or(TOO_FEW)?;
+        let parts = count.checked_mul(2).and_then(|arg_count| rest.split_at_checked(arg_count));
+        let (arg_count, rest) = parts.ok_or(TOO_FEW)?;
         // Valkey, where BYPOLYGON comes from, rejects hexadecimal numbers.
-        if words.iter().any(|word| word.contains(&b'x') || word.contains(&b'X')) {
+        if arg_count.iter().any(|arg| arg.contains(&b'x') || arg.contains(&b'X')) {
             return Err(CommandError::NOT_A_FLOAT);
         }
-        let corners = words.as_chunks::<2>().0.iter().map(|[east, north]| point(east, north));
+        let corners = arg_count.as_chunks::<2>().0.iter().map(|[east, north]| point(east, north));
         let corners: Vec<Point> = corners.collect::<Result<_, _>>()?;
         self.middle = Some(Point::between(&corners));
-        self.is_placed = true;
+        self.has_center = true;
         self.shape = Some(Shape::Polygon(corners));
         Ok(rest)
     }
@@ -139,13 +139,13 @@ impl<'a> Query<'a> {
         dialect: Dialect,
         set: Option<&SortedSet>,
     ) -> Result<(), CommandError> {
-        while let Some((word, rest)) = args.split_first() {
-            args = if let Some(rest) = self.parse_reply_option(word, rest)? {
+        while let Some((arg, rest)) = args.split_first() {
+            args = if let Some(rest) = self.parse_reply_option(arg, rest)? {
                 rest
             } else if let Dialect::Radius { may_store, .. } = dialect {
-                self.parse_target(word, rest, may_store)?
+                self.parse_target(arg, rest, may_store)?
             } else {
-                self.parse_shape(word, rest, dialect, set)?
+                self.parse_shape(arg, rest, dialect, set)?
             };
         }
         Ok(())
@@ -154,10 +154,10 @@ impl<'a> Query<'a> {
     /// Parses an option common to all dialects. `None` for any other argument.
     fn parse_reply_option(
         &mut self,
-        word: &[u8],
+        arg: &[u8],
         rest: &'a [&'a [u8]],
     ) -> Result<Option<&'a [&'a [u8]]>, CommandError> {
-        match (word.to_ascii_uppercase().as_slice(), rest) {
+        match (arg.to_ascii_uppercase().as_slice(), rest) {
             (b"WITHDIST", _) => self.with_distance = true,
             (b"WITHHASH", _) => self.with_hash = true,
             (b"WITHCOORD", _) => self.with_point = true,
@@ -178,13 +178,13 @@ impl<'a> Query<'a> {
 
     fn parse_target(
         &mut self,
-        word: &[u8],
+        option: &[u8],
         rest: &'a [&'a [u8]],
         may_store: bool,
     ) -> Result<&'a [&'a [u8]], CommandError> {
-        let distance = is_word(word, "STOREDIST");
+        let distance = is_keyword(option, "STOREDIST");
         let ([target, rest @ ..], true, true) =
-            (rest, may_store, distance || is_word(word, "STORE"))
+            (rest, may_store, distance || is_keyword(option, "STORE"))
         else {
             return Err(CommandError::SYNTAX);
         };
@@ -195,20 +195,20 @@ impl<'a> Query<'a> {
 
     fn parse_shape(
         &mut self,
-        word: &[u8],
+        arg: &[u8],
         rest: &'a [&'a [u8]],
         dialect: Dialect,
         set: Option<&SortedSet>,
     ) -> Result<&'a [&'a [u8]], CommandError> {
-        let (placed, shaped) = (self.is_placed, self.shape.is_some());
-        match (word.to_ascii_uppercase().as_slice(), rest) {
-            (b"FROMMEMBER", [member, rest @ ..]) if !placed => {
-                self.place_at(set, member)?;
+        let (has_center, shaped) = (self.has_center, self.shape.is_some());
+        match (arg.to_ascii_uppercase().as_slice(), rest) {
+            (b"FROMMEMBER", [member, rest @ ..]) if !has_center => {
+                self.center_on(set, member)?;
                 Ok(rest)
             }
-            (b"FROMLONLAT", [longitude, latitude, rest @ ..]) if !placed => {
+            (b"FROMLONLAT", [longitude, latitude, rest @ ..]) if !has_center => {
                 self.middle = Some(point(longitude, latitude)?);
-                self.is_placed = true;
+                self.has_center = true;
                 Ok(rest)
             }
             (b"BYRADIUS", [radius, unit, rest @ ..]) if !shaped => {
@@ -219,7 +219,9 @@ impl<'a> Query<'a> {
                 self.rectangle(width, height, unit)?;
                 Ok(rest)
             }
-            (b"BYPOLYGON", [count, rest @ ..]) if !shaped && !placed => self.polygon(count, rest),
+            (b"BYPOLYGON", [count, rest @ ..]) if !shaped && !has_center => {
+                self.polygon(count, rest)
+            }
             (b"STOREDIST", _) if dialect == Dialect::SearchStore => {
                 self.stores_distance = true;
                 Ok(rest)
@@ -240,7 +242,7 @@ impl<'a> Query<'a> {
             )));
         }
         let name = String::from_utf8_lossy(name);
-        if !self.is_placed {
+        if !self.has_center {
             return Err(CommandError::text(format!(
                 "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for {name}"
             )));
@@ -347,17 +349,17 @@ fn run(ctx: &mut Ctx<'_>, args: &[&[u8]], dialect: Dialect) -> CommandResult {
     let options = match dialect {
         Dialect::Radius { by_member: false, .. } => {
             query.middle = Some(point(args[2], args[3])?);
-            query.is_placed = true;
+            query.has_center = true;
             query.circle(args[4], args[5])?;
             6
         }
         Dialect::Radius { by_member: true, .. } => {
             if set.is_some() {
-                query.place_at(set, args[2])?;
+                query.center_on(set, args[2])?;
                 query.circle(args[3], args[4])?;
             } else {
                 // Without the key Redis does not look at these arguments.
-                query.is_placed = true;
+                query.has_center = true;
                 query.shape = Some(Shape::Circle(0.0));
             }
             5

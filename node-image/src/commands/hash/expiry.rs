@@ -50,7 +50,7 @@ pub(super) struct Changed<'a> {
 
 impl Changed<'_> {
     /// Propagates the changes and sends keyspace notifications.
-    pub(super) fn tell(&self, ctx: &mut Ctx<'_>, key: &[u8], at_ms: i64) {
+    pub(super) fn propagate(&self, ctx: &mut Ctx<'_>, key: &[u8], at_ms: i64) {
         if self.timed.is_empty() && self.deleted.is_empty() {
             return;
         }
@@ -58,8 +58,8 @@ impl Changed<'_> {
         if !self.timed.is_empty() {
             let (at, count) = (IntText::new(at_ms), IntText::new(self.timed.len() as i64));
             ctx.fields_expire(key, at_ms);
-            let words = [&b"HPEXPIREAT"[..], key, &at, b"FIELDS", &count];
-            ctx.effect(&[&words[..], &self.timed].concat());
+            let args = [&b"HPEXPIREAT"[..], key, &at, b"FIELDS", &count];
+            ctx.effect(&[&args[..], &self.timed].concat());
             ctx.notify(EventClass::Hash, "hexpire", key);
         }
         if !self.deleted.is_empty() {
@@ -121,7 +121,7 @@ fn set(ctx: &mut Ctx<'_>, args: &[&[u8]], unit_ms: i64, base_ms: i64) -> Command
         }
         answers
     })?;
-    changed.tell(ctx, key, at_ms);
+    changed.propagate(ctx, key, at_ms);
     let answers = answers.unwrap_or_else(|| vec![NO_FIELD; fields.len()]);
     ctx.reply.array(answers.len());
     answers.into_iter().for_each(|answer| ctx.reply.integer(answer));
@@ -184,7 +184,7 @@ pub(super) fn hpersist(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 }
 
 /// `key FIELDS n field...`, answered for each field.
-fn tell(ctx: &mut Ctx<'_>, args: &[&[u8]], shown: impl Fn(i64) -> i64) -> CommandResult {
+fn propagate(ctx: &mut Ctx<'_>, args: &[&[u8]], shown: impl Fn(i64) -> i64) -> CommandResult {
     let fields = fields::at(args, 2, CommandError::SYNTAX)?;
     let (mut keys, reply) = ctx.split();
     let hash: Option<HashView<'_>> = keys.hash(args[1])?;
@@ -202,21 +202,21 @@ fn tell(ctx: &mut Ctx<'_>, args: &[&[u8]], shown: impl Fn(i64) -> i64) -> Comman
 /// `HTTL key FIELDS n field...`
 pub(super) fn httl(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let now_ms = ctx.now_ms;
-    tell(ctx, args, |at_ms| seconds(at_ms.saturating_sub(now_ms).max(0)))
+    propagate(ctx, args, |at_ms| seconds(at_ms.saturating_sub(now_ms).max(0)))
 }
 
 /// `HPTTL key FIELDS n field...`
 pub(super) fn hpttl(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let now_ms = ctx.now_ms;
-    tell(ctx, args, |at_ms| at_ms.saturating_sub(now_ms).max(0))
+    propagate(ctx, args, |at_ms| at_ms.saturating_sub(now_ms).max(0))
 }
 
 /// `HEXPIRETIME key FIELDS n field...`
 pub(super) fn hexpiretime(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    tell(ctx, args, seconds)
+    propagate(ctx, args, seconds)
 }
 
 /// `HPEXPIRETIME key FIELDS n field...`
 pub(super) fn hpexpiretime(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    tell(ctx, args, |at_ms| at_ms)
+    propagate(ctx, args, |at_ms| at_ms)
 }

@@ -6,7 +6,7 @@ use holdfast_store::string::Text;
 use holdfast_wire::resp::ReplyBuf;
 
 use crate::commands::generic::scan::{ScanOptions, write_scan};
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::sample::{distinct, is_sparse};
 use crate::commands::{CommandError, Ctx, cursor};
 use crate::engine::keyspace::access::{CommandResult, DONE, answer_text};
@@ -25,7 +25,7 @@ pub(super) fn hrandfield(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     }
     let with_values = match args.len() {
         3 => false,
-        4 if is_word(args[3], "WITHVALUES") => true,
+        4 if is_keyword(args[3], "WITHVALUES") => true,
         _ => return Err(CommandError::SYNTAX),
     };
     if with_values && count.unsigned_abs() > (i64::MAX / 2) as u64 {
@@ -112,8 +112,8 @@ pub(super) fn hscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         write_scan(ctx.reply, 0, &[]);
         return DONE;
     };
-    let mut words = Vec::new();
-    let options = ScanOptions::parse_for_pairs(args, 3, "NOVALUES", &mut words)?;
+    let mut argv = Vec::new();
+    let options = ScanOptions::parse_for_pairs(args, 3, "NOVALUES", &mut argv)?;
     let parts = if options.names_only { 1 } else { 2 };
     let (cursor, found) = options.walk(cursor, parts, |cursor, found| {
         hash.scan(cursor, |field, value| {

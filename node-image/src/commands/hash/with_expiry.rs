@@ -6,7 +6,7 @@ use holdfast_store::number::IntText;
 
 use super::expiry::{Changed, point_ms};
 use super::fields::{self, NOT_AS_MANY};
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing, answer_text};
 use crate::engine::keyspace::notify::EventClass;
@@ -50,21 +50,21 @@ impl<'a> Options<'a> {
             let unit = [("EX", 1000, true), ("PX", 1, true), ("EXAT", 1000, false)]
                 .into_iter()
                 .chain([("PXAT", 1, false)])
-                .find(|(word, ..)| is_word(arg, word));
+                .find(|(keyword, ..)| is_keyword(arg, keyword));
             if let Some((_, unit_ms, relative)) = unit {
                 let number = *args.next().ok_or(CommandError::SYNTAX)?;
                 options.say(Expiry::At(unit_ms, relative, number))?;
-            } else if is_word(arg, "KEEPTTL") && writes {
+            } else if is_keyword(arg, "KEEPTTL") && writes {
                 options.say(Expiry::Keep)?;
-            } else if is_word(arg, "PERSIST") && !writes {
+            } else if is_keyword(arg, "PERSIST") && !writes {
                 options.say(Expiry::Clear)?;
-            } else if is_word(arg, "NX") && writes {
+            } else if is_keyword(arg, "NX") && writes {
                 note(&mut options.key, false)?;
-            } else if is_word(arg, "XX") && writes {
+            } else if is_keyword(arg, "XX") && writes {
                 note(&mut options.key, true)?;
-            } else if is_word(arg, "FNX") && writes {
+            } else if is_keyword(arg, "FNX") && writes {
                 note(&mut options.fields, false)?;
-            } else if is_word(arg, "FXX") && writes {
+            } else if is_keyword(arg, "FXX") && writes {
                 note(&mut options.fields, true)?;
             } else {
                 return Err(CommandError::SYNTAX);
@@ -149,7 +149,7 @@ fn write(
         }
     })?;
     ctx.touched(key);
-    let count = |words: &[&[u8]]| IntText::new((words.len() / 2) as i64);
+    let count = |keywords: &[&[u8]]| IntText::new((keywords.len() / 2) as i64);
     if !kept.is_empty() {
         ctx.effect_needs(Feature::FieldExpiry);
         let head = [&b"HSETEX"[..], key, b"KEEPTTL", b"FIELDS", &count(&kept)];
@@ -257,7 +257,7 @@ pub(super) fn hgetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         answers.resize(fields.len(), None);
         write_all(ctx, &answers);
     }
-    changed.tell(ctx, key, at_ms.unwrap_or_default());
+    changed.propagate(ctx, key, at_ms.unwrap_or_default());
     if !persisted.is_empty() {
         ctx.touched(key);
         let count = IntText::new(persisted.len() as i64);

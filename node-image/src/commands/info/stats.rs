@@ -118,7 +118,7 @@ pub(super) fn latencies(core: &mut Core, out: &mut String) {
         .config
         .text(Name::LatencyTrackingInfoPercentiles)
         .split_whitespace()
-        .filter_map(|word| word.parse().ok())
+        .filter_map(|token| token.parse().ok())
         .collect();
     for (command, count) in core.observed.commands() {
         let Some(histogram) = &count.histogram else { continue };

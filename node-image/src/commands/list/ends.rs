@@ -6,16 +6,16 @@
 use holdfast_store::list::{End, List};
 use holdfast_store::number::IntText;
 
-use crate::commands::parse::{count, is_word, pop_many};
+use crate::commands::parse::{count, is_keyword, pop_many};
 use crate::commands::{CommandError, Ctx, Outcome};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
 /// Parses LEFT or RIGHT.
 pub(in crate::commands) fn end(arg: &[u8]) -> Result<End, CommandError> {
-    if is_word(arg, "LEFT") {
+    if is_keyword(arg, "LEFT") {
         Ok(End::Left)
-    } else if is_word(arg, "RIGHT") {
+    } else if is_keyword(arg, "RIGHT") {
         Ok(End::Right)
     } else {
         Err(CommandError::SYNTAX)
@@ -208,11 +208,11 @@ pub(in crate::commands) fn move_element(
     }
     ctx.touched(source);
     ctx.touched(target);
-    let word = |end| if end == End::Left { &b"left"[..] } else { b"right" };
+    let keyword = |end| if end == End::Left { &b"left"[..] } else { b"right" };
     if ctx.command.name.ends_with("rpoplpush") {
         ctx.effect(&[&b"RPOPLPUSH"[..], source, target]);
     } else {
-        ctx.effect(&[&b"LMOVE"[..], source, target, word(from), word(to)]);
+        ctx.effect(&[&b"LMOVE"[..], source, target, keyword(from), keyword(to)]);
     }
     ctx.notify(EventClass::List, push_event(to), target);
     notify_taken(ctx, source, from);

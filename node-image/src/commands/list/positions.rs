@@ -4,14 +4,14 @@ use std::borrow::Cow;
 
 use holdfast_store::list::{End, List};
 
-use crate::commands::parse::{integer, integer_or, is_word, range};
+use crate::commands::parse::{integer, integer_or, is_keyword, range};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing, answer_element};
 use crate::engine::keyspace::notify::EventClass;
 
 /// Resolves an index. Negative ones count from the end.
-fn index(place: i64, len: usize) -> Option<usize> {
-    let index = if place < 0 { place.checked_add(len as i64)? } else { place };
+fn index(position: i64, len: usize) -> Option<usize> {
+    let index = if position < 0 { position.checked_add(len as i64)? } else { position };
     usize::try_from(index).ok()
 }
 
@@ -22,8 +22,8 @@ pub(super) fn lindex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         reply.null();
         return DONE;
     };
-    let place = integer(args[2])?;
-    match index(place, list.len()).filter(|index| *index < list.len()) {
+    let position = integer(args[2])?;
+    match index(position, list.len()).filter(|index| *index < list.len()) {
         Some(index) => list.lend(index, 1, |element| answer_element(reply, element)),
         None => reply.null(),
     }
@@ -33,8 +33,8 @@ pub(super) fn lindex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 /// `LSET key index element`
 pub(super) fn lset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let len = ctx.keys().list(args[1])?.ok_or(CommandError::NO_SUCH_KEY)?.len();
-    let place = integer(args[2])?;
-    let index = index(place, len).ok_or(CommandError::INDEX_OUT_OF_RANGE)?;
+    let position = integer(args[2])?;
+    let index = index(position, len).ok_or(CommandError::INDEX_OUT_OF_RANGE)?;
     let set = ctx
         .keys()
         .change_list(args[1], Missing::Skip, |list, limits| list.set(index, args[3], limits))?;
@@ -48,9 +48,9 @@ pub(super) fn lset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `LINSERT key BEFORE|AFTER pivot element`
 pub(super) fn linsert(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let behind = if is_word(args[2], "AFTER") {
+    let behind = if is_keyword(args[2], "AFTER") {
         1
-    } else if is_word(args[2], "BEFORE") {
+    } else if is_keyword(args[2], "BEFORE") {
         0
     } else {
         return Err(CommandError::SYNTAX);
@@ -60,12 +60,12 @@ pub(super) fn linsert(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         reply.integer(0);
         return DONE;
     };
-    let Some(place) = list.iter().position(|element| *element == *args[3]) else {
+    let Some(index) = list.iter().position(|element| *element == *args[3]) else {
         reply.integer(-1);
         return DONE;
     };
     let len = ctx.keys().change_list(args[1], Missing::Skip, |list, limits| {
-        list.insert(place + behind, args[4], limits);
+        list.insert(index + behind, args[4], limits);
         list.len()
     })?;
     ctx.changed_by(EventClass::List, "linsert", args[1]);
@@ -142,8 +142,8 @@ impl Search {
                             the second ... or use negative to start from the end of the list";
         let (pairs, rest) = args.as_chunks::<2>();
         let mut search = Self { skipped: 0, from: End::Left, count: None, depth: 0 };
-        for [word, number] in pairs {
-            if is_word(word, "RANK") {
+        for [option, number] in pairs {
+            if is_keyword(option, "RANK") {
                 let rank = integer(number)?;
                 if rank == 0 {
                     return Err(CommandError::new(RANK));
@@ -156,9 +156,9 @@ impl Search {
                     ))
                 };
                 search.skipped = (rank.checked_abs().ok_or_else(range)? - 1) as usize;
-            } else if is_word(word, "COUNT") {
+            } else if is_keyword(option, "COUNT") {
                 search.count = Some(positive(number, "ERR COUNT can't be negative")?);
-            } else if is_word(word, "MAXLEN") {
+            } else if is_keyword(option, "MAXLEN") {
                 search.depth = positive(number, "ERR MAXLEN can't be negative")?;
             } else {
                 return Err(CommandError::SYNTAX);
@@ -167,7 +167,7 @@ impl Search {
         if rest.is_empty() { Ok(search) } else { Err(CommandError::SYNTAX) }
     }
 
-    fn places(&self, list: &List, element: &[u8]) -> Vec<usize> {
+    fn positions(&self, list: &List, element: &[u8]) -> Vec<usize> {
         let depth = if self.depth == 0 { list.len() } else { self.depth };
         let most = match self.count {
             None => 1,
@@ -197,18 +197,18 @@ fn positive(arg: &[u8], text: &'static str) -> Result<usize, CommandError> {
 pub(super) fn lpos(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let search = Search::parse(args.get(3..).unwrap_or_default())?;
     let (mut keys, reply) = ctx.split();
-    let places = match keys.list(args[1])? {
-        Some(list) => search.places(list, args[2]),
+    let indexes = match keys.list(args[1])? {
+        Some(list) => search.positions(list, args[2]),
         None => Vec::new(),
     };
     if search.count.is_some() {
-        reply.array(places.len());
-        for place in places {
-            reply.integer(place as i64);
+        reply.array(indexes.len());
+        for index in indexes {
+            reply.integer(index as i64);
         }
     } else {
-        match places.first() {
-            Some(place) => reply.integer(*place as i64),
+        match indexes.first() {
+            Some(index) => reply.integer(*index as i64),
             None => reply.null(),
         }
     }

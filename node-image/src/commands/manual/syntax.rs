@@ -113,8 +113,8 @@ struct Reader {
     keys: usize,
 }
 
-fn is_token(word: &str) -> bool {
-    !word.is_empty() && !word.contains(|c: char| c.is_ascii_lowercase())
+fn is_token(token: &str) -> bool {
+    !token.is_empty() && !token.contains(|c: char| c.is_ascii_lowercase())
 }
 
 impl Reader {
@@ -134,18 +134,18 @@ impl Reader {
     }
 
     /// The next word, which ends at whitespace or a syntax character.
-    fn peek_word(&self) -> &'static str {
+    fn peek_token(&self) -> &'static str {
         let ends = |c: char| c.is_whitespace() || "[]<>()|@!#".contains(c);
         let end = self.rest.find(ends).unwrap_or(self.rest.len());
-        let word = self.rest.get(..end).unwrap_or_default();
-        let word = word.strip_suffix("...").unwrap_or(word);
-        word.strip_suffix('+').unwrap_or(word)
+        let token = self.rest.get(..end).unwrap_or_default();
+        let token = token.strip_suffix("...").unwrap_or(token);
+        token.strip_suffix('+').unwrap_or(token)
     }
 
-    fn word(&mut self) -> &'static str {
-        let word = self.peek_word();
-        self.take(word);
-        word
+    fn token(&mut self) -> &'static str {
+        let token = self.peek_token();
+        self.take(token);
+        token
     }
 
     fn sequence(&mut self) -> Result<Vec<Argument>, SyntaxError> {
@@ -170,22 +170,22 @@ impl Reader {
     }
 
     fn required(&mut self) -> Result<Argument, SyntaxError> {
-        let word = self.word();
-        if is_token(word) && !word.contains(':') {
+        let token = self.token();
+        if is_token(token) && !token.contains(':') {
             self.skip_spaces_before_value();
-            let next = self.peek_word();
+            let next = self.peek_token();
             let own_name = next.split_once(':').is_some_and(|(_, core)| is_token(core));
             if next.is_empty() || is_token(next) || own_name {
-                return self.suffixes(blank(Cow::Owned(word.to_lowercase()), Kind::Token, word));
+                return self.suffixes(blank(Cow::Owned(token.to_lowercase()), Kind::Token, token));
             }
             let mut argument = self.required()?;
-            argument.token = Some(word);
+            argument.token = Some(token);
             return Ok(argument);
         }
-        if word.is_empty() {
+        if token.is_empty() {
             return Err(SyntaxError::Argument(self.rest));
         }
-        let (name, core) = word.rsplit_once(':').unwrap_or((word, ""));
+        let (name, core) = token.rsplit_once(':').unwrap_or((token, ""));
         let argument = if core == "\"\"" {
             blank(name.into(), Kind::Token, "")
         } else if is_token(core) {
@@ -199,12 +199,12 @@ impl Reader {
             self.demand(")")?;
             Argument { parts, ..value(name, Kind::Block) }
         } else {
-            let kind = match word {
+            let kind = match token {
                 "key" => Kind::Key,
                 "pattern" => Kind::Pattern,
                 _ => Kind::String,
             };
-            value(word, kind)
+            value(token, kind)
         };
         self.suffixes(argument)
     }
@@ -241,9 +241,9 @@ impl Reader {
             } else if self.take("!") {
                 argument.deprecated_since = Some(self.version());
             } else if self.take("#") {
-                let place = self.word();
+                let index = self.token();
                 let wrong = || SyntaxError::Number(self.rest);
-                argument.key_spec = Some(place.parse().map_err(|_| wrong())?);
+                argument.key_spec = Some(index.parse().map_err(|_| wrong())?);
             } else if self.take("+...") {
                 argument.multiple = true;
                 argument.multiple_token = true;
@@ -256,7 +256,7 @@ impl Reader {
     }
 
     fn version(&mut self) -> &'static str {
-        let version = self.word();
+        let version = self.token();
         version.trim_end_matches('.')
     }
 }

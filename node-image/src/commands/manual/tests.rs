@@ -65,8 +65,8 @@ fn the_fewest_arguments_of_a_page_are_those_of_the_arity() {
         if LOOSE.contains(&name.as_str()) || !command.subcommands.is_empty() {
             continue;
         }
-        let words = 1 + i32::from(!command.container.is_empty());
-        let reported = words + fewest(&page(command).arguments);
+        let name_args = 1 + i32::from(!command.container.is_empty());
+        let reported = name_args + fewest(&page(command).arguments);
         // A request with fewer arguments than documented may pass the arity check and fail later.
         let fits =
             if command.arity > 0 { reported == command.arity } else { reported >= -command.arity };

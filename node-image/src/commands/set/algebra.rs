@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use holdfast_store::set::Set;
 use holdfast_store::{Limits, Value};
 
-use crate::commands::parse::{count_from_one, integer_or, is_word};
+use crate::commands::parse::{count_from_one, integer_or, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
@@ -153,9 +153,9 @@ pub(in crate::commands) fn counted_keys<'a>(
         .split_at_checked(number)
         .ok_or(CommandError::new("ERR Number of keys can't be greater than number of args"))?;
     let mut limit = 0;
-    while let Some((word, rest)) = options.split_first() {
+    while let Some((option, rest)) = options.split_first() {
         let (number, rest) = rest.split_first().ok_or(CommandError::SYNTAX)?;
-        if !is_word(word, "LIMIT") {
+        if !is_keyword(option, "LIMIT") {
             return Err(CommandError::SYNTAX);
         }
         limit = usize::try_from(integer_or(number, NEGATIVE)?)

@@ -12,7 +12,7 @@ use holdfast_store::{Limits, Value};
 
 use super::range::store;
 use super::read::{open, write};
-use crate::commands::parse::{integer, integer_or, is_word};
+use crate::commands::parse::{integer, integer_or, is_keyword};
 use crate::commands::set::algebra::is_walked;
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
@@ -85,28 +85,28 @@ impl Options {
         };
         let weighs = operation != Operation::Difference && answer != Answer::Count;
         let mut rest = args;
-        while let Some((word, behind)) = rest.split_first() {
+        while let Some((option, behind)) = rest.split_first() {
             rest = behind;
-            if weighs && is_word(word, "WEIGHTS") {
+            if weighs && is_keyword(option, "WEIGHTS") {
                 let (weights, behind) = rest.split_at_checked(keys).ok_or(CommandError::SYNTAX)?;
                 let weights = weights.iter().map(|weight| float::to_f64(weight));
                 options.weights = weights
                     .collect::<Option<_>>()
                     .ok_or(CommandError::new("ERR weight value is not a float"))?;
                 rest = behind;
-            } else if weighs && is_word(word, "AGGREGATE") {
-                let (word, behind) = rest.split_first().ok_or(CommandError::SYNTAX)?;
-                options.aggregate = match *word {
-                    word if is_word(word, "SUM") => Aggregate::Sum,
-                    word if is_word(word, "MIN") => Aggregate::Min,
-                    word if is_word(word, "MAX") => Aggregate::Max,
-                    word if is_word(word, "COUNT") => Aggregate::Count,
+            } else if weighs && is_keyword(option, "AGGREGATE") {
+                let (option, behind) = rest.split_first().ok_or(CommandError::SYNTAX)?;
+                options.aggregate = match *option {
+                    option if is_keyword(option, "SUM") => Aggregate::Sum,
+                    option if is_keyword(option, "MIN") => Aggregate::Min,
+                    option if is_keyword(option, "MAX") => Aggregate::Max,
+                    option if is_keyword(option, "COUNT") => Aggregate::Count,
                     _ => return Err(CommandError::SYNTAX),
                 };
                 rest = behind;
-            } else if answer == Answer::Members && is_word(word, "WITHSCORES") {
+            } else if answer == Answer::Members && is_keyword(option, "WITHSCORES") {
                 options.with_scores = true;
-            } else if answer == Answer::Count && is_word(word, "LIMIT") {
+            } else if answer == Answer::Count && is_keyword(option, "LIMIT") {
                 const NEGATIVE: &str = "ERR LIMIT can't be negative";
                 let (number, behind) = rest.split_first().ok_or(CommandError::SYNTAX)?;
                 options.limit = usize::try_from(integer_or(number, NEGATIVE)?)
@@ -256,10 +256,13 @@ fn combine(
 }
 
 /// Arguments.
-type Words<'a> = &'a [&'a [u8]];
+type Arguments<'a> = &'a [&'a [u8]];
 
 /// Splits `numkeys key... options`.
-fn counted<'a>(ctx: &Ctx<'_>, args: Words<'a>) -> Result<(Words<'a>, Words<'a>), CommandError> {
+fn counted<'a>(
+    ctx: &Ctx<'_>,
+    args: Arguments<'a>,
+) -> Result<(Arguments<'a>, Arguments<'a>), CommandError> {
     let (number, rest) = args.split_first().ok_or(CommandError::SYNTAX)?;
     let number = integer(number)?;
     if number < 1 {

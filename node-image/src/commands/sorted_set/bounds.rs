@@ -125,7 +125,7 @@ impl<'a> Names<'a> {
 /// Whether a range is by rank, by score or lexicographical.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::commands) enum By {
-    Place,
+    Rank,
     Score,
     Name,
 }
@@ -133,7 +133,7 @@ pub(in crate::commands) enum By {
 /// A range of any kind.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::commands) enum Range<'a> {
-    Places(i64, i64),
+    Ranks(i64, i64),
     Scores(Scores),
     Names(Names<'a>),
 }
@@ -145,7 +145,7 @@ impl<'a> Range<'a> {
         max: &'a [u8],
     ) -> Result<Self, CommandError> {
         Ok(match by {
-            By::Place => Self::Places(integer(min)?, integer(max)?),
+            By::Rank => Self::Ranks(integer(min)?, integer(max)?),
             By::Score => Self::Scores(Scores::parse(min, max)?),
             By::Name => Self::Names(Names::parse(min, max)?),
         })
@@ -155,7 +155,7 @@ impl<'a> Range<'a> {
     /// `backwards`. The result's rank always counts from the lowest.
     pub(in crate::commands) fn part(&self, set: &SortedSet, backwards: bool) -> Part {
         match self {
-            Self::Places(start, end) => {
+            Self::Ranks(start, end) => {
                 let (start, count) = range(*start, *end, set.len());
                 if backwards { (set.len() - start - count, count) } else { (start, count) }
             }

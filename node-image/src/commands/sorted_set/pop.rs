@@ -6,7 +6,7 @@ use holdfast_store::number::IntText;
 use holdfast_store::string::Text;
 use holdfast_wire::resp::ReplyBuf;
 
-use crate::commands::parse::{count, is_word, pop_many};
+use crate::commands::parse::{count, is_keyword, pop_many};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
@@ -21,10 +21,10 @@ pub(in crate::commands) enum End {
 }
 
 impl End {
-    fn parse(word: &[u8]) -> Result<Self, CommandError> {
-        match word {
-            word if is_word(word, "MIN") => Ok(Self::Min),
-            word if is_word(word, "MAX") => Ok(Self::Max),
+    fn parse(option: &[u8]) -> Result<Self, CommandError> {
+        match option {
+            option if is_keyword(option, "MIN") => Ok(Self::Min),
+            option if is_keyword(option, "MAX") => Ok(Self::Max),
             _ => Err(CommandError::SYNTAX),
         }
     }

@@ -4,7 +4,7 @@ use holdfast_store::sorted_set::SortedSet;
 
 use super::bounds::{By, Part, Range};
 use super::read::{open, write};
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
@@ -41,23 +41,23 @@ impl<'a> Query<'a> {
         let (mut with_scores, mut limit) = (false, None);
         let mut options = args.iter().skip(2);
         while let Some(arg) = options.next() {
-            if gives_scores && is_word(arg, "WITHSCORES") {
+            if gives_scores && is_keyword(arg, "WITHSCORES") {
                 with_scores = true;
-            } else if is_word(arg, "LIMIT") {
+            } else if is_keyword(arg, "LIMIT") {
                 let offset = integer(options.next().ok_or(CommandError::SYNTAX)?);
                 let count = options.next().ok_or(CommandError::SYNTAX)?;
                 limit = Some((offset?, integer(count)?));
-            } else if chooses && !backwards && is_word(arg, "REV") {
+            } else if chooses && !backwards && is_keyword(arg, "REV") {
                 backwards = true;
-            } else if chooses && by == By::Place && is_word(arg, "BYLEX") {
+            } else if chooses && by == By::Rank && is_keyword(arg, "BYLEX") {
                 by = By::Name;
-            } else if chooses && by == By::Place && is_word(arg, "BYSCORE") {
+            } else if chooses && by == By::Rank && is_keyword(arg, "BYSCORE") {
                 by = By::Score;
             } else {
                 return Err(CommandError::SYNTAX);
             }
         }
-        if by == By::Place && limit.is_some_and(|(_, count)| count != -1) {
+        if by == By::Rank && limit.is_some_and(|(_, count)| count != -1) {
             return Err(CommandError::new(
                 "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or \
                  BYLEX",
@@ -69,11 +69,11 @@ impl<'a> Query<'a> {
             ));
         }
         let (min, max) = match args {
-            [min, max, ..] if backwards && by != By::Place => (max, min),
+            [min, max, ..] if backwards && by != By::Rank => (max, min),
             [min, max, ..] => (min, max),
             _ => return Err(CommandError::SYNTAX),
         };
-        let limit = limit.filter(|_| by != By::Place);
+        let limit = limit.filter(|_| by != By::Rank);
         Ok(Self { range: Range::parse(by, min, max)?, backwards, with_scores, limit })
     }
 
@@ -109,13 +109,13 @@ fn reply_with(ctx: &mut Ctx<'_>, args: &[&[u8]], dialect: Dialect) -> CommandRes
 
 /// `ZRANGE key min max [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`
 pub(super) fn zrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let dialect = Dialect { chooses: true, ..Dialect::fixed(By::Place, false) };
+    let dialect = Dialect { chooses: true, ..Dialect::fixed(By::Rank, false) };
     reply_with(ctx, args, dialect)
 }
 
 /// `ZREVRANGE key start stop [WITHSCORES]`
 pub(super) fn zrevrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    reply_with(ctx, args, Dialect::fixed(By::Place, true))
+    reply_with(ctx, args, Dialect::fixed(By::Rank, true))
 }
 
 /// `ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]`
@@ -140,8 +140,7 @@ pub(super) fn zrevrangebylex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult
 
 /// `ZRANGESTORE target source min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]`
 pub(super) fn zrangestore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let dialect =
-        Dialect { chooses: true, gives_scores: false, ..Dialect::fixed(By::Place, false) };
+    let dialect = Dialect { chooses: true, gives_scores: false, ..Dialect::fixed(By::Rank, false) };
     let query = Query::parse(args.get(3..).unwrap_or_default(), dialect)?;
     let mut keys = ctx.keys();
     let limits = keys.limits();
@@ -207,7 +206,7 @@ fn remove(ctx: &mut Ctx<'_>, args: &[&[u8]], by: By) -> CommandResult {
 
 /// `ZREMRANGEBYRANK key start stop`
 pub(super) fn zremrangebyrank(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    remove(ctx, args, By::Place)
+    remove(ctx, args, By::Rank)
 }
 
 /// `ZREMRANGEBYSCORE key min max`

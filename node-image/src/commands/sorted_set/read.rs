@@ -5,7 +5,7 @@ use holdfast_store::sorted_set::SortedSet;
 use holdfast_wire::resp::ReplyBuf;
 
 use crate::commands::generic::scan::{ScanOptions, write_scan};
-use crate::commands::parse::is_word;
+use crate::commands::parse::is_keyword;
 use crate::commands::sample::{distinct, parse_count};
 use crate::commands::{CommandError, Ctx, cursor};
 use crate::engine::keyspace::access::{CommandResult, DONE};
@@ -68,21 +68,21 @@ pub(super) fn zmscore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 fn rank(ctx: &mut Ctx<'_>, args: &[&[u8]], backwards: bool) -> CommandResult {
     let with_score = match args.get(3..).unwrap_or_default() {
         [] => false,
-        [word] if is_word(word, "WITHSCORE") => true,
+        [option] if is_keyword(option, "WITHSCORE") => true,
         _ => return Err(CommandError::SYNTAX),
     };
     let (mut keys, reply) = ctx.split();
     let set = keys.sorted_set(args[1])?;
     let found = set.and_then(|set| {
-        let (place, score) = set.rank(args[2])?;
-        Some((if backwards { set.len() - 1 - place } else { place }, score))
+        let (rank, score) = set.rank(args[2])?;
+        Some((if backwards { set.len() - 1 - rank } else { rank }, score))
     });
     match found {
-        Some((place, score)) => {
+        Some((rank, score)) => {
             if with_score {
                 reply.array(2);
             }
-            reply.integer(place as i64);
+            reply.integer(rank as i64);
             if with_score {
                 reply.double(score);
             }
@@ -108,7 +108,7 @@ pub(super) fn zrandmember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let requested = args.get(2).map(|arg| parse_count(arg)).transpose()?;
     let with_scores = match args.get(3..).unwrap_or_default() {
         [] => false,
-        [word] if is_word(word, "WITHSCORES") => true,
+        [option] if is_keyword(option, "WITHSCORES") => true,
         _ => return Err(CommandError::SYNTAX),
     };
     if with_scores && requested.is_some_and(|(wanted, _)| wanted > (i64::MAX / 2) as usize) {
@@ -124,8 +124,8 @@ pub(super) fn zrandmember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         return DONE;
     };
     let draw = |random: &mut Random| random.below(set.len() as u64) as usize;
-    let write_at = |reply: &mut ReplyBuf, place: usize| {
-        for (member, score) in set.range(place, 1) {
+    let write_at = |reply: &mut ReplyBuf, index: usize| {
+        for (member, score) in set.range(index, 1) {
             write(reply, &member, score, with_scores);
         }
     };
@@ -161,8 +161,8 @@ pub(super) fn zscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         write_scan(ctx.reply, 0, &[]);
         return DONE;
     };
-    let mut words = Vec::new();
-    let options = ScanOptions::parse_for_pairs(args, 3, "NOSCORES", &mut words)?;
+    let mut argv = Vec::new();
+    let options = ScanOptions::parse_for_pairs(args, 3, "NOSCORES", &mut argv)?;
     let parts = if options.names_only { 1 } else { 2 };
     let (cursor, found) = options.walk(cursor, parts, |cursor, found| {
         set.scan(cursor, |member, score| {

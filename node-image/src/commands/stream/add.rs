@@ -10,7 +10,7 @@ use holdfast_store::stream::{ENTRY_BYTES_MAX, References, Stream, StreamId, Trim
 use super::delete::parse_references;
 use super::idempotence::{self, Message};
 use super::ids::{self, NewId};
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx, Origin};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
@@ -53,14 +53,14 @@ impl<'a> Options<'a> {
         let mut options = Self::default();
         let mut limit = None;
         let mut at = 2;
-        while let Some(word) = args.get(at) {
+        while let Some(option) = args.get(at) {
             let value = args.get(at + 1);
             match value {
-                _ if is_xadd && *word == b"*" => {
+                _ if is_xadd && *option == b"*" => {
                     options.id = Some((NewId::Auto, at));
                     break;
                 }
-                Some(_) if is_word(word, "MAXLEN") || is_word(word, "MINID") => {
+                Some(_) if is_keyword(option, "MAXLEN") || is_keyword(option, "MINID") => {
                     if options.trim.is_some() {
                         return Err(CommandError::new(
                             "ERR syntax error, MAXLEN and MINID options at the same time are not \
@@ -71,20 +71,24 @@ impl<'a> Options<'a> {
                     at = trim.at;
                     options.trim = Some(trim);
                 }
-                Some(value) if is_word(word, "LIMIT") => {
+                Some(value) if is_keyword(option, "LIMIT") => {
                     let negative = CommandError::new("ERR The LIMIT argument must be >= 0.");
                     limit = Some(u64::try_from(integer(value)?).map_err(|_| negative)?);
                     at += 1;
                 }
-                _ if options.references.is_none() && parse_references(word).is_some() => {
-                    options.references = parse_references(word).map(|references| (references, at));
+                _ if options.references.is_none() && parse_references(option).is_some() => {
+                    options.references =
+                        parse_references(option).map(|references| (references, at));
                 }
-                Some(_) if is_xadd && (is_word(word, "IDMP") || is_word(word, "IDMPAUTO")) => {
+                Some(_)
+                    if is_xadd
+                        && (is_keyword(option, "IDMP") || is_keyword(option, "IDMPAUTO")) =>
+                {
                     at += Message::parse(&args[at..], &mut options.message)?;
                 }
-                _ if is_xadd && is_word(word, "NOMKSTREAM") => options.skips_missing = true,
+                _ if is_xadd && is_keyword(option, "NOMKSTREAM") => options.skips_missing = true,
                 _ if is_xadd => {
-                    options.id = Some((ids::new(word)?, at));
+                    options.id = Some((ids::new(option)?, at));
                     break;
                 }
                 _ => return Err(CommandError::SYNTAX),
@@ -126,7 +130,7 @@ impl<'a> Options<'a> {
             let has_operator = matches!(args[trim.at - 1], b"~" | b"=");
             (args[trim.at - 1], args[trim.at]) = (b"=", threshold.as_bytes());
             let name = &mut args[trim.at - 1 - usize::from(has_operator)];
-            if !is_word(name, strategy) {
+            if !is_keyword(name, strategy) {
                 *name = strategy.as_bytes();
             }
         }
@@ -181,15 +185,15 @@ impl<'a> Options<'a> {
     }
 }
 
-fn parse_trim(args: &[&[u8]], word_at: usize) -> Result<Trimming, CommandError> {
-    let mark = args.get(word_at + 1).copied().filter(|_| args.len() > word_at + 2);
+fn parse_trim(args: &[&[u8]], keyword_at: usize) -> Result<Trimming, CommandError> {
+    let mark = args.get(keyword_at + 1).copied().filter(|_| args.len() > keyword_at + 2);
     let (approximate, at) = match mark {
-        Some(b"~") => (true, word_at + 2),
-        Some(b"=") => (false, word_at + 2),
-        _ => (false, word_at + 1),
+        Some(b"~") => (true, keyword_at + 2),
+        Some(b"=") => (false, keyword_at + 2),
+        _ => (false, keyword_at + 1),
     };
     let value = args.get(at).ok_or(CommandError::SYNTAX)?;
-    let to = if args.get(word_at).is_some_and(|word| is_word(word, "MAXLEN")) {
+    let to = if args.get(keyword_at).is_some_and(|option| is_keyword(option, "MAXLEN")) {
         let negative = CommandError::new("ERR The MAXLEN argument must be >= 0.");
         Trim::MaxLen(u64::try_from(integer(value)?).map_err(|_| negative)?)
     } else {

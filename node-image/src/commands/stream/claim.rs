@@ -10,13 +10,13 @@ use holdfast_wire::resp::ReplyBuf;
 use super::access::{no_group, write_entry, write_id};
 use super::ids;
 use super::propagate::Claims;
-use crate::commands::parse::{integer_or, is_word};
+use crate::commands::parse::{integer_or, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
 /// XAUTOCLAIM examines up to this many entries for each one that it may claim.
-const LOOKS_PER_CLAIM: usize = 10;
+const ATTEMPTS_PER_CLAIM: usize = 10;
 
 /// Options of XCLAIM.
 struct Options {
@@ -38,38 +38,38 @@ impl Options {
         let mut rest = all.get(ids.len()..).unwrap_or_default();
         let (mut delivered_ms, mut deliveries) = (None, -1);
         let (mut force, mut just_id, mut last_id) = (false, false, StreamId::MIN);
-        while let Some((word, more)) = rest.split_first() {
+        while let Some((option, more)) = rest.split_first() {
             rest = match more {
-                more if is_word(word, "FORCE") => {
+                more if is_keyword(option, "FORCE") => {
                     force = true;
                     more
                 }
-                more if is_word(word, "JUSTID") => {
+                more if is_keyword(option, "JUSTID") => {
                     just_id = true;
                     more
                 }
-                [idle, more @ ..] if is_word(word, "IDLE") => {
+                [idle, more @ ..] if is_keyword(option, "IDLE") => {
                     let idle = integer_or(idle, "ERR Invalid IDLE option argument for XCLAIM")?;
                     delivered_ms = Some(now_ms.wrapping_sub(idle));
                     more
                 }
-                [time, more @ ..] if is_word(word, "TIME") => {
+                [time, more @ ..] if is_keyword(option, "TIME") => {
                     let time = integer_or(time, "ERR Invalid TIME option argument for XCLAIM")?;
                     delivered_ms = Some(time);
                     more
                 }
-                [number, more @ ..] if is_word(word, "RETRYCOUNT") => {
+                [number, more @ ..] if is_keyword(option, "RETRYCOUNT") => {
                     let error = "ERR Invalid RETRYCOUNT option argument for XCLAIM";
                     deliveries = integer_or(number, error)?;
                     more
                 }
-                [id, more @ ..] if is_word(word, "LASTID") => {
+                [id, more @ ..] if is_keyword(option, "LASTID") => {
                     last_id = ids::strict(id, 0)?;
                     more
                 }
                 _ => {
-                    let word = String::from_utf8_lossy(word);
-                    let error = format!("ERR Unrecognized XCLAIM option '{word}'");
+                    let option = String::from_utf8_lossy(option);
+                    let error = format!("ERR Unrecognized XCLAIM option '{option}'");
                     return Err(CommandError::text(error));
                 }
             };
@@ -100,7 +100,7 @@ impl Changes {
         self.claimed.push(id, consumer, pending.delivered_ms.max(0), pending.deliveries);
     }
 
-    fn tell(&self, ctx: &mut Ctx<'_>, key: &[u8], group: &[u8], consumer: &[u8]) {
+    fn propagate(&self, ctx: &mut Ctx<'_>, key: &[u8], group: &[u8], consumer: &[u8]) {
         if self.is_new {
             if !self.has_assigned {
                 ctx.effect_consumer(key, group, consumer);
@@ -157,7 +157,7 @@ pub(super) fn xclaim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         if !changes.claimed.is_empty() {
             changes.position = None;
         }
-        changes.tell(ctx, key, name, consumer);
+        changes.propagate(ctx, key, name, consumer);
     }
     DONE
 }
@@ -221,9 +221,9 @@ impl AutoOptions {
         let mut options =
             Self { idle_min_ms, start: ids::start(args[5])?, count: 100, just_id: false };
         let mut rest = args.get(6..).unwrap_or_default();
-        while let Some((word, more)) = rest.split_first() {
+        while let Some((option, more)) = rest.split_first() {
             rest = match more {
-                [number, more @ ..] if is_word(word, "COUNT") => {
+                [number, more @ ..] if is_keyword(option, "COUNT") => {
                     const BAD: &str = "ERR COUNT must be > 0";
                     let number = integer_or(number, BAD)?;
                     if !(1..=COUNT_MAX).contains(&number) {
@@ -232,7 +232,7 @@ impl AutoOptions {
                     options.count = number as usize;
                     more
                 }
-                more if is_word(word, "JUSTID") => {
+                more if is_keyword(option, "JUSTID") => {
                     options.just_id = true;
                     more
                 }
@@ -262,7 +262,7 @@ pub(super) fn xautoclaim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         })
     })?;
     if let Some(changes) = changes.flatten() {
-        changes.tell(ctx, key, name, consumer);
+        changes.propagate(ctx, key, name, consumer);
     }
     DONE
 }
@@ -276,12 +276,12 @@ fn claim_idle(
     changes: &mut Changes,
     reply: &mut ReplyBuf,
 ) {
-    let looks = options.count.saturating_mul(LOOKS_PER_CLAIM);
+    let attempts = options.count.saturating_mul(ATTEMPTS_PER_CLAIM);
     let mut left = options.count;
     let mut claimed = Vec::with_capacity(left.min(group.pending().len()));
     let (mut gone, mut next) = (Vec::new(), None);
-    for (looked, (id, pending)) in group.pending().iter_from(options.start).enumerate() {
-        if looked == looks || left == 0 {
+    for (examined, (id, pending)) in group.pending().iter_from(options.start).enumerate() {
+        if examined == attempts || left == 0 {
             next = Some(id);
             break;
         }

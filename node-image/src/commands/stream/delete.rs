@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use holdfast_store::stream::{References, Stream, StreamId};
 
 use super::range::id_list;
-use crate::commands::parse::{count_from_one, is_word};
+use crate::commands::parse::{count_from_one, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
@@ -21,7 +21,7 @@ const STILL_NEEDED: i64 = 2;
 pub(super) fn parse_references(arg: &[u8]) -> Option<References> {
     [("KEEPREF", References::Keep), ("DELREF", References::Delete), ("ACKED", References::Acked)]
         .into_iter()
-        .find_map(|(word, references)| is_word(arg, word).then_some(references))
+        .find_map(|(keyword, references)| is_keyword(arg, keyword).then_some(references))
 }
 
 /// `[KEEPREF|DELREF|ACKED] IDS n id...`, in either order.
@@ -31,13 +31,13 @@ fn parse<'a>(mut args: &'a [&'a [u8]]) -> Result<(References, &'a [&'a [u8]]), C
     loop {
         match args {
             [] if !ids.is_empty() => return Ok((references.unwrap_or_default(), ids)),
-            [word, count, rest @ ..] if is_word(word, "IDS") => {
+            [keyword, count, rest @ ..] if is_keyword(keyword, "IDS") => {
                 let count = count_from_one(count, "ERR Number of IDs must be a positive integer")?;
                 (ids, args) = rest.split_at_checked(count).ok_or(CommandError::new(TOO_FEW))?;
             }
-            [word, rest @ ..] if references.is_none() => {
+            [keyword, rest @ ..] if references.is_none() => {
                 (references, args) =
-                    (Some(parse_references(word).ok_or(CommandError::SYNTAX)?), rest);
+                    (Some(parse_references(keyword).ok_or(CommandError::SYNTAX)?), rest);
             }
             _ => return Err(CommandError::SYNTAX),
         }

@@ -6,7 +6,7 @@ use super::access::no_such_group;
 use super::ids;
 use super::range::id_list;
 use crate::commands::client::write_help;
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
@@ -43,13 +43,13 @@ impl Options {
     fn parse(args: &[&[u8]], is_create: bool) -> Result<Self, CommandError> {
         let mut options = Self::default();
         let mut rest = args.get(5..).unwrap_or_default();
-        while let Some((word, more)) = rest.split_first() {
+        while let Some((option, more)) = rest.split_first() {
             rest = match more {
-                more if is_create && is_word(word, "MKSTREAM") => {
+                more if is_create && is_keyword(option, "MKSTREAM") => {
                     options.makes_stream = true;
                     more
                 }
-                [number, more @ ..] if is_word(word, "ENTRIESREAD") => {
+                [number, more @ ..] if is_keyword(option, "ENTRIESREAD") => {
                     options.entries_read = match integer(number)? {
                         -1 => None,
                         number => Some(u64::try_from(number).map_err(|_| {

@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use super::access::write_id;
 use super::ids::{self, NewId};
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::config::Name;
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
@@ -32,7 +32,7 @@ impl<'a> Message<'a> {
         option: &mut Option<Self>,
     ) -> Result<usize, CommandError> {
         let (keyword, producer, name) = match *args {
-            [word, producer, ..] if is_word(word, "IDMPAUTO") => ("IDMPAUTO", producer, None),
+            [arg, producer, ..] if is_keyword(arg, "IDMPAUTO") => ("IDMPAUTO", producer, None),
             [_, producer, name, ..] => ("IDMP", producer, Some(name)),
             _ => return Err(ids::INVALID),
         };
@@ -129,10 +129,10 @@ pub(super) fn xcfgset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut duration_s, mut size) = (None, None);
     for pair in args[2..].chunks(2) {
         let (name, setting, range, unit) = match pair {
-            [word, _] if is_word(word, "IDMP-DURATION") => {
+            [option, _] if is_keyword(option, "IDMP-DURATION") => {
                 ("IDMP-DURATION", &mut duration_s, Window::DURATIONS_S, "seconds")
             }
-            [word, _] if is_word(word, "IDMP-MAXSIZE") => {
+            [option, _] if is_keyword(option, "IDMP-MAXSIZE") => {
                 ("IDMP-MAXSIZE", &mut size, Window::SIZES, "entries")
             }
             _ => return Err(CommandError::SYNTAX),

@@ -5,7 +5,7 @@ use holdfast_wire::resp::ReplyBuf;
 
 use super::access::{no_such_group, write_entry, write_id};
 use crate::commands::client::write_help;
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
 
@@ -102,8 +102,8 @@ pub(super) fn consumers(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 fn parse_full(args: &[&[u8]]) -> Result<Option<usize>, CommandError> {
     match args.get(3..).unwrap_or_default() {
         [] => Ok(None),
-        [word] if is_word(word, "FULL") => Ok(Some(FULL_COUNT)),
-        [word, count, number] if is_word(word, "FULL") && is_word(count, "COUNT") => {
+        [option] if is_keyword(option, "FULL") => Ok(Some(FULL_COUNT)),
+        [option, count, number] if is_keyword(option, "FULL") && is_keyword(count, "COUNT") => {
             Ok(Some(match integer(number)? {
                 ..0 => FULL_COUNT,
                 0 => usize::MAX,
@@ -139,11 +139,11 @@ pub(super) fn stream(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             reply.bulk_str("groups");
             reply.integer(stream.groups.len() as i64);
             let (all, log) = ((StreamId::MIN, StreamId::MAX), &stream.log);
-            for (word, entry) in [
+            for (arg, entry) in [
                 ("first-entry", log.iter(all.0, all.1).next()),
                 ("last-entry", log.iter_back(all.0, all.1).next()),
             ] {
-                reply.bulk_str(word);
+                reply.bulk_str(arg);
                 match entry {
                     Some(entry) => write_entry(reply, &entry),
                     None => reply.null(),

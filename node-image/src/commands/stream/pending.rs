@@ -6,7 +6,7 @@ use holdfast_wire::resp::ReplyBuf;
 use super::access::{no_group, write_id};
 use super::ids;
 use super::range::entry_count;
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
 
@@ -22,7 +22,7 @@ struct Filter<'a> {
 impl<'a> Filter<'a> {
     fn parse(args: &[&'a [u8]]) -> Result<Self, CommandError> {
         let (idle_ms, args) = match args {
-            [word, idle, rest @ ..] if is_word(word, "IDLE") => (integer(idle)?, rest),
+            [option, idle, rest @ ..] if is_keyword(option, "IDLE") => (integer(idle)?, rest),
             _ => (0, args),
         };
         let (start, end, count, consumer) = match *args {

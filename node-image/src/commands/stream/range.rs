@@ -5,7 +5,7 @@ use holdfast_wire::resp::ReplyBuf;
 
 use super::access::write_entry;
 use super::ids;
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
@@ -51,9 +51,9 @@ fn list(ctx: &mut Ctx<'_>, args: &[&[u8]], backwards: bool) -> CommandResult {
     let range = (ids::start(start)?, ids::end(end)?);
     let mut count = None;
     let mut options = args.get(4..).unwrap_or_default();
-    while let Some((word, rest)) = options.split_first() {
+    while let Some((option, rest)) = options.split_first() {
         match rest {
-            [number, rest @ ..] if is_word(word, "COUNT") => {
+            [number, rest @ ..] if is_keyword(option, "COUNT") => {
                 count = Some(entry_count(number)?);
                 options = rest;
             }
@@ -117,13 +117,13 @@ impl Position {
         let (id, mut options) = args.split_first().ok_or(CommandError::SYNTAX)?;
         let last_id = ids::strict(id, 0)?;
         let mut position = Self { last_id, entries_added: None, max_deleted_id: StreamId::MIN };
-        while let Some((word, rest)) = options.split_first() {
+        while let Some((option, rest)) = options.split_first() {
             let (value, rest) = rest.split_first().ok_or(CommandError::SYNTAX)?;
-            if is_word(word, "ENTRIESADDED") {
+            if is_keyword(option, "ENTRIESADDED") {
                 let negative = CommandError::new("ERR entries_added must be positive");
                 let number = integer(value)?;
                 position.entries_added = Some(u64::try_from(number).map_err(|_| negative)?);
-            } else if is_word(word, "MAXDELETEDID") {
+            } else if is_keyword(option, "MAXDELETEDID") {
                 position.max_deleted_id = ids::strict(value, 0)?;
                 if last_id < position.max_deleted_id {
                     return Err(CommandError::new(

@@ -9,7 +9,7 @@ use super::access::{no_group, write_entry};
 use super::deliver::Delivery;
 use super::ids;
 use super::range::entry_count;
-use crate::commands::parse::{integer_or, is_word};
+use crate::commands::parse::{integer_or, is_keyword};
 use crate::commands::{Block, CommandError, Ctx, Outcome, TimeoutReply};
 use crate::engine::keyspace::access::{CommandResult, DONE};
 
@@ -51,39 +51,39 @@ impl<'a> Request<'a> {
         const ONLY: &str = "option is only supported by XREADGROUP. You called XREAD instead.";
         let mut request = Self::default();
         let mut rest = args.get(1..).unwrap_or_default();
-        while let Some((word, more)) = rest.split_first() {
+        while let Some((option, more)) = rest.split_first() {
             rest = match more {
-                [timeout, more @ ..] if is_word(word, "BLOCK") => {
+                [timeout, more @ ..] if is_keyword(option, "BLOCK") => {
                     request.waits = true;
                     request.deadline_ms = deadline_ms(timeout, ctx.now_ms)?;
                     more
                 }
-                [count, more @ ..] if is_word(word, "COUNT") => {
+                [count, more @ ..] if is_keyword(option, "COUNT") => {
                     request.count = Some(entry_count(count)?).filter(|count| *count > 0);
                     more
                 }
-                [_, ..] if is_word(word, "STREAMS") => {
+                [_, ..] if is_keyword(option, "STREAMS") => {
                     if !more.len().is_multiple_of(2) {
                         return Err(unbalanced(in_group));
                     }
                     (request.keys, request.ids) = more.split_at(more.len() / 2);
                     &[]
                 }
-                [group, consumer, more @ ..] if is_word(word, "GROUP") => {
+                [group, consumer, more @ ..] if is_keyword(option, "GROUP") => {
                     if !in_group {
                         return Err(CommandError::text(format!("ERR The GROUP {ONLY}")));
                     }
                     request.group = Some((group, consumer));
                     more
                 }
-                [idle, more @ ..] if is_word(word, "CLAIM") => {
+                [idle, more @ ..] if is_keyword(option, "CLAIM") => {
                     if !in_group {
                         return Err(CommandError::text(format!("ERR The CLAIM {ONLY}")));
                     }
                     request.claim_ms = Some(parse_idle_ms(idle)?);
                     more
                 }
-                more if is_word(word, "NOACK") => {
+                more if is_keyword(option, "NOACK") => {
                     if !in_group {
                         return Err(CommandError::text(format!("ERR The NOACK {ONLY}")));
                     }
@@ -103,9 +103,9 @@ impl<'a> Request<'a> {
     }
 
     /// The position to read from in each stream. Each group must exist.
-    fn places(&self, ctx: &mut Ctx<'_>) -> Result<Vec<After>, CommandError> {
+    fn positions(&self, ctx: &mut Ctx<'_>) -> Result<Vec<After>, CommandError> {
         let woken = ctx.woken;
-        let mut places = Vec::with_capacity(self.keys.len());
+        let mut positions = Vec::with_capacity(self.keys.len());
         for (key, id) in self.keys.iter().zip(self.ids) {
             let mut keys = ctx.keys();
             let stream = match (keys.stream(key), self.group) {
@@ -119,7 +119,7 @@ impl<'a> Request<'a> {
                 let where_from = " in XREADGROUP with GROUP option";
                 return Err(no_group(key, group, where_from));
             }
-            places.push(match *id {
+            positions.push(match *id {
                 [id @ (b'$' | b'+')] if self.group.is_some() => {
                     return Err(meaningless(char::from(*id)));
                 }
@@ -133,21 +133,21 @@ impl<'a> Request<'a> {
                 },
             });
         }
-        Ok(places)
+        Ok(positions)
     }
 
     /// Blocks on the streams, starting at these positions.
-    fn wait(&self, ctx: &Ctx<'_>, places: &[After]) -> Outcome {
+    fn wait(&self, ctx: &Ctx<'_>, positions: &[After]) -> Outcome {
         let keys = self.keys.iter().map(|key| key.to_vec()).collect();
         let deadline_ms = self.deadline_ms;
         let block = Block { keys, deadline_ms, timeout_reply: TimeoutReply::NullArray };
-        let mut words: Vec<Vec<u8>> = ctx.args.iter().map(|arg| arg.to_vec()).collect();
-        for (word, place) in words.iter_mut().rev().zip(places.iter().rev()) {
-            if let After::Id(id) = place {
-                *word = id.to_string().into_bytes();
+        let mut args: Vec<Vec<u8>> = ctx.args.iter().map(|arg| arg.to_vec()).collect();
+        for (id_arg, position) in args.iter_mut().rev().zip(positions.iter().rev()) {
+            if let After::Id(id) = position {
+                *id_arg = id.to_string().into_bytes();
             }
         }
-        Outcome::BlockAs(block, words)
+        Outcome::BlockAs(block, args)
     }
 }
 
@@ -196,17 +196,17 @@ pub(super) fn xreadgroup(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 fn read(ctx: &mut Ctx<'_>, args: &[&[u8]], in_group: bool) -> CommandResult {
     let request = Request::parse(ctx, args, in_group)?;
-    let places = request.places(ctx)?;
+    let positions = request.positions(ctx)?;
     let count = request.count.unwrap_or(usize::MAX);
     let Request { no_ack, claim_ms, .. } = request;
     let mark = ctx.reply.mark();
     let mut served = 0;
-    for (key, place) in request.keys.iter().zip(&places) {
-        let gave = match (request.group, *place) {
-            (Some((group, consumer)), place) => {
+    for (key, position) in request.keys.iter().zip(&positions) {
+        let gave = match (request.group, *position) {
+            (Some((group, consumer)), position) => {
                 let now_ms = ctx.now_ms;
                 Delivery { key, group, consumer, count, no_ack, claim_ms, now_ms }
-                    .serve(ctx, place)?
+                    .serve(ctx, position)?
             }
             (None, After::Id(id)) => serve(ctx, key, id, count),
             (None, After::New) => false,
@@ -222,7 +222,7 @@ fn read(ctx: &mut Ctx<'_>, args: &[&[u8]], in_group: bool) -> CommandResult {
         return DONE;
     }
     if request.waits {
-        return Ok(request.wait(ctx, &places));
+        return Ok(request.wait(ctx, &positions));
     }
     ctx.reply.null_array();
     DONE

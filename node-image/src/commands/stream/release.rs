@@ -4,7 +4,7 @@ use holdfast_store::stream::{Stream, StreamId};
 
 use super::claim::has_group;
 use super::range::id_list;
-use crate::commands::parse::{count_from_one, integer, is_word};
+use crate::commands::parse::{count_from_one, integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::replication::features::Feature;
@@ -31,23 +31,23 @@ impl Options {
             _ => return Err(CommandError::new("ERR mode must be SILENT, FAIL, or FATAL")),
         };
         let (mut ids, mut force) = (&args[..0], false);
-        while let Some((word, rest)) = args.split_first() {
+        while let Some((option, rest)) = args.split_first() {
             match rest {
-                [number, rest @ ..] if is_word(word, "IDS") => {
+                [number, rest @ ..] if is_keyword(option, "IDS") => {
                     let number = count_from_one(number, "ERR numids must be a positive integer")?;
                     let too_few = CommandError::new("ERR number of IDs doesn't match numids");
                     (ids, args) = rest.split_at_checked(number).ok_or(too_few)?;
                 }
-                [number, rest @ ..] if is_word(word, "RETRYCOUNT") => {
+                [number, rest @ ..] if is_keyword(option, "RETRYCOUNT") => {
                     let negative = CommandError::new("ERR Invalid RETRYCOUNT value, must be >= 0");
                     count = Count::Set(u64::try_from(integer(number)?).map_err(|_| negative)?);
                     args = rest;
                 }
-                _ if is_word(word, "FORCE") => (force, args) = (true, rest),
+                _ if is_keyword(option, "FORCE") => (force, args) = (true, rest),
                 _ => {
-                    let word = String::from_utf8_lossy(word);
+                    let option = String::from_utf8_lossy(option);
                     return Err(CommandError::text(format!(
-                        "ERR Unrecognized XNACK option '{word}'"
+                        "ERR Unrecognized XNACK option '{option}'"
                     )));
                 }
             }

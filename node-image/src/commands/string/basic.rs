@@ -8,7 +8,7 @@ use holdfast_store::number::IntText;
 
 use super::conditional::Comparison;
 use crate::commands::expire::set_or_delete;
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx, KeyUse, Outcome};
 use crate::engine::keyspace::access::{CommandResult, DONE, answer_text};
 use crate::engine::keyspace::notify::EventClass;
@@ -49,9 +49,8 @@ impl ExpiryOption {
     const PXAT: Self = Self { unit_ms: 1, relative: false };
 
     pub(super) fn parse(arg: &[u8]) -> Option<Self> {
-        let words =
-            [("EX", Self::EX), ("PX", Self::PX), ("EXAT", Self::EXAT), ("PXAT", Self::PXAT)];
-        words.into_iter().find(|(word, _)| is_word(arg, word)).map(|(_, word)| word)
+        let args = [("EX", Self::EX), ("PX", Self::PX), ("EXAT", Self::EXAT), ("PXAT", Self::PXAT)];
+        args.into_iter().find(|(keyword, _)| is_keyword(arg, keyword)).map(|(_, keyword)| keyword)
     }
 
     /// Converts the option's argument to an absolute time.
@@ -85,9 +84,9 @@ impl SetOptions {
         while let Some(arg) = args.get(at) {
             let unsaid = options.expiry == Expiry::Unsaid;
             let unconditional = options.comparison.is_none();
-            if is_word(arg, "NX") && !options.only_old && unconditional {
+            if is_keyword(arg, "NX") && !options.only_old && unconditional {
                 options.only_new = true;
-            } else if is_word(arg, "XX") && !options.only_new && unconditional {
+            } else if is_keyword(arg, "XX") && !options.only_new && unconditional {
                 options.only_old = true;
             } else if let Some(comparison) = Comparison::parse(arg)
                 && unconditional
@@ -97,16 +96,16 @@ impl SetOptions {
             {
                 at += 1;
                 options.comparison = Some((comparison, at));
-            } else if is_word(arg, "GET") {
+            } else if is_keyword(arg, "GET") {
                 options.give_old = true;
-            } else if is_word(arg, "KEEPTTL") && (unsaid || options.expiry == Expiry::Keep) {
+            } else if is_keyword(arg, "KEEPTTL") && (unsaid || options.expiry == Expiry::Keep) {
                 options.expiry = Expiry::Keep;
-            } else if let Some(word) = ExpiryOption::parse(arg)
+            } else if let Some(keyword) = ExpiryOption::parse(arg)
                 && unsaid
                 && at + 1 < args.len()
             {
                 at += 1;
-                options.expiry = Expiry::At(word, at);
+                options.expiry = Expiry::At(keyword, at);
             } else {
                 return Err(CommandError::SYNTAX);
             }
@@ -154,8 +153,8 @@ pub(super) fn store_string(ctx: &mut Ctx<'_>, key: &[u8], value: &[u8], expiry_m
 
 /// How SET uses its key: GET returns the old value and a comparison reveals it, so both also read.
 pub(super) fn set_keys(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)) -> bool {
-    let tells = |arg: &&[u8]| is_word(arg, "GET") || Comparison::parse(arg).is_some();
-    let gives = args.iter().skip(3).any(tells);
+    let returns_old = |arg: &&[u8]| is_keyword(arg, "GET") || Comparison::parse(arg).is_some();
+    let gives = args.iter().skip(3).any(returns_old);
     if args.len() > 1 {
         visit(1, if gives { KeyUse::ReadWrite } else { KeyUse::Overwrite });
     }
@@ -262,14 +261,14 @@ pub(super) fn getex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let mut at = 2;
     while let Some(arg) = args.get(at) {
         let said = match ExpiryOption::parse(arg).filter(|_| at + 1 < args.len()) {
-            Some(word) => Expiry::At(word, at + 1),
-            None if is_word(arg, "PERSIST") => Expiry::Clear,
+            Some(keyword) => Expiry::At(keyword, at + 1),
+            None if is_keyword(arg, "PERSIST") => Expiry::Clear,
             None => return Err(CommandError::SYNTAX),
         };
         // The same option may be repeated, but different ones conflict.
         match (expiry, said) {
             (Expiry::Unsaid, _) | (Expiry::Clear, Expiry::Clear) => {}
-            (Expiry::At(before, _), Expiry::At(word, _)) if before == word => {}
+            (Expiry::At(before, _), Expiry::At(keyword, _)) if before == keyword => {}
             _ => return Err(CommandError::SYNTAX),
         }
         expiry = said;

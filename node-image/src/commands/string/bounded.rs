@@ -5,7 +5,7 @@ use holdfast_store::float::{self, FloatError};
 use holdfast_store::number::{IntText, parse_i64};
 
 use super::basic::{Expiry, ExpiryOption, delete};
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
@@ -29,11 +29,11 @@ impl<'a> Options<'a> {
     fn parse(args: &[&'a [u8]]) -> Result<Self, CommandError> {
         let mut options = Self::default();
         let mut rest = args.iter().copied().enumerate().skip(2);
-        while let Some((_, word)) = rest.next() {
+        while let Some((_, arg)) = rest.next() {
             let mut value = || rest.next().ok_or(CommandError::SYNTAX);
             let mut set_expiry =
                 |new| std::mem::replace(&mut options.expiry, new) != Expiry::Unsaid;
-            let is_repeated = match word.to_ascii_uppercase().as_slice() {
+            let is_repeated = match arg.to_ascii_uppercase().as_slice() {
                 b"BYINT" | b"BYFLOAT" => options.increment.replace(value()?.1).is_some(),
                 b"LBOUND" => options.lower.replace(value()?.1).is_some(),
                 b"UBOUND" => options.upper.replace(value()?.1).is_some(),
@@ -41,11 +41,11 @@ impl<'a> Options<'a> {
                 b"ENX" => std::mem::replace(&mut options.keeps_expiry, true),
                 b"PERSIST" => set_expiry(Expiry::Clear),
                 _ => {
-                    let option = ExpiryOption::parse(word).ok_or(CommandError::SYNTAX)?;
+                    let option = ExpiryOption::parse(arg).ok_or(CommandError::SYNTAX)?;
                     set_expiry(Expiry::At(option, value()?.0))
                 }
             };
-            options.is_float |= is_word(word, "BYFLOAT");
+            options.is_float |= is_keyword(arg, "BYFLOAT");
             if is_repeated || options.keeps_expiry && options.expiry == Expiry::Clear {
                 return Err(CommandError::SYNTAX);
             }

@@ -6,7 +6,7 @@ use holdfast_store::number::parse_i64;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::basic::{Expiry, ExpiryOption, delete, store_keeping_expiry, store_string};
-use crate::commands::parse::is_word;
+use crate::commands::parse::is_keyword;
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::replication::features::Feature;
@@ -22,7 +22,9 @@ impl Comparison {
     pub(super) const EQUAL: Self = Self { of_digest: false, wants_equal: true };
 
     pub(super) fn parse(arg: &[u8]) -> Option<Self> {
-        let at = ["IFEQ", "IFNE", "IFDEQ", "IFDNE"].iter().position(|word| is_word(arg, word))?;
+        let at = ["IFEQ", "IFNE", "IFDEQ", "IFDNE"]
+            .iter()
+            .position(|keyword| is_keyword(arg, keyword))?;
         Some(Self { of_digest: at >= 2, wants_equal: at % 2 == 0 })
     }
 
@@ -36,7 +38,7 @@ impl Comparison {
         let is_equal = match ctx.keys().text(key)? {
             None => false,
             Some(text) if !self.of_digest => *text == *operand,
-            Some(text) if operand.len() == 16 => is_word(operand, &digest_of(&text)),
+            Some(text) if operand.len() == 16 => is_keyword(operand, &digest_of(&text)),
             Some(_) => {
                 return Err(CommandError::new("ERR must be exactly 16 hexadecimal characters"));
             }
@@ -74,9 +76,9 @@ pub(super) fn delex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let holds = match args[2..] {
         [] => true,
-        [word, operand] => {
+        [keyword, operand] => {
             ctx.keys().text(key).map_err(|_| CommandError::new(NO_STRING))?.is_some()
-                && Comparison::parse(word)
+                && Comparison::parse(keyword)
                     .ok_or(CommandError::new(NO_CONDITION))?
                     .holds(ctx, key, operand)?
         }
@@ -101,18 +103,18 @@ impl Options {
         let mut options = Self::default();
         while let Some(arg) = args.get(at) {
             let unsaid = options.expiry == Expiry::Unsaid;
-            if is_word(arg, "NX") && options.wanted != Some(true) {
+            if is_keyword(arg, "NX") && options.wanted != Some(true) {
                 options.wanted = Some(false);
-            } else if is_word(arg, "XX") && options.wanted != Some(false) {
+            } else if is_keyword(arg, "XX") && options.wanted != Some(false) {
                 options.wanted = Some(true);
-            } else if is_word(arg, "KEEPTTL") && (unsaid || options.expiry == Expiry::Keep) {
+            } else if is_keyword(arg, "KEEPTTL") && (unsaid || options.expiry == Expiry::Keep) {
                 options.expiry = Expiry::Keep;
-            } else if let Some(word) = ExpiryOption::parse(arg)
+            } else if let Some(keyword) = ExpiryOption::parse(arg)
                 && unsaid
                 && at + 1 < args.len()
             {
                 at += 1;
-                options.expiry = Expiry::At(word, at);
+                options.expiry = Expiry::At(keyword, at);
             } else {
                 return Err(CommandError::SYNTAX);
             }

@@ -6,7 +6,7 @@
 use holdfast_store::Value;
 use holdfast_wire::resp::ReplyBuf;
 
-use crate::commands::parse::{integer, is_word};
+use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::config::Name;
 use crate::engine::keyspace::access::{CommandResult, DONE};
@@ -24,13 +24,13 @@ impl Options {
         let mut options = Self::default();
         let mut at = 3;
         while let Some(arg) = args.get(at) {
-            if is_word(arg, "IDX") {
+            if is_keyword(arg, "IDX") {
                 options.indexes = true;
-            } else if is_word(arg, "LEN") {
+            } else if is_keyword(arg, "LEN") {
                 options.length = true;
-            } else if is_word(arg, "WITHMATCHLEN") {
+            } else if is_keyword(arg, "WITHMATCHLEN") {
                 options.with_lengths = true;
-            } else if is_word(arg, "MINMATCHLEN") {
+            } else if is_keyword(arg, "MINMATCHLEN") {
                 at += 1;
                 options.shortest = integer(args.get(at).ok_or(CommandError::SYNTAX)?)?.max(0);
             } else {

@@ -41,14 +41,14 @@ fn load(names: &AofNames, cut_torn_tail: bool) -> Result<Vec<Loaded>, LoadError>
 }
 
 fn command(text: &str) -> Loaded {
-    Loaded::Command(text.split(' ').map(|word| word.as_bytes().to_vec()).collect())
+    Loaded::Command(text.split(' ').map(|arg| arg.as_bytes().to_vec()).collect())
 }
 
 fn bytes(commands: &[&str]) -> Vec<u8> {
     let mut out = Vec::new();
     for text in commands {
-        let words: Vec<_> = text.split(' ').collect();
-        holdfast_store::aof::write_command(&mut out, &words);
+        let args: Vec<_> = text.split(' ').collect();
+        holdfast_store::aof::write_command(&mut out, &args);
     }
     out
 }

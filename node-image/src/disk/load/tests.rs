@@ -117,14 +117,14 @@ fn wherever_the_file_is_torn_the_whole_batches_before_it_are_there_and_nothing_e
 fn a_flipped_bit_is_refused_or_changes_nothing() {
     let all = written(5, |_| true);
     let whole = load_bytes(&all.bytes).unwrap();
-    for place in 0..all.bytes.len() {
+    for index in 0..all.bytes.len() {
         let mut bytes = all.bytes.clone();
-        bytes[place] ^= 1 << (place % 8);
+        bytes[index] ^= 1 << (index % 8);
         match load_bytes(&bytes) {
             Err(LoadError::Damaged { .. }) => {}
             // A header that is no longer recognised is skipped. Its commands still load.
-            Ok((commands, ..)) => assert_eq!(commands, whole.0, "byte {place}"),
-            Err(other) => panic!("byte {place}: {other}"),
+            Ok((commands, ..)) => assert_eq!(commands, whole.0, "byte {index}"),
+            Err(other) => panic!("byte {index}: {other}"),
         }
     }
 }

@@ -143,7 +143,7 @@ impl Disk {
         self.durable_bytes = (!syncing.is_torn).then_some(syncing.sync.bytes);
         // If nothing was written since, it also covers later log entries that the file omits.
         self.synced_end = if self.unsynced { syncing.offset } else { self.written_end };
-        self.tell(FromDisk::Synced { offset: self.synced_end });
+        self.report(FromDisk::Synced { offset: self.synced_end });
     }
 
     /// Syncs on this thread.
@@ -169,7 +169,7 @@ impl Disk {
         match result {
             Ok(()) if self.set.as_ref().is_some_and(AofSet::has_vanished) => {
                 self.leave_set();
-                self.tell(FromDisk::Vanished);
+                self.report(FromDisk::Vanished);
             }
             Ok(()) => return true,
             Err(error) => self.fail(&error),
@@ -183,7 +183,7 @@ impl Disk {
         self.unsynced = false;
         if self.pending.is_empty() {
             self.synced_end = self.pending_end;
-            self.tell(FromDisk::Synced { offset: self.synced_end });
+            self.report(FromDisk::Synced { offset: self.synced_end });
         }
     }
 }

@@ -148,7 +148,7 @@ fn a_sync_that_fails_before_the_next_increment_is_final_like_any_other() {
 }
 
 #[test]
-fn an_order_to_put_the_old_set_aside_that_comes_late_spares_the_new_one() {
+fn a_command_to_put_the_old_set_aside_that_comes_late_spares_the_new_one() {
     let mut world = World::new();
     let names = names(world.dir.path());
     world.disk.take(ToDisk::Close);

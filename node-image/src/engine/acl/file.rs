@@ -78,9 +78,9 @@ pub fn load_at_start(core: &mut Core) -> Result<(), FileError> {
         return load(core);
     }
     let all_channels = begins_with_all_channels(&config);
-    for words in &config.users {
-        let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-        let Some((name, rules)) = words.split_first() else { continue };
+    for args in &config.users {
+        let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+        let Some((name, rules)) = args.split_first() else { continue };
         let user =
             from_rules(core.commands, name, rules, all_channels).map_err(|(rule, why)| {
                 let rule = String::from_utf8_lossy(&rule).into_owned();
@@ -143,12 +143,12 @@ pub(super) fn parse(
     let mut users = BTreeMap::new();
     let mut faults = String::new();
     for (at, line) in text.split(|byte| *byte == b'\n').enumerate() {
-        let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
-        let Some(first) = words.next().filter(|word| !word.starts_with(b"#")) else { continue };
+        let mut args = line.split(u8::is_ascii_whitespace).filter(|arg| !arg.is_empty());
+        let Some(first) = args.next().filter(|arg| !arg.starts_with(b"#")) else { continue };
         let mut fault = |why: &str| {
             faults.push_str(&format!("{}:{}: {why}. ", path.display(), at + 1));
         };
-        let Some(name) = words.next().filter(|_| first == b"user") else {
+        let Some(name) = args.next().filter(|_| first == b"user") else {
             fault("line should start with user keyword followed by the username");
             continue;
         };
@@ -157,7 +157,7 @@ pub(super) fn parse(
             fault(&format!("WARNING: Duplicate user '{name}' found"));
             continue;
         }
-        let rules: Vec<&[u8]> = words.collect();
+        let rules: Vec<&[u8]> = args.collect();
         match from_rules(table, name, &rules, all_channels) {
             Ok(user) => {
                 users.insert(name.to_vec(), user);

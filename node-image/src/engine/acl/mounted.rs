@@ -45,7 +45,7 @@ use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore};
 
 /// How often the files are polled.
-const LOOK_PERIOD: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state derived from mounted files, including password rotations in progress.
 #[derive(Debug, Default)]
@@ -200,8 +200,8 @@ pub fn watch(
     }
     let watch = move || {
         loop {
-            std::thread::sleep(LOOK_PERIOD);
-            watched.iter_mut().filter_map(Watched::look).for_each(|change| {
+            std::thread::sleep(POLL_INTERVAL);
+            watched.iter_mut().filter_map(Watched::poll).for_each(|change| {
                 to_core.send(ToCore::Mounted(change));
             });
         }
@@ -235,7 +235,7 @@ struct Watched {
 }
 
 impl Watched {
-    fn look(&mut self) -> Option<FileChange> {
+    fn poll(&mut self) -> Option<FileChange> {
         match (self.load)(&self.path) {
             Ok(text) if self.text.as_ref() == Some(&text) => None,
             Ok(text) => {
@@ -246,16 +246,16 @@ impl Watched {
                         Some(change)
                     }
                     // A file that it refers to may not exist yet, so the next poll retries.
-                    Err(trouble) => self.tell(trouble.to_string()),
+                    Err(trouble) => self.report(trouble.to_string()),
                 }
             }
             Err(error) if error.kind() == ErrorKind::NotFound && self.text.is_none() => None,
-            Err(error) => self.tell(error.to_string()),
+            Err(error) => self.report(error.to_string()),
         }
     }
 
     /// Logs an error, unless it is the same as the last one.
-    fn tell(&mut self, trouble: String) -> Option<FileChange> {
+    fn report(&mut self, trouble: String) -> Option<FileChange> {
         if trouble != self.reported {
             let path = self.path.display();
             tracing::warn!(
@@ -405,8 +405,8 @@ fn take_users(core: &mut Core, text: &str) {
 
 /// The user names in a file, including those on invalid lines.
 fn names(text: &str) -> BTreeSet<Vec<u8>> {
-    let words = text.lines().filter_map(|line| line.split_ascii_whitespace().nth(1));
-    words.map(|name| name.as_bytes().to_vec()).collect()
+    let tokens = text.lines().filter_map(|line| line.split_ascii_whitespace().nth(1));
+    tokens.map(|name| name.as_bytes().to_vec()).collect()
 }
 
 #[cfg(test)]

@@ -76,9 +76,9 @@ fn a_star_that_was_read_and_written_apart_keeps_the_patterns_beside_it() {
     // If it were shown as `~*`, the following `~b` would be refused on loading the saved file.
     let first = user(&["%RW~*", "~b", "(%R~* %W~* ~c +get)"]);
     let line = first.line();
-    let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').skip(2).collect();
+    let args: Vec<&[u8]> = line.split(|byte| *byte == b' ').skip(2).collect();
     let mut again = User::new(b"u", true);
-    for rule in joined_selectors(&words).unwrap() {
+    for rule in joined_selectors(&args).unwrap() {
         assert_eq!(again.apply_rule(table::get(), &rule, true), Ok(()));
     }
     assert_eq!(again, first);
@@ -88,9 +88,9 @@ fn a_star_that_was_read_and_written_apart_keeps_the_patterns_beside_it() {
 fn a_line_makes_the_same_user_again() {
     let first = user(&["on", ">x", "%R~a", "~b", "&c", "+@read", "-get", "(+set %W~k)"]);
     let line = first.line();
-    let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').skip(2).collect();
+    let args: Vec<&[u8]> = line.split(|byte| *byte == b' ').skip(2).collect();
     let mut again = User::new(b"u", true);
-    for rule in joined_selectors(&words).unwrap() {
+    for rule in joined_selectors(&args).unwrap() {
         again.apply_rule(table::get(), &rule, true).unwrap();
     }
     assert_eq!(again.line(), line);
@@ -109,10 +109,10 @@ fn no_pattern_of_a_selector_ends_it_in_the_line_that_is_saved() {
 
 #[test]
 fn selectors_may_be_split_at_spaces_but_must_be_closed() {
-    let words = |text: &str| {
-        let words: Vec<&[u8]> = text.split('|').map(str::as_bytes).collect();
-        joined_selectors(&words)
+    let args = |text: &str| {
+        let args: Vec<&[u8]> = text.split('|').map(str::as_bytes).collect();
+        joined_selectors(&args)
     };
-    assert_eq!(words("on|(|~a|+get )").unwrap(), [b"on".to_vec(), b"( ~a +get )".to_vec()]);
-    assert_eq!(words("on|(~a|+get"), Err(b"(~a".to_vec()));
+    assert_eq!(args("on|(|~a|+get )").unwrap(), [b"on".to_vec(), b"( ~a +get )".to_vec()]);
+    assert_eq!(args("on|(~a|+get"), Err(b"(~a".to_vec()));
 }

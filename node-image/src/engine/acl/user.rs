@@ -206,9 +206,9 @@ impl User {
     /// Its line in ACL LIST, whose rules recreate the user.
     pub fn line(&self) -> Vec<u8> {
         let mut line = [b"user ", self.name.as_slice()].concat();
-        let mut add = |word: &[u8]| {
+        let mut add = |token: &[u8]| {
             line.push(b' ');
-            line.extend_from_slice(word);
+            line.extend_from_slice(token);
         };
         self.flags().iter().for_each(|flag| add(flag.as_bytes()));
         self.passwords.iter().for_each(|hash| add(format!("#{hash}").as_bytes()));

@@ -24,7 +24,7 @@ pub(crate) fn awaits_lookup<A: AsRef<[u8]>>(core: &Core, command: &Command, args
         return false;
     }
     let is_pending = |bind: &str| {
-        let names = bind.split_whitespace().map(|word| word.trim_start_matches('-'));
+        let names = bind.split_whitespace().map(|host| host.trim_start_matches('-'));
         let names = names.filter(|name| !name.ends_with('*'));
         // Not `any`: all lookups start at once.
         names.filter(|name| core.lookups.poll(name, core.now_ms).is_pending()).count() > 0

@@ -273,10 +273,10 @@ impl Client {
 /// Shrinks the buffers of some clients, starting at `next`. Called ten times a second, it visits
 /// each client twice a second.
 pub(crate) fn tidy_some(core: &mut Core, next: &mut usize) {
-    let places = core.clients.place_count();
+    let capacity = core.clients.place_count();
     let keeps_ms = core.memory.reply_buffers_keep_ms;
-    for _ in 0..(places / 5 + 5).min(places) {
-        *next = if *next + 1 < places { *next + 1 } else { 0 };
+    for _ in 0..(capacity / 5 + 5).min(capacity) {
+        *next = if *next + 1 < capacity { *next + 1 } else { 0 };
         let Some(id) = core.clients.at(*next) else { continue };
         let (now_ms, keeps_all) = (core.now_ms, core.memory.keeps_reply_buffers);
         if let Some(client) = core.clients.get_mut(id).filter(|client| client.socket.is_some()) {

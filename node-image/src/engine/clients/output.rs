@@ -193,16 +193,16 @@ impl Output {
 
     /// Fills a reserved position, or removes it if `bytes` is empty. False if there is none.
     pub fn keep_promise(&mut self, token: AnswerToken, bytes: Vec<u8>, after: u64) -> bool {
-        let is_place =
+        let is_placeholder =
             |segment: &Segment| matches!(segment, Segment::Promised(waiting) if *waiting == token);
-        let Some(at) = self.sealed.iter().position(is_place) else { return false };
+        let Some(at) = self.sealed.iter().position(is_placeholder) else { return false };
         if bytes.is_empty() {
             self.sealed.remove(at);
-        } else if let Some(place) = self.sealed.get_mut(at) {
+        } else if let Some(cell) = self.sealed.get_mut(at) {
             self.sealed_bytes += bytes.len();
             let bytes = Bytes::Own(bytes);
             self.spare_bytes += bytes.spare_bytes();
-            *place = Segment::Bytes { bytes, after };
+            *cell = Segment::Bytes { bytes, after };
         }
         true
     }
@@ -283,12 +283,12 @@ impl Output {
     fn fill_slices<'a>(&'a self, slices: &mut [IoSlice<'a>], released: u64) -> usize {
         let mut skip = self.written;
         let mut count = 0;
-        let mut places = slices.iter_mut();
+        let mut cells = slices.iter_mut();
         for segment in &self.sealed {
             match segment {
                 Segment::Bytes { bytes, after } if *after <= released => {
-                    let Some(place) = places.next() else { return count };
-                    *place = IoSlice::new(bytes.get(skip..).unwrap_or_default());
+                    let Some(cell) = cells.next() else { return count };
+                    *cell = IoSlice::new(bytes.get(skip..).unwrap_or_default());
                     skip = 0;
                     count += 1;
                 }
@@ -297,9 +297,9 @@ impl Output {
         }
         if !self.open.is_empty()
             && self.open_after <= released
-            && let Some(place) = places.next()
+            && let Some(cell) = cells.next()
         {
-            *place = IoSlice::new(self.open.get(skip..).unwrap_or_default());
+            *cell = IoSlice::new(self.open.get(skip..).unwrap_or_default());
             count += 1;
         }
         count

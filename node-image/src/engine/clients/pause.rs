@@ -17,7 +17,7 @@ pub enum PauseMode {
 pub struct Pauses {
     by_client: Option<(PauseMode, i64)>,
     by_cluster: Option<i64>,
-    hands_over: bool,
+    is_switchover: bool,
     by_lease: bool,
     by_failover: bool,
     for_good: bool,
@@ -43,12 +43,12 @@ impl Pauses {
 
     /// Records whether a cluster switchover to a replica is in progress.
     pub fn set_handing_over(&mut self, under_way: bool) {
-        self.hands_over = under_way;
+        self.is_switchover = under_way;
     }
 
     /// True during a cluster switchover to a replica.
     pub fn is_handing_over(&self) -> bool {
-        self.hands_over
+        self.is_switchover
     }
 
     /// Pauses or resumes writes for FAILOVER.
@@ -86,7 +86,7 @@ impl Pauses {
         let (reason, until_ms) = match self.by_client.filter(|(_, until)| *until > now_ms) {
             Some((_, until_ms)) => ("client_pause", until_ms),
             None if self.for_good => ("shutdown_in_progress", now_ms),
-            None if self.by_lease && !self.hands_over => ("no_write_lease", now_ms),
+            None if self.by_lease && !self.is_switchover => ("no_write_lease", now_ms),
             None => ("failover_in_progress", self.by_cluster.unwrap_or(now_ms)),
         };
         (reason, if mode == PauseMode::All { "all" } else { "write" }, (until_ms - now_ms).max(0))

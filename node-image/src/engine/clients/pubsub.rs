@@ -206,26 +206,26 @@ impl PubSub {
 
 /// A message in RESP2 and RESP3, each encoded on first use.
 struct Encoded<'a> {
-    words: &'a [&'a [u8]],
+    args: &'a [&'a [u8]],
     resp2: Option<Vec<u8>>,
     resp3: Option<Vec<u8>>,
 }
 
 impl<'a> Encoded<'a> {
-    fn new(words: &'a [&'a [u8]]) -> Self {
-        Encoded { words, resp2: None, resp3: None }
+    fn new(args: &'a [&'a [u8]]) -> Self {
+        Encoded { args, resp2: None, resp3: None }
     }
 
     fn bytes(&mut self, protocol: Protocol) -> &[u8] {
-        let words = self.words;
-        let place = match protocol {
+        let args = self.args;
+        let cell = match protocol {
             Protocol::Resp2 => &mut self.resp2,
             Protocol::Resp3 => &mut self.resp3,
         };
-        place.get_or_insert_with(|| {
+        cell.get_or_insert_with(|| {
             let mut reply = ReplyBuf::new(protocol);
-            reply.push(words.len());
-            words.iter().for_each(|word| reply.bulk(word));
+            reply.push(args.len());
+            args.iter().for_each(|arg| reply.bulk(arg));
             reply.into_bytes()
         })
     }
@@ -301,8 +301,8 @@ impl Core {
         self.send_message(&listeners, &[b"smessage", channel, message])
     }
 
-    fn send_message(&mut self, listeners: &[ClientId], words: &[&[u8]]) -> usize {
-        let mut encoded = Encoded::new(words);
+    fn send_message(&mut self, listeners: &[ClientId], args: &[&[u8]]) -> usize {
+        let mut encoded = Encoded::new(args);
         for id in listeners {
             if let Some(protocol) = self.clients.get(*id).map(|client| client.protocol) {
                 self.push(*id, encoded.bytes(protocol));

@@ -57,7 +57,7 @@ pub(crate) fn connect(core: &mut Core) -> (ClientId, TcpStream) {
 }
 
 /// Sends a request as this client and runs it.
-pub(crate) fn say(core: &mut Core, id: ClientId, words: &[&str]) {
-    core.clients.get_mut(id).unwrap().input.extend(request::encode(words));
+pub(crate) fn say(core: &mut Core, id: ClientId, args: &[&str]) {
+    core.clients.get_mut(id).unwrap().input.extend(request::encode(args));
     crate::engine::dispatch::go_on(core, id);
 }

@@ -108,9 +108,9 @@ mod tests {
         let large = StringValue::raw(vec![b'x'; 10 << 20]);
         let reader = large.clone();
         core.store.insert(0, b"k", large.into(), None, core.now_ms);
-        for cut in [false, true] {
+        for has_snapshot in [false, true] {
             core.store.copy_on(4 << 20, core.now_ms);
-            if cut {
+            if has_snapshot {
                 core.store.begin_cut(SnapshotFilter::All);
             }
             say(&mut core, id, &["APPEND", "k", "y"]);

@@ -308,8 +308,8 @@ fn route(
     match routing.route(slot, access, presence) {
         Route::Here => Ok(Some(slot)),
         other => {
-            let door = core.clients.get(id).map(Client::door).unwrap_or_default();
-            Err(CommandError::text(other.error(slot, door).unwrap_or_default()))
+            let listener = core.clients.get(id).map(Client::door).unwrap_or_default();
+            Err(CommandError::text(other.error(slot, listener).unwrap_or_default()))
         }
     }
 }

@@ -11,13 +11,13 @@ use crate::messages::reply::CommandError;
 pub(crate) const COMMANDS_MAX: usize = 1024;
 
 /// Buckets of the name index: a power of two, several times the number of commands.
-const NAME_PLACES: usize = 2048;
+const NAME_BUCKETS: usize = 2048;
 
 /// All commands, numbered and indexed.
 pub struct CommandTable {
     sorted: Vec<&'static Command>,
     /// A hash table with linear probing; see [`place_of`].
-    by_name: [Option<&'static Command>; NAME_PLACES],
+    by_name: [Option<&'static Command>; NAME_BUCKETS],
 }
 
 impl CommandTable {
@@ -28,10 +28,10 @@ impl CommandTable {
         all.sort_by_key(|command| command.name);
         let mut next = 0;
         let mut number = |command: Command| {
-            let place = next;
+            let index = next;
             next += 1;
             let (is_plain, counts_lookups) = (would_be_plain(&command), would_count(&command));
-            Command { is_plain, counts_lookups, place, ..command }
+            Command { is_plain, counts_lookups, place: index, ..command }
         };
         let numbered: Vec<Command> = all
             .into_iter()
@@ -42,10 +42,10 @@ impl CommandTable {
             })
             .collect();
         let sorted: Vec<&'static Command> = numbered.leak().iter().collect();
-        let mut by_name = [None; NAME_PLACES];
+        let mut by_name = [None; NAME_BUCKETS];
         for command in sorted.iter().copied() {
-            let (before, behind) = by_name.split_at_mut(place_of(command.name.as_bytes()));
-            if let Some(free) = behind.iter_mut().chain(before).find(|place| place.is_none()) {
+            let (before, behind) = by_name.split_at_mut(bucket_of(command.name.as_bytes()));
+            if let Some(free) = behind.iter_mut().chain(before).find(|index| index.is_none()) {
                 *free = Some(command);
             }
         }
@@ -68,8 +68,8 @@ impl CommandTable {
         if name.len() > NAME_BYTES_MAX {
             return None;
         }
-        let (before, behind) = self.by_name.split_at_checked(place_of(name))?;
-        let held = behind.iter().chain(before).map_while(|place| *place);
+        let (before, behind) = self.by_name.split_at_checked(bucket_of(name))?;
+        let held = behind.iter().chain(before).map_while(|index| *index);
         held.into_iter().find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
     }
 
@@ -144,13 +144,13 @@ fn would_count(command: &Command) -> bool {
 }
 
 /// The first bucket to probe for a name. The hash ignores case.
-fn place_of(name: &[u8]) -> usize {
+fn bucket_of(name: &[u8]) -> usize {
     const LOWER: u8 = 0x20;
     let start = name.len() as u32;
     let all = name
         .iter()
         .fold(start, |sum, byte| sum.wrapping_mul(0x9E37_79B1) ^ u32::from(byte | LOWER));
-    (all.wrapping_mul(0x9E37_79B1) >> 16) as usize % NAME_PLACES
+    (all.wrapping_mul(0x9E37_79B1) >> 16) as usize % NAME_BUCKETS
 }
 
 /// The container's name (empty for a command that is no subcommand) and the command's own.

@@ -56,7 +56,7 @@ pub(super) enum Passed {
     /// It ran, and the cached admission state is still valid.
     Yes,
     /// It ran, and the client may have to wait.
-    Look,
+    CheckClient,
 }
 
 impl FastPath {
@@ -173,7 +173,7 @@ impl FastPath {
         let is_done = outcome == Outcome::Done;
         if finish(core, id, db, command, args, outcome, reply) || !is_done {
             self.leave(core, id);
-            return Passed::Look;
+            return Passed::CheckClient;
         }
         Passed::Yes
     }
@@ -227,8 +227,8 @@ fn are_in(core: &mut Core, db: usize, slot: Slot, command: &Command, args: &[&[u
     let mut few: [&[u8]; LOOK_AHEAD_MAX] = [&[]; LOOK_AHEAD_MAX];
     let mut count = 0;
     let whole = keys::visit(command, args, |at, _| {
-        if let (Some(place), Some(key)) = (few.get_mut(count), args.get(at)) {
-            *place = key;
+        if let (Some(cell), Some(key)) = (few.get_mut(count), args.get(at)) {
+            *cell = key;
         }
         count += 1;
     });

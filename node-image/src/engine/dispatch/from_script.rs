@@ -49,7 +49,7 @@ const READ_ONLY: CommandError =
     CommandError::new("ERR Write commands are not allowed from read-only scripts.");
 const NOT_LOCAL: CommandError =
     CommandError::new("ERR Script attempted to access a non local key in a cluster node");
-const BEING_HANDED_OVER: CommandError =
+const BEING_TRANSFERRED: CommandError =
     CommandError::new("TRYAGAIN The slot of a key is being transferred to another node");
 const CROSS_SLOTS: CommandError =
     CommandError::new("ERR Script attempted to access keys that do not hash to the same slot");
@@ -216,7 +216,7 @@ fn check_served(
 ) -> Result<(), CommandError> {
     if core.migrations.exports.closes(slot) {
         // A script cannot wait half-way, and it did not declare this key.
-        return Err(BEING_HANDED_OVER);
+        return Err(BEING_TRANSFERRED);
     }
     let Some(client) = core.clients.get(id) else { return Ok(()) };
     let access = Access {

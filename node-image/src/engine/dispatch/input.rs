@@ -172,7 +172,7 @@ impl Batch<'_> {
             &mut self.reply,
         ) {
             Passed::No => run_request(core, id, args, &mut self.reply),
-            Passed::Yes | Passed::Look => Ran::Yes,
+            Passed::Yes | Passed::CheckClient => Ran::Yes,
         };
         match self.parser.next(self.input, self.at, &limits) {
             Ok(Step::Incomplete) => None,
@@ -181,8 +181,8 @@ impl Batch<'_> {
                 self.at = if ran == Ran::Paused { self.at } else { end };
                 Some(ran)
             }
-            Ok(Step::Inline { words, end }) => {
-                let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+            Ok(Step::Inline { words: argv, end }) => {
+                let args: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
                 let ran = run(core, &args);
                 self.at = if ran == Ran::Paused { self.at } else { end };
                 Some(ran)
@@ -230,8 +230,8 @@ pub(super) fn with_args<R>(
     let arg = |range: &std::ops::Range<usize>| input.get(range.clone()).unwrap_or_default();
     if ranges.len() <= FEW {
         let mut few: [&[u8]; FEW] = [&[]; FEW];
-        for (place, range) in few.iter_mut().zip(ranges) {
-            *place = arg(range);
+        for (cell, range) in few.iter_mut().zip(ranges) {
+            *cell = arg(range);
         }
         call(few.get(..ranges.len()).unwrap_or_default())
     } else {

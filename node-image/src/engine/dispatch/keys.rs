@@ -35,7 +35,7 @@ pub fn positions(command: &Command, args: &[&[u8]]) -> Option<Vec<usize>> {
 fn visit_spec(spec: &KeySpec, args: &[&[u8]], visit: &mut impl FnMut(usize, KeyUse)) -> Option<()> {
     let first = match spec.begin {
         Begin::Index(at) => at,
-        Begin::Keyword(word, from) => match find_keyword(args, word, from) {
+        Begin::Keyword(keyword, from) => match find_keyword(args, keyword, from) {
             Some(at) => at,
             None => return Some(()),
         },
@@ -75,14 +75,14 @@ fn visit_spec(spec: &KeySpec, args: &[&[u8]], visit: &mut impl FnMut(usize, KeyU
 }
 
 /// The position of the argument after the keyword.
-fn find_keyword(args: &[&[u8]], word: &str, from: i32) -> Option<usize> {
-    let is_word =
-        |at: &usize| args.get(*at).is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()));
+fn find_keyword(args: &[&[u8]], keyword: &str, from: i32) -> Option<usize> {
+    let is_keyword =
+        |at: &usize| args.get(*at).is_some_and(|arg| arg.eq_ignore_ascii_case(keyword.as_bytes()));
     let found = match usize::try_from(from) {
-        Ok(from) => (from..args.len()).find(is_word),
+        Ok(from) => (from..args.len()).find(is_keyword),
         Err(_) => {
             let end = args.len().checked_sub(from.unsigned_abs() as usize)?;
-            (1..=end).rev().find(is_word)
+            (1..=end).rev().find(is_keyword)
         }
     };
     found.map(|at| at + 1)

@@ -32,7 +32,7 @@ const FRAMING_BYTES: usize = 64;
 /// The copies that are made of a unit: for the log, the AOF and replicas.
 const COPIES: usize = 3;
 /// Elements of deleted values that are freed in one step.
-const PIECES: usize = 256;
+const CHUNKS: usize = 256;
 
 /// A database and a key.
 type Key<'a> = (usize, &'a [u8]);
@@ -50,11 +50,11 @@ pub(crate) fn after_command(core: &mut Core) {
         return;
     }
     // The event loop, which frees deleted values, does not run meanwhile.
-    while size(core) + step > check_at && core.store.reclaim(PIECES) {}
+    while size(core) + step > check_at && core.store.reclaim(CHUNKS) {}
     let fits = |core: &Core| resident::has_room(core, COPIES * core.unit.used_bytes());
     let was_at_limit = std::mem::take(&mut core.unit.growth.is_at_limit);
     if !fits(core) {
-        while core.store.reclaim(PIECES) {}
+        while core.store.reclaim(CHUNKS) {}
         if !was_at_limit {
             shrink(core);
         }

@@ -20,7 +20,7 @@ pub(super) fn read(
     if ahead.len() > 1 {
         let keys = ahead.requests().filter_map(|args| {
             let name = input.get(args.first()?.clone())?;
-            input.get(args.get(place_of_key(name))?.clone())
+            input.get(args.get(index_of_key(name))?.clone())
         });
         core.store.look_ahead(db, keys);
     }
@@ -28,7 +28,7 @@ pub(super) fn read(
 
 /// The most likely position of a request's key. For the EVAL and FCALL families, it follows the
 /// script and the number of keys.
-fn place_of_key(name: &[u8]) -> usize {
+fn index_of_key(name: &[u8]) -> usize {
     match name {
         [b'e' | b'E', b'v' | b'V', ..] | [b'f' | b'F', b'c' | b'C', ..] => 3,
         _ => 1,

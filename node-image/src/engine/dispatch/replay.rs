@@ -39,16 +39,15 @@ pub(crate) fn replay(core: &mut Core, args: &[&[u8]]) -> Result<Option<Slot>, Co
 }
 
 /// Whether a request starts with these words.
-fn starts_with(args: &[&[u8]], words: &str) -> bool {
+fn starts_with(args: &[&[u8]], line: &str) -> bool {
     let mut args = args.iter();
-    words
-        .split(' ')
-        .all(|word| args.next().is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes())))
+    line.split(' ')
+        .all(|keyword| args.next().is_some_and(|arg| arg.eq_ignore_ascii_case(keyword.as_bytes())))
 }
 
 /// False for the requests of a stream whose failure a full sync would not repair.
 fn may_change_data(args: &[&[u8]]) -> bool {
-    !["script", "replconf", "cluster setslot"].iter().any(|words| starts_with(args, words))
+    !["script", "replconf", "cluster setslot"].iter().any(|argv| starts_with(args, argv))
 }
 
 /// Whether a request failed because this node lacks something, and not because of its data.

@@ -48,8 +48,8 @@ impl Stream<'_> {
                     with_args(input, self.parser.args(), |args| call(core, args, raw(end)))?;
                     end
                 }
-                Ok(Step::Inline { words, end }) => {
-                    call(core, &words.iter().map(Vec::as_slice).collect::<Vec<_>>(), raw(end))?;
+                Ok(Step::Inline { words: argv, end }) => {
+                    call(core, &argv.iter().map(Vec::as_slice).collect::<Vec<_>>(), raw(end))?;
                     end
                 }
                 Err(error) => return Err(CommandError::text(format!("ERR {error}"))),

@@ -31,29 +31,29 @@ pub struct LeaseState {
 
 /// Records whether a lease is required. Each turn checks for itself whether one is held.
 pub(crate) fn on_news(core: &mut Core, is_needed: bool) {
-    core.leave.is_needed = is_needed;
+    core.lease.is_needed = is_needed;
 }
 
-pub(crate) fn has_leave(core: &Core) -> bool {
-    let leave = &core.shared.leave;
-    match leave.until_ms.load(Relaxed) {
-        u64::MAX => !core.leave.is_needed,
+pub(crate) fn has_lease(core: &Core) -> bool {
+    let lease = &core.shared.leave;
+    match lease.until_ms.load(Relaxed) {
+        u64::MAX => !core.lease.is_needed,
         until_ms => core.shared.clock.now_ms() < until_ms,
     }
 }
 
 /// Decides whether this turn may write. Called at its start, after messages are handled.
 pub(crate) fn on_turn(core: &mut Core) {
-    let leave = has_leave(core);
+    let is_leased = has_lease(core);
     // During a switchover, the primary keeps its lease for a while, only to confirm earlier writes.
-    let may_write = leave && !(core.leave.is_needed && core.pauses.is_handing_over());
-    let may_write = durability::begin_turn(core, leave) && may_write;
+    let may_write = is_leased && !(core.lease.is_needed && core.pauses.is_handing_over());
+    let may_write = durability::begin_turn(core, is_leased) && may_write;
     // While the cluster is down, commands get an error instead of waiting.
     if core.pauses.set_lease(!may_write && core.routing.ok) {
         core.choose_expiry_rule();
     }
-    if leave {
-        core.to_flush.append(&mut core.leave.withheld);
+    if is_leased {
+        core.to_flush.append(&mut core.lease.withheld);
     } else if !core.routing.ok {
         give_up(core);
     }
@@ -68,10 +68,10 @@ pub(crate) fn is_writing_turn(core: &Core) -> bool {
 /// again for each client, because the process may have stalled since the previous one.
 pub(crate) fn lets_out(core: &mut Core, id: ClientId) -> bool {
     let speaks = |core: &Core| core.clients.get(id).is_some_and(|client| client.speaks_of_writes);
-    let may = !(is_writing_turn(core) || speaks(core)) || has_leave(core);
+    let may = !(is_writing_turn(core) || speaks(core)) || has_lease(core);
     if !may {
         speaks_of_writes(core, id);
-        core.leave.withheld.push(id);
+        core.lease.withheld.push(id);
     }
     may
 }
@@ -86,7 +86,7 @@ pub(crate) fn speaks_of_writes(core: &mut Core, id: ClientId) {
 /// The lease will not return, or not soon. Closes the clients with withheld replies: they must not
 /// get an acknowledgement, and the disconnect tells them that the outcome is unknown.
 pub(crate) fn give_up(core: &mut Core) {
-    for id in std::mem::take(&mut core.leave.withheld) {
+    for id in std::mem::take(&mut core.lease.withheld) {
         core.close(id);
     }
 }
@@ -94,8 +94,9 @@ pub(crate) fn give_up(core: &mut Core) {
 /// This node has become a replica. After a switchover, the successor has all of its writes.
 /// Otherwise that is unknown, so clients with unsent acknowledgements are disconnected too.
 pub(crate) fn on_successor(core: &mut Core) {
-    let handed_over = core.pauses.is_handing_over() && core.shared.leave.held_at_end.load(Relaxed);
-    if !core.leave.is_needed || handed_over {
+    let switched_over =
+        core.pauses.is_handing_over() && core.shared.leave.held_at_end.load(Relaxed);
+    if !core.lease.is_needed || switched_over {
         return;
     }
     let owed = core.clients.iter().filter(|client| client.speaks_of_writes);
@@ -118,14 +119,14 @@ mod tests {
     use holdfast_cluster::{Lease, Millis};
 
     #[test]
-    fn the_core_looks_at_once_when_leave_comes_and_not_when_it_is_renewed() {
-        let leave = WriteLease::default();
-        assert_eq!(leave.show(Lease::Until(Millis(0)), Millis(100)), Some(true), "it is needed");
-        assert!(!leave.allows(100));
-        assert_eq!(leave.show(Lease::Until(Millis(500)), Millis(110)), Some(true), "it comes");
-        assert_eq!(leave.show(Lease::Until(Millis(600)), Millis(210)), None, "it goes on");
-        assert!(leave.allows(599) && !leave.allows(600));
-        assert_eq!(leave.show(Lease::Off, Millis(700)), Some(false), "it is needed no more");
+    fn the_core_checks_at_once_when_a_lease_comes_and_not_when_it_is_renewed() {
+        let lease = WriteLease::default();
+        assert_eq!(lease.show(Lease::Until(Millis(0)), Millis(100)), Some(true), "it is needed");
+        assert!(!lease.allows(100));
+        assert_eq!(lease.show(Lease::Until(Millis(500)), Millis(110)), Some(true), "it comes");
+        assert_eq!(lease.show(Lease::Until(Millis(600)), Millis(210)), None, "it goes on");
+        assert!(lease.allows(599) && !lease.allows(600));
+        assert_eq!(lease.show(Lease::Off, Millis(700)), Some(false), "it is needed no more");
     }
 
     /// A core with a valid lease, and a client with a pending reply to a write of this turn.
@@ -163,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_hand_over_who_is_owed_a_reply_hears_it() {
+    fn after_a_switchover_who_is_owed_a_reply_hears_it() {
         let (mut core, id, _other) = writing();
         speaks_of_writes(&mut core, id);
         let now = Millis(core.shared.clock.now_ms());
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_that_hands_over_takes_no_writes_whatever_leave_it_has() {
+    fn a_primary_that_switches_over_takes_no_writes_whatever_lease_it_has() {
         let (mut core, ..) = writing();
         let mut map = holdfast_cluster::SlotMap::clone(&core.routing);
         map.ok = true;

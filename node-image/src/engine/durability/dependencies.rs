@@ -120,7 +120,7 @@ pub(crate) fn end_batch(core: &mut Core, id: ClientId) -> u64 {
     let batch = core.durability.dependencies.batch;
     let has_written = core.log.end() != batch.began_at || !core.unit.is_empty();
     // The process may have stalled since the turn began, and read the request after its lease.
-    if batch.turn.is_some() && !write_lease::has_leave(core) {
+    if batch.turn.is_some() && !write_lease::has_lease(core) {
         write_lease::speaks_of_writes(core, id);
     }
     match core.clients.get(id) {

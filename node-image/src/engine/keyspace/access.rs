@@ -411,8 +411,8 @@ mod tests {
         let mut core = core();
         let (id, _other) = connect(&mut core);
         let large = "x".repeat(100_000);
-        let mut ask = |words: &[&str]| {
-            say(&mut core, id, words);
+        let mut ask = |args: &[&str]| {
+            say(&mut core, id, args);
             let output = &mut core.clients.get_mut(id).unwrap().output;
             let segments = output.segments();
             let mut sent = Vec::new();

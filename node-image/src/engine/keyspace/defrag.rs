@@ -16,7 +16,7 @@ use crate::engine::core::Core;
 /// The time spent defragmenting in one turn.
 const SLICE: Duration = Duration::from_micros(500);
 /// The interval between samples of the resident set, and the wait for freed pages after a run.
-const LOOK_MS: i64 = 1000;
+const CHECK_MS: i64 = 1000;
 /// A change in the waste of at most 1/16 counts as neither gain nor growth.
 const NOTABLE_PART: usize = 16;
 
@@ -28,7 +28,7 @@ pub struct Defragmentation {
     is_forced: bool,
     /// Percent of the time that the run may take.
     share: i64,
-    next_look_ms: i64,
+    next_check_ms: i64,
     /// In Unix microseconds: at a high share slices are less than a millisecond apart.
     next_slice_us: i64,
     /// The waste when the last run began.
@@ -73,10 +73,10 @@ pub(crate) fn cron(core: &mut Core) {
         return;
     }
     // During a full sync, a replica holds two datasets but counts only one.
-    if core.now_ms < state.next_look_ms || core.replication.is_stale() {
+    if core.now_ms < state.next_check_ms || core.replication.is_stale() {
         return;
     }
-    state.next_look_ms = core.now_ms + LOOK_MS;
+    state.next_check_ms = core.now_ms + CHECK_MS;
     let used = core.shared.stats.used_bytes.get().max(1) as usize;
     let waste = (kernel_bytes("/proc/self/status", "RssAnon:") as usize).saturating_sub(used);
     let lower = config.int(Name::ActiveDefragThresholdLower);
@@ -116,6 +116,6 @@ pub(crate) fn on_turn(core: &mut Core) {
     state.next_slice_us = state.next_slice_us.max(core.now_ms * 1000) + period_us;
     if !goes_on {
         allocator::give_back();
-        (state.run, state.is_forced, state.next_look_ms) = (None, false, core.now_ms + LOOK_MS);
+        (state.run, state.is_forced, state.next_check_ms) = (None, false, core.now_ms + CHECK_MS);
     }
 }

@@ -26,7 +26,7 @@ use crate::engine::persistence::snapshot;
 const STEPS: usize = 16;
 
 /// Chunks of lazily freed values that are reclaimed in one step.
-const PIECES: usize = 64;
+const CHUNKS: usize = 64;
 
 /// Near the memory limit a write must free this many times its size: the effective `maxmemory`
 /// falls to zero while the resident set grows by a twelfth of it
@@ -175,7 +175,7 @@ fn remove_some(core: &mut Core, surplus: usize, owed: usize, began: Instant) -> 
     let held = held_bytes(core);
     for step in 1_usize.. {
         if core.store.has_buried() {
-            core.store.reclaim(PIECES);
+            core.store.reclaim(CHUNKS);
         } else if !lost_slots::make_room(core) {
             let Some(policy) = core.memory.policy else { return EvictionResult::None };
             match core.store.victim(policy, core.now_ms) {
@@ -191,7 +191,7 @@ fn remove_some(core: &mut Core, surplus: usize, owed: usize, began: Instant) -> 
             return EvictionResult::Enough;
         }
         let is_time = freed >= owed && step.is_multiple_of(STEPS);
-        if is_time && core.memory.patience.is_some_and(|patience| began.elapsed() > patience) {
+        if is_time && core.memory.patience.is_some_and(|timeout| began.elapsed() > timeout) {
             return EvictionResult::Making;
         }
     }

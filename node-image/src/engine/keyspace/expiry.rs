@@ -41,8 +41,8 @@ impl Core {
         };
         self.shared.stats.expired_fields.add(fields.len() as u64);
         let fields = fields.iter().map(|field| &**field);
-        let words: Vec<&[u8]> = [&b"HDEL"[..], key].into_iter().chain(fields).collect();
-        self.record_own_effect(*db, key, &words);
+        let args: Vec<&[u8]> = [&b"HDEL"[..], key].into_iter().chain(fields).collect();
+        self.record_own_effect(*db, key, &args);
         self.notify(*db, EventClass::Hash, "hexpired", key);
         if self.store.entry_bytes(*db, key).is_none() {
             self.notify(*db, EventClass::Generic, "del", key);

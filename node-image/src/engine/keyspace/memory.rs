@@ -146,7 +146,7 @@ impl Memory {
         let samples = config.size(Name::MaxmemorySamples);
         let by = by.filter(|_| !config.yes(Name::HoldfastBootstrap));
         self.policy = by.map(|by| Eviction { by, volatile, samples });
-        self.patience = patience(config.int(Name::MaxmemoryEvictionTenacity));
+        self.patience = time_budget(config.int(Name::MaxmemoryEvictionTenacity));
         self.client_bytes_max = memory::bound_of(config);
         self.resident.reset();
         self.counted_before = None;
@@ -158,7 +158,7 @@ impl Memory {
 
 /// `maxmemory-eviction-tenacity` as a time budget, on Redis' scale: 50 microseconds per step up to
 /// 10, then 15% more for each step, and unlimited at 100.
-fn patience(tenacity: i64) -> Option<Duration> {
+fn time_budget(tenacity: i64) -> Option<Duration> {
     let micros = match tenacity {
         100.. => return None,
         ..=10 => 50.0 * tenacity as f64,
@@ -174,7 +174,7 @@ fn free_bytes() -> Option<u64> {
     let container = limit.map_or(u64::MAX, |limit| limit.saturating_sub(resident()));
     match kernel_bytes("/proc/meminfo", "MemAvailable:") {
         0 => None,
-        machine => Some(machine.min(container)),
+        host_bytes => Some(host_bytes.min(container)),
     }
 }
 
@@ -309,15 +309,15 @@ mod tests {
 
     #[test]
     fn tenacity_is_time_that_grows_slowly_then_fast_then_without_an_end() {
-        assert_eq!(patience(0), Some(Duration::ZERO));
-        assert_eq!(patience(10), Some(Duration::from_micros(500)));
-        assert_eq!(patience(11), Some(Duration::from_micros(575)));
-        assert!(patience(99).is_some_and(|time| time > Duration::from_secs(100)));
-        assert_eq!(patience(100), None);
+        assert_eq!(time_budget(0), Some(Duration::ZERO));
+        assert_eq!(time_budget(10), Some(Duration::from_micros(500)));
+        assert_eq!(time_budget(11), Some(Duration::from_micros(575)));
+        assert!(time_budget(99).is_some_and(|time| time > Duration::from_secs(100)));
+        assert_eq!(time_budget(100), None);
     }
 
     #[test]
-    fn a_buffer_may_take_what_the_machine_has_and_no_more() {
+    fn a_buffer_may_take_what_the_host_has_and_no_more() {
         assert!(has_room_for(4096));
         assert!(!has_room_for(usize::MAX / 2));
     }

@@ -60,7 +60,7 @@ impl Announcement {
 }
 
 /// Sends the announcement to replicas: before the first imported key, and then periodically.
-pub(super) fn tell(core: &mut Core) {
+pub(super) fn announce(core: &mut Core) {
     if core.replication.is_replica() || !core.is_cluster() {
         return;
     }
@@ -86,9 +86,9 @@ pub(super) fn tell(core: &mut Core) {
             return;
         }
         let (ranges, promised) = (ranges_text(&strays), promises_text(&promises));
-        let words =
+        let args =
             ["REPLCONF", "GETACK", "*", "HOLDFAST-STRAYS", &ranges, "HOLDFAST-LEAVING", &promised];
-        core.log.append_raw(EntryKind::Filler, 0, None, &encode(&words));
+        core.log.append_raw(EntryKind::Filler, 0, None, &encode(&args));
     }
     let until = core.log.end();
     core.migrations.reported = Announcement { slots: strays, promises, said_ms: now_ms, until, to };
@@ -131,10 +131,9 @@ fn promises_text(promises: &Promises) -> String {
     promises.iter().map(one).collect::<Vec<_>>().join(",")
 }
 
-fn read_ranges(words: &[u8]) -> Option<SlotSet> {
-    let words: Vec<&[u8]> =
-        words.split(|byte| *byte == b' ').filter(|word| !word.is_empty()).collect();
-    if words.is_empty() { Some(SlotSet::new()) } else { slot_ranges(&words).ok() }
+fn read_ranges(args: &[u8]) -> Option<SlotSet> {
+    let args: Vec<&[u8]> = args.split(|byte| *byte == b' ').filter(|arg| !arg.is_empty()).collect();
+    if args.is_empty() { Some(SlotSet::new()) } else { slot_ranges(&args).ok() }
 }
 
 fn read_promises(text: &[u8]) -> Option<Promises> {
@@ -148,8 +147,8 @@ fn read_promises(text: &[u8]) -> Option<Promises> {
 }
 
 /// On a replica, records which slots are strays.
-pub(crate) fn hear(core: &mut Core, words: &[u8]) {
-    if let Some(slots) = read_ranges(words) {
+pub(crate) fn hear(core: &mut Core, args: &[u8]) {
+    if let Some(slots) = read_ranges(args) {
         core.migrations.reported.slots = slots;
         super::hide(core);
     }

@@ -68,7 +68,7 @@ pub(super) enum ExportError {
 struct Export {
     slots: SlotSet,
     /// `None` once all keys of the snapshot have been sent.
-    cut: Option<SnapshotId>,
+    snapshot: Option<SnapshotId>,
     feed: Sender<ExportChunk>,
     flow: Arc<Flow>,
     /// Keys that commands of this turn read before the scan had sent them.
@@ -142,7 +142,7 @@ impl Exports {
         let free = |export: &Export| {
             !(export.is_closed
                 || export.flow.holds_writers(now_ms)
-                || (export.cut.is_some() && export.flow.is_full(now_ms)))
+                || (export.snapshot.is_some() && export.flow.is_full(now_ms)))
         };
         self.held.is_none() && self.running.values().all(free)
     }
@@ -151,20 +151,20 @@ impl Exports {
     fn lacks_room(&self, core: &Core, db: usize, key: &[u8]) -> bool {
         let now_ms = core.now_ms;
         let lacks = |export: &Export| {
-            let is_unsaved = |cut| core.store.is_unsaved_in(cut, db, key);
-            export.flow.is_full(now_ms) && export.cut.is_some_and(is_unsaved)
+            let is_unsaved = |snapshot| core.store.is_unsaved_in(snapshot, db, key);
+            export.flow.is_full(now_ms) && export.snapshot.is_some_and(is_unsaved)
         };
         self.running.values().any(lacks)
     }
 
     pub(super) fn waits_for_time(&self) -> bool {
         let waits = |export: &Export| export.allowance.is_spent() || self.pace.is_spent();
-        self.running.values().any(|export| export.cut.is_some() && waits(export))
+        self.running.values().any(|export| export.snapshot.is_some() && waits(export))
     }
 
     /// The number of snapshots that exports are reading.
-    pub(crate) fn cuts(&self) -> usize {
-        self.running.values().filter(|export| export.cut.is_some()).count()
+    pub(crate) fn snapshots(&self) -> usize {
+        self.running.values().filter(|export| export.snapshot.is_some()).count()
     }
 
     /// Stops serving slots that this node promised to another before it restarted.
@@ -221,7 +221,7 @@ pub(super) fn must_wait(core: &Core, id: ClientId, command: &Command, args: &[&[
 
 /// Before a multi-key write, sends its unsent keys: the target also needs those that it only reads.
 pub(super) fn before_run(core: &mut Core, db: usize, command: &Command, args: &[&[u8]]) {
-    if core.migrations.exports.cuts() == 0 || !command.is_write() || command.has_one_key() {
+    if core.migrations.exports.snapshots() == 0 || !command.is_write() || command.has_one_key() {
         return;
     }
     let mut named: Vec<&[u8]> = Vec::new();
@@ -230,8 +230,8 @@ pub(super) fn before_run(core: &mut Core, db: usize, command: &Command, args: &[
         let slot = key_slot(key);
         let jobs = core.migrations.exports.running.iter();
         let wants = jobs.filter_map(|(job, export)| {
-            let cut = export.cut.filter(|_| export.slots.contains(slot))?;
-            core.store.is_unsaved_in(cut, db, key).then_some(*job)
+            let snapshot = export.snapshot.filter(|_| export.slots.contains(slot))?;
+            core.store.is_unsaved_in(snapshot, db, key).then_some(*job)
         });
         let wants: Vec<u64> = wants.collect();
         for job in wants {
@@ -275,12 +275,12 @@ pub(super) fn begin(
     }
     core.end_unit();
     let keys = slots.iter().map(|slot| core.store.slot_len(slot) as u64).sum();
-    let cut = core.store.begin_cut(SnapshotFilter::Slots(slots.clone()));
+    let snapshot = core.store.begin_cut(SnapshotFilter::Slots(slots.clone()));
     let seen = core.log.end();
     flow.taken(0, 0, core.now_ms);
     let export = Export {
         slots,
-        cut: Some(cut),
+        snapshot: Some(snapshot),
         feed,
         flow,
         read: Vec::new(),
@@ -316,9 +316,9 @@ pub(super) fn open(core: &mut Core, job: u64) {
 /// Forgets the job.
 pub(super) fn end(core: &mut Core, job: u64) {
     if let Some(export) = core.migrations.exports.running.remove(&job)
-        && let Some(cut) = export.cut
+        && let Some(snapshot) = export.snapshot
     {
-        core.store.cancel_cut(cut);
+        core.store.cancel_cut(snapshot);
     }
 }
 
@@ -345,7 +345,7 @@ fn spoil(core: &mut Core, job: u64, reason: &'static str) {
 pub(super) fn wants_turn(core: &Core) -> bool {
     let exports = core.migrations.exports.running.values();
     !core.migrations.exports.pace.is_spent()
-        && exports.filter(|export| export.cut.is_some()).any(may_walk)
+        && exports.filter(|export| export.snapshot.is_some()).any(may_walk)
 }
 
 /// Whether the stream has room for more keys, and the rate limit allows them.
@@ -407,10 +407,10 @@ fn follow(core: &mut Core, job: u64) {
         let _ = export.feed.send(ExportChunk::Read(small, bytes));
     }
     let (mut is_whole, mut loans) = (true, Vec::new());
-    if let Some(cut) = export.cut {
-        is_whole = core
-            .store
-            .take_changed_with_loans(cut, &mut loans, &mut |entry| entries.push(entry_of(entry)));
+    if let Some(snapshot) = export.snapshot {
+        is_whole = core.store.take_changed_with_loans(snapshot, &mut loans, &mut |entry| {
+            entries.push(entry_of(entry));
+        });
     }
     export.send_keys(entries, loans);
     let mut effects: Vec<(usize, Vec<u8>)> = Vec::new();
@@ -461,16 +461,16 @@ fn is_flush(effect: &[u8]) -> bool {
 fn walk(core: &mut Core, job: u64) -> bool {
     let exports = &core.migrations.exports.running;
     let Some(export) = exports.get(&job) else { return false };
-    let Some(cut) = export.cut.filter(|_| may_walk(export)) else { return false };
+    let Some(snapshot) = export.snapshot.filter(|_| may_walk(export)) else { return false };
     let (mut entries, mut loans) = (Vec::new(), Vec::new());
-    let progress = core.store.scan_with_loans(cut, STEPS, &mut loans, &mut |entry| {
+    let progress = core.store.scan_with_loans(snapshot, STEPS, &mut loans, &mut |entry| {
         entries.push(entry_of(entry));
     });
     let Some(export) = core.migrations.exports.running.get_mut(&job) else { return false };
     export.allowance.spend(weight(&entries));
     export.send_keys(entries, loans);
     if progress == SnapshotProgress::Done {
-        export.cut = None;
+        export.snapshot = None;
         let _ = export.feed.send(ExportChunk::Walked);
     }
     progress == SnapshotProgress::Running

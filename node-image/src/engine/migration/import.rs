@@ -77,7 +77,7 @@ struct Import {
     /// The connection has ended.
     is_cut_off: bool,
     /// The position reached in the stream; `None` if it cannot be resumed.
-    place: Option<StreamPosition>,
+    position: Option<StreamPosition>,
     /// Until when it waits for another connection.
     waits_until_ms: Option<i64>,
 }
@@ -179,12 +179,12 @@ pub(crate) fn begin(
         arrival,
         wanted: None,
         is_cut_off: false,
-        place: name.map(|_| StreamPosition::default()),
+        position: name.map(|_| StreamPosition::default()),
         waits_until_ms: None,
     };
     core.migrations.imports.running.push(import);
     super::hide(core);
-    announcements::tell(core);
+    announcements::announce(core);
     Ok(token)
 }
 
@@ -205,7 +205,8 @@ pub(crate) fn feed(
     let result = run_all(core, client, &slots, stream);
     core.choose_expiry_rule();
     if let Some(import) = core.migrations.imports.of(client) {
-        import.place = import.place.filter(|_| result.is_ok()).map(|place| place.behind(stream));
+        import.position =
+            import.position.filter(|_| result.is_ok()).map(|position| position.behind(stream));
     }
     core.migrations.imports.fed += began.elapsed();
     result.map(|()| if core.migrations.imports.pace.is_spent() { THROTTLED } else { "OK" })
@@ -221,14 +222,14 @@ pub(crate) fn resume(
     let is_free = imports.of(client).is_none();
     let named =
         imports.running.iter_mut().find(|import| is_free && import.job.name.as_bytes() == job);
-    let Some((place, import)) = named.and_then(|import| Some((import.place?, import))) else {
+    let Some((position, import)) = named.and_then(|import| Some((import.position?, import))) else {
         return Err(CommandError::new("ERR no such migration to resume"));
     };
     (import.is_cut_off, import.waits_until_ms) = (false, None);
     let former = std::mem::replace(&mut import.client, client);
     core.close(former);
     exempt(core, client);
-    Ok(place)
+    Ok(position)
 }
 
 /// One element of a key can be larger than `maxmemory-clients`.
@@ -240,7 +241,7 @@ fn exempt(core: &mut Core, client: ClientId) {
 
 /// ABANDON: the attempt ends with this connection.
 pub(crate) fn abandon(core: &mut Core, client: ClientId) -> Result<(), CommandError> {
-    core.migrations.imports.of(client).ok_or(NO_IMPORT)?.place = None;
+    core.migrations.imports.of(client).ok_or(NO_IMPORT)?.position = None;
     Ok(())
 }
 
@@ -273,7 +274,7 @@ pub(crate) fn take(
     let offset = core.log.end();
     if let Some(import) = core.migrations.imports.of(client) {
         import.wanted = Some((token, epoch_max, offset));
-        import.place = None;
+        import.position = None;
     }
     Ok(token)
 }
@@ -340,7 +341,7 @@ pub(super) fn on_claimed(core: &mut Core, client: ClientId, result: Result<(), S
 pub(super) fn on_client_closed(core: &mut Core, client: ClientId) {
     let Some(import) = core.migrations.imports.of(client) else { return };
     import.is_cut_off = true;
-    if import.place.is_some() {
+    if import.position.is_some() {
         import.waits_until_ms = Some(core.now_ms + RESUME_MS);
     } else if import.arrival.abandoned() == Verdict::Drop {
         tracing::warn!("A slot migration from {} was interrupted.", import.source);

@@ -67,14 +67,14 @@ impl KeyMovers {
         };
         if let Err(error) = begun {
             let result = Err(format!("ERR failed to start MIGRATE: {error}"));
-            let order = KeyRequest::Delivered {
+            let request = KeyRequest::Delivered {
                 lock,
                 arrived: Vec::new(),
                 token,
                 result,
                 connection: None,
             };
-            to_core.send(ToCore::Bus(FromBus::Keys(order)));
+            to_core.send(ToCore::Bus(FromBus::Keys(request)));
         }
     }
 
@@ -125,8 +125,8 @@ fn deliver(freight: MigrateRequest, kept: Option<Peer>, to_core: &Outbox<ToCore>
     }
     let connection = connection.map(|peer| IdleConnection(freight.target, Box::new(peer)));
     let (lock, token) = (freight.lock, freight.token);
-    let order = KeyRequest::Delivered { lock, arrived, token, result, connection };
-    to_core.send(ToCore::Bus(FromBus::Keys(order)));
+    let request = KeyRequest::Delivered { lock, arrived, token, result, connection };
+    to_core.send(ToCore::Bus(FromBus::Keys(request)));
 }
 
 /// Returns the cached connection if it still responds, or else a new one.

@@ -21,7 +21,7 @@ use crate::engine::time_budget::{self, TimeBudget};
 /// Time for deleting at shutdown.
 const FINISH_BUDGET: Duration = Duration::from_secs(1);
 /// Keys deleted between two checks of the clock.
-const KEYS_PER_LOOK: usize = 64;
+const KEYS_PER_CHECK: usize = 64;
 /// Keys deleted in one step of eviction.
 const KEYS_FOR_ROOM: usize = 4;
 
@@ -137,7 +137,7 @@ pub(crate) fn before_routing(core: &mut Core, map: &SlotMap) {
     let lost = core.migrations.lost.slots.iter().filter(returns);
     let slots: SlotSet = lost.chain(left_behind.iter().filter(is_news)).collect();
     for slot in slots.iter() {
-        while delete_some(core, slot, KEYS_PER_LOOK) > 0 {}
+        while delete_some(core, slot, KEYS_PER_CHECK) > 0 {}
     }
 }
 
@@ -152,7 +152,7 @@ pub(crate) fn on_turn(core: &mut Core, turn_took: Duration) {
         && !core.migrations.lost.allowance.is_spent()
         && let Some(slot) = core.migrations.lost.first
     {
-        let bytes = delete_some(core, slot, KEYS_PER_LOOK);
+        let bytes = delete_some(core, slot, KEYS_PER_CHECK);
         core.migrations.lost.allowance.spend(bytes);
         if began.elapsed() >= slice {
             break;
@@ -173,21 +173,21 @@ pub(crate) fn finish(core: &mut Core) {
     while let Some(slot) = core.migrations.lost.first
         && began.elapsed() < FINISH_BUDGET
     {
-        delete_some(core, slot, KEYS_PER_LOOK);
+        delete_some(core, slot, KEYS_PER_CHECK);
     }
 }
 
 /// Deletes some keys of a slot. Returns their bytes for the rate limit, or 0 if none are left.
 fn delete_some(core: &mut Core, slot: Slot, count: usize) -> usize {
     let keys = core.store.keys_in_slot(slot, count);
-    let mut words: Vec<&[u8]> = vec![b"DEL"];
+    let mut args: Vec<&[u8]> = vec![b"DEL"];
     for key in &keys {
         core.store.remove(0, key, core.now_ms);
         core.touched(0, key);
-        words.push(key);
+        args.push(key);
     }
     if let Some(first) = keys.first() {
-        core.record_own_effect(0, first, &words);
+        core.record_own_effect(0, first, &args);
         core.end_unit();
         // Save points count keys, and the effect counted as only one.
         core.changes_since_save += keys.len() as u64 - 1;

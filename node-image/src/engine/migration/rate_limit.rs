@@ -55,8 +55,8 @@ mod tests {
     #[test]
     fn the_rate_is_kept_and_a_standstill_is_not_made_up_for() {
         let mut allowance = Allowance::default();
-        let looks = (1..=250).map(|look| sent(&mut allowance, look * 4));
-        assert_eq!(looks.sum::<usize>(), 1_000_100);
+        let polls = (1..=250).map(|poll| sent(&mut allowance, poll * 4));
+        assert_eq!(polls.sum::<usize>(), 1_000_100);
         assert_eq!(sent(&mut allowance, 60_000), 8100);
     }
 

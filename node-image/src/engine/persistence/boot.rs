@@ -149,8 +149,8 @@ fn source(core: &Core) -> Result<(Option<Manifest>, Option<Loader>), BootError> 
     }
     let manifest = aof_files::find(&names)?;
     if manifest.is_none() && aof_files::outdates_snapshot(&names) {
-        let place = names.path("");
-        tracing::warn!("Not loading {}: it is outdated and lacks later writes", place.display());
+        let path = names.path("");
+        tracing::warn!("Not loading {}: it is outdated and lacks later writes", path.display());
     }
     let loader = manifest.as_ref().map(|found| Loader::of_set(&names, found, options(core)));
     Ok((manifest, loader))
@@ -244,11 +244,11 @@ fn key_of(loaded: &Loaded) -> Option<&[u8]> {
 
 /// Explains how to start without a failing command. Only for the last file, because truncating an
 /// earlier one would leave a gap.
-fn advice(why: &ItemError, place: Option<(&Path, u64)>) -> String {
+fn advice(why: &ItemError, location: Option<(&Path, u64)>) -> String {
     if matches!(why, ItemError::Command { error, .. } if *error == CommandError::DB_OUT_OF_RANGE) {
         return "; check `databases` and `cluster-enabled`".to_owned();
     }
-    let Some((path, end)) = place else { return String::new() };
+    let Some((path, end)) = location else { return String::new() };
     format!(
         ". A replica or a backup may have newer data; `holdfast-node check-aof --fix --before={} \
          {}` discards this command and all later ones, and keeps a backup",

@@ -15,7 +15,9 @@ pub fn on_message(core: &mut Core, message: FromDisk) {
         FromDisk::WriteRefused(error) => core.persistence.on_write_refused(error),
         FromDisk::WriteResumed => core.persistence.on_write_resumed(),
         FromDisk::SyncFailed(error) => persistence::on_sync_failed(core, error),
-        FromDisk::LogPiece { run, piece } => replication::from_file::on_piece(core, run, piece),
+        FromDisk::LogPiece { run, piece: chunk } => {
+            replication::from_file::on_piece(core, run, chunk);
+        }
         FromDisk::Spooled => {}
         FromDisk::Vanished => persistence::on_vanished(core),
         FromDisk::Marked { has_data } => persistence::data_marker::on_marked(core, has_data),

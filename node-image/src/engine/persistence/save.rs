@@ -170,9 +170,9 @@ fn write_now(core: &mut Core, path: &Path) -> io::Result<()> {
     let pace = KeyDelay::new(Arc::clone(&core.shared));
     let mut writer = head.writer();
     let usage_of = snapshot::usage_of(core);
-    let cut = core.store.begin_cut(SnapshotFilter::All);
+    let snapshot = core.store.begin_cut(SnapshotFilter::All);
     let (mut db, mut result) = (None, Ok(()));
-    core.store.scan_cut(cut, usize::MAX, &mut |entry| {
+    core.store.scan_cut(snapshot, usize::MAX, &mut |entry| {
         if result.is_err() {
             return;
         }
@@ -189,7 +189,7 @@ fn write_now(core: &mut Core, path: &Path) -> io::Result<()> {
         }
         pace.after_key();
     });
-    core.store.cancel_cut(cut);
+    core.store.cancel_cut(snapshot);
     result?;
     writer.finish();
     file.write_all(&writer.take())?;

@@ -32,7 +32,7 @@ const BATCHES_MAX: usize = 8;
 /// Maximum keyspace scan steps per batch.
 const STEPS: usize = 512;
 /// Scan steps between checks of the batch size.
-const STEPS_PER_LOOK: usize = 16;
+const STEPS_PER_CHECK: usize = 16;
 /// A batch is closed at this size, because it keeps the values in flight allocated.
 const BATCH_BYTES: usize = 256 << 10;
 /// Time per turn for all snapshots, when writers would soon have to wait.
@@ -70,7 +70,7 @@ impl Parts {
 struct Running {
     run: u64,
     /// None when it holds no keys.
-    cut: Option<SnapshotId>,
+    snapshot: Option<SnapshotId>,
     encoder: Encoder,
     /// For each batch that the encoder has not finished, the loans of its large values.
     in_flight: VecDeque<Vec<Loan>>,
@@ -130,7 +130,7 @@ pub fn head(core: &Core, aux: Vec<(&'static str, String)>) -> Head {
         ("ctime", (core.now_ms / 1000).to_string()),
         ("used-mem", core.store.used_bytes().to_string()),
     ];
-    facts.extend(place_in_log(core));
+    facts.extend(position_in_log(core));
     facts.extend(aux);
     Head {
         aux: facts,
@@ -143,7 +143,7 @@ pub fn head(core: &Core, aux: Vec<(&'static str, String)>) -> Head {
 
 /// Returns the current replication position, for resuming from the snapshot. Empty inside a
 /// transaction, where the data is ahead of the log or behind it.
-fn place_in_log(core: &Core) -> Vec<(&'static str, String)> {
+fn position_in_log(core: &Core) -> Vec<(&'static str, String)> {
     if !core.unit.is_empty() || persistence::is_inside_transaction(core) {
         return Vec::new();
     }
@@ -173,7 +173,7 @@ pub fn writer_options(core: &Core) -> WriterOptions {
 pub fn usage_of(core: &Core) -> impl Fn(u32) -> Option<Usage> + use<> {
     let (tracking, now_ms) = (core.store.tracking(), core.now_ms);
     let is_wanted = core.memory.goes_by_use();
-    move |word| is_wanted.then(|| tracking.usage(word, now_ms))
+    move |access| is_wanted.then(|| tracking.usage(access, now_ms))
 }
 
 /// Starts a point-in-time snapshot and returns its run number.
@@ -204,8 +204,8 @@ pub fn begin(
     let keys = if parts.data { head.sizes.iter().map(|(keys, _)| keys).sum() } else { 0 };
     let encoder = Encoder::start(run, head, target, core.to_core.clone(), pace, processors)
         .map_err(|error| format!("failed to start a thread: {error}"))?;
-    let cut = parts.data.then(|| core.store.begin_cut(SnapshotFilter::All));
-    if cut.is_none() {
+    let snapshot = parts.data.then(|| core.store.begin_cut(SnapshotFilter::All));
+    if snapshot.is_none() {
         encoder.finish();
     }
     let snapshots = &mut core.persistence.snapshots;
@@ -215,11 +215,11 @@ pub fn begin(
     (snapshots.has_new, snapshots.has_more) = (true, true);
     snapshots.running.push(Running {
         run,
-        cut,
+        snapshot,
         encoder,
         in_flight: VecDeque::new(),
         is_asking: false,
-        walked: cut.is_none(),
+        walked: snapshot.is_none(),
         purpose,
         keys: (0, keys),
     });
@@ -229,15 +229,15 @@ pub fn begin(
 /// Cancels a snapshot.
 pub fn cancel(core: &mut Core, run: u64) {
     let running = &mut core.persistence.snapshots.running;
-    if let Some(place) = running.iter().position(|running| running.run == run) {
-        let gone = running.swap_remove(place);
-        forget_cut(core, gone.cut);
+    if let Some(index) = running.iter().position(|running| running.run == run) {
+        let gone = running.swap_remove(index);
+        forget_snapshot(core, gone.snapshot);
     }
 }
 
-fn forget_cut(core: &mut Core, cut: Option<SnapshotId>) {
-    if let Some(cut) = cut {
-        core.store.cancel_cut(cut);
+fn forget_snapshot(core: &mut Core, snapshot: Option<SnapshotId>) {
+    if let Some(snapshot) = snapshot {
+        core.store.cancel_cut(snapshot);
     }
 }
 
@@ -268,8 +268,8 @@ pub fn on_turn(core: &mut Core, watch: &Stopwatch) {
     let (mut moved, mut spent) = (true, Duration::ZERO);
     while moved && spent < budget {
         moved = false;
-        for place in 0..core.persistence.snapshots.running.len() {
-            moved |= slice(core, place);
+        for index in 0..core.persistence.snapshots.running.len() {
+            moved |= slice(core, index);
         }
         spent = began.elapsed();
     }
@@ -296,34 +296,37 @@ pub fn is_crowded(core: &Core) -> bool {
 }
 
 /// One slice of one snapshot; false when it must wait.
-fn slice(core: &mut Core, place: usize) -> bool {
-    let Some(running) = core.persistence.snapshots.running.get(place) else { return false };
+fn slice(core: &mut Core, index: usize) -> bool {
+    let Some(running) = core.persistence.snapshots.running.get(index) else { return false };
     if matches!(running.purpose, Purpose::Sync) && replication::is_congested(core, running.run) {
         return false;
     }
-    let Some(running) = core.persistence.snapshots.running.get_mut(place) else { return false };
+    let Some(running) = core.persistence.snapshots.running.get_mut(index) else { return false };
     if std::mem::take(&mut running.is_asking) {
         running.encoder.go_on();
     }
     let is_full = running.in_flight.len() >= BATCHES_MAX;
-    let Some(cut) = running.cut.filter(|_| !running.walked && !is_full) else { return false };
+    let Some(snapshot) = running.snapshot.filter(|_| !running.walked && !is_full) else {
+        return false;
+    };
     let usage_of = usage_of(core);
     let (mut entries, mut loans, mut bytes, mut steps) = (Vec::new(), Vec::new(), 0, 0);
     let mut progress = SnapshotProgress::Running;
     while progress == SnapshotProgress::Running && steps < STEPS && bytes < BATCH_BYTES {
-        progress = core.store.scan_with_loans(cut, STEPS_PER_LOOK, &mut loans, &mut |entry| {
-            bytes += entry.key.len() + entry.value.heap_bytes();
-            entries.push(SnapshotEntry {
-                db: entry.db as u32,
-                key: entry.key.to_vec(),
-                value: entry.value.clone(),
-                expires_at_ms: entry.expiry_ms.map(|at_ms| at_ms.max(0) as u64),
-                usage: usage_of(entry.access),
+        progress =
+            core.store.scan_with_loans(snapshot, STEPS_PER_CHECK, &mut loans, &mut |entry| {
+                bytes += entry.key.len() + entry.value.heap_bytes();
+                entries.push(SnapshotEntry {
+                    db: entry.db as u32,
+                    key: entry.key.to_vec(),
+                    value: entry.value.clone(),
+                    expires_at_ms: entry.expiry_ms.map(|at_ms| at_ms.max(0) as u64),
+                    usage: usage_of(entry.access),
+                });
             });
-        });
-        steps += STEPS_PER_LOOK;
+        steps += STEPS_PER_CHECK;
     }
-    let Some(running) = core.persistence.snapshots.running.get_mut(place) else { return false };
+    let Some(running) = core.persistence.snapshots.running.get_mut(index) else { return false };
     if !entries.is_empty() || !loans.is_empty() {
         running.keys.0 += entries.len() as u64;
         running.encoder.batch(entries, false);
@@ -351,19 +354,19 @@ pub fn on_piece(core: &mut Core, run: u64, bytes: Vec<u8>, is_part: bool) {
 /// The encoder has ended.
 pub fn on_ended(core: &mut Core, run: u64, result: Result<u64, String>, file: Option<PathBuf>) {
     let running = &mut core.persistence.snapshots.running;
-    let Some(place) = running.iter().position(|running| running.run == run) else {
+    let Some(index) = running.iter().position(|running| running.run == run) else {
         // The snapshot was cancelled after its encoder had received all its input.
         let _ = file.map(std::fs::remove_file);
         return;
     };
-    let ended = running.swap_remove(place);
+    let ended = running.swap_remove(index);
     let peak = core.persistence.snapshots.side_bytes_peak;
     match ended.purpose {
         Purpose::Save(_) => core.persistence.snapshots.side_bytes_last.0 = peak,
         Purpose::Rewrite { .. } => core.persistence.snapshots.side_bytes_last.1 = peak,
         Purpose::Sync => {}
     }
-    forget_cut(core, ended.cut);
+    forget_snapshot(core, ended.snapshot);
     disk_events::dispatch_end(core, run, ended.purpose, result);
 }
 

@@ -30,16 +30,16 @@ pub(super) fn send_ack(core: &mut Core) {
         following.acks.unsynced_until = durable.filter(|at| *at < offset).map(|_| offset);
     }
     let offset = offset.to_string();
-    let mut words = vec!["REPLCONF", "ACK", &offset];
+    let mut args = vec!["REPLCONF", "ACK", &offset];
     let durable = durable.map(|durable| durable.to_string());
     if let Some(durable) = &durable {
-        words.extend(["FACK", durable]);
+        args.extend(["FACK", durable]);
     }
     let copy = core.durability.commit.acknowledges_as().map(|copy| copy.to_string());
     if let Some(copy) = &copy {
-        words.extend(["HOLDFAST-COPY", copy]);
+        args.extend(["HOLDFAST-COPY", copy]);
     }
-    send(core, encode(&words));
+    send(core, encode(&args));
 }
 
 /// Handles GETACK. The ACK is sent once this turn's part of the stream is applied.

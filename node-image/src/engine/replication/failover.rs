@@ -28,14 +28,14 @@ pub struct FailoverRequest {
 /// A failover under way.
 #[derive(Debug)]
 pub struct Failover {
-    order: FailoverRequest,
+    request: FailoverRequest,
     until_ms: Option<i64>,
     /// The target is being asked to take over.
     asks: bool,
 }
 
 /// Starts a failover, or returns the reason why it cannot start.
-pub fn begin(core: &mut Core, order: FailoverRequest) -> Result<(), CommandError> {
+pub fn begin(core: &mut Core, request: FailoverRequest) -> Result<(), CommandError> {
     if core.replication.failover.is_some() {
         return Err(CommandError::new("ERR FAILOVER already in progress."));
     }
@@ -45,12 +45,12 @@ pub fn begin(core: &mut Core, order: FailoverRequest) -> Result<(), CommandError
     if core.replication.feed.is_empty() {
         return Err(CommandError::new("ERR FAILOVER requires connected replicas."));
     }
-    if order.force && (order.timeout_ms.is_none() || order.target.is_none()) {
+    if request.force && (request.timeout_ms.is_none() || request.target.is_none()) {
         return Err(CommandError::new(
             "ERR FAILOVER with force option requires both a timeout and target HOST and IP.",
         ));
     }
-    if let Some(target) = &order.target {
+    if let Some(target) = &request.target {
         let found = core.replication.feed.asked().find(|replica| is_at(core, replica, target));
         match found.map(|replica| replica.stage) {
             Some(feed::Stage::Online) => {}
@@ -65,8 +65,8 @@ pub fn begin(core: &mut Core, order: FailoverRequest) -> Result<(), CommandError
         }
     }
     tracing::info!("FAILOVER requested: writes are paused until a replica has caught up.");
-    let until_ms = order.timeout_ms.map(|timeout_ms| core.now_ms.saturating_add(timeout_ms));
-    core.replication.failover = Some(Failover { order, until_ms, asks: false });
+    let until_ms = request.timeout_ms.map(|timeout_ms| core.now_ms.saturating_add(timeout_ms));
+    core.replication.failover = Some(Failover { request, until_ms, asks: false });
     core.pauses.set_failover(true);
     core.choose_expiry_rule();
     wait::ask_for_acks(core);
@@ -104,28 +104,28 @@ fn is_at(core: &Core, replica: &feed::Replica, (host, port): &(String, u16)) -> 
 pub(super) fn on_turn(core: &mut Core) {
     let Some(failover) = core.replication.failover.as_ref().filter(|f| !f.asks) else { return };
     let end = core.log.end();
-    let target = failover.order.target.as_ref();
+    let target = failover.request.target.as_ref();
     let ready = core.replication.feed.online().find(|replica| {
         replica.acked >= end && target.is_none_or(|target| is_at(core, replica, target))
     });
     if let Some(replica) = ready {
         let address = (feed::ip(core, replica.client), replica.port);
-        return hand_over(core, address);
+        return switch_over(core, address);
     }
     if failover.until_ms.is_none_or(|until_ms| core.now_ms < until_ms) {
         return;
     }
-    match target.filter(|_| failover.order.force).cloned() {
+    match target.filter(|_| failover.request.force).cloned() {
         Some(address) => {
             let (host, port) = &address;
             tracing::warn!("Failover to {host}:{port} time out exceeded, failing over.");
-            hand_over(core, address);
+            switch_over(core, address);
         }
         None => call_off(core, "Replica never caught up before timeout"),
     }
 }
 
-fn hand_over(core: &mut Core, (host, port): (String, u16)) {
+fn switch_over(core: &mut Core, (host, port): (String, u16)) {
     tracing::info!("Failover target is {host}:{port}: asking it to take over.");
     if let Some(failover) = &mut core.replication.failover {
         failover.asks = true;

@@ -137,8 +137,8 @@ impl Feed {
 
     /// Returns the replica on this connection, creating it if needed.
     pub fn of(&mut self, client: ClientId, now_ms: i64) -> &mut Replica {
-        let place = self.replicas.iter().position(|replica| replica.client == client);
-        let place = place.unwrap_or_else(|| {
+        let index = self.replicas.iter().position(|replica| replica.client == client);
+        let index = index.unwrap_or_else(|| {
             self.replicas.push(Replica {
                 client,
                 stage: Stage::Greeting,
@@ -166,7 +166,7 @@ impl Feed {
             });
             self.replicas.len() - 1
         });
-        &mut self.replicas[place]
+        &mut self.replicas[index]
     }
 
     pub(crate) fn get_mut(&mut self, client: ClientId) -> Option<&mut Replica> {

@@ -70,13 +70,13 @@ pub(super) fn begin(core: &mut Core, client: ClientId, from: u64, is_reported: b
 }
 
 /// Handles a chunk or an error from the log reader.
-pub fn on_piece(core: &mut Core, run: u64, piece: Result<LogChunk, String>) {
+pub fn on_piece(core: &mut Core, run: u64, chunk: Result<LogChunk, String>) {
     let all = &mut core.replication.feed.from_file;
-    let Some(place) = all.iter().position(|fed| fed.run == run) else { return };
-    let mut fed = all.swap_remove(place);
+    let Some(index) = all.iter().position(|fed| fed.run == run) else { return };
+    let mut fed = all.swap_remove(index);
     let client = fed.client;
-    let piece = match piece {
-        Ok(piece) => piece,
+    let chunk = match chunk {
+        Ok(chunk) => chunk,
         Err(error) => {
             tracing::info!(
                 "Cannot continue the partial resynchronization from the append only file: {error}"
@@ -90,21 +90,21 @@ pub fn on_piece(core: &mut Core, run: u64, piece: Result<LogChunk, String>) {
         }
     };
     // Only the first bytes prove that the file reaches back far enough.
-    if !piece.bytes.is_empty() && !std::mem::replace(&mut fed.is_reported, true) {
+    if !chunk.bytes.is_empty() && !std::mem::replace(&mut fed.is_reported, true) {
         let line = super::feed::continues(core, client);
         push(core, client, line);
     }
     let given = match core.replication.feed.get_mut(client) {
         Some(replica) => {
-            replica.given += piece.bytes.len() as u64;
+            replica.given += chunk.bytes.len() as u64;
             replica.given
         }
         None => return,
     };
-    if !piece.bytes.is_empty() {
-        push(core, client, piece.bytes);
+    if !chunk.bytes.is_empty() {
+        push(core, client, chunk.bytes);
     }
-    if piece.is_end && join(core, &mut fed, given) {
+    if chunk.is_end && join(core, &mut fed, given) {
         return;
     }
     fed.owes = true;

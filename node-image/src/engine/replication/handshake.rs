@@ -64,8 +64,8 @@ pub(super) enum StepKind {
 pub(super) fn greetings(core: &Core) -> VecDeque<HandshakeStep> {
     let config = &core.config;
     let mut all = VecDeque::new();
-    let mut say = |kind, words: &[&str]| {
-        all.push_back(HandshakeStep { request: encode(words), kind });
+    let mut say = |kind, tokens: &[&str]| {
+        all.push_back(HandshakeStep { request: encode(tokens), kind });
     };
     // A primary at `maxclients` admits only a connection that begins with this login.
     let is_peer = core.is_cluster() && config.text(Name::Masteruser).is_empty();
@@ -188,26 +188,27 @@ fn ask(core: &mut Core) {
         following.stage_since_ms = core.now_ms;
     }
     let (id, next) = (id.to_string(), next.to_string());
-    let mut words = vec!["PSYNC", &id, &next];
+    let mut tokens = vec!["PSYNC", &id, &next];
     if failover::asks(core) {
-        words.push("FAILOVER");
+        tokens.push("FAILOVER");
     }
-    send(core, encode(&words));
+    send(core, encode(&tokens));
 }
 
 fn answered(core: &mut Core, line: &[u8]) -> Result<(), LinkError> {
-    let goes_on = [&b"+FULLRESYNC"[..], b"+CONTINUE"].iter().any(|word| line.starts_with(word));
+    let goes_on = [&b"+FULLRESYNC"[..], b"+CONTINUE"].iter().any(|token| line.starts_with(token));
     if goes_on || failover::says_that_it_is_primary(line) {
         failover::done(core);
     } else {
         failover::rejected(core);
     }
-    let mut words = line.split(|byte| *byte == b' ');
+    let mut tokens = line.split(|byte| *byte == b' ');
     let now_ms = core.now_ms;
-    match words.next() {
+    match tokens.next() {
         Some(b"+FULLRESYNC") => {
-            let id = words.next().and_then(StreamId::parse);
-            let offset = words.next().and_then(|word| std::str::from_utf8(word).ok()?.parse().ok());
+            let id = tokens.next().and_then(StreamId::parse);
+            let offset =
+                tokens.next().and_then(|token| std::str::from_utf8(token).ok()?.parse().ok());
             // Leave room for the offset to grow without overflowing.
             let offset = offset.filter(|offset| i64::try_from(*offset).is_ok());
             let (Some(id), Some(offset)) = (id, offset) else {
@@ -230,7 +231,7 @@ fn answered(core: &mut Core, line: &[u8]) -> Result<(), LinkError> {
             Ok(())
         }
         Some(b"+CONTINUE") => {
-            if let Some(id) = words.next().and_then(StreamId::parse)
+            if let Some(id) = tokens.next().and_then(StreamId::parse)
                 && id != core.replication.history.id()
             {
                 core.replication.history.renamed(id, core.log.end());

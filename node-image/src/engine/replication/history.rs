@@ -25,8 +25,8 @@ impl StreamId {
     pub fn from_random(bytes: [u8; 20]) -> Self {
         let mut text = [b'0'; 40];
         let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-        for (place, digit) in text.iter_mut().zip(digits) {
-            *place = if digit < 10 { b'0' + digit } else { b'a' + digit - 10 };
+        for (cell, digit) in text.iter_mut().zip(digits) {
+            *cell = if digit < 10 { b'0' + digit } else { b'a' + digit - 10 };
         }
         StreamId(text)
     }

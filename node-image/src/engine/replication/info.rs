@@ -45,7 +45,7 @@ pub(crate) fn append_replicas<'a>(
     replicas: impl Iterator<Item = &'a feed::Replica>,
     out: &mut String,
 ) {
-    for (place, replica) in replicas.enumerate() {
+    for (index, replica) in replicas.enumerate() {
         let ip = feed::ip(core, replica.client);
         let state = match replica.stage {
             Stage::Online => "online",
@@ -55,7 +55,7 @@ pub(crate) fn append_replicas<'a>(
         let lag = (core.now_ms - replica.acked_ms) / 1000;
         let _ = write!(
             out,
-            "slave{place}:ip={ip},port={},state={state},offset={},lag={lag}\r\n",
+            "slave{index}:ip={ip},port={},state={state},offset={},lag={lag}\r\n",
             replica.port, replica.acked
         );
     }

@@ -255,11 +255,11 @@ mod tests {
         writer.take()
     }
 
-    fn receive(bytes: &[u8], piece: usize) -> Result<Option<(usize, usize, Vec<u8>)>, String> {
+    fn receive(bytes: &[u8], chunk: usize) -> Result<Option<(usize, usize, Vec<u8>)>, String> {
         let mut receive = Receive::new(&empty(), Arc::default());
-        for (count, bytes_now) in bytes.chunks(piece).enumerate() {
+        for (count, bytes_now) in bytes.chunks(chunk).enumerate() {
             if let Some(behind) = receive.take(bytes_now, 0)? {
-                let rest = bytes.get((count + 1) * piece..).unwrap_or_default();
+                let rest = bytes.get((count + 1) * chunk..).unwrap_or_default();
                 let behind = [&behind[..], rest].concat();
                 let (store, _, db, _) = receive.into_data();
                 return Ok(Some((store.len(0), db, behind)));
@@ -277,9 +277,9 @@ mod tests {
         let header = format!("\n${}\r\n", snapshot.len());
         let by_length = [header.as_bytes(), &snapshot, b"PING"].concat();
         for bytes in [by_mark, by_length] {
-            for piece in [1, 3, 41, 1000, bytes.len()] {
+            for chunk in [1, 3, 41, 1000, bytes.len()] {
                 let expected = Some((100, 3, b"PING".to_vec()));
-                assert_eq!(receive(&bytes, piece), Ok(expected), "pieces of {piece}");
+                assert_eq!(receive(&bytes, chunk), Ok(expected), "pieces of {chunk}");
             }
         }
     }

@@ -37,13 +37,13 @@ const SUBSTANTIAL_BYTES: u64 = 1 << 20;
 const HOPELESS_TIMES: usize = 4;
 
 /// Approximate chunk size of a shared buffer.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// A large buffer in chunks that several replicas share. It is never copied as a whole, and growing
 /// it never moves hundreds of megabytes.
 #[derive(Debug, Default)]
 struct SharedBuffer {
-    pieces: Vec<Arc<Vec<u8>>>,
+    chunks: Vec<Arc<Vec<u8>>>,
     last: Vec<u8>,
     bytes: usize,
 }
@@ -54,17 +54,17 @@ impl SharedBuffer {
         let before = self.last.len();
         write(&mut self.last);
         self.bytes += self.last.len() - before;
-        if self.last.len() >= PIECE_BYTES {
-            self.pieces.push(Arc::new(std::mem::take(&mut self.last)));
+        if self.last.len() >= CHUNK_BYTES {
+            self.chunks.push(Arc::new(std::mem::take(&mut self.last)));
         }
     }
 
     /// Returns all chunks, for sending to several replicas.
     fn share(&mut self) -> Vec<Arc<Vec<u8>>> {
         if !self.last.is_empty() {
-            self.pieces.push(Arc::new(std::mem::take(&mut self.last)));
+            self.chunks.push(Arc::new(std::mem::take(&mut self.last)));
         }
-        self.pieces.clone()
+        self.chunks.clone()
     }
 }
 
@@ -410,7 +410,7 @@ pub fn on_snapshot_ended(core: &mut Core, run: u64, result: Result<u64, String>)
     };
     for client in clients {
         push(core, client, head.clone());
-        rest.iter().for_each(|piece| push_shared(core, client, Arc::clone(piece)));
+        rest.iter().for_each(|chunk| push_shared(core, client, Arc::clone(chunk)));
         let now_ms = core.now_ms;
         let Some(replica) = core.replication.feed.get_mut(client) else { continue };
         replica.stage = Stage::Loading(run);

@@ -145,12 +145,12 @@ pub fn unblock(core: &mut Core, client: ClientId, error: Option<&CommandError>) 
     let waiting = waits.remove(at);
     match error {
         Some(error) => core.answer(waiting.token, |reply| reply.error(error.as_str())),
-        None => tell(core, &waiting, &waiting.wanted.reached(core, waiting.offset)),
+        None => reply_to(core, &waiting, &waiting.wanted.reached(core, waiting.offset)),
     }
     true
 }
 
-fn tell(core: &mut Core, waiting: &Waiting, reached: &Reached) {
+fn reply_to(core: &mut Core, waiting: &Waiting, reached: &Reached) {
     core.answer(waiting.token, |reply| reached.write(reply));
     if reached.speaks_of_writes() {
         write_lease::speaks_of_writes(core, waiting.client);
@@ -213,7 +213,7 @@ fn settle(core: &mut Core, is_over: impl Fn(&Waiting) -> bool) {
     for waiting in std::mem::take(&mut core.replication.waits.waiting) {
         let reached = waiting.wanted.reached(core, waiting.offset);
         if reached.is_enough || is_over(&waiting) {
-            tell(core, &waiting, &reached);
+            reply_to(core, &waiting, &reached);
         } else {
             core.replication.waits.waiting.push(waiting);
         }

@@ -50,7 +50,7 @@ impl Recent {
     pub fn keep(&mut self, script: Rc<Script>, program: Rc<Program>) {
         let new = Ready { script, program, body: None };
         match self.ready.get_mut(self.oldest) {
-            Some(place) => *place = new,
+            Some(cell) => *cell = new,
             None => self.ready.push(new),
         }
         self.oldest = (self.oldest + 1) % READY_MAX;

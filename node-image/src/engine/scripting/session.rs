@@ -33,7 +33,7 @@ use crate::net::transport::Socket;
 const REPLY_BYTES: usize = 128;
 
 /// Maximum size of a debugger command.
-const ORDER_BYTES_MAX: usize = 64 << 10;
+const COMMAND_BYTES_MAX: usize = 64 << 10;
 
 /// What a script may take. Lua and the reply that it converts share the memory that is left.
 fn bytes_max(ctx: &Ctx<'_>) -> usize {
@@ -119,13 +119,13 @@ pub fn run(
     let (id, slot) = (ctx.client, ctx.core.current_slot);
     let db = ctx.core.clients.get(id).map(|client| client.db);
     let mut session = Session { ctx, rules, resp3: false, began, debugger, heard: Vec::new() };
-    let (function, look_at) = (&program.function, began + LOOK_EVERY);
+    let (function, check_at) = (&program.function, began + LOOK_EVERY);
     let configured = session.ctx.core.config.size(Name::HoldfastLuaMemoryLimit);
     let allowed = bytes_max(session.ctx).saturating_add(program.engine.lua().used_memory());
     if allowed < configured {
         program.engine.limit_memory(allowed);
     }
-    let ended = program.engine.invoke(&mut session, function, arguments(keys, argv), look_at);
+    let ended = program.engine.invoke(&mut session, function, arguments(keys, argv), check_at);
     if allowed < configured {
         program.engine.limit_memory(configured);
     }
@@ -173,24 +173,24 @@ fn conclude(
     match ended {
         Ok(Ended::Well(value)) => answer(ctx, program, value, resp3),
         Ok(Ended::Failed(error)) => fail(ctx, &program.name, &error),
-        Ok(Ended::Killed(place)) => {
+        Ok(Ended::Killed(location)) => {
             // Functions get the same text, including the dots.
             let text = if program.is_function {
                 "ERR Script killed by user with FUNCTION KILL..."
             } else {
                 "ERR Script killed by user with SCRIPT KILL..."
             };
-            Err(CommandError::text(with_place(text, &program.name, place.as_ref())))
+            Err(CommandError::text(with_location(text, &program.name, location.as_ref())))
         }
         // As with any script error, the writes made so far remain.
-        Ok(Ended::Exhausted(place)) => {
+        Ok(Ended::Exhausted(location)) => {
             let text = "ERR Script has run more instructions than holdfast-script-instructions-max \
                         allows.";
-            Err(CommandError::text(with_place(text, &program.name, place.as_ref())))
+            Err(CommandError::text(with_location(text, &program.name, location.as_ref())))
         }
         Err(error) => {
             let text = format!("ERR {}", api::error_text(&error));
-            Err(CommandError::text(with_place(&text, &program.name, None)))
+            Err(CommandError::text(with_location(&text, &program.name, None)))
         }
     }
 }
@@ -299,37 +299,36 @@ impl Session<'_, '_> {
 impl Host for Session<'_, '_> {
     fn converse(&mut self, answer: &[u8]) -> Option<Vec<Vec<u8>>> {
         self.send(answer)?;
-        let (limits, mut piece) = (Limits::authenticated(ORDER_BYTES_MAX), [0; 4096]);
-        while self.heard.len() <= ORDER_BYTES_MAX && !self.tick() {
+        let (limits, mut chunk) = (Limits::authenticated(COMMAND_BYTES_MAX), [0; 4096]);
+        while self.heard.len() <= COMMAND_BYTES_MAX && !self.tick() {
             let mut parser = Parser::new();
-            let (words, end) = match parser.next(&self.heard, 0, &limits).ok()? {
-                Step::Inline { words, end } => (words, end),
+            let (args, end) = match parser.next(&self.heard, 0, &limits).ok()? {
+                Step::Inline { words: args, end } => (args, end),
                 Step::Request { end } => {
-                    let words =
-                        parser.args().iter().filter_map(|word| self.heard.get(word.clone()));
-                    (words.map(<[u8]>::to_vec).collect(), end)
+                    let args = parser.args().iter().filter_map(|arg| self.heard.get(arg.clone()));
+                    (args.map(<[u8]>::to_vec).collect(), end)
                 }
                 Step::Incomplete => {
-                    let count = self.transfer(|socket| socket.read(&mut piece))?;
-                    self.heard.extend_from_slice(piece.get(..count)?);
+                    let count = self.transfer(|socket| socket.read(&mut chunk))?;
+                    self.heard.extend_from_slice(chunk.get(..count)?);
                     continue;
                 }
             };
             self.heard.drain(..end);
-            return Some(words);
+            return Some(args);
         }
         None
     }
 
-    fn command(&mut self, words: &[&[u8]]) -> Result<ReplyBuf, CommandError> {
+    fn command(&mut self, args: &[&[u8]]) -> Result<ReplyBuf, CommandError> {
         let protocol = if self.resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
         let mut reply =
             ReplyBuf::from_bytes(Vec::with_capacity(REPLY_BYTES), protocol).within(bound(self.ctx));
         let core = &mut *self.ctx.core;
-        let called = from_script::call(core, &mut self.rules, words, &mut reply);
+        let called = from_script::call(core, &mut self.rules, args, &mut reply);
         if let Some(debugger) = &self.debugger {
             let shown = called.as_ref().map(|()| reply.as_bytes());
-            debugger.note_command(words, shown.map_err(CommandError::as_str));
+            debugger.note_command(args, shown.map_err(CommandError::as_str));
         }
         let error = match called {
             Ok(()) if reply.is_over() => REPLY_TOO_LARGE,
@@ -348,16 +347,16 @@ impl Host for Session<'_, '_> {
         counts.then_some(max.unsigned_abs())
     }
 
-    fn may_run(&mut self, words: &[&[u8]]) -> Result<bool, CommandError> {
+    fn may_run(&mut self, args: &[&[u8]]) -> Result<bool, CommandError> {
         let command = self
             .ctx
             .core
             .commands
-            .find_request(words)
+            .find_request(args)
             .ok_or(CommandError::new("ERR Invalid command passed to server.acl_check_cmd()"))?;
         let client = self.ctx.core.clients.get(self.rules.client);
         Ok(client.is_none_or(|client| {
-            client.user.is_unrestricted() || client.user.check_in(client.db, command, words).is_ok()
+            client.user.is_unrestricted() || client.user.check_in(client.db, command, args).is_ok()
         }))
     }
 
@@ -423,17 +422,17 @@ impl Host for Session<'_, '_> {
 /// The error reply of a script: the error's own text, and where it was raised.
 fn fail(ctx: &mut Ctx<'_>, name: &str, error: &Value) -> Result<Outcome, CommandError> {
     let text = api::value_text(error);
-    let (place, counted) = match error {
+    let (location, counted) = match error {
         Value::Table(table) => {
             let source = table.raw_get::<Option<String>>("source").ok().flatten();
             let line = table.raw_get::<Option<usize>>("line").ok().flatten();
-            let place = source.zip(line).map(|(source, line)| Place { source, line });
+            let location = source.zip(line).map(|(source, line)| Place { source, line });
             let counted = table.raw_get::<bool>("ignore_error_stats_update").unwrap_or(false);
-            (place, counted)
+            (location, counted)
         }
         _ => (None, false),
     };
-    let text = with_place(&text, name, place.as_ref());
+    let text = with_location(&text, name, location.as_ref());
     if !counted {
         return Err(CommandError::text(text));
     }
@@ -443,8 +442,8 @@ fn fail(ctx: &mut Ctx<'_>, name: &str, error: &Value) -> Result<Outcome, Command
     Ok(Outcome::Done)
 }
 
-fn with_place(text: &str, name: &str, place: Option<&Place>) -> String {
-    match place {
+fn with_location(text: &str, name: &str, location: Option<&Place>) -> String {
+    match location {
         Some(Place { source, line }) => format!("{text} script: {name}, on {source}:{line}."),
         None => format!("{text} script: {name}"),
     }

@@ -73,28 +73,29 @@ pub struct Totals {
 /// Recent samples of the totals, from which INFO's instantaneous rates are computed.
 #[derive(Debug, Default)]
 pub struct Rates {
-    looks: VecDeque<(i64, Totals)>,
+    samples: VecDeque<(i64, Totals)>,
 }
 
 /// Number of samples kept.
-const LOOKS_MAX: usize = 16;
+const SAMPLES_MAX: usize = 16;
 
 impl Rates {
     /// Samples the totals. Called a few times a second.
     pub fn look(&mut self, now_ms: i64, totals: Totals) {
-        if self.looks.len() == LOOKS_MAX {
-            self.looks.pop_front();
+        if self.samples.len() == SAMPLES_MAX {
+            self.samples.pop_front();
         }
         // CONFIG RESETSTAT has reset the counters.
-        if self.looks.back().is_some_and(|(_, last)| last.commands > totals.commands) {
-            self.looks.clear();
+        if self.samples.back().is_some_and(|(_, last)| last.commands > totals.commands) {
+            self.samples.clear();
         }
-        self.looks.push_back((now_ms, totals));
+        self.samples.push_back((now_ms, totals));
     }
 
     /// Returns the mean rates per second over the kept samples.
     pub fn per_second(&self) -> Totals {
-        let (Some((from_ms, first)), Some((to_ms, last))) = (self.looks.front(), self.looks.back())
+        let (Some((from_ms, first)), Some((to_ms, last))) =
+            (self.samples.front(), self.samples.back())
         else {
             return Totals::default();
         };
@@ -175,9 +176,9 @@ impl CommandStats {
     /// Returns the memory used by the statistics, in bytes.
     pub fn bytes(&self) -> usize {
         let histograms = self.commands.iter().flatten().filter_map(|(_, c)| c.histogram.as_ref());
-        let place = size_of::<Option<(&'static Command, CommandCount)>>();
+        let entry_bytes = size_of::<Option<(&'static Command, CommandCount)>>();
         histograms.map(|histogram| histogram.bytes()).sum::<usize>()
-            + self.commands.capacity() * place
+            + self.commands.capacity() * entry_bytes
             + self.errors.len() * 64
     }
 
@@ -192,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rate_is_what_the_last_looks_saw_in_a_second() {
+    fn a_rate_is_what_the_last_samples_saw_in_a_second() {
         let mut rates = Rates::default();
         assert_eq!(rates.per_second(), Totals::default());
         let totals = |commands, input_bytes, output_bytes| Totals {
@@ -202,8 +203,8 @@ mod tests {
             repl_input_bytes: input_bytes / 2,
             repl_output_bytes: 0,
         };
-        for look in 0..40 {
-            rates.look(look as i64 * 100, totals(look * 50, look * 1000, look));
+        for sample in 0..40 {
+            rates.look(sample as i64 * 100, totals(sample * 50, sample * 1000, sample));
         }
         assert_eq!(rates.per_second(), totals(500, 10_000, 10));
         rates.look(4_000, Totals::default());

@@ -177,14 +177,14 @@ impl Stopwatch {
         {
             tracing::debug!(
                 "An event loop iteration took {micros} microseconds{}",
-                in_words(&parts)
+                describe_parts(&parts)
             );
         }
     }
 }
 
 /// `, including <n> of CPU time: <part> <n> ...`, in microseconds.
-fn in_words(parts: &[(&'static str, Duration)]) -> String {
+fn describe_parts(parts: &[(&'static str, Duration)]) -> String {
     let between = |from: Option<&(&str, Duration)>, to: Option<&(&str, Duration)>| {
         to.zip(from).map_or(0, |(to, from)| to.1.saturating_sub(from.1).as_micros())
     };
@@ -204,20 +204,20 @@ pub fn redacted<'a>(command: &Command, args: &[&'a [u8]]) -> Vec<&'a [u8]> {
             *arg = b"(redacted)";
         }
     };
-    let places = |word: &'static [u8]| {
-        let is_word = move |arg: &&[u8]| arg.eq_ignore_ascii_case(word);
-        args.iter().enumerate().filter(move |(_, arg)| is_word(arg)).map(|(at, _)| at)
+    let indexes = |token: &'static [u8]| {
+        let is_keyword = move |arg: &&[u8]| arg.eq_ignore_ascii_case(token);
+        args.iter().enumerate().filter(move |(_, arg)| is_keyword(arg)).map(|(at, _)| at)
     };
     match (command.container, command.name) {
         ("", "auth") => (1..args.len()).for_each(hide),
         ("acl", "setuser" | "deluser" | "getuser") => (2..args.len()).for_each(hide),
-        ("", "hello") => places(b"auth").for_each(|at| {
+        ("", "hello") => indexes(b"auth").for_each(|at| {
             hide(at + 1);
             hide(at + 2);
         }),
         ("", "migrate") => {
-            places(b"auth").for_each(|at| hide(at + 1));
-            places(b"auth2").for_each(|at| {
+            indexes(b"auth").for_each(|at| hide(at + 1));
+            indexes(b"auth2").for_each(|at| {
                 hide(at + 1);
                 hide(at + 2);
             });

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use mlua::{Lua, MultiValue, Table, Value};
 
-use super::{bytes, json_read, located, look_now_and_then, number};
+use super::{bytes, check_limits_periodically, json_read, located, number};
 
 /// How deep values may be nested, whatever the options say: the reader and the writer recurse.
 const DEPTH_MAX: i64 = 1000;
@@ -142,35 +142,38 @@ fn integer(
     options: &Shared,
     name: &'static str,
     max: i64,
-    place: fn(&mut Options) -> &mut i64,
+    field: fn(&mut Options) -> &mut i64,
 ) -> mlua::Result<()> {
     let options = Rc::clone(options);
     table.set(
         name,
         lua.create_function(move |lua, args: MultiValue| {
             let mut options = options.borrow_mut();
-            let place = place(&mut options);
+            let field = field(&mut options);
             if given(&args, 1) {
-                *place = whole_between(lua, &args, 1, name, (1, max))?;
+                *field = whole_between(lua, &args, 1, name, (1, max))?;
             }
-            Ok(*place)
+            Ok(*field)
         })?,
     )
 }
 
-fn is_word(text: &mlua::LuaString, word: &str) -> bool {
-    *text.as_bytes() == *word.as_bytes()
+fn is_keyword(text: &mlua::LuaString, keyword: &str) -> bool {
+    *text.as_bytes() == *keyword.as_bytes()
 }
 
 fn switch(lua: &Lua, args: &MultiValue, at: usize, name: &str) -> mlua::Result<bool> {
     match args.get(at - 1) {
         Some(Value::Boolean(value)) => Ok(*value),
-        Some(Value::String(word)) if is_word(word, "on") => Ok(true),
-        Some(Value::String(word)) if is_word(word, "off") => Ok(false),
+        Some(Value::String(keyword)) if is_keyword(keyword, "on") => Ok(true),
+        Some(Value::String(keyword)) if is_keyword(keyword, "off") => Ok(false),
         _ => {
-            let word = bytes(lua, args, at, name)?;
-            let word = String::from_utf8_lossy(&word).into_owned();
-            Err(located(lua, &format!("bad argument #{at} to '{name}' (invalid option '{word}')")))
+            let keyword = bytes(lua, args, at, name)?;
+            let keyword = String::from_utf8_lossy(&keyword).into_owned();
+            Err(located(
+                lua,
+                &format!("bad argument #{at} to '{name}' (invalid option '{keyword}')"),
+            ))
         }
     }
 }
@@ -180,18 +183,18 @@ fn flag(
     table: &Table,
     options: &Shared,
     name: &'static str,
-    place: fn(&mut Options) -> &mut bool,
+    field: fn(&mut Options) -> &mut bool,
 ) -> mlua::Result<()> {
     let options = Rc::clone(options);
     table.set(
         name,
         lua.create_function(move |lua, args: MultiValue| {
             let mut options = options.borrow_mut();
-            let place = place(&mut options);
+            let field = field(&mut options);
             if given(&args, 1) {
-                *place = switch(lua, &args, 1, name)?;
+                *field = switch(lua, &args, 1, name)?;
             }
-            Ok(*place)
+            Ok(*field)
         })?,
     )
 }
@@ -203,7 +206,7 @@ fn encode_invalid_numbers(
 ) -> mlua::Result<Value> {
     if given(args, 1) {
         options.encode_invalid = match args.front() {
-            Some(Value::String(word)) if is_word(word, "null") => Invalid::Null,
+            Some(Value::String(keyword)) if is_keyword(keyword, "null") => Invalid::Null,
             _ if switch(lua, args, 1, "encode_invalid_numbers")? => Invalid::Written,
             _ => Invalid::Refused,
         };
@@ -242,7 +245,7 @@ struct Writer<'a> {
 
 impl Writer<'_> {
     fn value(&mut self, value: &Value, depth: i64) -> mlua::Result<()> {
-        look_now_and_then(self.lua, &mut self.count, self.out.len())?;
+        check_limits_periodically(self.lua, &mut self.count, self.out.len())?;
         match value {
             Value::Nil => self.out.extend_from_slice(b"null"),
             Value::LightUserData(pointer) if pointer.0.is_null() => {

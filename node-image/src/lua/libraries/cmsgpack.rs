@@ -5,7 +5,7 @@
 
 use mlua::{Lua, MultiValue, Table, Value};
 
-use super::{located, look_now_and_then, msgpack_read};
+use super::{check_limits_periodically, located, msgpack_read};
 
 /// Tables nested deeper than this are written as nil.
 const DEPTH_MAX: usize = 16;
@@ -43,7 +43,7 @@ struct Writer<'a> {
 
 impl Writer<'_> {
     fn value(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
-        look_now_and_then(self.lua, &mut self.count, self.out.len())?;
+        check_limits_periodically(self.lua, &mut self.count, self.out.len())?;
         match value {
             Value::Boolean(value) => self.out.push(if *value { 0xc3 } else { 0xc2 }),
             Value::Integer(number) => write_integer(&mut self.out, *number),

@@ -72,8 +72,8 @@ impl Reader<'_> {
             Kind::End => "T_END",
             Kind::Error(text) => text,
         };
-        let place = found.at + 1;
-        located(self.lua, &format!("Expected {wanted} but found {kind} at character {place}"))
+        let index = found.at + 1;
+        located(self.lua, &format!("Expected {wanted} but found {kind} at character {index}"))
     }
 
     fn rest(&self) -> &[u8] {
@@ -249,8 +249,8 @@ fn is_lenient(text: &[u8]) -> bool {
         [b'+', ..] => true,
         [b'0', b'x' | b'X' | b'0'..=b'9', ..] => true,
         [a, b, c, ..] => {
-            let word = [a, b, c].map(u8::to_ascii_lowercase);
-            word == *b"inf" || word == *b"nan"
+            let keyword = [a, b, c].map(u8::to_ascii_lowercase);
+            keyword == *b"inf" || keyword == *b"nan"
         }
         _ => false,
     }
@@ -262,14 +262,15 @@ fn leading_number(text: &[u8]) -> Option<(f64, usize)> {
     let start = usize::from(negative || text.first() == Some(&b'+'));
     let rest = text.get(start..)?;
     let sign = if negative { -1.0 } else { 1.0 };
-    let word = |name: &[u8]| rest.get(..name.len()).is_some_and(|w| w.eq_ignore_ascii_case(name));
-    if word(b"infinity") || word(b"inf") {
-        return Some((sign * f64::INFINITY, start + if word(b"infinity") { 8 } else { 3 }));
+    let keyword =
+        |name: &[u8]| rest.get(..name.len()).is_some_and(|w| w.eq_ignore_ascii_case(name));
+    if keyword(b"infinity") || keyword(b"inf") {
+        return Some((sign * f64::INFINITY, start + if keyword(b"infinity") { 8 } else { 3 }));
     }
-    if word(b"nan") {
+    if keyword(b"nan") {
         return Some((f64::NAN.copysign(sign), start + 3));
     }
-    if word(b"0x") {
+    if keyword(b"0x") {
         let digits = rest.get(2..)?.iter().take_while(|byte| byte.is_ascii_hexdigit()).count();
         if digits > 0 {
             let mut number = 0.0;

@@ -17,7 +17,7 @@ const DEPTH_MAX: usize = 200;
 const CAPTURES_MAX: usize = 32;
 
 /// Steps between two clock checks.
-const STEPS_PER_LOOK: u32 = 20_000;
+const STEPS_PER_CHECK: u32 = 20_000;
 
 /// Why matching stopped without a result.
 pub enum Stop<E> {
@@ -45,7 +45,7 @@ enum Extent {
     /// Not closed yet.
     Open,
     /// `()`: a position capture.
-    Place,
+    Position,
     /// A length in bytes.
     Bytes(usize),
 }
@@ -54,7 +54,7 @@ enum Extent {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Capture {
     /// A position, starting at 1.
-    Place(usize),
+    Position(usize),
     /// A part of the text.
     Part(std::ops::Range<usize>),
 }
@@ -97,7 +97,7 @@ impl<'a, C: Clock> Matcher<'a, C> {
     /// Capture `at` of the last match, from 0.
     pub fn capture(&self, at: usize) -> Result<Capture, Stop<C::Error>> {
         match self.captures.get(at) {
-            Some((start, Extent::Place)) => Ok(Capture::Place(start + 1)),
+            Some((start, Extent::Position)) => Ok(Capture::Position(start + 1)),
             Some((start, Extent::Bytes(len))) => Ok(Capture::Part(*start..start + len)),
             Some((_, Extent::Open)) => wrong("unfinished capture"),
             None => wrong("invalid capture index"),
@@ -111,7 +111,7 @@ impl<'a, C: Clock> Matcher<'a, C> {
 
     fn step(&mut self) -> Result<(), Stop<C::Error>> {
         self.steps += 1;
-        if self.steps >= STEPS_PER_LOOK {
+        if self.steps >= STEPS_PER_CHECK {
             self.steps = 0;
             self.clock.tick().map_err(Stop::Ended)?;
         }
@@ -138,7 +138,7 @@ impl<'a, C: Clock> Matcher<'a, C> {
             self.step()?;
             let Some(head) = self.head(p) else { return Ok(Some(s)) };
             match (head, self.head(p + 1)) {
-                (b'(', Some(b')')) => return self.open(s, p + 2, Extent::Place),
+                (b'(', Some(b')')) => return self.open(s, p + 2, Extent::Position),
                 (b'(', _) => return self.open(s, p + 1, Extent::Open),
                 (b')', _) => return self.close(s, p + 1),
                 (b'$', None) => return Ok((s == self.text.len()).then_some(s)),
@@ -279,7 +279,7 @@ impl<'a, C: Clock> Matcher<'a, C> {
         let at = usize::from(digit).wrapping_sub(usize::from(b'1'));
         let part = match self.captures.get(at) {
             Some((start, Extent::Bytes(len))) => self.text.get(*start..start + len),
-            Some((_, Extent::Place)) => None,
+            Some((_, Extent::Position)) => None,
             _ => return wrong("invalid capture index"),
         };
         let rest = self.text.get(s..).unwrap_or_default();

@@ -153,8 +153,8 @@ fn pack(lua: &Lua, mut args: MultiValue) -> mlua::Result<mlua::LuaString> {
                 let value = number(lua, &args, at, "pack")?;
                 let bits = if value < 0.0 { (value as i64).cast_unsigned() } else { value as u64 };
                 let mut wide = [0; INTEGER_BYTES_MAX];
-                for (place, byte) in wide.iter_mut().zip(bits.to_le_bytes()) {
-                    *place = byte;
+                for (cell, byte) in wide.iter_mut().zip(bits.to_le_bytes()) {
+                    *cell = byte;
                 }
                 put(&mut out, wide.get(..item.size).unwrap_or_default(), format.little);
             }

@@ -42,7 +42,7 @@ fn json_goes_there_and_back() {
 }
 
 #[test]
-fn json_that_is_none_is_refused_with_its_place() {
+fn json_that_is_none_is_refused_with_its_position() {
     let wrong = "t:1: Expected comma or array end but found T_END at character 5";
     assert_eq!(eval("local x = cjson.decode('[1,2') return x"), wrong);
     let deep = "local x = cjson.decode(string.rep('[', 1001)) return x";

@@ -50,7 +50,7 @@ fn text(lua: &Lua, args: &MultiValue, at: usize, name: &str) -> mlua::Result<Lua
 
 fn value_of(lua: &Lua, text: &[u8], capture: Capture) -> mlua::Result<Value> {
     Ok(match capture {
-        Capture::Place(at) => Value::Integer(at as i64),
+        Capture::Position(at) => Value::Integer(at as i64),
         Capture::Part(part) => {
             Value::String(lua.create_string(text.get(part).unwrap_or_default())?)
         }
@@ -83,7 +83,7 @@ fn search(lua: &Lua, args: &MultiValue, name: &str) -> mlua::Result<MultiValue> 
         let found = find_plain(subject.get(from..).unwrap_or_default(), &pattern);
         let ends = |at: usize| [from + at + 1, from + at + pattern.len()];
         return Ok(match found {
-            Some(at) => ends(at).into_iter().map(|place| Value::Integer(place as i64)).collect(),
+            Some(at) => ends(at).into_iter().map(|index| Value::Integer(index as i64)).collect(),
             None => MultiValue::from_iter([Value::Nil]),
         });
     }
@@ -265,7 +265,7 @@ fn fill_in(
             }
         };
         match capture {
-            Capture::Place(at) => out.extend_from_slice(at.to_string().as_bytes()),
+            Capture::Position(at) => out.extend_from_slice(at.to_string().as_bytes()),
             Capture::Part(part) => out.extend_from_slice(subject.get(part).unwrap_or_default()),
         }
     }

@@ -28,7 +28,7 @@ const HALF_WITHIN_MS: i64 = 400;
 /// and again after each such interval.
 pub(crate) const WAIT_MS: i64 = 10;
 /// A target that has acknowledged nothing for this long no longer blocks writers.
-const PATIENCE_MS: i64 = 100;
+const TIMEOUT_MS: i64 = 100;
 
 /// The bytes in flight, shared by the command thread and the job's thread.
 #[derive(Debug, Default)]
@@ -132,7 +132,7 @@ impl Flow {
     pub(crate) fn holds_writers(&self, now_ms: i64) -> bool {
         let silent_ms = (now_ms - self.taken_ms.load(Relaxed)).max(0);
         let bytes_max = self.changes_max(now_ms) * (1 + silent_ms / WAIT_MS) as usize;
-        silent_ms < PATIENCE_MS && !self.has_room(|| self.own_changes(), bytes_max)
+        silent_ms < TIMEOUT_MS && !self.has_room(|| self.own_changes(), bytes_max)
     }
 
     /// True if the target asks for throttling and no writer is about to wait for the stream.
@@ -144,7 +144,7 @@ impl Flow {
 
     pub(crate) fn is_full(&self, now_ms: i64) -> bool {
         let queued = || self.key_bytes().saturating_sub(self.streaming.load(Relaxed));
-        now_ms - self.taken_ms.load(Relaxed) < PATIENCE_MS
+        now_ms - self.taken_ms.load(Relaxed) < TIMEOUT_MS
             && !self.has_room(queued, self.bound(OLD_BYTES_MAX))
     }
 
@@ -182,23 +182,23 @@ mod tests {
     /// Writers to the migrating slots must not stall while a large value is sent.
     #[test]
     fn writers_go_on_at_half_the_pace_of_a_large_value_and_the_debt_is_paid_behind_it() {
-        const PIECE: usize = 32 << 10;
+        const CHUNK: usize = 32 << 10;
         let flow = Flow::default();
         flow.add(1 << 30, WRITE_BYTES_MAX);
         flow.streams(1 << 30);
         let step = |changes| {
-            flow.lend(PIECE, changes);
+            flow.lend(CHUNK, changes);
             flow.taken(0, changes, 1000);
             assert!(!flow.holds_writers(1000) && !flow.is_full(1000));
-            flow.add(0, PIECE / 2);
+            flow.add(0, CHUNK / 2);
             assert!(flow.holds_writers(1000));
         };
         (0..1000).for_each(|_| step(0));
-        assert_eq!(flow.changes(), WRITE_BYTES_MAX + 500 * PIECE);
-        (0..1000).for_each(|_| step(PIECE));
+        assert_eq!(flow.changes(), WRITE_BYTES_MAX + 500 * CHUNK);
+        (0..1000).for_each(|_| step(CHUNK));
         assert_eq!(flow.changes(), WRITE_BYTES_MAX);
         flow.add(0, 1 << 30);
-        (0..(4 << 30) / PIECE).for_each(|_| flow.lend(PIECE, 0));
+        (0..(4 << 30) / CHUNK).for_each(|_| flow.lend(CHUNK, 0));
         assert!(flow.borrowed.load(Relaxed) <= 128 << 20, "behind a value of 4 GB");
     }
 
@@ -210,7 +210,7 @@ mod tests {
         assert!(!flow.holds_writers(1000), "a large value");
         flow.add(0, WRITE_BYTES_MAX);
         assert!(flow.holds_writers(1000));
-        assert!(!flow.holds_writers(1000 + PATIENCE_MS), "the target takes nothing");
+        assert!(!flow.holds_writers(1000 + TIMEOUT_MS), "the target takes nothing");
         assert!(flow.taken(1 << 30, WRITE_BYTES_MAX / 2, 1010), "the core has waited for it");
         assert!(!flow.holds_writers(1010));
         flow.only_changes(1010);

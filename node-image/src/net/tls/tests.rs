@@ -13,11 +13,11 @@ use crate::net::transport::Socket;
 use crate::server::busy_script;
 
 /// A directory with a CA and a certificate for `name`.
-struct Place {
+struct TlsFiles {
     folder: tempfile::TempDir,
 }
 
-impl Place {
+impl TlsFiles {
     fn new(name: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let mut params = CertificateParams::default();
@@ -30,7 +30,7 @@ impl Place {
         std::fs::write(folder.path().join("ca"), issuer.pem()).unwrap();
         std::fs::write(folder.path().join("cert"), certificate.pem()).unwrap();
         std::fs::write(folder.path().join("key"), key.serialize_pem()).unwrap();
-        Place { folder }
+        TlsFiles { folder }
     }
 
     fn contexts(&self, more: &[(&str, &str)]) -> Result<Contexts, TlsError> {
@@ -86,50 +86,50 @@ fn meet(
 
 #[test]
 fn a_node_under_another_name_than_it_announced_is_refused() {
-    let place = Place::new("*.cache-nodes.default.svc");
-    let ours = place.contexts(&[]).unwrap();
+    let files = TlsFiles::new("*.cache-nodes.default.svc");
+    let ours = files.contexts(&[]).unwrap();
     shake_hands(&ours, &ours, "cache-0-0.cache-nodes.default.svc").unwrap();
     assert!(shake_hands(&ours, &ours, "cache-0-0.other.default.svc").is_err());
 }
 
 #[test]
 fn an_address_has_no_name_to_compare() {
-    let ours = Place::new("cache-0-0.cache-nodes").contexts(&[]).unwrap();
+    let ours = TlsFiles::new("cache-0-0.cache-nodes").contexts(&[]).unwrap();
     shake_hands(&ours, &ours, "10.1.2.3").unwrap();
 }
 
 #[test]
 fn without_the_check_of_names_the_authority_alone_decides() {
-    let place = Place::new("a.b");
-    let ours = place.contexts(&[("tls-peer-name-check", "no")]).unwrap();
+    let files = TlsFiles::new("a.b");
+    let ours = files.contexts(&[("tls-peer-name-check", "no")]).unwrap();
     shake_hands(&ours, &ours, "c.d").unwrap();
-    let foreign = Place::new("c.d").contexts(&[]).unwrap();
+    let foreign = TlsFiles::new("c.d").contexts(&[]).unwrap();
     assert!(shake_hands(&ours, &foreign, "c.d").is_err());
 }
 
 #[test]
 fn the_bus_wants_a_certificate_although_clients_need_none() {
-    let place = Place::new("a.b");
-    let ours = place.contexts(&[("tls-auth-clients", "no")]).unwrap();
-    let stranger = Place::new("a.b");
-    std::fs::copy(place.folder.path().join("ca"), stranger.folder.path().join("ca")).unwrap();
-    let stranger = stranger.contexts(&[]).unwrap();
+    let files = TlsFiles::new("a.b");
+    let ours = files.contexts(&[("tls-auth-clients", "no")]).unwrap();
+    let foreign = TlsFiles::new("a.b");
+    std::fs::copy(files.folder.path().join("ca"), foreign.folder.path().join("ca")).unwrap();
+    let foreign = foreign.contexts(&[]).unwrap();
     // The peer trusts our CA, but presents a certificate from another one.
-    assert!(shake_hands(&stranger, &ours, "a.b").is_err());
+    assert!(shake_hands(&foreign, &ours, "a.b").is_err());
 }
 
 #[test]
 fn protocols_that_are_not_spoken_are_not_agreed_on() {
-    let place = Place::new("a.b");
-    let new = place.contexts(&[("tls-protocols", "TLSv1.3")]).unwrap();
-    let old = place.contexts(&[("tls-protocols", "TLSv1.2")]).unwrap();
+    let files = TlsFiles::new("a.b");
+    let new = files.contexts(&[("tls-protocols", "TLSv1.3")]).unwrap();
+    let old = files.contexts(&[("tls-protocols", "TLSv1.2")]).unwrap();
     shake_hands(&old, &old, "a.b").unwrap();
     assert!(shake_hands(&new, &old, "a.b").is_err());
 }
 
 #[test]
 fn whose_order_of_suites_counts_is_as_the_directive_says() {
-    let place = Place::new("a.b");
+    let files = TlsFiles::new("a.b");
     let mut provider = rustls::crypto::ring::default_provider();
     let first_of_node = provider.cipher_suites.first().unwrap().suite();
     // Those of one protocol only, or its version would decide.
@@ -138,7 +138,7 @@ fn whose_order_of_suites_counts_is_as_the_directive_says() {
     let first_of_client = provider.cipher_suites.first().unwrap().suite();
     assert_ne!(first_of_node, first_of_client);
     let mut roots = RootCertStore::empty();
-    let authority = CertificateDer::from_pem_file(place.folder.path().join("ca")).unwrap();
+    let authority = CertificateDer::from_pem_file(files.folder.path().join("ca")).unwrap();
     roots.add(authority).unwrap();
     let client = ClientConfig::builder_with_provider(Arc::new(provider))
         .with_protocol_versions(&[&TLS13])
@@ -147,7 +147,7 @@ fn whose_order_of_suites_counts_is_as_the_directive_says() {
         .with_no_client_auth();
     for (directive, suite) in [("no", first_of_client), ("yes", first_of_node)] {
         let more = [("tls-auth-clients", "no"), ("tls-prefer-server-ciphers", directive)];
-        let mut ours = place.contexts(&more).unwrap();
+        let mut ours = files.contexts(&more).unwrap();
         ours.bus = Arc::clone(&ours.server);
         ours.client = Arc::new(client.clone());
         assert_eq!(shake_hands(&ours, &ours, "a.b").unwrap(), Some(suite), "{directive}");
@@ -157,11 +157,11 @@ fn whose_order_of_suites_counts_is_as_the_directive_says() {
 /// `tls-session-caching` must take effect, not just be accepted.
 #[test]
 fn sessions_are_resumed_unless_the_directive_forbids_it() {
-    let place = Place::new("a.b");
+    let files = TlsFiles::new("a.b");
     for protocol in ["TLSv1.2", "TLSv1.3"] {
         for (caching, wanted) in [("yes", HandshakeKind::Resumed), ("no", HandshakeKind::Full)] {
             let more = [("tls-protocols", protocol), ("tls-session-caching", caching)];
-            let ours = place.contexts(&more).unwrap();
+            let ours = files.contexts(&more).unwrap();
             shake_hands(&ours, &ours, "a.b").unwrap();
             let [_, server] = meet(&ours, &ours, "a.b").unwrap();
             assert_eq!(server.handshake_kind(), Some(wanted), "{protocol}, {caching}");
@@ -173,13 +173,13 @@ fn sessions_are_resumed_unless_the_directive_forbids_it() {
 /// node would keep trusting the old CA.
 #[test]
 fn a_file_in_the_folder_of_authorities_that_is_written_again_is_noticed() {
-    let place = Place::new("a.b");
-    let folder = place.folder.path().join("authorities");
+    let files = TlsFiles::new("a.b");
+    let folder = files.folder.path().join("authorities");
     std::fs::create_dir(&folder).unwrap();
-    let authority = std::fs::read_to_string(place.folder.path().join("ca")).unwrap();
+    let authority = std::fs::read_to_string(files.folder.path().join("ca")).unwrap();
     std::fs::write(folder.join("ca"), &authority).unwrap();
     let more = [("tls-ca-cert-file", ""), ("tls-ca-cert-dir", folder.to_str().unwrap())];
-    let ours = place.contexts(&more).unwrap();
+    let ours = files.contexts(&more).unwrap();
     assert_eq!(ours.settings.stamps(), ours.stamps);
     std::fs::write(folder.join("ca"), authority.repeat(2)).unwrap();
     assert_ne!(ours.settings.stamps(), ours.stamps);
@@ -193,7 +193,7 @@ fn a_certificate_shows_who_comes_also_beside_a_script() {
     set(&mut core, "tls-auth-clients-user", "cn");
     let (admin, _other) = connect(&mut core);
     say(&mut core, admin, &["ACL", "SETUSER", "somebody", "on"]);
-    let contexts = Place::new("somebody").contexts(&[]).unwrap();
+    let contexts = TlsFiles::new("somebody").contexts(&[]).unwrap();
 
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let mut other = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
@@ -221,15 +221,15 @@ fn a_certificate_shows_who_comes_also_beside_a_script() {
 
 #[test]
 fn a_missing_authority_is_reported_by_the_directives_name() {
-    let place = Place::new("a.b");
-    let error = place.contexts(&[("tls-ca-cert-file", "")]).unwrap_err();
+    let files = TlsFiles::new("a.b");
+    let error = files.contexts(&[("tls-ca-cert-file", "")]).unwrap_err();
     assert!(error.to_string().contains("tls-ca-cert-file"), "{error}");
 }
 
 #[test]
 fn a_socket_reports_that_it_is_drained_only_after_its_last_byte() {
     use std::io::{IoSlice, Read, Write};
-    let contexts = Place::new("node").contexts(&[]).unwrap();
+    let contexts = TlsFiles::new("node").contexts(&[]).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     let [near, far] = [near, listener.accept().unwrap().0].map(|socket| {

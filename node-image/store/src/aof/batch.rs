@@ -96,8 +96,8 @@ impl BatchLine {
             return Err(BAD);
         }
         let text = said.strip_prefix(START).and_then(|text| std::str::from_utf8(text).ok());
-        let mut words = text.ok_or(BAD)?.split(' ');
-        let mut next = || words.next().ok_or(BAD);
+        let mut tokens = text.ok_or(BAD)?.split(' ');
+        let mut next = || tokens.next().ok_or(BAD);
         let bytes = next()?.parse().map_err(|_| BAD)?;
         let end = next()?.parse().map_err(|_| BAD)?;
         let sum = hexadecimal(next()?.as_bytes()).ok_or(BAD)?;
@@ -110,14 +110,14 @@ impl BatchLine {
             durable_bytes: None,
             is_last: false,
         };
-        for word in words {
-            read.add(word).ok_or(BAD)?;
+        for token in tokens {
+            read.add(token).ok_or(BAD)?;
         }
         Ok(read)
     }
 
-    fn add(&mut self, word: &str) -> Option<()> {
-        match word.split_at_checked(1)? {
+    fn add(&mut self, token: &str) -> Option<()> {
+        match token.split_at_checked(1)? {
             ("i", id) => {
                 let id = id.as_bytes().try_into().ok()?;
                 self.names = Some(StreamNames { id, second: None });
@@ -217,13 +217,13 @@ mod tests {
     fn every_flipped_bit_of_a_line_is_seen() {
         let mut bytes = Vec::new();
         line().write(&mut bytes);
-        for place in 0..bytes.len() {
+        for index in 0..bytes.len() {
             for bit in 0..8 {
-                bytes[place] ^= 1 << bit;
+                bytes[index] ^= 1 << bit;
                 // Changing the case of a hex digit in the checksum does not change its value.
                 let same = BatchLine::parse(&bytes) == Ok(line());
-                assert!(BatchLine::parse(&bytes).is_err() || same, "byte {place}, bit {bit}");
-                bytes[place] ^= 1 << bit;
+                assert!(BatchLine::parse(&bytes).is_err() || same, "byte {index}, bit {bit}");
+                bytes[index] ^= 1 << bit;
             }
         }
     }

@@ -110,8 +110,8 @@ fn window(bytes: &[u8], at: u64) -> u128 {
     let from = usize::try_from(at / 8).unwrap_or(usize::MAX);
     let found = bytes.get(from..).unwrap_or_default();
     let mut nine = [0; 16];
-    for (place, byte) in nine.iter_mut().skip(7).zip(found.iter().take(9)) {
-        *place = *byte;
+    for (cell, byte) in nine.iter_mut().skip(7).zip(found.iter().take(9)) {
+        *cell = *byte;
     }
     u128::from_be_bytes(nine)
 }
@@ -119,8 +119,8 @@ fn window(bytes: &[u8], at: u64) -> u128 {
 fn put_window(bytes: &mut [u8], at: u64, window: u128) {
     let from = usize::try_from(at / 8).unwrap_or(usize::MAX);
     let found = bytes.get_mut(from..).unwrap_or_default();
-    for (place, byte) in found.iter_mut().take(9).zip(window.to_be_bytes().iter().skip(7)) {
-        *place = *byte;
+    for (cell, byte) in found.iter_mut().take(9).zip(window.to_be_bytes().iter().skip(7)) {
+        *cell = *byte;
     }
 }
 

@@ -37,7 +37,7 @@ fn the_encoding_of_a_string_survives_whatever_its_length() {
 }
 
 /// The address of a long string's bytes.
-fn place_of(entry: &Entry) -> *const u8 {
+fn address_of(entry: &Entry) -> *const u8 {
     match entry.content() {
         Content::Value(Value::String(string)) => string.text().as_ptr(),
         _ => std::ptr::null(),
@@ -47,9 +47,9 @@ fn place_of(entry: &Entry) -> *const u8 {
 #[test]
 fn a_long_string_takes_the_place_of_one_that_nobody_else_reads() {
     let mut entry = Entry::new(b"k", NewValue::text(&[b'a'; 1000]), NEVER, 0);
-    let place = place_of(&entry);
+    let position = address_of(&entry);
     assert!(entry.replace(NewValue::text(&[b'b'; 990])).is_none());
-    assert_eq!((place_of(&entry), &*entry.value()), (place, &raw(&[b'b'; 990])));
+    assert_eq!((address_of(&entry), &*entry.value()), (position, &raw(&[b'b'; 990])));
 
     let read = entry.value().into_owned();
     entry.replace(NewValue::text(&[b'c'; 990]));
@@ -60,12 +60,12 @@ fn a_long_string_takes_the_place_of_one_that_nobody_else_reads() {
 }
 
 #[test]
-fn a_use_and_a_cut_number_do_not_disturb_each_other() {
+fn a_use_and_a_snapshot_number_do_not_disturb_each_other() {
     let entry = Entry::new(b"key", NewValue::text(b"value"), 5, u32::MAX);
     entry.set_access(0x00FF_FFFF);
-    entry.set_cut((1 << CUT_BITS) - 1);
+    entry.set_snapshot_number((1 << SNAPSHOT_BITS) - 1);
     entry.set_access(0x0012_3456);
-    assert_eq!((entry.access(), entry.cut()), (0x0012_3456, (1 << CUT_BITS) - 1));
+    assert_eq!((entry.access(), entry.snapshot_number()), (0x0012_3456, (1 << SNAPSHOT_BITS) - 1));
     assert_eq!((entry.key(), entry.deadline_ms(), entry.tag()), (&b"key"[..], 5, 0xFFFF));
 }
 
@@ -114,7 +114,7 @@ proptest! {
         let hash = SEED.hash(&key);
         let mut entry = Entry::new(&key, NewValue::of(&mut first.value()), NEVER, hash);
         let (mut value, mut deadline_ms) = (first.value(), NEVER);
-        entry.set_cut(77);
+        entry.set_snapshot_number(77);
         for (held, expiry_ms, kind) in changes {
             match kind {
                 0 => {
@@ -143,7 +143,7 @@ proptest! {
             prop_assert_eq!(&*entry.value(), &value);
             prop_assert_eq!(entry.value().encoding(), value.encoding());
             prop_assert_eq!(entry.deadline_ms(), deadline_ms);
-            prop_assert_eq!((entry.cut(), entry.tag()), (77, Entry::tag_of(hash)));
+            prop_assert_eq!((entry.snapshot_number(), entry.tag()), (77, Entry::tag_of(hash)));
         }
         prop_assert_eq!(entry.into_value(), value);
     }

@@ -68,8 +68,8 @@ impl Big {
         let mut room: i32 = 128;
         let mut below = false;
         let skipped = self.limbs.last().map_or(0, |limb| limb.leading_zeros());
-        for (place, limb) in self.limbs.iter().rev().enumerate() {
-            let width = if place == 0 { 32 - skipped } else { 32 } as i32;
+        for (index, limb) in self.limbs.iter().rev().enumerate() {
+            let width = if index == 0 { 32 - skipped } else { 32 } as i32;
             room -= width;
             if room >= 0 {
                 top |= u128::from(*limb) << room;

@@ -65,7 +65,7 @@ impl TimedBlock {
     }
 
     fn at(&self, offset: usize) -> Option<Timed<'_>> {
-        let element = |index| self.packed.word(self.packed.behind(offset, index)?);
+        let element = |index| self.packed.element(self.packed.behind(offset, index)?);
         Some((element(0)?.text(), element(1)?.text(), deadline(element(2)?)))
     }
 

@@ -15,8 +15,8 @@ pub(super) fn hash(bytes: &[u8]) -> u64 {
     }
     if !rest.is_empty() {
         let mut last = [0; 8];
-        for (place, byte) in last.iter_mut().zip(rest) {
-            *place = *byte;
+        for (cell, byte) in last.iter_mut().zip(rest) {
+            *cell = *byte;
         }
         hash = (hash ^ u64::from_le_bytes(last)).wrapping_mul(M);
     }

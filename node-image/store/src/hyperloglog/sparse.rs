@@ -95,7 +95,7 @@ pub(super) fn each_run(
 }
 
 /// The run in which a register lies.
-struct Place {
+struct Position {
     /// Where the run begins.
     at: usize,
     /// Where the one before it begins.
@@ -105,12 +105,12 @@ struct Place {
     run: Run,
 }
 
-fn find(body: &[u8], index: usize) -> Result<Place, Corrupt> {
+fn find(body: &[u8], index: usize) -> Result<Position, Corrupt> {
     let (mut at, mut before, mut first) = (0, None, 0);
     loop {
         let run = Run::read(body, at).ok_or(Corrupt)?;
         if index < first + run.len {
-            return Ok(Place { at, before, first, run });
+            return Ok(Position { at, before, first, run });
         }
         first += run.len;
         before = Some(at);
@@ -129,7 +129,7 @@ pub(super) fn raise(
         return Ok(Raised::DoesNotFit);
     }
     let body = bytes.get(HEADER_BYTES..).ok_or(Corrupt)?;
-    let Place { at, before, first, run } = find(body, index)?;
+    let Position { at, before, first, run } = find(body, index)?;
     if run.value >= value {
         return Ok(Raised::No);
     }
@@ -158,8 +158,8 @@ fn join(bytes: &mut Vec<u8>, mut at: usize) {
         match Run::read(bytes, at + 1) {
             Some(next) if next.value == run.value && run.len + next.len <= VALUES_MAX => {
                 bytes.remove(at);
-                if let Some(place) = bytes.get_mut(at) {
-                    *place = value_run(run.value, run.len + next.len);
+                if let Some(byte) = bytes.get_mut(at) {
+                    *byte = value_run(run.value, run.len + next.len);
                 }
             }
             _ => at += 1,

@@ -139,24 +139,24 @@ impl Block {
     }
 
     /// The elements from an index on.
-    pub(super) fn iter_from(&self, place: usize) -> Iter<'_> {
-        self.iter_at(self.seek(place), place)
+    pub(super) fn iter_from(&self, offset: usize) -> Iter<'_> {
+        self.iter_at(self.seek(offset), offset)
     }
 
     /// Like `iter_from`, when the result of `seek` is known.
-    fn iter_at(&self, (offset, before): (usize, u8), place: usize) -> Iter<'_> {
+    fn iter_at(&self, (offset, before): (usize, u8), position: usize) -> Iter<'_> {
         let bytes = self.as_bytes().get(offset..).unwrap_or_default();
-        Iter { bytes, left: self.len().saturating_sub(place), before, behind: 0 }
+        Iter { bytes, left: self.len().saturating_sub(position), before, behind: 0 }
     }
 
     /// The offset of the link before an element, and the code of the previous element.
-    fn seek(&self, place: usize) -> (usize, u8) {
+    fn seek(&self, offset: usize) -> (usize, u8) {
         let mut elements = self.iter();
-        if place <= self.len() / 2 {
-            elements.by_ref().take(place).for_each(drop);
+        if offset <= self.len() / 2 {
+            elements.by_ref().take(offset).for_each(drop);
             (self.as_bytes().len() - elements.bytes.len(), elements.before)
         } else {
-            elements.by_ref().rev().take(self.len().saturating_sub(place)).for_each(drop);
+            elements.by_ref().rev().take(self.len().saturating_sub(offset)).for_each(drop);
             let last = elements.bytes.split_last();
             last.map_or((0, 0), |(link, rest)| (rest.len(), link ^ elements.behind))
         }
@@ -170,8 +170,8 @@ impl Block {
     }
 
     /// Inserts an element at an index.
-    pub(super) fn insert(&mut self, place: usize, element: &[u8]) {
-        let ((offset, before), size) = (self.seek(place), entry_bytes(element.len()));
+    pub(super) fn insert(&mut self, position: usize, element: &[u8]) {
+        let ((offset, before), size) = (self.seek(position), entry_bytes(element.len()));
         let gap = self.open_gap(offset, size + usize::from(self.as_bytes().is_empty()));
         let (entry, last_link) = gap.split_at_mut(size);
         last_link.fill(0);
@@ -181,9 +181,9 @@ impl Block {
     }
 
     /// Takes an element out.
-    pub(super) fn remove(&mut self, place: usize) -> Option<Box<[u8]>> {
-        let (offset, before) = self.seek(place);
-        let element: Box<[u8]> = self.iter_at((offset, before), place).next()?.into();
+    pub(super) fn remove(&mut self, position: usize) -> Option<Box<[u8]>> {
+        let (offset, before) = self.seek(position);
+        let element: Box<[u8]> = self.iter_at((offset, before), position).next()?.into();
         self.close_gap(offset, entry_bytes(element.len()));
         self.relink(offset, code_of(&element), before);
         self.count -= 1;
@@ -191,9 +191,9 @@ impl Block {
     }
 
     /// Replaces the element at an index.
-    pub(super) fn set(&mut self, place: usize, element: &[u8]) {
-        let (offset, before) = self.seek(place);
-        let Some(old) = self.iter_at((offset, before), place).next() else { return };
+    pub(super) fn set(&mut self, position: usize, element: &[u8]) {
+        let (offset, before) = self.seek(position);
+        let Some(old) = self.iter_at((offset, before), position).next() else { return };
         let (code, old, new) = (code_of(old), entry_bytes(old.len()), entry_bytes(element.len()));
         if new != old {
             self.close_gap(offset, old);
@@ -205,9 +205,9 @@ impl Block {
     }
 
     /// Splits off the elements from an index on.
-    pub(super) fn split_off(&mut self, place: usize) -> Self {
-        let (offset, before) = self.seek(place);
-        let rest = self.iter_at((offset, before), place);
+    pub(super) fn split_off(&mut self, position: usize) -> Self {
+        let (offset, before) = self.seek(position);
+        let rest = self.iter_at((offset, before), position);
         let mut tail = Self::of(rest.bytes.to_vec(), rest.left);
         let Some((last_link, gone)) = tail.bytes.split_last() else { return tail };
         self.close_gap(offset, gone.len());

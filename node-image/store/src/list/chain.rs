@@ -90,7 +90,7 @@ impl Chain {
     }
 
     /// The index of the node at an end.
-    pub(super) fn place_of(&self, end: End) -> usize {
+    pub(super) fn index_of(&self, end: End) -> usize {
         match end {
             End::Left => 0,
             End::Right => self.len().saturating_sub(1),

@@ -151,12 +151,12 @@ impl Node {
     }
 
     /// The elements from an index on.
-    pub(super) fn elements_from(&self, place: usize) -> Elements<'_> {
+    pub(super) fn elements_from(&self, index: usize) -> Elements<'_> {
         match &self.0 {
-            Form::Open(row) => Elements::Lent(row.iter_from(place)),
+            Form::Open(row) => Elements::Lent(row.iter_from(index)),
             Form::Packed { lzf, plain_bytes, count } => {
                 let row = unpack(lzf, *plain_bytes, *count);
-                let elements: Vec<Vec<u8>> = row.iter_from(place).map(<[u8]>::to_vec).collect();
+                let elements: Vec<Vec<u8>> = row.iter_from(index).map(<[u8]>::to_vec).collect();
                 Elements::Given(elements.into_iter())
             }
         }

@@ -98,7 +98,7 @@ fn change() -> impl Strategy<Value = Change> {
 }
 
 /// An element that compresses well.
-fn word(letter: u8) -> Vec<u8> {
+fn element_of(letter: u8) -> Vec<u8> {
     vec![letter; 40]
 }
 
@@ -107,16 +107,16 @@ fn end(left: bool) -> End {
 }
 
 fn remove_equal(model: &mut Vec<Vec<u8>>, element: &[u8], count: usize, left: bool) -> usize {
-    let mut places: Vec<usize> = (0..model.len()).filter(|i| model[*i] == element).collect();
+    let mut indexes: Vec<usize> = (0..model.len()).filter(|i| model[*i] == element).collect();
     if !left {
-        places.reverse();
+        indexes.reverse();
     }
-    places.truncate(count);
-    places.sort_unstable();
-    places.iter().rev().for_each(|place| {
-        model.remove(*place);
+    indexes.truncate(count);
+    indexes.sort_unstable();
+    indexes.iter().rev().for_each(|index| {
+        model.remove(*index);
     });
-    places.len()
+    indexes.len()
 }
 
 proptest! {
@@ -131,8 +131,8 @@ proptest! {
         for change in changes {
             match change {
                 Change::Push(left, n) => {
-                    list.push(end(left), &word(b'a' + n), &limits);
-                    model.insert(if left { 0 } else { model.len() }, word(b'a' + n));
+                    list.push(end(left), &element_of(b'a' + n), &limits);
+                    model.insert(if left { 0 } else { model.len() }, element_of(b'a' + n));
                 }
                 Change::Pop(left) => {
                     let expected = match left {
@@ -143,17 +143,18 @@ proptest! {
                     prop_assert_eq!(list.pop(end(left)).map(<[u8]>::into_vec), expected);
                 }
                 Change::Set(index, n) => {
-                    prop_assert_eq!(list.set(index, &word(b'A' + n), &limits), index < model.len());
+                    let is_set = list.set(index, &element_of(b'A' + n), &limits);
+                    prop_assert_eq!(is_set, index < model.len());
                     if let Some(element) = model.get_mut(index) {
-                        *element = word(b'A' + n);
+                        *element = element_of(b'A' + n);
                     }
                 }
                 Change::Insert(index, n) => {
-                    list.insert(index, &word(b'a' + n), &limits);
-                    model.insert(index.min(model.len()), word(b'a' + n));
+                    list.insert(index, &element_of(b'a' + n), &limits);
+                    model.insert(index.min(model.len()), element_of(b'a' + n));
                 }
                 Change::RemoveEqual(n, count, left) => {
-                    let element = word(b'a' + n);
+                    let element = element_of(b'a' + n);
                     prop_assert_eq!(
                         list.remove_equal(&element, count, end(left), &limits),
                         remove_equal(&mut model, &element, count, left)

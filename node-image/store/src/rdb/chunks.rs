@@ -70,8 +70,8 @@ impl<'a> Iterator for Chunks<'a> {
 
     fn next(&mut self) -> Option<Chunk<'a>> {
         match self {
-            Self::One(piece) => piece.take(),
-            Self::Block(pieces) => pieces.next(),
+            Self::One(chunk) => chunk.take(),
+            Self::Block(chunks) => chunks.next(),
         }
     }
 }
@@ -81,8 +81,8 @@ impl<'a> Chunks<'a> {
         Self::One(Some(Chunk::text(text)))
     }
 
-    fn row(pieces: impl Iterator<Item = Chunk<'a>> + 'a) -> Self {
-        Self::Block(Box::new(pieces))
+    fn row(chunks: impl Iterator<Item = Chunk<'a>> + 'a) -> Self {
+        Self::Block(Box::new(chunks))
     }
 
     /// All chunks of a value.
@@ -105,7 +105,7 @@ impl<'a> Chunks<'a> {
                 Some(block) => Self::One(Some(Chunk::made(block))),
                 None => Self::row(of_sorted_set(set)),
             },
-            Value::Stream(stream) => Self::row(stream::pieces(stream)),
+            Value::Stream(stream) => Self::row(stream::chunks(stream)),
         }
     }
 }
@@ -154,23 +154,23 @@ fn nodes_of<'a>(
     node: impl Iterator<Item = Cow<'a, [u8]>>,
     plain_from_bytes: usize,
 ) -> Vec<Chunk<'a>> {
-    fn close(open: &mut Builder, pieces: &mut Vec<Chunk<'_>>) {
+    fn close(open: &mut Builder, chunks: &mut Vec<Chunk<'_>>) {
         if open.count() > 0 {
             let block = std::mem::take(open).finish();
-            pieces.extend([Chunk::Length(NODE_PACKED), Chunk::made(block)]);
+            chunks.extend([Chunk::Length(NODE_PACKED), Chunk::made(block)]);
         }
     }
-    let (mut pieces, mut open) = (Vec::new(), Builder::default());
+    let (mut chunks, mut open) = (Vec::new(), Builder::default());
     for element in node {
         if !is_plain(&element, plain_from_bytes) {
             open.push(&element);
             continue;
         }
-        close(&mut open, &mut pieces);
-        pieces.extend([Chunk::Length(NODE_PLAIN), Chunk::made(element.into_owned())]);
+        close(&mut open, &mut chunks);
+        chunks.extend([Chunk::Length(NODE_PLAIN), Chunk::made(element.into_owned())]);
     }
-    close(&mut open, &mut pieces);
-    pieces
+    close(&mut open, &mut chunks);
+    chunks
 }
 
 fn of_hash(hash: &Hash) -> impl Iterator<Item = Chunk<'_>> {

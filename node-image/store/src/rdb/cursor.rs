@@ -51,9 +51,9 @@ impl<'a> Cursor<'a> {
             return Err(Stop::Need(count - left));
         }
         let end = self.at + count as usize;
-        let piece = self.bytes.get(self.at..end).unwrap_or_default();
+        let chunk = self.bytes.get(self.at..end).unwrap_or_default();
         self.at = end;
-        Ok(piece)
+        Ok(chunk)
     }
 
     /// Takes up to `count` bytes, and at least one.
@@ -65,8 +65,8 @@ impl<'a> Cursor<'a> {
     }
 
     pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Stop> {
-        let piece = self.take(N as u64)?;
-        piece.first_chunk::<N>().copied().ok_or(Stop::Need(1))
+        let chunk = self.take(N as u64)?;
+        chunk.first_chunk::<N>().copied().ok_or(Stop::Need(1))
     }
 
     pub(crate) fn byte(&mut self) -> Result<u8, Stop> {

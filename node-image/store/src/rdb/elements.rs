@@ -50,14 +50,14 @@ impl Partial {
     pub(crate) fn step(&mut self, cursor: &mut Cursor<'_>, limits: &Limits) -> Result<bool, Stop> {
         match self {
             Partial::Text { bytes, left } => {
-                let piece = cursor.take_some(*left)?;
+                let chunk = cursor.take_some(*left)?;
                 let seen = bytes.len() as u64;
-                if seen + piece.len() as u64 > bytes.capacity() as u64 && seen >= *left / SEEN_PART
+                if seen + chunk.len() as u64 > bytes.capacity() as u64 && seen >= *left / SEEN_PART
                 {
                     bytes.reserve_exact(*left as usize);
                 }
-                bytes.extend_from_slice(piece);
-                *left -= piece.len() as u64;
+                bytes.extend_from_slice(chunk);
+                *left -= chunk.len() as u64;
                 Ok(*left == 0)
             }
             Partial::Elements(elements) => elements.step(cursor, limits),

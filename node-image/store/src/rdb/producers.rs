@@ -6,7 +6,7 @@
 
 use super::chunks::Chunk;
 use super::cursor::{Cursor, Stop, damaged};
-use super::stream::{id, name_piece};
+use super::stream::{id, name_chunk};
 use crate::stream::{Producers, Window};
 
 pub(super) fn chunks(producers: Option<&Producers>) -> impl Iterator<Item = Chunk<'_>> {
@@ -14,9 +14,9 @@ pub(super) fn chunks(producers: Option<&Producers>) -> impl Iterator<Item = Chun
     let count = producers.map_or(0, |all| all.by_producer().len() as u64);
     let each =
         producers.into_iter().flat_map(Producers::by_producer).flat_map(|(name, messages)| {
-            let head = [name_piece(name), Chunk::Length(messages.len() as u64)];
+            let head = [name_chunk(name), Chunk::Length(messages.len() as u64)];
             head.into_iter().chain(messages.iter().flat_map(|(id, message)| {
-                [name_piece(message), Chunk::Length(id.ms), Chunk::Length(id.seq)]
+                [name_chunk(message), Chunk::Length(id.ms), Chunk::Length(id.seq)]
             }))
         });
     let counters = producers.map_or([0; 2], |all| [all.added, all.duplicates]);

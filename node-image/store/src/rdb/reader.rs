@@ -226,8 +226,8 @@ impl Reader {
     }
 
     fn advance(&mut self, read: usize) {
-        let piece = self.buffer.get(self.at..self.at + read).unwrap_or_default();
-        self.crc = crc64(self.crc, piece);
+        let chunk = self.buffer.get(self.at..self.at + read).unwrap_or_default();
+        self.crc = crc64(self.crc, chunk);
         self.at += read;
         self.offset += read as u64;
     }

@@ -26,7 +26,7 @@ use crate::string::Text;
 const UNKNOWN: u64 = u64::MAX;
 
 /// All chunks of a stream, in RDB order.
-pub(super) fn pieces(stream: &Stream) -> impl Iterator<Item = Chunk<'_>> {
+pub(super) fn chunks(stream: &Stream) -> impl Iterator<Item = Chunk<'_>> {
     let log = &stream.log;
     let nodes = log.nodes();
     let count = Chunk::Length(nodes.len() as u64);
@@ -47,7 +47,7 @@ pub(super) fn pieces(stream: &Stream) -> impl Iterator<Item = Chunk<'_>> {
     ];
     let (groups, is_extended) = (stream.groups.iter(), stream.is_extended());
     let groups = groups.flat_map(move |(name, group)| {
-        once(name_piece(name)).chain(group_pieces(group, is_extended))
+        once(name_chunk(name)).chain(group_chunks(group, is_extended))
     });
     let producers = is_extended.then(|| producers::chunks(log.producers.as_deref()));
     once(count)
@@ -57,11 +57,11 @@ pub(super) fn pieces(stream: &Stream) -> impl Iterator<Item = Chunk<'_>> {
         .chain(producers.into_iter().flatten())
 }
 
-pub(super) fn name_piece(name: &[u8]) -> Chunk<'_> {
+pub(super) fn name_chunk(name: &[u8]) -> Chunk<'_> {
     Chunk::text(Text::Bytes(name))
 }
 
-fn group_pieces(group: &Group, is_extended: bool) -> impl Iterator<Item = Chunk<'_>> {
+fn group_chunks(group: &Group, is_extended: bool) -> impl Iterator<Item = Chunk<'_>> {
     let entries_read = group.entries_read.unwrap_or(UNKNOWN);
     let pending = group.pending().len() as u64;
     let head = [group.last_id.ms, group.last_id.seq, entries_read, pending].map(Chunk::Length);
@@ -75,7 +75,7 @@ fn group_pieces(group: &Group, is_extended: bool) -> impl Iterator<Item = Chunk<
         let seen = Chunk::PackedElement(consumer.seen_ms.to_le_bytes());
         let owned = consumer.pending_from(StreamId::MIN).map(|id| Chunk::Id(id.to_bytes()));
         let active = Chunk::PackedElement(consumer.active_ms.unwrap_or(-1).to_le_bytes());
-        let head = [name_piece(name), seen].into_iter().chain(is_extended.then_some(active));
+        let head = [name_chunk(name), seen].into_iter().chain(is_extended.then_some(active));
         head.chain([Chunk::Length(consumer.pending() as u64)]).chain(owned)
     });
     let released = is_extended.then_some(Chunk::Length(group.released_len() as u64)).into_iter();
@@ -358,8 +358,8 @@ mod tests {
         let bytes = writer.take();
         for size in [1, 7, 1000] {
             let (mut reader, mut streams) = (Reader::new(limits()), 0);
-            for piece in bytes.chunks(size) {
-                reader.feed(piece);
+            for chunk in bytes.chunks(size) {
+                reader.feed(chunk);
                 while let Some(item) = reader.next_item().unwrap() {
                     if let crate::rdb::Item::Entry { value: read, .. } = item {
                         assert_eq!(read, value);
@@ -397,12 +397,12 @@ mod tests {
             [kind::STREAM_2.into(), 0, 0, 5, 0, 0, 0, 0, 0, 0, 1]
                 .into_iter()
                 .map(Chunk::Length)
-                .chain([name_piece(b"g")])
+                .chain([name_chunk(b"g")])
                 .chain([5, 0, 0, 1].map(Chunk::Length))
                 .chain([id(), Chunk::PackedElement([0; 8]), Chunk::Length(1), Chunk::Length(1)])
-                .chain([name_piece(b"c"), Chunk::PackedElement([0; 8]), Chunk::Length(2 * broken)])
+                .chain([name_chunk(b"c"), Chunk::PackedElement([0; 8]), Chunk::Length(2 * broken)])
                 .chain((0..2 * broken).map(|_| id()))
-                .for_each(|piece| writer.push(piece));
+                .for_each(|chunk| writer.push(chunk));
             let error = restore_payload(&crate::rdb::seal_payload(writer.take()), &limits());
             assert!(error.unwrap_err().to_string().contains(what));
         }

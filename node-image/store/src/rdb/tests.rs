@@ -69,11 +69,11 @@ fn restored(payload: &[u8]) -> Result<Value, RdbError> {
     restore_payload(payload, &limits())
 }
 
-fn read_all(bytes: &[u8], piece: usize) -> Result<Vec<Item>, RdbError> {
+fn read_all(bytes: &[u8], chunk: usize) -> Result<Vec<Item>, RdbError> {
     let mut reader = Reader::new(limits());
     let mut items = Vec::new();
-    for piece in bytes.chunks(piece) {
-        reader.feed(piece);
+    for chunk in bytes.chunks(chunk) {
+        reader.feed(chunk);
         while let Some(item) = reader.next_item()? {
             items.push(item);
         }
@@ -287,8 +287,8 @@ fn how_a_key_was_used_comes_back_and_is_reported_of_no_other_key() {
 #[test]
 fn a_snapshot_comes_back_however_its_bytes_are_cut() {
     let (bytes, items) = sample();
-    for piece in [1, 2, 7, 1000, bytes.len()] {
-        assert_eq!(read_all(&bytes, piece), Ok(items.clone()), "in pieces of {piece}");
+    for chunk in [1, 2, 7, 1000, bytes.len()] {
+        assert_eq!(read_all(&bytes, chunk), Ok(items.clone()), "in pieces of {chunk}");
     }
 }
 
@@ -554,7 +554,7 @@ fn a_value_comes_back_with_its_encoding() {
 /// Serialising a 5 GB list whole takes 10 GB more, so every BGSAVE would get a node with 10% memory
 /// headroom killed.
 #[test]
-fn a_large_value_is_written_and_read_piece_by_piece() {
+fn a_large_value_is_written_and_read_chunk_by_chunk() {
     let noise = |from: u32, bytes: usize| -> Vec<u8> {
         (from..).flat_map(|n| n.wrapping_mul(2_654_435_761).to_be_bytes()).take(bytes).collect()
     };
@@ -569,17 +569,17 @@ fn a_large_value_is_written_and_read_piece_by_piece() {
     ];
     for value in values {
         let mut writer = Writer::new(WriterOptions::default());
-        let (mut rest, mut bytes, mut pieces) = (writer.begin(b"k", None, &value), Vec::new(), 0);
+        let (mut rest, mut bytes, mut chunks) = (writer.begin(b"k", None, &value), Vec::new(), 0);
         while writer.go_on(&mut rest) {
-            let piece = writer.take();
-            assert!(piece.len() < PIECE_BYTES * 2, "{} bytes at once", piece.len());
-            bytes.extend(piece);
-            pieces += 1;
+            let chunk = writer.take();
+            assert!(chunk.len() < PIECE_BYTES * 2, "{} bytes at once", chunk.len());
+            bytes.extend(chunk);
+            chunks += 1;
         }
         drop(rest);
         writer.finish();
         bytes.extend(writer.take());
-        assert!(pieces >= bytes.len() / PIECE_BYTES / 2, "{pieces} pieces");
+        assert!(chunks >= bytes.len() / PIECE_BYTES / 2, "{chunks} pieces");
         assert_eq!(
             read_all(&bytes, 10_000).unwrap()[0],
             Item::Entry { db: 0, key: b"k".to_vec(), value, expires_at_ms: None, usage: None }

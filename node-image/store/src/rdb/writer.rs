@@ -66,7 +66,7 @@ impl WriterOptions {
 
 /// The part of a value that remains to be written.
 pub struct Rest<'a> {
-    pieces: Chunks<'a>,
+    chunks: Chunks<'a>,
     /// A partially written long string, and the number of bytes written.
     long: Option<(Bytes<'a>, usize)>,
 }
@@ -74,7 +74,7 @@ pub struct Rest<'a> {
 impl Default for Rest<'_> {
     /// Nothing left to write.
     fn default() -> Self {
-        Self { pieces: Chunks::One(None), long: None }
+        Self { chunks: Chunks::One(None), long: None }
     }
 }
 
@@ -156,7 +156,7 @@ impl Writer {
 
     /// All of a value, without its type.
     pub(super) fn rest<'a>(&self, value: &'a Value) -> Rest<'a> {
-        Rest { pieces: Chunks::of(value, self.options), long: None }
+        Rest { chunks: Chunks::of(value, self.options), long: None }
     }
 
     /// Writes until the value is complete (false) or [`PIECE_BYTES`] are pending (true). After
@@ -172,13 +172,13 @@ impl Writer {
                 }
                 continue;
             }
-            match rest.pieces.next() {
+            match rest.chunks.next() {
                 None => return false,
                 Some(Chunk::Text(bytes)) if bytes.len() > PIECE_BYTES => {
                     let packed = self.push_string_head(&bytes);
                     rest.long = Some((packed.map_or(bytes, Bytes::Made), 0));
                 }
-                Some(piece) => self.push(piece),
+                Some(chunk) => self.push(chunk),
             }
         }
         true
@@ -187,14 +187,14 @@ impl Writer {
     /// Writes a key and its whole value in one call.
     pub fn value(&mut self, key: &[u8], expires_at_ms: Option<u64>, value: &Value) {
         let rest = self.begin(key, expires_at_ms, value);
-        rest.pieces.for_each(|piece| self.push(piece));
+        rest.chunks.for_each(|chunk| self.push(chunk));
     }
 
     /// Writes a value's type and contents, without a key.
     pub(crate) fn bare_value(&mut self, value: &Value) {
         self.out.push(kind_of(value, self.options));
         let rest = self.rest(value);
-        rest.pieces.for_each(|piece| self.push(piece));
+        rest.chunks.for_each(|chunk| self.push(chunk));
     }
 
     /// Ends the snapshot. Nothing may be written after it.
@@ -214,8 +214,8 @@ impl Writer {
         out
     }
 
-    pub(super) fn push(&mut self, piece: Chunk<'_>) {
-        match piece {
+    pub(super) fn push(&mut self, chunk: Chunk<'_>) {
+        match chunk {
             Chunk::Length(length) => self.push_length(length),
             Chunk::Text(bytes) => self.push_string(&bytes),
             Chunk::PackedElement(bytes) => self.out.extend_from_slice(&bytes),

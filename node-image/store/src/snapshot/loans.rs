@@ -25,7 +25,7 @@ const LARGE_BYTES: usize = 16 << 10;
 const POINTERS: usize = 256;
 
 /// A database's id, a slot and a key's hash. Keys with the same hash are charged for each other.
-pub(super) type Place = (usize, usize, u32);
+pub(super) type Location = (usize, usize, u32);
 
 /// Whether the value is large and a clone shares its memory.
 pub(super) fn is_large(entry: &Entry) -> bool {
@@ -100,7 +100,7 @@ impl Loan {
 #[derive(Debug, Default)]
 pub(super) struct Loans {
     totals: Arc<Totals>,
-    by_place: BTreeMap<(Place, u64), Weak<Account>>,
+    by_location: BTreeMap<(Location, u64), Weak<Account>>,
     opened: u64,
 }
 
@@ -134,23 +134,23 @@ impl Loans {
     }
 
     /// A loan of the value that is live at this place.
-    pub(super) fn of_live(&mut self, place: Place, entry: &Entry) -> Loan {
-        if self.by_place.len() > 2 * self.len() {
-            self.by_place.retain(|_, account| account.strong_count() > 0);
+    pub(super) fn of_live(&mut self, location: Location, entry: &Entry) -> Loan {
+        if self.by_location.len() > 2 * self.len() {
+            self.by_location.retain(|_, account| account.strong_count() > 0);
         }
         let loan = self.open(entry.bytes());
         loan.charge(entry.own_bytes() + entry.bytes() / POINTERS, entry.bytes());
         self.opened += 1;
-        self.by_place.insert((place, self.opened), Arc::downgrade(&loan.0));
+        self.by_location.insert((location, self.opened), Arc::downgrade(&loan.0));
         loan
     }
 
     /// The loans between two places, inclusive, whose charge a write can still raise.
-    pub(super) fn between(&self, first: Place, last: Place) -> Vec<Loan> {
+    pub(super) fn between(&self, first: Location, last: Location) -> Vec<Loan> {
         if self.is_empty() {
             return Vec::new();
         }
-        let accounts = self.by_place.range((first, 0)..=(last, u64::MAX));
+        let accounts = self.by_location.range((first, 0)..=(last, u64::MAX));
         let accounts = accounts.filter_map(|(_, account)| account.upgrade());
         accounts.filter(|account| account.charge.load(Relaxed) < account.size).map(Loan).collect()
     }
@@ -174,10 +174,12 @@ mod tests {
         }
         store.insert(0, b"large", hash.into(), None, 0);
         let bytes = store.entry_bytes(0, b"large").unwrap();
-        let cut = store.begin_cut(SnapshotFilter::All);
+        let snapshot = store.begin_cut(SnapshotFilter::All);
         let (mut values, mut loans) = (Vec::new(), Vec::new());
         if is_emitted {
-            store.scan_with_loans(cut, 99, &mut loans, &mut |one| values.push(one.value.clone()));
+            store.scan_with_loans(snapshot, 99, &mut loans, &mut |one| {
+                values.push(one.value.clone());
+            });
             assert_eq!((store.running_cuts(), loans.len()), (0, 1));
         }
         (store, bytes, (values, loans))
@@ -216,9 +218,9 @@ mod tests {
     fn a_rewritten_value_is_emitted_once_as_it_was_and_then_costs_nothing() {
         let (mut store, _, reader) = store(true);
         drop(reader);
-        let (cut, mut seen) = (store.begin_cut(SnapshotFilter::All), 0);
+        let (snapshot, mut seen) = (store.begin_cut(SnapshotFilter::All), 0);
         set(&mut store, 0..FIELDS / 2);
-        store.scan_cut(cut, usize::MAX, &mut |entry| {
+        store.scan_cut(snapshot, usize::MAX, &mut |entry| {
             let Value::Hash(hash) = entry.value else { panic!() };
             assert!(hash.iter().all(|(_, value)| *value == [b'x'; 200]));
             seen += 1;

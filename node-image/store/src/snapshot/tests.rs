@@ -52,11 +52,11 @@ fn contents(store: &Store, filter: &SnapshotFilter) -> Contents {
 
 fn scan(
     store: &mut Store,
-    cut: SnapshotId,
+    snapshot: SnapshotId,
     budget: usize,
     seen: &mut Contents,
 ) -> SnapshotProgress {
-    store.scan_cut(cut, budget, &mut |entry| {
+    store.scan_cut(snapshot, budget, &mut |entry| {
         let value = (apart(entry.value), entry.expiry_ms);
         let before = seen.insert((entry.db, entry.key.to_vec()), value);
         assert_eq!(before, None, "each entry comes once");
@@ -73,9 +73,9 @@ fn fill(store: &mut Store, keys: u32) {
 fn a_slice_shows_no_more_than_its_budget_asks_for() {
     let mut store = store(false);
     fill(&mut store, 10_000);
-    let cut = store.begin_cut(SnapshotFilter::All);
+    let snapshot = store.begin_cut(SnapshotFilter::All);
     let mut seen = Contents::new();
-    assert_eq!(scan(&mut store, cut, 100, &mut seen), SnapshotProgress::Running);
+    assert_eq!(scan(&mut store, snapshot, 100, &mut seen), SnapshotProgress::Running);
     assert!((1..200).contains(&seen.len()), "{}", seen.len());
 }
 
@@ -83,12 +83,12 @@ fn a_slice_shows_no_more_than_its_budget_asks_for() {
 fn a_flush_hands_its_tables_over_without_copying_them() {
     let mut store = store(false);
     fill(&mut store, 1_000);
-    let cut = store.begin_cut(SnapshotFilter::All);
+    let snapshot = store.begin_cut(SnapshotFilter::All);
     let mut seen = Contents::new();
-    scan(&mut store, cut, 100, &mut seen);
+    scan(&mut store, snapshot, 100, &mut seen);
     store.flush_all();
     assert_eq!(store.side_buffer_bytes(), 0);
-    while scan(&mut store, cut, 100, &mut seen) == SnapshotProgress::Running {}
+    while scan(&mut store, snapshot, 100, &mut seen) == SnapshotProgress::Running {}
     assert_eq!(seen.len(), 1_000);
     assert_eq!(store.running_cuts(), 0);
 }
@@ -97,55 +97,55 @@ fn a_flush_hands_its_tables_over_without_copying_them() {
 fn the_side_buffer_is_counted_and_drained() {
     let mut store = store(false);
     fill(&mut store, 100);
-    let cut = store.begin_cut(SnapshotFilter::All);
+    let snapshot = store.begin_cut(SnapshotFilter::All);
     (0..100_u32).for_each(|n| _ = store.remove(0, &n.to_be_bytes(), 0));
     assert!(store.side_buffer_bytes() > 100 * 4);
     let mut seen = Contents::new();
-    scan(&mut store, cut, 1_000, &mut seen);
+    scan(&mut store, snapshot, 1_000, &mut seen);
     assert_eq!((seen.len(), store.side_buffer_bytes()), (100, 0));
 }
 
 #[test]
-fn a_cancelled_cut_costs_nothing_further() {
+fn a_cancelled_snapshot_costs_nothing_further() {
     let mut store = store(false);
     fill(&mut store, 100);
-    let cut = store.begin_cut(SnapshotFilter::All);
-    store.cancel_cut(cut);
+    let snapshot = store.begin_cut(SnapshotFilter::All);
+    store.cancel_cut(snapshot);
     store.flush_all();
     assert_eq!((store.running_cuts(), store.side_buffer_bytes()), (0, 0));
     let mut seen = Contents::new();
-    assert_eq!(scan(&mut store, cut, 10, &mut seen), SnapshotProgress::Done);
+    assert_eq!(scan(&mut store, snapshot, 10, &mut seen), SnapshotProgress::Done);
     assert!(seen.is_empty());
 }
 
 #[test]
-fn an_adopted_store_is_not_part_of_an_older_cut() {
+fn an_adopted_store_is_not_part_of_an_older_snapshot() {
     let mut store = store(false);
     fill(&mut store, 10);
     let before = contents(&store, &SnapshotFilter::All);
-    let cut = store.begin_cut(SnapshotFilter::All);
+    let snapshot = store.begin_cut(SnapshotFilter::All);
     let mut other = self::store(false);
     fill(&mut other, 500);
     store.adopt(other);
     store.remove(0, &3_u32.to_be_bytes(), 0);
     let mut seen = Contents::new();
-    while scan(&mut store, cut, 7, &mut seen) == SnapshotProgress::Running {}
+    while scan(&mut store, snapshot, 7, &mut seen) == SnapshotProgress::Running {}
     assert_eq!(seen, before);
 }
 
 #[test]
-fn a_key_that_was_written_half_a_million_cuts_ago_is_not_missed() {
+fn a_key_that_was_written_half_a_million_snapshots_ago_is_not_missed() {
     let mut store = store(false);
     fill(&mut store, 10);
     let all = contents(&store, &SnapshotFilter::All);
     for n in 0_u32..1_100_000 {
-        let cut = store.begin_cut(SnapshotFilter::All);
+        let snapshot = store.begin_cut(SnapshotFilter::All);
         if n % 50_000 == 0 {
             let mut seen = Contents::new();
-            while scan(&mut store, cut, 100, &mut seen) == SnapshotProgress::Running {}
+            while scan(&mut store, snapshot, 100, &mut seen) == SnapshotProgress::Running {}
             assert_eq!(seen, all);
         }
-        store.cancel_cut(cut);
+        store.cancel_cut(snapshot);
     }
 }
 
@@ -154,12 +154,12 @@ fn exchanged_databases_are_shown_under_the_numbers_that_they_had() {
     let mut store = store(false);
     fill(&mut store, 500);
     let before = contents(&store, &SnapshotFilter::All);
-    let cut = store.begin_cut(SnapshotFilter::All);
+    let snapshot = store.begin_cut(SnapshotFilter::All);
     let mut seen = Contents::new();
-    scan(&mut store, cut, 50, &mut seen);
+    scan(&mut store, snapshot, 50, &mut seen);
     assert!(store.swap_dbs(0, 1));
     store.flush_db(1);
-    while scan(&mut store, cut, 50, &mut seen) == SnapshotProgress::Running {}
+    while scan(&mut store, snapshot, 50, &mut seen) == SnapshotProgress::Running {}
     assert_eq!(seen, before);
 }
 
@@ -337,7 +337,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn any_writes_during_a_scan_leave_exactly_the_state_at_the_cut(
+    fn any_writes_during_a_scan_leave_exactly_the_state_at_the_snapshot_point(
         cluster: bool,
         before in prop::collection::vec(change(), 0..120),
         during in prop::collection::vec(change(), 0..200),
@@ -350,27 +350,27 @@ proptest! {
         let mut store = store(cluster);
         store.set_expiry_rule(ExpiryRule::Delete);
         if numbers_go_round {
-            store.cuts.now = NUMBER_MASK;
+            store.snapshots.now = NUMBER_MASK;
         }
         for change in before {
             apply(&mut store, change);
         }
-        let mut cuts = Vec::new();
+        let mut snapshots = Vec::new();
         for (turn, change) in during.into_iter().enumerate() {
             for (_, half) in begins.iter().filter(|(at, _)| *at == turn) {
                 let filter = filter(*half);
                 let expected = contents(&store, &filter);
-                cuts.push((store.begin_cut(filter), expected, Contents::new()));
+                snapshots.push((store.begin_cut(filter), expected, Contents::new()));
             }
             apply(&mut store, change);
-            for (cut, _, seen) in &mut cuts {
+            for (snapshot, _, seen) in &mut snapshots {
                 if turn % 3 == 0 {
-                    scan(&mut store, *cut, budget, seen);
+                    scan(&mut store, *snapshot, budget, seen);
                 }
             }
         }
-        for (cut, expected, mut seen) in cuts {
-            while scan(&mut store, cut, 10_000, &mut seen) == SnapshotProgress::Running {}
+        for (snapshot, expected, mut seen) in snapshots {
+            while scan(&mut store, snapshot, 10_000, &mut seen) == SnapshotProgress::Running {}
             prop_assert_eq!(seen, expected);
         }
         prop_assert_eq!((store.running_cuts(), store.side_buffer_bytes()), (0, 0));

@@ -15,7 +15,7 @@
 
 use crate::{
     exact_buf::ExactBuf,
-    packed_element::{EncodedElement, read, word_bytes},
+    packed_element::{EncodedElement, element_bytes, read},
     string::Text,
 };
 
@@ -91,15 +91,15 @@ impl Block {
         self.0.get(HEAD_BYTES - 1).map_or(1, |width| usize::from(*width))
     }
 
-    /// The offset after the member at `place`; `None` at the end of the block.
-    fn behind(&self, place: usize) -> Option<usize> {
-        let name = place + self.width();
-        Some(name + word_bytes(self.0.get(name..)?)?)
+    /// The offset after the member at `offset`; `None` at the end of the block.
+    fn behind(&self, offset: usize) -> Option<usize> {
+        let name = offset + self.width();
+        Some(name + element_bytes(self.0.get(name..)?)?)
     }
 
     /// The score of the member at an offset.
-    pub(super) fn score(&self, place: usize) -> Option<f64> {
-        read_score(self.0.get(place..)?, self.width())
+    pub(super) fn score(&self, offset: usize) -> Option<f64> {
+        read_score(self.0.get(offset..)?, self.width())
     }
 
     /// Every member with its score, in order.
@@ -109,69 +109,69 @@ impl Block {
 
     /// The offset of a member.
     pub(super) fn find(&self, name: &[u8]) -> Option<usize> {
-        let (width, word) = (self.width(), EncodedElement::of(name));
+        let (width, element) = (self.width(), EncodedElement::of(name));
         let mut at = HEAD_BYTES + width;
         loop {
             let rest = self.0.get(at..)?;
-            if word.is_at(rest) {
+            if element.is_at(rest) {
                 return Some(at - width);
             }
-            at += word_bytes(rest)? + width;
+            at += element_bytes(rest)? + width;
         }
     }
 
-    /// The offset at which this name and score belong, searching from `place`.
-    fn place_of(&self, name: &[u8], score: f64, mut place: usize) -> usize {
+    /// The offset at which this name and score belong, searching from `offset`.
+    fn offset_of(&self, name: &[u8], score: f64, mut offset: usize) -> usize {
         let width = self.width();
-        while let Some(member) = self.0.get(place..)
+        while let Some(member) = self.0.get(offset..)
             && let Some(kept) = read_score(member, width)
-            && let Some(word) = member.get(width..)
+            && let Some(element) = member.get(width..)
         {
             // The scores almost always decide, so names are rarely decoded.
             let is_before = kept < score
-                || (kept == score && read(word).is_some_and(|(kept, _)| *kept.text() < *name));
-            match word_bytes(word) {
-                Some(bytes) if is_before => place += width + bytes,
+                || (kept == score && read(element).is_some_and(|(kept, _)| *kept.text() < *name));
+            match element_bytes(element) {
+                Some(bytes) if is_before => offset += width + bytes,
                 _ => break,
             }
         }
-        place
+        offset
     }
 
     /// Adds a member that is not there.
     pub(super) fn insert(&mut self, name: &[u8], score: f64) {
         let needed = width_of(score);
         self.widen(needed);
-        let (count, word) = (self.len(), EncodedElement::of(name));
+        let (count, element) = (self.len(), EncodedElement::of(name));
         let width = if count == 0 { needed } else { self.width() };
-        let place = self.place_of(name, score, HEAD_BYTES);
+        let offset = self.offset_of(name, score, HEAD_BYTES);
         // An empty block has no header yet, so make room for that too.
-        let lead = if count == 0 { HEAD_BYTES } else { 0 };
-        let gap = self.0.splice(place - lead, 0, lead + width + word.len());
-        let (score_gap, name_gap) = gap.split_at_mut(lead + width);
-        write_score(score_gap.get_mut(lead..).unwrap_or_default(), score);
-        word.write(name_gap);
+        let head_bytes = if count == 0 { HEAD_BYTES } else { 0 };
+        let gap = self.0.splice(offset - head_bytes, 0, head_bytes + width + element.len());
+        let (score_gap, name_gap) = gap.split_at_mut(head_bytes + width);
+        write_score(score_gap.get_mut(head_bytes..).unwrap_or_default(), score);
+        element.write(name_gap);
         self.write_head(count + 1, width);
     }
 
-    /// Changes the score of the member `name`, which is at offset `place`.
-    pub(super) fn set_score(&mut self, mut place: usize, name: &[u8], score: f64) {
+    /// Changes the score of the member `name`, which is at offset `offset`.
+    pub(super) fn set_score(&mut self, mut offset: usize, name: &[u8], score: f64) {
         if self.widen(width_of(score)) {
             let Some(moved) = self.find(name) else { return };
-            place = moved;
+            offset = moved;
         }
-        let (Some(old), Some(end)) = (self.score(place), self.behind(place)) else { return };
-        let (width, bytes) = (self.width(), end - place);
-        let place = if score > old {
-            let to = self.place_of(name, score, end);
-            self.part(place, to).rotate_left(bytes);
+        let (Some(old), Some(end)) = (self.score(offset), self.behind(offset)) else { return };
+        let (width, bytes) = (self.width(), end - offset);
+        let offset = if score > old {
+            let to = self.offset_of(name, score, end);
+            self.part(offset, to).rotate_left(bytes);
             to - bytes
         } else {
-            let to = self.place_of(name, score, HEAD_BYTES);
+            let to = self.offset_of(name, score, HEAD_BYTES);
             self.part(to, end).rotate_right(bytes);
             to
         };
-        write_score(self.part(place, place + width), score);
+        write_score(self.part(offset, offset + width), score);
     }
 
     fn part(&mut self, from: usize, to: usize) -> &mut [u8] {
@@ -179,8 +179,8 @@ impl Block {
     }
 
     /// Removes up to `members` members, starting at an offset.
-    pub(super) fn remove(&mut self, place: usize, members: usize) {
-        let (mut end, mut gone) = (place, 0);
+    pub(super) fn remove(&mut self, offset: usize, members: usize) {
+        let (mut end, mut gone) = (offset, 0);
         while gone < members
             && let Some(behind) = self.behind(end)
         {
@@ -188,18 +188,18 @@ impl Block {
             gone += 1;
         }
         let (count, width) = (self.len() - gone, self.width());
-        self.0.splice(place, end - place, 0);
+        self.0.splice(offset, end - offset, 0);
         self.write_head(count, width);
     }
 
     /// The offset of the member with this rank, or the end of the block if there is none.
-    pub(super) fn place(&self, number: usize) -> usize {
-        let mut place = HEAD_BYTES;
+    pub(super) fn offset_at(&self, number: usize) -> usize {
+        let mut offset = HEAD_BYTES;
         for _ in 0..number {
-            let Some(behind) = self.behind(place) else { break };
-            place = behind;
+            let Some(behind) = self.behind(offset) else { break };
+            offset = behind;
         }
-        place
+        offset
     }
 
     /// Widens all scores to `width` if they are narrower. Returns true if that moved the members.
@@ -208,13 +208,13 @@ impl Block {
             return false;
         }
         let mut wide = vec![0; HEAD_BYTES];
-        let mut place = HEAD_BYTES;
-        while let (Some(score), Some(end)) = (self.score(place), self.behind(place)) {
+        let mut offset = HEAD_BYTES;
+        while let (Some(score), Some(end)) = (self.score(offset), self.behind(offset)) {
             let start = wide.len();
             wide.resize(start + width, 0);
             write_score(wide.get_mut(start..).unwrap_or_default(), score);
-            wide.extend_from_slice(self.0.get(place + self.width()..end).unwrap_or_default());
-            place = end;
+            wide.extend_from_slice(self.0.get(offset + self.width()..end).unwrap_or_default());
+            offset = end;
         }
         let count = self.len();
         self.0 = wide.into();

@@ -82,7 +82,7 @@ fn scores_widen_a_block_once_they_need_to() {
 }
 
 #[test]
-fn ten_thousand_members_keep_their_places_as_they_come_and_go() {
+fn ten_thousand_members_keep_their_ranks_as_they_come_and_go() {
     let limits = limits(0);
     let mut set = SortedSet::new();
     for n in 0..10_000 {
@@ -214,8 +214,8 @@ proptest! {
         let mut sorted: Vec<(Vec<u8>, f64)> = model.into_iter().collect();
         sorted.sort_by(|l, r| order((l.1, &l.0), (r.1, &r.0)));
         prop_assert_eq!(&listed(&set), &sorted);
-        for (place, (member, score)) in sorted.iter().enumerate() {
-            prop_assert_eq!(set.rank(member), Some((place, *score)));
+        for (rank, (member, score)) in sorted.iter().enumerate() {
+            prop_assert_eq!(set.rank(member), Some((rank, *score)));
         }
         let mut scanned = BTreeMap::new();
         let mut cursor = 0;

@@ -145,14 +145,14 @@ impl Node {
     fn insert(&mut self, entry: Entry, bytes: &mut Tally) -> Option<Split> {
         match self {
             Self::Leaf(entries) => {
-                let place =
+                let index =
                     entries.partition_point(|kept| kept.is_below((entry.score, &entry.name)));
                 heap::reserve_one(entries);
-                entries.insert(place, entry);
+                entries.insert(index, entry);
                 if entries.len() <= LEAF_MAX {
                     return None;
                 }
-                let right = entries.split_off(cut(entries.len(), place));
+                let right = entries.split_off(cut(entries.len(), index));
                 heap::shrink(entries);
                 Some((right.first()?.clone(), Self::Leaf(right)))
             }
@@ -178,7 +178,7 @@ impl Node {
         match self {
             Self::Leaf(entries) => {
                 let found = entries.binary_search_by(|kept| kept.compare(key));
-                found.map(|place| entries.remove(place)).is_ok()
+                found.map(|index| entries.remove(index)).is_ok()
             }
             Self::Inner(children) => {
                 let at = child_of(children, key);
@@ -192,23 +192,23 @@ impl Node {
         }
     }
 
-    /// Removes at most `count` entries from index `place`, all from one leaf.
-    fn remove_run(&mut self, mut place: usize, count: usize, bytes: &mut Tally) -> usize {
+    /// Removes at most `count` entries from index `index`, all from one leaf.
+    fn remove_run(&mut self, mut index: usize, count: usize, bytes: &mut Tally) -> usize {
         match self {
             Self::Leaf(entries) => {
-                let end = place.saturating_add(count).min(entries.len());
-                entries.drain(place.min(end)..end).len()
+                let end = index.saturating_add(count).min(entries.len());
+                entries.drain(index.min(end)..end).len()
             }
             Self::Inner(children) => {
                 for (at, child) in children.iter_mut().enumerate() {
-                    if place < child.len {
+                    if index < child.len {
                         let removed = change(&mut child.node, bytes, |node, bytes| {
-                            node.remove_run(place, count, bytes)
+                            node.remove_run(index, count, bytes)
                         });
                         shorten(children, at, removed, bytes);
                         return removed;
                     }
-                    place -= child.len;
+                    index -= child.len;
                 }
                 0
             }
@@ -394,7 +394,7 @@ impl Tree {
     }
 
     /// The leaf that holds the entry with this rank, and the rank of its first entry.
-    fn leaf_at(&self, place: usize) -> (&[Entry], usize) {
+    fn leaf_at(&self, index: usize) -> (&[Entry], usize) {
         let mut first = 0;
         let mut node = &self.root;
         loop {
@@ -403,7 +403,7 @@ impl Tree {
                 Node::Inner(children) => {
                     let mut next = None;
                     for child in children {
-                        if place < first + child.len {
+                        if index < first + child.len {
                             next = Some(&child.node);
                             break;
                         }
@@ -442,12 +442,12 @@ pub(super) struct Walk<'a> {
 fn entry_in<'a>(
     leaf: &mut (&'a [Entry], usize),
     tree: &'a Tree,
-    place: usize,
+    index: usize,
 ) -> Option<&'a Entry> {
-    if place < leaf.1 || place >= leaf.1 + leaf.0.len() {
-        *leaf = tree.leaf_at(place);
+    if index < leaf.1 || index >= leaf.1 + leaf.0.len() {
+        *leaf = tree.leaf_at(index);
     }
-    leaf.0.get(place.checked_sub(leaf.1)?)
+    leaf.0.get(index.checked_sub(leaf.1)?)
 }
 
 impl<'a> Iterator for Walk<'a> {

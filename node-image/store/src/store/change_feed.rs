@@ -106,7 +106,7 @@ impl Store {
 
     /// A key that is not hidden, even if it has expired. This changes nothing, and is no access.
     pub fn visible_key(&self, db: usize, key: &[u8]) -> Option<KeyView<'_>> {
-        let location = self.place(key);
+        let location = self.locate(key);
         self.entry(db, location, key).filter(|_| !self.is_hidden(location.slot)).map(KeyView::from)
     }
 }

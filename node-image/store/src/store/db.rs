@@ -177,10 +177,10 @@ impl Db {
 
     /// Adds an entry that is not there yet.
     pub(crate) fn insert(&mut self, slot: usize, hash: u32, entry: Entry, seed: &HashSeed) {
-        let Some(place) = self.slots.get_mut(slot) else { return };
-        let before = place.as_deref().map_or(0, SlotTable::own_bytes);
-        let mut is_news = place.is_none();
-        let table = place.get_or_insert_default();
+        let Some(cell) = self.slots.get_mut(slot) else { return };
+        let before = cell.as_deref().map_or(0, SlotTable::own_bytes);
+        let mut is_news = cell.is_none();
+        let table = cell.get_or_insert_default();
         let deadline_ms = entry.deadline_ms();
         table.bytes += entry.bytes();
         if deadline_ms != NEVER {
@@ -237,8 +237,8 @@ impl Db {
 
     /// Takes an entry out.
     pub(crate) fn remove(&mut self, slot: usize, hash: u32, key: &[u8]) -> Option<Entry> {
-        let place = self.slots.get_mut(slot)?;
-        let table = place.as_deref_mut()?;
+        let cell = self.slots.get_mut(slot)?;
+        let table = cell.as_deref_mut()?;
         let before = table.own_bytes();
         let entry = table.table.remove(hash, key)?;
         table.bytes -= entry.bytes();
@@ -253,7 +253,7 @@ impl Db {
         self.census.update(census, Census::NONE);
         let mut after = table.own_bytes();
         if table.table.is_empty() {
-            *place = None;
+            *cell = None;
             after = 0;
             is_news = true;
         }

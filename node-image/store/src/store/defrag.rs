@@ -203,7 +203,7 @@ mod tests {
     use crate::{HashSeed, SnapshotFilter, StoreConfig};
 
     #[test]
-    fn keys_that_move_keep_their_values_their_times_and_their_place_in_a_cut() {
+    fn keys_that_move_keep_their_values_their_times_and_their_part_in_a_snapshot() {
         let seed = HashSeed([7; 16]);
         let mut store = Store::new(StoreConfig { databases: 2, cluster: true, seed });
         let value = |n: u16| Value::from(StringValue::new(&vec![n as u8; usize::from(n % 700)]));
@@ -211,13 +211,13 @@ mod tests {
             store.insert(1, &n.to_be_bytes(), value(n), Some(i64::from(n) + 1), 0);
         }
         (0..5000_u16).filter(|n| n % 5 != 0).for_each(|n| _ = store.remove(1, &n.to_be_bytes(), 0));
-        let (cut, bytes) = (store.begin_cut(SnapshotFilter::All), store.used_bytes());
+        let (snapshot, bytes) = (store.begin_cut(SnapshotFilter::All), store.used_bytes());
         let mut run = Defrag::default();
         while store.defrag(&mut run) {}
         assert!(run.moved > 0 && run.moved + run.stayed == 1000, "{run:?}");
         assert_eq!(store.used_bytes(), bytes);
         let mut seen = 0;
-        store.scan_cut(cut, usize::MAX, &mut |entry| {
+        store.scan_cut(snapshot, usize::MAX, &mut |entry| {
             let n = u16::from_be_bytes(entry.key.try_into().unwrap());
             assert_eq!((entry.value, entry.expiry_ms), (&value(n), Some(i64::from(n) + 1)));
             seen += 1;

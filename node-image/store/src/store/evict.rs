@@ -75,7 +75,7 @@ pub(super) struct ClockHand {
     db: usize,
     slot: usize,
     bucket: usize,
-    place: usize,
+    index: usize,
     /// Whether an entry with a deadline has been seen in the current segment.
     segment_expires: bool,
 }
@@ -157,8 +157,8 @@ impl Store {
     /// Evicts a key, whether or not it has expired; false if it does not exist. A large value is
     /// freed later by [`Store::reclaim`].
     pub fn evict(&mut self, db: usize, key: &[u8]) -> bool {
-        let place = self.place(key);
-        let Some(entry) = self.remove_at(db, place, key) else { return false };
+        let index = self.locate(key);
+        let Some(entry) = self.remove_at(db, index, key) else { return false };
         self.lazy_free.queue_entry(entry);
         true
     }
@@ -182,7 +182,7 @@ impl Store {
 
     /// Whether a candidate is still eligible, and its rank has not dropped since it was sampled.
     fn still_best(&self, candidate: &Candidate, policy: Eviction, now_ms: i64) -> bool {
-        let KeyLocation { slot, hash } = self.place(&candidate.key);
+        let KeyLocation { slot, hash } = self.locate(&candidate.key);
         let db = self.dbs.get(candidate.db);
         let entry = db.and_then(|db| db.find(slot, hash, &candidate.key));
         entry.is_some_and(|entry| {
@@ -203,7 +203,7 @@ impl Store {
 
     fn under(&self, hand: ClockHand) -> Option<&Entry> {
         let table = self.dbs.get(hand.db)?.table(hand.slot)?;
-        table.table.entry_in(hand.bucket, hand.place)
+        table.table.entry_in(hand.bucket, hand.index)
     }
 
     /// Advances the hand past the next eligible entry and returns that entry's position, or `None`
@@ -234,13 +234,13 @@ impl Store {
                 *hand = ClockHand { db: hand.db, slot: slot + 1, ..ClockHand::default() };
             } else if volatile && table.segment_earliest_ms(segment) == NEVER {
                 hand.bucket = KeyTable::segment_start(segment + 1);
-                hand.place = 0;
-            } else if hand.place >= table.bucket_len(hand.bucket) {
+                hand.index = 0;
+            } else if hand.index >= table.bucket_len(hand.bucket) {
                 self.next_bucket(volatile);
             } else {
                 let here = *hand;
-                hand.place += 1;
-                let entry = table.entry_in(here.bucket, here.place);
+                hand.index += 1;
+                let entry = table.entry_in(here.bucket, here.index);
                 let expires = entry.is_some_and(|entry| entry.deadline_ms() != NEVER);
                 hand.segment_expires |= expires;
                 if !volatile || expires {
@@ -257,7 +257,7 @@ impl Store {
         let hand = &mut self.hand;
         let segment = KeyTable::segment_of(hand.bucket);
         hand.bucket += 1;
-        hand.place = 0;
+        hand.index = 0;
         if KeyTable::segment_of(hand.bucket) == segment {
             return;
         }
@@ -275,7 +275,7 @@ impl Store {
 /// The key of the entry under the hand.
 fn entry_key(dbs: &[super::Db], hand: ClockHand) -> Option<&[u8]> {
     let table = dbs.get(hand.db)?.table(hand.slot)?;
-    table.table.entry_in(hand.bucket, hand.place).map(Entry::key)
+    table.table.entry_in(hand.bucket, hand.index).map(Entry::key)
 }
 
 #[cfg(test)]

@@ -48,8 +48,8 @@ pub struct ExpireProgress {
 
 impl Store {
     /// Removes an expired key and queues it to be reported.
-    pub(super) fn expire(&mut self, db: usize, place: KeyLocation, key: &[u8]) {
-        if let Some(entry) = self.remove_at(db, place, key) {
+    pub(super) fn expire(&mut self, db: usize, location: KeyLocation, key: &[u8]) {
+        if let Some(entry) = self.remove_at(db, location, key) {
             self.expired.push(Expired { db, key: entry.key().into(), fields: None });
             self.lazy_free.queue_entry(entry);
             self.expired_total += 1;
@@ -100,19 +100,19 @@ impl Store {
 
     /// Must be called when the expiry of a hash field is set or changed.
     pub fn note_field_expiry(&mut self, db: usize, key: &[u8], expiry_ms: i64) {
-        let place = self.place(key);
+        let location = self.locate(key);
         if let Some(db) = self.dbs.get_mut(db) {
-            db.note_field(place.slot, place.hash, expiry_ms);
+            db.note_field(location.slot, location.hash, expiry_ms);
         }
     }
 
     /// Removes those of the named fields that have expired, if the rule is `Delete`.
     pub fn expire_named_fields(&mut self, db: usize, key: &[u8], names: &[&[u8]], now_ms: i64) {
-        let Some((place, hash)) = self.expirable_hash(db, key) else { return };
+        let Some((location, hash)) = self.expirable_hash(db, key) else { return };
         let due: Vec<_> =
             names.iter().copied().filter(|name| hash.is_expired(name, now_ms)).collect();
         if !due.is_empty() {
-            self.expire_fields(db, place, key, now_ms, |hash| {
+            self.expire_fields(db, location, key, now_ms, |hash| {
                 due.into_iter().filter(|name| hash.remove(name)).map(Box::from).collect()
             });
         }
@@ -122,7 +122,7 @@ impl Store {
     /// if most seem to have expired: searching for a few would cost more than skipping them.
     pub fn expire_sampled_fields(&mut self, db: usize, key: &[u8], now_ms: i64) {
         let mut random = Random::new(self.random.next_u64());
-        let Some((place, hash)) = self.expirable_hash(db, key) else { return };
+        let Some((location, hash)) = self.expirable_hash(db, key) else { return };
         let mut probe = || hash.random(|| random.next_u64())?.2.filter(|at_ms| *at_ms < now_ms);
         let is_due = if hash.len() <= SAMPLED_FIELDS {
             hash.earliest_ms() < now_ms
@@ -131,7 +131,7 @@ impl Store {
         };
         if is_due {
             let wanted = SAMPLED_FIELDS.max(hash.len() / SAMPLED_PART);
-            self.expire_fields(db, place, key, now_ms, |hash| hash.take_due(now_ms, wanted));
+            self.expire_fields(db, location, key, now_ms, |hash| hash.take_due(now_ms, wanted));
         }
     }
 
@@ -140,33 +140,33 @@ impl Store {
         if self.rule != ExpiryRule::Delete || self.with_expiring_fields(db) == 0 {
             return None;
         }
-        let place = self.place(key);
-        let hash = self.entry(db, place, key)?.hash()?;
-        (hash.expiring() > 0 && !self.is_hidden(place.slot)).then_some((place, hash))
+        let location = self.locate(key);
+        let hash = self.entry(db, location, key)?.hash()?;
+        (hash.expiring() > 0 && !self.is_hidden(location.slot)).then_some((location, hash))
     }
 
     /// Queues the fields that `take` removes from a hash to be reported, and returns how many.
     fn expire_fields(
         &mut self,
         db: usize,
-        place: KeyLocation,
+        location: KeyLocation,
         key: &[u8],
         now_ms: i64,
         take: impl FnOnce(&mut Hash) -> Vec<Box<[u8]>>,
     ) -> usize {
-        let access = self.entry(db, place, key).map(Entry::access);
+        let access = self.entry(db, location, key).map(Entry::access);
         let Some(mut value) = self.get_mut(db, key, now_ms) else { return 0 };
         let Value::Hash(hash) = &mut *value else { return 0 };
         let fields = take(hash);
         drop(value);
         // A field's expiry does not count as an access to the key.
-        if let (Some(access), Some(entry)) = (access, self.entry(db, place, key)) {
+        if let (Some(access), Some(entry)) = (access, self.entry(db, location, key)) {
             entry.set_access(access);
         }
         let count = fields.len();
         if count > 0 {
-            if self.entry(db, place, key).is_some_and(Entry::is_empty_collection) {
-                self.remove_at(db, place, key);
+            if self.entry(db, location, key).is_some_and(Entry::is_empty_collection) {
+                self.remove_at(db, location, key);
             }
             self.expired.push(Expired { db, key: key.into(), fields: Some(fields) });
         }
@@ -227,13 +227,14 @@ impl Store {
                 list.push((KeyLocation { slot, hash }, entry.key().into()));
             }
             progress.expired += due.len();
-            for (place, key) in due.drain(..) {
-                self.expire(db, place, &key);
+            for (location, key) in due.drain(..) {
+                self.expire(db, location, &key);
             }
-            for (place, key) in due_fields.drain(..) {
+            for (location, key) in due_fields.drain(..) {
                 let wanted = (*left / TABLES_PER_STEP).max(1);
-                let gone = self
-                    .expire_fields(db, place, &key, now_ms, |hash| hash.take_due(now_ms, wanted));
+                let gone = self.expire_fields(db, location, &key, now_ms, |hash| {
+                    hash.take_due(now_ms, wanted)
+                });
                 *left = left.saturating_sub(gone * TABLES_PER_STEP);
                 progress.expired += gone;
             }

@@ -15,10 +15,10 @@ use crate::{
 };
 
 /// Values with more elements than this are freed lazily.
-const PIECES_AT_ONCE: usize = 64;
+const CHUNKS_AT_ONCE: usize = 64;
 
 fn is_large(entry: &Entry) -> bool {
-    matches!(entry.content(), Content::Value(value) if value.pieces() > PIECES_AT_ONCE)
+    matches!(entry.content(), Content::Value(value) if value.pieces() > CHUNKS_AT_ONCE)
 }
 
 /// A detached table with its entries.
@@ -34,7 +34,7 @@ pub(crate) struct Flushed {
 struct LazyValue {
     value: Value,
     /// The elements and bytes that remain to be freed.
-    pieces: usize,
+    chunks: usize,
     bytes: usize,
 }
 
@@ -53,11 +53,11 @@ pub(crate) struct LazyFreeQueue {
 impl LazyFreeQueue {
     /// Frees a small value now, or queues a large one.
     pub(super) fn queue_value(&mut self, value: Value) {
-        let pieces = value.pieces();
-        if pieces > PIECES_AT_ONCE {
+        let chunks = value.pieces();
+        if chunks > CHUNKS_AT_ONCE {
             let bytes = value.heap_bytes();
             self.bytes += bytes;
-            self.values.push(LazyValue { value, pieces, bytes });
+            self.values.push(LazyValue { value, chunks, bytes });
         }
     }
 
@@ -82,18 +82,18 @@ impl LazyFreeQueue {
         self.bytes += other.bytes;
     }
 
-    /// Frees about `pieces` elements of the last value. Returns how many, or `None` if no values.
-    fn free_value(&mut self, pieces: usize) -> Option<usize> {
-        let buried = self.values.last_mut()?;
-        let freed = buried.value.crumble(pieces);
-        let left = buried.pieces.saturating_sub(freed);
+    /// Frees about `chunks` elements of the last value. Returns how many, or `None` if no values.
+    fn free_value(&mut self, chunks: usize) -> Option<usize> {
+        let value = self.values.last_mut()?;
+        let freed = value.value.crumble(chunks);
+        let left = value.chunks.saturating_sub(freed);
         let gone = match freed {
-            0 => buried.bytes,
-            _ => buried.bytes - buried.bytes / buried.pieces.max(1) * left.min(buried.pieces),
+            0 => value.bytes,
+            _ => value.bytes - value.bytes / value.chunks.max(1) * left.min(value.chunks),
         };
         self.bytes -= gone;
-        buried.bytes -= gone;
-        buried.pieces = left;
+        value.bytes -= gone;
+        value.chunks = left;
         if freed == 0 {
             self.values.pop();
             self.freed += 1;
@@ -120,7 +120,7 @@ impl LazyFreeQueue {
         });
         let alone = large.len();
         for (bytes, value) in large {
-            self.values.push(LazyValue { pieces: value.pieces(), value, bytes });
+            self.values.push(LazyValue { chunks: value.pieces(), value, bytes });
         }
         match taken {
             Some(count) => {
@@ -175,7 +175,7 @@ impl Store {
         let bytes = taken.bytes + taken.own_bytes();
         let table = Arc::new(Flushed { table: taken.table, bytes });
         self.feed.table(target.id, slot);
-        self.cuts.before_flush(target.id, slot, &table);
+        self.snapshots.before_flush(target.id, slot, &table);
         self.lazy_free.queue_table(table);
         removed
     }
@@ -199,13 +199,13 @@ impl Store {
     pub fn adopt(&mut self, other: Self) {
         self.feed.all();
         self.flush_all();
-        self.cuts.end_walks();
+        self.snapshots.end_walks();
         self.dbs = other.dbs;
         // Either store may have grown during the sync.
         self.grow(other.config.databases);
         self.entry_bytes = other.entry_bytes;
         // The entries carry the other store's snapshot numbers.
-        self.cuts.count_on(&other.cuts);
+        self.snapshots.count_on(&other.snapshots);
     }
 
     /// Queues another store's keys for lazy freeing.

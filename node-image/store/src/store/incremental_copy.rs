@@ -56,31 +56,32 @@ impl Store {
 
     /// The bytes that a snapshot would retain if this large string were modified in place.
     pub fn retained_by_copy(&self, db: usize, key: &[u8]) -> Option<usize> {
-        let is_held = self.cuts.is_running() && (self.is_unsaved(db, key) || self.is_lent(db, key));
+        let is_held =
+            self.snapshots.is_running() && (self.is_unsaved(db, key) || self.is_lent(db, key));
         is_held.then(|| self.shared_text(db, key))?.map(|text| text.len())
     }
 
     /// Has the snapshots emit this key ahead of their cursors.
     pub fn save_next(&mut self, db: usize, key: &[u8]) {
-        let place = self.place(key);
+        let location = self.locate(key);
         if let Some(target) = self.dbs.get(db)
-            && let Some(entry) = target.find(place.slot, place.hash, key)
+            && let Some(entry) = target.find(location.slot, location.hash, key)
         {
-            self.cuts.before_change(target.id, place.slot, place.hash, entry);
-            entry.set_cut(self.cuts.now());
+            self.snapshots.before_change(target.id, location.slot, location.hash, entry);
+            entry.set_snapshot_number(self.snapshots.now());
         }
     }
 
     /// The buffer of a large string that is shared, or that a snapshot would share before a write.
     fn shared_text(&self, db: usize, key: &[u8]) -> Option<Arc<Vec<u8>>> {
-        let place = self.place(key);
+        let location = self.locate(key);
         let target = self.dbs.get(db)?;
-        let entry = target.find(place.slot, place.hash, key)?;
+        let entry = target.find(location.slot, location.hash, key)?;
         let Content::Value(Value::String(StringValue::Raw(bytes))) = entry.content() else {
             return None;
         };
         let is_shared = Arc::strong_count(bytes) > 1
-            || self.cuts.would_take(target.id, place.slot, place.hash, entry);
+            || self.snapshots.would_take(target.id, location.slot, location.hash, entry);
         (bytes.len() >= LARGE_BYTES && is_shared).then(|| Arc::clone(bytes))
     }
 
@@ -143,7 +144,7 @@ mod tests {
     fn a_string_that_a_snapshot_needs_is_copied_in_slices_before_it_changes() {
         let mut store = store();
         assert!(!store.must_copy(0, b"k"));
-        let cut = store.begin_cut(SnapshotFilter::All);
+        let snapshot = store.begin_cut(SnapshotFilter::All);
         let mut slices = 0;
         while store.must_copy(0, b"k") {
             store.copy_on(LARGE_BYTES / 4, 0);
@@ -157,7 +158,7 @@ mod tests {
             let Value::String(string) = entry.value else { panic!() };
             assert!(string.text().iter().all(|byte| *byte == b'x'));
         };
-        while store.scan_cut(cut, 100, &mut show) == SnapshotProgress::Running {}
+        while store.scan_cut(snapshot, 100, &mut show) == SnapshotProgress::Running {}
     }
 
     #[test]

@@ -27,49 +27,49 @@ const KEY_BYTES_MAX: usize = 256;
 pub(super) struct LocationCache {
     /// The key of the current command.
     key: Vec<u8>,
-    place: KeyLocation,
+    location: KeyLocation,
     /// The keys of upcoming commands, concatenated.
     ahead: Vec<u8>,
     /// The end offset of each key in `ahead`, and its location.
-    places: Vec<(usize, KeyLocation)>,
-    /// The index in `places` of the next expected key.
+    locations: Vec<(usize, KeyLocation)>,
+    /// The index in `locations` of the next expected key.
     next: Cell<usize>,
 }
 
 impl LocationCache {
     pub(super) fn new(config: StoreConfig) -> Self {
-        let place = KeyLocation::of(config, b"");
+        let location = KeyLocation::of(config, b"");
         LocationCache {
             key: Vec::new(),
-            place,
+            location,
             ahead: Vec::new(),
-            places: Vec::new(),
+            locations: Vec::new(),
             next: Cell::new(0),
         }
     }
 
     fn clear_ahead(&mut self) {
         self.ahead.clear();
-        self.places.clear();
+        self.locations.clear();
         self.next.set(0);
     }
 
-    fn add_ahead(&mut self, key: &[u8], place: KeyLocation) {
+    fn add_ahead(&mut self, key: &[u8], location: KeyLocation) {
         if key.len() <= KEY_BYTES_MAX {
             self.ahead.extend_from_slice(key);
-            self.places.push((self.ahead.len(), place));
+            self.locations.push((self.ahead.len(), location));
         }
     }
 
     /// The cached location of a key, if it is one of the next two expected keys.
     fn find_ahead(&self, key: &[u8]) -> Option<KeyLocation> {
         let next = self.next.get();
-        for at in next..(next + 2).min(self.places.len()) {
-            let start = at.checked_sub(1).and_then(|at| self.places.get(at)).map_or(0, |p| p.0);
-            let (end, place) = *self.places.get(at)?;
+        for at in next..(next + 2).min(self.locations.len()) {
+            let start = at.checked_sub(1).and_then(|at| self.locations.get(at)).map_or(0, |p| p.0);
+            let (end, location) = *self.locations.get(at)?;
             if self.ahead.get(start..end) == Some(key) {
                 self.next.set(at + 1);
-                return Some(place);
+                return Some(location);
             }
         }
         None
@@ -92,9 +92,9 @@ fn likely_value<'t>((table, hash): &(&'t KeyTable, u32)) -> Option<&'t Value> {
 }
 
 impl Store {
-    pub(crate) fn place(&self, key: &[u8]) -> KeyLocation {
+    pub(crate) fn locate(&self, key: &[u8]) -> KeyLocation {
         if self.known.key == key {
-            return self.known.place;
+            return self.known.location;
         }
         self.known.find_ahead(key).unwrap_or_else(|| KeyLocation::of(self.config, key))
     }
@@ -103,15 +103,15 @@ impl Store {
     pub fn attend(&mut self, key: &[u8]) -> Option<Slot> {
         if self.known.key != key {
             let found = self.known.find_ahead(key);
-            let place = found.unwrap_or_else(|| KeyLocation::of(self.config, key));
+            let location = found.unwrap_or_else(|| KeyLocation::of(self.config, key));
             if key.len() > KEY_BYTES_MAX {
-                return self.config.cluster.then_some(Slot(place.slot as u16));
+                return self.config.cluster.then_some(Slot(location.slot as u16));
             }
             self.known.key.clear();
             self.known.key.extend_from_slice(key);
-            self.known.place = place;
+            self.known.location = location;
         }
-        self.config.cluster.then_some(Slot(self.known.place.slot as u16))
+        self.config.cluster.then_some(Slot(self.known.location.slot as u16))
     }
 
     /// [`Store::look_ahead`] for the keys of one command, the first of which is in `slot`. Returns
@@ -121,8 +121,8 @@ impl Store {
         // The keys usually share a hash tag.
         let alike = keys.first().and_then(|key| slot_prefix(key)).map(|start| (start, slot));
         self.bring(db, keys.iter().copied(), alike);
-        let is_there = |(_, place): &(usize, KeyLocation)| place.slot == usize::from(slot.0);
-        self.known.places.len() == keys.len() && self.known.places.iter().all(is_there)
+        let is_there = |(_, location): &(usize, KeyLocation)| location.slot == usize::from(slot.0);
+        self.known.locations.len() == keys.len() && self.known.locations.iter().all(is_there)
     }
 
     /// Prefetches the entries of upcoming keys into the CPU cache. Each level of indirection is
@@ -142,16 +142,16 @@ impl Store {
         self.known.clear_ahead();
         let mut tables = [None; LOOK_AHEAD_MAX];
         for (ahead, key) in tables.iter_mut().zip(keys) {
-            let place = match alike {
+            let location = match alike {
                 Some((start, slot)) if key.starts_with(start) => {
                     KeyLocation { slot: usize::from(slot.0), hash: self.config.seed.hash(key) }
                 }
                 _ => KeyLocation::of(self.config, key),
             };
-            self.known.add_ahead(key, place);
-            if let Some(table) = db.table(place.slot) {
+            self.known.add_ahead(key, location);
+            if let Some(table) = db.table(location.slot) {
                 prefetch(std::ptr::from_ref(table).cast());
-                *ahead = Some((&table.table, place.hash));
+                *ahead = Some((&table.table, location.hash));
             }
         }
         for (table, hash) in tables.iter().flatten() {

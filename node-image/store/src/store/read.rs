@@ -22,9 +22,9 @@ impl Store {
         uses: bool,
         now_ms: i64,
     ) -> Result<Option<Text<'_>>, NoString> {
-        let place = self.place(key);
-        let Some(at) = self.live(db, place, key, now_ms) else { return Ok(None) };
-        let Some(entry) = self.dbs.get(db).and_then(|db| db.at(place.slot, at)) else {
+        let location = self.locate(key);
+        let Some(at) = self.live(db, location, key, now_ms) else { return Ok(None) };
+        let Some(entry) = self.dbs.get(db).and_then(|db| db.at(location.slot, at)) else {
             return Ok(None);
         };
         if uses {
@@ -48,17 +48,17 @@ impl Store {
         now_ms: i64,
         change: impl FnOnce(i64) -> Result<i64, E>,
     ) -> Option<Result<i64, E>> {
-        let place = self.place(key);
-        let at = self.live(db, place, key, now_ms)?;
+        let location = self.locate(key);
+        let at = self.live(db, location, key, now_ms)?;
         let target = self.dbs.get_mut(db)?;
         let id = target.id;
-        let entry = target.table_mut(place.slot)?.table.at_mut(at)?;
+        let entry = target.table_mut(location.slot)?.table.at_mut(at)?;
         let Content::Int(old) = entry.content() else { return None };
         let changed = change(old);
         if let Ok(new) = changed {
             self.feed.key(id, key);
-            self.cuts.before_change(id, place.slot, place.hash, entry);
-            entry.set_cut(self.cuts.now());
+            self.snapshots.before_change(id, location.slot, location.hash, entry);
+            entry.set_snapshot_number(self.snapshots.now());
             entry.set_access(self.tracking.used(entry.access(), now_ms, &mut self.random));
             entry.replace(NewValue::Int(new));
         }

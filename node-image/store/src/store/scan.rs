@@ -73,19 +73,19 @@ impl Store {
         let Some(db) = self.dbs.get(db) else { return 0 };
         let slot_bits = if self.config.cluster { SLOT_BITS } else { 0 };
         let mut slot = (cursor & ((1 << slot_bits) - 1)) as usize;
-        let mut place = (cursor >> slot_bits) as u32;
+        let mut position = (cursor >> slot_bits) as u32;
         let mut left = steps;
         while slot < db.slots.len() {
             if let Some(table) = db.table(slot).filter(|_| !self.is_hidden(slot)) {
                 if left == 0 {
-                    return u64::from(place) << slot_bits | slot as u64;
+                    return u64::from(position) << slot_bits | slot as u64;
                 }
                 left -= 1;
-                place = table.table.scan(place, |entry| show(entry.into()));
+                position = table.table.scan(position, |entry| show(entry.into()));
             } else {
-                place = 0;
+                position = 0;
             }
-            if place == 0 {
+            if position == 0 {
                 slot = db.next_slot(slot + 1, false).unwrap_or(db.slots.len());
             }
         }
@@ -102,14 +102,14 @@ impl Store {
         mut show: impl FnMut(KeyView<'_>),
     ) -> u64 {
         let slot = usize::from(slot.0);
-        let place = match ((cursor & ((1 << SLOT_BITS) - 1)) as usize).cmp(&slot) {
+        let position = match ((cursor & ((1 << SLOT_BITS) - 1)) as usize).cmp(&slot) {
             Ordering::Less => 0,
             Ordering::Equal => (cursor >> SLOT_BITS) as u32,
             Ordering::Greater => return 0,
         };
         let table = self.dbs.get(db).and_then(|db| db.table(slot));
         let Some(table) = table.filter(|_| !self.is_hidden(slot)) else { return 0 };
-        match table.table.scan(place, |entry| show(entry.into())) {
+        match table.table.scan(position, |entry| show(entry.into())) {
             0 => 0,
             next => u64::from(next) << SLOT_BITS | slot as u64,
         }
@@ -162,13 +162,13 @@ impl Store {
     /// The mean TTL of keys with an expiry in milliseconds, estimated from a sample; 0 if there are
     /// none. Keys are stored in hash order, so consecutive keys are a fair sample.
     pub fn mean_ttl_ms(&self, db: usize, now_ms: i64) -> u64 {
-        const LOOKS: usize = 1024;
+        const ATTEMPTS: usize = 1024;
         const SAMPLES: usize = 64;
         let Some(db) = self.dbs.get(db).filter(|db| db.expiring > 0) else { return 0 };
         let slots =
             std::iter::successors(db.next_slot(0, true), |slot| db.next_slot(slot + 1, true));
         let entries = slots.filter_map(|slot| db.table(slot)).flat_map(|slot| slot.table.iter());
-        let ttls = entries.take(LOOKS).filter_map(Entry::expiry_ms).map(|at_ms| at_ms - now_ms);
+        let ttls = entries.take(ATTEMPTS).filter_map(Entry::expiry_ms).map(|at_ms| at_ms - now_ms);
         let (count, sum) = ttls
             .filter(|ttl_ms| *ttl_ms > 0)
             .take(SAMPLES)
@@ -192,8 +192,8 @@ impl Store {
                 return Some(key);
             }
             if self.rule == ExpiryRule::Delete {
-                let place = self.place(&key);
-                self.expire(db, place, &key);
+                let location = self.locate(&key);
+                self.expire(db, location, &key);
             }
             drawn = Some(key);
         }

@@ -139,12 +139,12 @@ fn slices_of_a_flush(mut store: Store, limits: &Limits) -> usize {
     let mut hash = Hash::new();
     (0..5_000).for_each(|n| _ = hash.set(&number(n), b"v", limits));
     store.insert(0, b"hash", hash.into(), None, 0);
-    let cut = store.begin_cut(SnapshotFilter::All);
+    let snapshot = store.begin_cut(SnapshotFilter::All);
     store.flush_all();
     // The snapshot now holds the last reference.
     while store.reclaim(100) {}
     let mut seen = 0;
-    while store.scan_cut(cut, 1000, &mut |_| seen += 1) == SnapshotProgress::Running {}
+    while store.scan_cut(snapshot, 1000, &mut |_| seen += 1) == SnapshotProgress::Running {}
     assert_eq!(seen, 1);
     let mut slices = 1;
     while store.reclaim(100) {
@@ -154,7 +154,7 @@ fn slices_of_a_flush(mut store: Store, limits: &Limits) -> usize {
 }
 
 #[test]
-fn a_large_value_in_a_flushed_table_is_freed_in_slices_also_when_a_cut_kept_it() {
+fn a_large_value_in_a_flushed_table_is_freed_in_slices_also_when_a_snapshot_kept_it() {
     let limits = store(true).limits();
     for cluster in [false, true] {
         assert!(slices_of_a_flush(store(cluster), &limits) > 10);
@@ -184,22 +184,22 @@ fn a_text_is_read_in_every_form_and_a_list_is_none() {
 }
 
 #[test]
-fn a_place_that_is_remembered_is_that_of_the_key() {
+fn a_location_that_is_remembered_is_that_of_the_key() {
     let mut store = store(true);
     let keys: Vec<Vec<u8>> =
         (0..16).map(|n| [number(n), vec![b'k'; 40 * n as usize]].concat()).collect();
     let mut fresh = Vec::new();
     for key in &keys {
-        fresh.push(store.place(key));
+        fresh.push(store.locate(key));
         store.insert(0, key, text(key), None, 0);
     }
     store.look_ahead(0, keys.iter().map(Vec::as_slice));
     // In order, with gaps, repeated and backwards, mixed with keys that were not prefetched.
     let order =
         [0, 1, 2, 4, 5, 5, 9, 10, 15, 3, 2, 1, 0, 14].map(|at: usize| (&keys[at], fresh[at]));
-    for (key, place) in order {
+    for (key, location) in order {
         assert_eq!(store.attend(key), Some(key_slot(key)));
-        assert_eq!(store.place(key), place);
+        assert_eq!(store.locate(key), location);
         assert_eq!(store.attend(b"other"), Some(key_slot(b"other")));
         assert_eq!(store.attend(b""), Some(key_slot(b"")));
         assert_eq!(store.get(0, key, 0), Some(&text(key)));
@@ -212,7 +212,7 @@ fn keys_of_one_command_are_in_its_slot_only_when_all_are_known_to_be() {
     let long = [&b"{a}"[..], &[b'k'; 300]].concat();
     let slot = key_slot(b"a");
     assert!(store.look_ahead_in(0, slot, &[b"{a}1", b"{a}2", b"a"]));
-    assert_eq!(store.place(b"{a}2").slot, usize::from(slot.0));
+    assert_eq!(store.locate(b"{a}2").slot, usize::from(slot.0));
     assert!(!store.look_ahead_in(0, slot, &[b"{a}1", b"b", b"a"]));
     assert!(!store.look_ahead_in(0, slot, &[b"{a}1", &long]));
     assert!(!store.look_ahead_in(0, slot, &[b"a".as_slice(); LOOK_AHEAD_MAX + 1]));

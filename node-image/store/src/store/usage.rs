@@ -6,28 +6,28 @@ use crate::access::{Tracking, Usage};
 impl Store {
     /// Seconds since the last access to a key. Does not count as an access.
     pub fn idle_s(&mut self, db: usize, key: &[u8], now_ms: i64) -> Option<u64> {
-        let place = self.place(key);
+        let location = self.locate(key);
         let tracking = self.tracking;
-        let entry = self.entry(db, place, key)?;
+        let entry = self.entry(db, location, key)?;
         Some(tracking.idle_s(entry.access(), now_ms))
     }
 
     /// A key's logarithmic LFU counter. Does not count as an access.
     pub fn frequency(&mut self, db: usize, key: &[u8], now_ms: i64) -> Option<u8> {
-        let entry = self.entry(db, self.place(key), key)?;
+        let entry = self.entry(db, self.locate(key), key)?;
         Some(self.tracking.frequency(entry.access(), now_ms))
     }
 
     /// Sets a key's idle time.
     pub fn set_idle_s(&mut self, db: usize, key: &[u8], idle_s: u64, now_ms: i64) {
-        if let Some(entry) = self.entry(db, self.place(key), key) {
+        if let Some(entry) = self.entry(db, self.locate(key), key) {
             entry.set_access(Tracking::with_idle(now_ms, idle_s));
         }
     }
 
     /// Sets a key's LFU counter.
     pub fn set_frequency(&mut self, db: usize, key: &[u8], counter: u8, now_ms: i64) {
-        if let Some(entry) = self.entry(db, self.place(key), key) {
+        if let Some(entry) = self.entry(db, self.locate(key), key) {
             entry.set_access(Tracking::with_frequency(now_ms, counter));
         }
     }

@@ -111,11 +111,11 @@ impl Group {
 
     /// Frees pending entries of the group and of its last consumer, and that consumer once it has
     /// none. Returns the number of items freed, or 0 if nothing is left.
-    fn crumble(&mut self, pieces: usize) -> usize {
-        let mut freed = self.pending.crumble(pieces);
+    fn crumble(&mut self, chunks: usize) -> usize {
+        let mut freed = self.pending.crumble(chunks);
         if let Some((name, mut consumer)) = self.consumers.pop_last() {
             self.consumers_bytes.0 -= consumer.bytes(&name);
-            freed += consumer.pending.crumble(pieces);
+            freed += consumer.pending.crumble(chunks);
             if consumer.pending.is_empty() {
                 freed += 1;
             } else {
@@ -333,13 +333,13 @@ impl Groups {
     }
 
     /// Frees pending entries, then groups. Returns the number of items freed.
-    pub(super) fn crumble(&mut self, pieces: usize) -> usize {
+    pub(super) fn crumble(&mut self, chunks: usize) -> usize {
         let mut freed = 0;
-        while freed < pieces
+        while freed < chunks
             && let Some((name, mut group)) = self.groups.pop_last()
         {
             self.bytes.0 -= group.bytes(&name);
-            let went = group.crumble(pieces - freed);
+            let went = group.crumble(chunks - freed);
             if went > 0 {
                 self.bytes.0 += group.bytes(&name);
                 self.groups.insert(name, group);

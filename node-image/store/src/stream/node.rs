@@ -222,8 +222,8 @@ impl Node {
     }
 
     /// Marks the entry at a position as deleted. It must be live.
-    pub(super) fn delete(&mut self, place: Place) {
-        if let Some(flags) = self.entries.get_mut(place.0) {
+    pub(super) fn delete(&mut self, position: Position) {
+        if let Some(flags) = self.entries.get_mut(position.0) {
             *flags |= DELETED;
             self.live -= 1;
             self.deleted += 1;
@@ -303,11 +303,11 @@ impl Node {
 
 /// An entry's offset in its node.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place(usize);
+pub(super) struct Position(usize);
 
 impl Entry<'_> {
-    pub(super) fn place(&self) -> Place {
-        Place(self.start)
+    pub(super) fn position(&self) -> Position {
+        Position(self.start)
     }
 }
 

@@ -210,9 +210,9 @@ proptest! {
                     prop_assert!(log.append(id, &fields, &limits));
                     model.insert(id, fields.iter().map(|part| part.to_vec()).collect());
                 }
-                Step::Delete(place) => {
-                    let place = usize::from(place) % (model.len() + 1);
-                    let id = model.keys().nth(place).copied().unwrap_or(StreamId::new(9999, 1));
+                Step::Delete(position) => {
+                    let position = usize::from(position) % (model.len() + 1);
+                    let id = model.keys().nth(position).copied().unwrap_or(StreamId::new(9999, 1));
                     prop_assert_eq!(log.delete(id), model.remove(&id).is_some());
                 }
                 Step::TrimLen(len) => {

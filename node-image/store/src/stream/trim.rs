@@ -53,13 +53,13 @@ impl Stream {
             let entries = node.entries(base).take_while(|entry| in_range(entry.id));
             let entries = entries.filter(|entry| !(spares && groups.need(entry.id)));
             let entries = entries.take((log.len - kept) as usize);
-            let (ids, places): (Vec<_>, Vec<_>) =
-                entries.map(|entry| (entry.id, entry.place())).unzip();
+            let (ids, positions): (Vec<_>, Vec<_>) =
+                entries.map(|entry| (entry.id, entry.position())).unzip();
             if ids.len() as u64 == node.live {
                 log.drop_node(base);
             } else {
                 log.len -= ids.len() as u64;
-                places.into_iter().for_each(|place| Arc::make_mut(node).delete(place));
+                positions.into_iter().for_each(|position| Arc::make_mut(node).delete(position));
             }
             last = ids.last().copied().unwrap_or(last);
             if references == References::Delete {
@@ -112,15 +112,15 @@ impl Log {
         };
         let goes = |id: StreamId| !matches!(to, Trim::MinId(min) if id >= min);
         let entries = first.get().entries(base).take_while(|entry| goes(entry.id));
-        let places: Vec<_> = entries.take(count).map(|entry| entry.place()).collect();
-        if places.is_empty() {
+        let positions: Vec<_> = entries.take(count).map(|entry| entry.position()).collect();
+        if positions.is_empty() {
             return;
         }
-        if places.len() as u64 == first.get().live {
+        if positions.len() as u64 == first.get().live {
             return self.drop_node(base);
         }
-        self.len -= places.len() as u64;
+        self.len -= positions.len() as u64;
         let node = Arc::make_mut(first.get_mut());
-        places.into_iter().for_each(|place| node.delete(place));
+        positions.into_iter().for_each(|position| node.delete(position));
     }
 }

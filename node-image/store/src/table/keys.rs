@@ -63,7 +63,7 @@ impl Segment {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct At {
     bucket: usize,
-    place: usize,
+    index: usize,
 }
 
 /// The table. See the module documentation.
@@ -94,17 +94,17 @@ impl KeyTable {
         self.bytes + allocated(self.segments.capacity() * size_of::<Segment>())
     }
 
-    fn segment(&self, place: usize) -> Option<&Segment> {
-        match place.checked_sub(1) {
+    fn segment(&self, index: usize) -> Option<&Segment> {
+        match index.checked_sub(1) {
             None => Some(&self.first),
-            Some(place) => self.segments.get(place),
+            Some(index) => self.segments.get(index),
         }
     }
 
-    fn segment_mut(&mut self, place: usize) -> Option<&mut Segment> {
-        match place.checked_sub(1) {
+    fn segment_mut(&mut self, index: usize) -> Option<&mut Segment> {
+        match index.checked_sub(1) {
             None => Some(&mut self.first),
-            Some(place) => self.segments.get_mut(place),
+            Some(index) => self.segments.get_mut(index),
         }
     }
 
@@ -132,19 +132,19 @@ impl KeyTable {
         }
         let at = bucket_of(hash, self.buckets);
         let bucket = self.bucket(at)?;
-        let place = bucket.position(Entry::tag_of(hash), key)?;
-        Some((At { bucket: at, place }, bucket.get(place)?))
+        let index = bucket.position(Entry::tag_of(hash), key)?;
+        Some((At { bucket: at, index }, bucket.get(index)?))
     }
 
     /// The entry at a position.
     pub(crate) fn at(&self, at: At) -> Option<&Entry> {
-        self.bucket(at.bucket)?.get(at.place)
+        self.bucket(at.bucket)?.get(at.index)
     }
 
     /// Like `at`, but mutable. The key must not change, and an earlier deadline must be reported
     /// with [`KeyTable::note_deadline`].
     pub(crate) fn at_mut(&mut self, at: At) -> Option<&mut Entry> {
-        self.bucket_mut(at.bucket)?.get_mut(at.place)
+        self.bucket_mut(at.bucket)?.get_mut(at.index)
     }
 
     /// Prefetches the bucket of a hash.
@@ -200,8 +200,8 @@ impl KeyTable {
 
     /// Takes an entry out.
     pub(crate) fn remove(&mut self, hash: u32, key: &[u8]) -> Option<Entry> {
-        let At { bucket, place } = self.locate(hash, key)?;
-        let (entry, freed) = self.bucket_mut(bucket)?.remove(place);
+        let At { bucket, index } = self.locate(hash, key)?;
+        let (entry, freed) = self.bucket_mut(bucket)?.remove(index);
         self.bytes -= freed;
         self.len -= 1;
         if self.len == 0 {
@@ -372,8 +372,8 @@ impl KeyTable {
     }
 
     /// An entry by its bucket and its index in that bucket.
-    pub(crate) fn entry_in(&self, bucket: usize, place: usize) -> Option<&Entry> {
-        self.bucket(bucket)?.get(place)
+    pub(crate) fn entry_in(&self, bucket: usize, index: usize) -> Option<&Entry> {
+        self.bucket(bucket)?.get(index)
     }
 
     /// The entries of a bucket, to be changed as [`KeyTable::at_mut`] allows.

@@ -18,8 +18,8 @@ fn within(random: &mut Random, least: u64, most: u64) -> u64 {
     least + random.below(most - least + 1)
 }
 
-fn each(numbers: impl Iterator<Item = u64>, words: impl FnMut(u64) -> String) -> String {
-    numbers.map(words).collect::<Vec<_>>().join(" ")
+fn each(numbers: impl Iterator<Item = u64>, args: impl FnMut(u64) -> String) -> String {
+    numbers.map(args).collect::<Vec<_>>().join(" ")
 }
 
 /// The numbers of the `n`th group of `count`.
@@ -120,9 +120,9 @@ impl Writer {
         let (mut bytes, mut count) = (Vec::new(), 0);
         while bytes.len() < 32 << 10 && count < 200 {
             for command in (self.shape)(self.next, &mut self.random).split(';') {
-                let expand = |word: &str| match word.strip_prefix('#') {
+                let expand = |arg: &str| match arg.strip_prefix('#') {
                     Some(length) => vec![b'x'; length.parse().unwrap()],
-                    None => word.into(),
+                    None => arg.into(),
                 };
                 encode_into(
                     &mut bytes,

@@ -214,8 +214,8 @@ impl ReplyBuf {
         let mut header = Vec::with_capacity(FRAME_BYTES);
         write_header(&mut header, kind, len as i64);
         let at = mark.0.min(self.bytes.len());
-        let behind = self.shared.iter_mut().filter(|(place, _)| *place > at);
-        behind.for_each(|(place, _)| *place += header.len());
+        let behind = self.shared.iter_mut().filter(|(index, _)| *index > at);
+        behind.for_each(|(index, _)| *index += header.len());
         self.bytes.splice(at..at, header);
     }
 
@@ -422,8 +422,8 @@ pub(super) fn write_header(out: &mut Vec<u8>, kind: u8, len: i64) {
 fn decimal(value: i64, buffer: &mut [u8; 20]) -> &[u8] {
     let mut rest = value.unsigned_abs();
     let mut start = buffer.len();
-    for place in buffer.iter_mut().rev() {
-        *place = b'0' + (rest % 10) as u8;
+    for index in buffer.iter_mut().rev() {
+        *index = b'0' + (rest % 10) as u8;
         rest /= 10;
         start -= 1;
         if rest == 0 {
@@ -433,8 +433,8 @@ fn decimal(value: i64, buffer: &mut [u8; 20]) -> &[u8] {
     if value < 0 {
         // The longest number, i64::MIN, has 19 digits, so that there is always room for the sign.
         start = start.saturating_sub(1);
-        if let Some(place) = buffer.get_mut(start) {
-            *place = b'-';
+        if let Some(sign) = buffer.get_mut(start) {
+            *sign = b'-';
         }
     }
     buffer.get(start..).unwrap_or_default()
@@ -559,7 +559,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_that_the_machine_has_no_memory_for_is_given_up_when_it_must_grow() {
+    fn a_reply_that_the_host_has_no_memory_for_is_given_up_when_it_must_grow() {
         let mut reply = bounded(usize::MAX, |bytes| bytes <= 40_000_000);
         let megabyte = vec![b'v'; 1 << 20];
         let mut most = 0;

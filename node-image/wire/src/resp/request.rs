@@ -152,7 +152,7 @@ impl Parser {
             Some(b'*') => self.multibulk(request, limits)?,
             Some(_) => {
                 return Ok(match Self::inline(request)? {
-                    Some((words, len)) => Step::Inline { words, end: start + len },
+                    Some((args, len)) => Step::Inline { words: args, end: start + len },
                     None => Step::Incomplete,
                 });
             }
@@ -256,7 +256,7 @@ impl Parser {
             return protocol_error("too big inline request");
         }
         match split_words(text) {
-            Some(words) => Ok(Some((words, end + 1))),
+            Some(args) => Ok(Some((args, end + 1))),
             None => protocol_error("unbalanced quotes in request"),
         }
     }
@@ -297,24 +297,24 @@ pub(crate) fn number(digits: &[u8]) -> Option<i64> {
 /// the escapes `\n \r \t \b \a \xHH`, and single quotes allow `\'`. `None` if a quote is not
 /// closed, or a closing quote is followed by anything but whitespace.
 pub fn split_words(text: &[u8]) -> Option<Vec<Vec<u8>>> {
-    let mut words = Vec::new();
+    let mut args = Vec::new();
     let mut rest = text;
     loop {
         let blanks = rest.iter().take_while(|b| is_blank(**b)).count();
         rest = rest.get(blanks..).unwrap_or_default();
         if rest.is_empty() {
-            return Some(words);
+            return Some(args);
         }
-        let (word, after) = first_word(rest)?;
-        words.push(word);
+        let (arg, after) = first_arg(rest)?;
+        args.push(arg);
         rest = after;
     }
 }
 
 /// Appends a quoted argument with unprintable bytes escaped, as [`split_words`] reads it.
-pub fn push_quoted(line: &mut String, word: &[u8]) {
+pub fn push_quoted(line: &mut String, arg: &[u8]) {
     line.push('"');
-    for byte in word {
+    for byte in arg {
         match byte {
             b'\\' => line.push_str("\\\\"),
             b'"' => line.push_str("\\\""),
@@ -332,25 +332,25 @@ pub fn push_quoted(line: &mut String, word: &[u8]) {
     line.push('"');
 }
 
-fn first_word(mut rest: &[u8]) -> Option<(Vec<u8>, &[u8])> {
-    let mut word = Vec::new();
+fn first_arg(mut rest: &[u8]) -> Option<(Vec<u8>, &[u8])> {
+    let mut arg = Vec::new();
     while let Some((&byte, after)) = rest.split_first() {
         match byte {
             b'"' | b'\'' => {
-                rest = quoted(byte, after, &mut word)?;
+                rest = quoted(byte, after, &mut arg)?;
                 let closed_well = rest.first().is_none_or(|b| is_blank(*b));
-                return closed_well.then_some((word, rest));
+                return closed_well.then_some((arg, rest));
             }
             _ if is_blank(byte) => break,
-            _ => word.push(byte),
+            _ => arg.push(byte),
         }
         rest = after;
     }
-    Some((word, rest))
+    Some((arg, rest))
 }
 
 /// Reads up to the closing quote and returns the input after it.
-fn quoted<'a>(quote: u8, mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]> {
+fn quoted<'a>(quote: u8, mut rest: &'a [u8], arg: &mut Vec<u8>) -> Option<&'a [u8]> {
     loop {
         let (&byte, after) = rest.split_first()?;
         rest = after;
@@ -358,26 +358,26 @@ fn quoted<'a>(quote: u8, mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [
             return Some(rest);
         }
         if byte != b'\\' {
-            word.push(byte);
+            arg.push(byte);
             continue;
         }
         let (&escaped, after) = rest.split_first()?;
         if quote == b'\'' {
             if escaped == b'\'' {
-                word.push(escaped);
+                arg.push(escaped);
                 rest = after;
             } else {
-                word.push(byte);
+                arg.push(byte);
             }
             continue;
         }
         rest = after;
         if let (b'x', Some(value)) = (escaped, hex_pair(rest)) {
-            word.push(value);
+            arg.push(value);
             rest = rest.get(2..)?;
             continue;
         }
-        word.push(match escaped {
+        arg.push(match escaped {
             b'n' => b'\n',
             b'r' => b'\r',
             b't' => b'\t',

@@ -123,7 +123,7 @@ pub fn run(cluster: &mut Cluster, fault: Fault, number: usize) -> Result<Episode
         wait_for(outer)?;
     }
     if is_cut(fault) {
-        while inner.look(|seen| seen.acks.last().is_some_and(|ack| ack.at.elapsed() < QUIET)) {
+        while inner.inspect(|seen| seen.acks.last().is_some_and(|ack| ack.at.elapsed() < QUIET)) {
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -170,7 +170,7 @@ pub fn settle(cluster: &Cluster, number: usize, seen: Vec<Seen>) -> Result<Verdi
         total.lost += verdict.lost;
         total.lost_span = total.lost_span.max(verdict.lost_span);
         total.wrong += verdict.wrong;
-        primary.order(&format!("DEL {key}"))?;
+        primary.run_command(&format!("DEL {key}"))?;
     }
     Ok(total)
 }
@@ -211,7 +211,7 @@ fn strike(
         Fault::HandOver => cluster
             .servers
             .get(replica)
-            .map_or(Ok(()), |successor| successor.order("CLUSTER FAILOVER")),
+            .map_or(Ok(()), |successor| successor.run_command("CLUSTER FAILOVER")),
     }
 }
 
@@ -232,7 +232,7 @@ fn relieve(cluster: &mut Cluster, fault: Fault, primary: usize) -> Result<(), Fa
 /// Until the former replica takes writes.
 fn wait_for(successor: &Writer) -> Result<(), Failure> {
     let began = Instant::now();
-    while successor.look(|seen| seen.acks.len()) < ENOUGH {
+    while successor.inspect(|seen| seen.acks.len()) < ENOUGH {
         if began.elapsed() > TAKE_OVER {
             return Err(format!("the replica did not take over in {TAKE_OVER:?}").into());
         }

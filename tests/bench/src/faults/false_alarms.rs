@@ -181,7 +181,7 @@ fn copy(cluster: &mut Cluster, program: &Rc<Program>) -> Result<(), Failure> {
     let new = cluster.add(program)?;
     let primary = server(cluster, primary)?;
     primary.meet(server(cluster, new)?)?;
-    primary.order("BGSAVE")?;
+    primary.run_command("BGSAVE")?;
     server(cluster, new)?.follow(primary)?;
     let began = Instant::now();
     while server(cluster, new)?.role()?.0 != "connected" {
@@ -196,7 +196,7 @@ fn copy(cluster: &mut Cluster, program: &Rc<Program>) -> Result<(), Failure> {
         new.reap(Duration::from_secs(20));
     }
     for other in cluster.servers.iter().filter(|server| server.is_alive()) {
-        other.order(&format!("CLUSTER FORGET {id}"))?;
+        other.run_command(&format!("CLUSTER FORGET {id}"))?;
     }
     Ok(())
 }

@@ -37,10 +37,14 @@ pub fn run(program: &Rc<Program>, count: usize, has_arbiters: bool) -> Result<()
     let (primaries, replicas) = cluster.servers.split_at(count.div_ceil(2));
     let border = |n: usize| SLOTS * n / primaries.len();
     for (n, server) in cluster.servers.iter().enumerate() {
-        server.order(&format!("CLUSTER SET-CONFIG-EPOCH {}", n + 1))?;
+        server.run_command(&format!("CLUSTER SET-CONFIG-EPOCH {}", n + 1))?;
     }
     for (n, server) in primaries.iter().enumerate() {
-        server.order(&format!("CLUSTER ADDSLOTSRANGE {} {}", border(n), border(n + 1) - 1))?;
+        server.run_command(&format!(
+            "CLUSTER ADDSLOTSRANGE {} {}",
+            border(n),
+            border(n + 1) - 1
+        ))?;
     }
     let (first, others) = cluster.servers.split_first().ok_or("no servers")?;
     for other in others {
@@ -48,7 +52,7 @@ pub fn run(program: &Rc<Program>, count: usize, has_arbiters: bool) -> Result<()
     }
     say("they are told of each other");
     let mut said = Instant::now();
-    while let Some(ip) = cluster.stranger() {
+    while let Some(ip) = cluster.foreign_node() {
         if said.elapsed() > SAID_EVERY {
             say(&format!("{ip} does not know everybody yet"));
             said = Instant::now();

@@ -130,7 +130,7 @@ fn run() -> Result<ExitCode, Failure> {
         options.extend(["--cluster-node-timeout".to_owned(), timeout.to_string()]);
     }
     let program = |name: &str, path: &Path, more: &[&str]| {
-        let more = more.iter().map(|word| (*word).to_owned());
+        let more = more.iter().map(|arg| (*arg).to_owned());
         let options = options.iter().cloned().chain(more).collect();
         Rc::new(Program { name: name.to_owned(), path: path.to_owned(), options })
     };

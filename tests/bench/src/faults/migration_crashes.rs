@@ -168,7 +168,7 @@ fn one(
         cluster.servers.get_mut(*n).ok_or("no such server")?.reap(TIMEOUT);
     }
     for n in [source, target].iter().filter(|n| !victims.contains(n)) {
-        cluster.servers.get(*n).ok_or("no such server")?.order("DEBUG MIGRATION-HOLD 0")?;
+        cluster.servers.get(*n).ok_or("no such server")?.run_command("DEBUG MIGRATION-HOLD 0")?;
     }
     if let [dead] = victims.as_slice() {
         // Who comes back without data first may not be the primary again.
@@ -189,7 +189,7 @@ fn one(
     let seen: Vec<Seen> = writers.into_iter().map(Writer::end).collect();
     let owner = cluster.servers.get(owner(cluster)?).ok_or("no owner")?;
     let verdict = verify::judge(&verify::read_list(owner, &list)?, &seen);
-    owner.order(&format!("DEL {list}"))?;
+    owner.run_command(&format!("DEL {list}"))?;
     Ok((took, verdict))
 }
 
@@ -206,7 +206,7 @@ fn begin(cluster: &Cluster, stage: Stage, source: usize, target: usize) -> Resul
     let server = |n: usize| cluster.servers.get(n).ok_or("no such server");
     let (source, target) = (server(source)?, server(target)?);
     for (server, hold) in [source, target].into_iter().zip(stage.holds()) {
-        server.order(&format!("DEBUG MIGRATION-HOLD {hold}"))?;
+        server.run_command(&format!("DEBUG MIGRATION-HOLD {hold}"))?;
     }
     let (line, is_at_target) = stage.line();
     let log = if is_at_target { target.log() } else { source.log() };

@@ -176,7 +176,7 @@ pub fn run(cluster: &Cluster, number: usize) -> Result<Move, Failure> {
         .collect();
     for (server, keys) in [(source, &moving), (control, &still)] {
         for key in keys {
-            server.order(&format!("SET {key} 0"))?;
+            server.run_command(&format!("SET {key} 0"))?;
         }
     }
     let starts = |(n, keys): (usize, &[String])| {
@@ -188,7 +188,7 @@ pub fn run(cluster: &Cluster, number: usize) -> Result<Move, Failure> {
     std::thread::sleep(BEFORE);
     let begin = Instant::now();
     let id = text(&target.ask("CLUSTER MYID")?);
-    source.order(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 {} NODE {id}", MOVING - 1))?;
+    source.run_command(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 {} NODE {id}", MOVING - 1))?;
     while !is_over(&source.ask("CLUSTER GETSLOTMIGRATIONS")?)? {
         if begin.elapsed() > TIMEOUT {
             return Err("the slots do not move".into());
@@ -217,9 +217,9 @@ pub fn run(cluster: &Cluster, number: usize) -> Result<Move, Failure> {
 /// Whether the newest job is over; an error when it failed.
 fn is_over(jobs: &Value) -> Result<bool, Failure> {
     let newest = jobs.as_array().and_then(|jobs| jobs.first()).and_then(Value::as_array);
-    let words: Vec<String> = newest.unwrap_or_default().iter().map(text).collect();
+    let tokens: Vec<String> = newest.unwrap_or_default().iter().map(text).collect();
     let field = |name: &str| {
-        words.chunks(2).find_map(|pair| match pair {
+        tokens.chunks(2).find_map(|pair| match pair {
             [key, value] if key == name => Some(value.as_str()),
             _ => None,
         })

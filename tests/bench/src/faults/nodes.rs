@@ -76,17 +76,17 @@ impl Server {
     }
 
     /// One question on a connection of its own.
-    pub fn ask(&self, words: &str) -> Result<Value, Failure> {
+    pub fn ask(&self, line: &str) -> Result<Value, Failure> {
         let mut client = connect(WATCHER, self.address(), ANSWER)?;
-        let words: Vec<&str> = words.split(' ').collect();
-        Ok(client.request(&words)?)
+        let line: Vec<&str> = line.split(' ').collect();
+        Ok(client.request(&line)?)
     }
 
     /// An order that must be obeyed.
-    pub fn order(&self, words: &str) -> Result<(), Failure> {
-        match self.ask(words)? {
+    pub fn run_command(&self, line: &str) -> Result<(), Failure> {
+        match self.ask(line)? {
             Value::Error(error) => {
-                Err(format!("{words} at {}: {}", self.ip, String::from_utf8_lossy(&error)).into())
+                Err(format!("{line} at {}: {}", self.ip, String::from_utf8_lossy(&error)).into())
             }
             _ => Ok(()),
         }
@@ -94,14 +94,14 @@ impl Server {
 
     /// Makes two servers know each other.
     pub fn meet(&self, other: &Server) -> Result<(), Failure> {
-        self.order(&format!("CLUSTER MEET {} {PORT}", other.ip))
+        self.run_command(&format!("CLUSTER MEET {} {PORT}", other.ip))
     }
 
     /// Becomes a replica, as soon as it has heard of its primary.
     pub fn follow(&self, primary: &Server) -> Result<(), Failure> {
         let id = text(&primary.ask("CLUSTER MYID")?);
         let began = Instant::now();
-        while let Err(error) = self.order(&format!("CLUSTER REPLICATE {id}")) {
+        while let Err(error) = self.run_command(&format!("CLUSTER REPLICATE {id}")) {
             if began.elapsed() > WHOLE {
                 return Err(error);
             }
@@ -114,13 +114,13 @@ impl Server {
     pub fn role(&self) -> Result<(String, usize), Failure> {
         let role = self.ask("ROLE")?;
         let role = role.as_array().unwrap_or_default();
-        let word = |at: usize| role.get(at).map(text).unwrap_or_default();
-        Ok(match word(0).as_str() {
+        let arg = |at: usize| role.get(at).map(text).unwrap_or_default();
+        Ok(match arg(0).as_str() {
             "master" => {
                 let replicas = role.get(2).and_then(Value::as_array).map_or(0, <[_]>::len);
                 ("master".to_owned(), replicas)
             }
-            _ => (word(3), 0),
+            _ => (arg(3), 0),
         })
     }
 
@@ -128,8 +128,8 @@ impl Server {
     fn view(&self) -> String {
         let nodes = self.ask("CLUSTER NODES").map(|said| text(&said)).unwrap_or_default();
         let known = nodes.lines().filter_map(|line| {
-            let mut words = line.split(' ').skip(1);
-            Some(format!("{} {}", words.next()?.split(':').next()?, words.next()?))
+            let mut args = line.split(' ').skip(1);
+            Some(format!("{} {}", args.next()?.split(':').next()?, args.next()?))
         });
         format!("knows {}", known.collect::<Vec<_>>().join(", "))
     }
@@ -151,7 +151,7 @@ impl Server {
     }
 
     /// Waits until it says that all slots are served and, as a replica, that it is in sync.
-    pub fn wait_well(&self, patience: Duration) -> Result<(), Failure> {
+    pub fn wait_well(&self, timeout: Duration) -> Result<(), Failure> {
         let began = Instant::now();
         loop {
             let state = text(&self.ask("CLUSTER INFO")?);
@@ -159,8 +159,8 @@ impl Server {
             if state.contains("cluster_state:ok") && (role == "master" || role == "connected") {
                 return Ok(());
             }
-            if began.elapsed() > patience {
-                return Err(format!("{} is not well after {patience:?}", self.ip).into());
+            if began.elapsed() > timeout {
+                return Err(format!("{} is not well after {timeout:?}", self.ip).into());
             }
             std::thread::sleep(Duration::from_millis(50));
         }
@@ -283,11 +283,11 @@ impl Cluster {
     pub fn join(&self) -> Result<(), Failure> {
         let Some((first, others)) = self.servers.split_first() else { return Ok(()) };
         for (n, server) in self.servers.iter().enumerate() {
-            server.order(&format!("CLUSTER SET-CONFIG-EPOCH {}", n + 1))?;
+            server.run_command(&format!("CLUSTER SET-CONFIG-EPOCH {}", n + 1))?;
         }
         for (server, borders) in self.servers.iter().zip(BORDERS.windows(2)) {
             if let [from, to] = borders {
-                server.order(&format!("CLUSTER ADDSLOTSRANGE {from} {}", to - 1))?;
+                server.run_command(&format!("CLUSTER ADDSLOTSRANGE {from} {}", to - 1))?;
             }
         }
         for other in others {
@@ -323,7 +323,7 @@ impl Cluster {
     }
 
     /// Somebody who does not take everybody for a member and well.
-    pub fn stranger(&self) -> Option<Ipv4Addr> {
+    pub fn foreign_node(&self) -> Option<Ipv4Addr> {
         let count = self.living().count();
         let knows_all = |server: &Server| {
             let nodes = server.ask("CLUSTER NODES").map(|said| text(&said)).unwrap_or_default();
@@ -334,7 +334,7 @@ impl Cluster {
     }
 
     fn missing(&self) -> Option<String> {
-        if let Some(ip) = self.stranger() {
+        if let Some(ip) = self.foreign_node() {
             return Some(format!("{ip} misses somebody"));
         }
         for (_, server) in self.living() {

@@ -45,7 +45,7 @@ pub fn travel(cluster: &mut Cluster, to: &Rc<Program>, number: usize) -> Result<
         server(cluster, *old.first().ok_or("no servers")?)?.meet(server(cluster, n)?)?;
     }
     // Who is known only to a server that leaves would stay unknown.
-    wait("everybody knows everybody", || Ok(cluster.stranger().is_none()))?;
+    wait("everybody knows everybody", || Ok(cluster.foreign_node().is_none()))?;
     let load = Load::start(cluster, number);
     let begin = Instant::now();
     for shard in 0..SHARDS {
@@ -106,7 +106,7 @@ fn replace(cluster: &mut Cluster, shard: usize, old: &[usize]) -> Result<(), Fai
             return Ok(true);
         }
         if asked.is_none_or(|at| at.elapsed() > FAILOVER) {
-            successor.order("CLUSTER FAILOVER")?;
+            successor.run_command("CLUSTER FAILOVER")?;
             asked = Some(Instant::now());
         }
         Ok(false)
@@ -121,7 +121,7 @@ fn replace(cluster: &mut Cluster, shard: usize, old: &[usize]) -> Result<(), Fai
             server.reap(Duration::from_secs(20));
         }
         for other in cluster.servers.iter().filter(|server| server.is_alive()) {
-            other.order(&format!("CLUSTER FORGET {id}"))?;
+            other.run_command(&format!("CLUSTER FORGET {id}"))?;
         }
     }
     Ok(())
@@ -138,8 +138,8 @@ fn fill(cluster: &Cluster) -> Result<(), Failure> {
             if !slots.contains(&key_slot(tag.as_bytes()).0) {
                 continue;
             }
-            primary.order(&format!("DEL {tag}l {tag}x"))?;
-            for words in [
+            primary.run_command(&format!("DEL {tag}l {tag}x"))?;
+            for args in [
                 format!("SET {tag}s value:{n}"),
                 format!("SET {tag}e value:{n} EX 100000"),
                 format!("RPUSH {tag}l a b {n}"),
@@ -150,7 +150,7 @@ fn fill(cluster: &Cluster) -> Result<(), Failure> {
                 format!("XADD {tag}x 1-{n} field value"),
                 format!("PFADD {tag}p a b {n}"),
             ] {
-                primary.order(&words)?;
+                primary.run_command(&args)?;
             }
         }
     }

@@ -57,9 +57,9 @@ impl Writer {
     /// `from` is where it stands; its ids begin at `first_id`.
     pub fn start(from: Ipv4Addr, to: SocketAddrV4, key: &str, first_id: u64) -> Self {
         let (seen, over) = (Arc::default(), Arc::new(AtomicBool::new(false)));
-        let place = (Arc::clone(&seen), Arc::clone(&over), key.to_owned());
+        let shared = (Arc::clone(&seen), Arc::clone(&over), key.to_owned());
         let thread = std::thread::spawn(move || {
-            let (seen, over, key) = place;
+            let (seen, over, key) = shared;
             let (mut id, mut client) = (first_id, None);
             while !over.load(Relaxed) {
                 if client.is_none() {
@@ -79,8 +79,8 @@ impl Writer {
     }
 
     /// Looks at what was seen so far.
-    pub fn look<T>(&self, look: impl FnOnce(&Seen) -> T) -> T {
-        look(&self.seen.lock().unwrap_or_else(PoisonError::into_inner))
+    pub fn inspect<T>(&self, inspect: impl FnOnce(&Seen) -> T) -> T {
+        inspect(&self.seen.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Ends it and gives what it has seen.

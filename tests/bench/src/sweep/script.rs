@@ -65,13 +65,13 @@ pub struct Script(Vec<Step>);
 impl Script {
     /// Reads steps, and checks them by expanding them at a tiny size.
     pub fn parse(text: &str) -> Result<Self, Failure> {
-        let words = split_words(text.as_bytes()).ok_or("unbalanced quotes")?;
-        let words = words.into_iter().map(String::from_utf8).collect::<Result<Vec<_>, _>>()?;
+        let tokens = split_words(text.as_bytes()).ok_or("unbalanced quotes")?;
+        let tokens = tokens.into_iter().map(String::from_utf8).collect::<Result<Vec<_>, _>>()?;
         let steps =
-            words.split(|word| word == ";").filter(|words| !words.is_empty()).map(|words| {
-                let is_prefix = |word: &&String| word.contains(|c: char| c.is_ascii_lowercase());
-                let (prefixes, rest) = words.split_at(words.iter().take_while(is_prefix).count());
-                let requests = rest.split(|word| word == ",").filter(|words| !words.is_empty());
+            tokens.split(|token| token == ";").filter(|tokens| !tokens.is_empty()).map(|tokens| {
+                let is_prefix = |token: &&String| token.contains(|c: char| c.is_ascii_lowercase());
+                let (prefixes, rest) = tokens.split_at(tokens.iter().take_while(is_prefix).count());
+                let requests = rest.split(|token| token == ",").filter(|tokens| !tokens.is_empty());
                 Step {
                     prefixes: prefixes.to_vec(),
                     requests: requests.map(<[_]>::to_vec).collect(),
@@ -86,9 +86,9 @@ impl Script {
 
     /// Whether a request is this command, such as `GET` or `CLIENT LIST`.
     pub fn runs(&self, command: &str) -> bool {
-        let words: Vec<&str> = command.split(' ').collect();
+        let tokens: Vec<&str> = command.split(' ').collect();
         let mut requests = self.0.iter().flat_map(|step| &step.requests);
-        requests.any(|request| request.get(..words.len()).is_some_and(|first| *first == *words))
+        requests.any(|request| request.get(..tokens.len()).is_some_and(|first| *first == *tokens))
     }
 
     /// What it does with `N` = `size`. Plain steps in a row become one pipeline.
@@ -107,7 +107,7 @@ impl Script {
 impl Step {
     /// `None` if it is malformed.
     fn expand(&self, size: usize, repeats_max: usize) -> Option<Action> {
-        let requests = self.requests.iter().map(|words| Request::parse(words, size));
+        let requests = self.requests.iter().map(|tokens| Request::parse(tokens, size));
         let requests: Vec<Request> = requests.collect::<Option<_>>()?;
         let (mut repeats, mut inline, mut chunk) = (1, false, None);
         let write = |out: &mut Vec<u8>, index, inline| {
@@ -139,7 +139,7 @@ impl Step {
     }
 }
 
-enum Piece {
+enum Part {
     Text(Vec<u8>),
     /// `#`
     Index,
@@ -147,57 +147,57 @@ enum Piece {
     Scattered,
 }
 
-type Word = Vec<Piece>;
+type Arg = Vec<Part>;
 
-fn word(mut text: &str, size: usize) -> Option<Word> {
-    let mut pieces = Vec::new();
+fn token(mut text: &str, size: usize) -> Option<Arg> {
+    let mut parts = Vec::new();
     while !text.is_empty() {
-        let piece;
-        (piece, text) = if let Some(rest) = text.strip_prefix("$(") {
+        let part;
+        (part, text) = if let Some(rest) = text.strip_prefix("$(") {
             let (number, rest) = rest.split_once(')')?;
-            (Piece::Text(count(number, size)?.to_string().into()), rest)
+            (Part::Text(count(number, size)?.to_string().into()), rest)
         } else if let Some(rest) = text.strip_prefix("$bytes(") {
             let (number, rest) = rest.split_once(')')?;
-            (Piece::Text(vec![b'x'; count(number, size)?]), rest)
+            (Part::Text(vec![b'x'; count(number, size)?]), rest)
         } else if let Some(rest) = text.strip_prefix('#').filter(|rest| !rest.starts_with('!')) {
-            (Piece::Index, rest)
+            (Part::Index, rest)
         } else if let Some(rest) = text.strip_prefix('%') {
-            (Piece::Scattered, rest)
+            (Part::Scattered, rest)
         } else {
             let next = text.match_indices(['$', '#', '%']).map(|(at, _)| at).find(|at| *at > 0);
             let (plain, rest) = text.split_at(next.unwrap_or(text.len()));
-            (Piece::Text(plain.into()), rest)
+            (Part::Text(plain.into()), rest)
         };
-        pieces.push(piece);
+        parts.push(part);
     }
-    Some(pieces)
+    Some(parts)
 }
 
-fn render(word: &Word, index: usize, size: usize) -> Vec<u8> {
+fn render(token: &Arg, index: usize, size: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(32);
-    for piece in word {
-        out.extend_from_slice(match piece {
-            Piece::Text(text) => text,
-            Piece::Index => NUMBERS[index % SIZES[1]].as_bytes(),
-            Piece::Scattered => NUMBERS[index * STRIDE % size].as_bytes(),
+    for part in token {
+        out.extend_from_slice(match part {
+            Part::Text(text) => text,
+            Part::Index => NUMBERS[index % SIZES[1]].as_bytes(),
+            Part::Scattered => NUMBERS[index * STRIDE % size].as_bytes(),
         });
     }
     out
 }
 
 /// Groups of words, each with its number of repetitions if it stood in brackets.
-struct Request(Vec<(Vec<Word>, Option<usize>)>);
+struct Request(Vec<(Vec<Arg>, Option<usize>)>);
 
 impl Request {
-    fn parse(words: &[String], size: usize) -> Option<Self> {
+    fn parse(tokens: &[String], size: usize) -> Option<Self> {
         let (mut groups, mut open) = (Vec::new(), Vec::new());
-        for text in words {
+        for text in tokens {
             if text == "[" {
                 groups.push((std::mem::take(&mut open), None));
             } else if let Some(scale) = text.strip_prefix(']') {
                 groups.push((std::mem::take(&mut open), Some(count(&format!("N{scale}"), size)?)));
             } else {
-                open.push(word(text, size)?);
+                open.push(token(text, size)?);
             }
         }
         groups.push((open, None));
@@ -206,10 +206,10 @@ impl Request {
 
     fn args(&self, index: usize, size: usize) -> Vec<Vec<u8>> {
         let mut args = Vec::new();
-        for (words, repeats) in &self.0 {
+        for (tokens, repeats) in &self.0 {
             for index in repeats.map_or(index..index + 1, |repeats| 0..repeats) {
-                for word in words {
-                    args.push(render(word, index, size));
+                for token in tokens {
+                    args.push(render(token, index, size));
                 }
             }
         }

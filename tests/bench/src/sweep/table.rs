@@ -148,15 +148,15 @@ mod tests {
         let (mut commands, mut containers) = (Vec::new(), Vec::new());
         for row in page.split("## Unsupported").next().unwrap().lines() {
             let Some(row) = row.strip_prefix("| `") else { continue };
-            let words: Vec<&str> = row.split('`').next().unwrap().split(' ').collect();
-            if words.len() == 1 {
-                containers.push(words[0]);
+            let tokens: Vec<&str> = row.split('`').next().unwrap().split(' ').collect();
+            if tokens.len() == 1 {
+                containers.push(tokens[0]);
             }
-            commands.push(words);
+            commands.push(tokens);
         }
-        let name = |words: &Vec<&str>| {
-            let len = if containers.contains(&words[0]) { words.len().min(2) } else { 1 };
-            words[..len].join(" ")
+        let name = |tokens: &Vec<&str>| {
+            let len = if containers.contains(&tokens[0]) { tokens.len().min(2) } else { 1 };
+            tokens[..len].join(" ")
         };
         let commands: Vec<String> = commands.iter().map(name).collect();
         assert!(commands.len() > 400, "only {} commands were read", commands.len());

@@ -40,7 +40,7 @@ pub struct Line {
     /// Whether the others are asked, too.
     pub for_all: bool,
     /// The words of the command.
-    pub words: Vec<Vec<u8>>,
+    pub args: Vec<Vec<u8>>,
     /// How its reply is compared.
     pub compare: Compare,
     /// The line as it stands in the file.
@@ -59,9 +59,9 @@ pub fn read_dialogue(text: &str) -> Result<Vec<Line>, String> {
                 Some(("? ", rest)) => (Compare::Kind, rest),
                 _ => (Compare::Bytes, rest),
             };
-            let words = request::split_words(command.as_bytes());
-            let words = words.ok_or_else(|| format!("unbalanced quotes: {line}"))?;
-            Ok(Line { dialects, for_all, words, compare, text: line.to_owned() })
+            let args = request::split_words(command.as_bytes());
+            let args = args.ok_or_else(|| format!("unbalanced quotes: {line}"))?;
+            Ok(Line { dialects, for_all, args, compare, text: line.to_owned() })
         })
         .collect()
 }
@@ -113,8 +113,8 @@ pub fn differences(
     }
     let mut found = Vec::new();
     for line in lines.iter().filter(|line| line.is_said_to(dialect)) {
-        let said = ours.say(&line.words);
-        let expected = peer.say(&line.words)?;
+        let said = ours.say(&line.args);
+        let expected = peer.say(&line.args)?;
         let agrees = said.as_ref().is_ok_and(|said: &Reply| said.agrees(&expected, line.compare));
         if !agrees && line.counts_for(dialect) {
             let said = said.map_or_else(|error| error.to_string(), |said| said.to_string());
@@ -179,14 +179,14 @@ impl Speaker {
     }
 
     /// Says one command and reads its one reply.
-    pub fn say<A: AsRef<[u8]>>(&mut self, words: &[A]) -> std::io::Result<Reply> {
-        self.stream.get_mut().write_all(&request::encode(words))?;
+    pub fn say<A: AsRef<[u8]>>(&mut self, args: &[A]) -> std::io::Result<Reply> {
+        self.stream.get_mut().write_all(&request::encode(args))?;
         self.reply()
     }
 
     /// Says several commands at once and reads a reply to each.
     pub fn say_all(&mut self, lines: &[Line]) -> std::io::Result<Vec<Reply>> {
-        let bytes: Vec<u8> = lines.iter().flat_map(|line| request::encode(&line.words)).collect();
+        let bytes: Vec<u8> = lines.iter().flat_map(|line| request::encode(&line.args)).collect();
         self.stream.get_mut().write_all(&bytes)?;
         lines.iter().map(|_| self.reply()).collect()
     }

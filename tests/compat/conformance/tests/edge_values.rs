@@ -66,7 +66,7 @@ const SETUP: &[&str] = &[
 
 /// What is looked at beside the digest, which has no expiry and no groups. The first one makes a
 /// key go whose time was over when it was set: else the digest has it until it is found by chance.
-const LOOK: &[&str] = &[
+const QUERIES: &[&str] = &[
     "CLIENT UNPAUSE",
     "EXISTS e",
     "DEBUG DIGEST",
@@ -76,7 +76,7 @@ const LOOK: &[&str] = &[
 ];
 
 /// The same for what came after Redis 7.0: nothing of it is about streams.
-const LATER_LOOK: &[&str] = &["EXISTS e m", "DEBUG DIGEST"];
+const LATER_QUERIES: &[&str] = &["EXISTS e m", "DEBUG DIGEST"];
 
 const CALLS: &str = "
 INCRBY n 5
@@ -383,21 +383,21 @@ const MEMORY: &str =
 
 /// Every call with one of its numbers replaced.
 fn variants(calls: &str) -> Vec<String> {
-    let quoted = |word: String| {
-        if word.is_empty() || word.contains(' ') { format!("\"{word}\"") } else { word }
+    let quoted = |arg: String| {
+        if arg.is_empty() || arg.contains(' ') { format!("\"{arg}\"") } else { arg }
     };
     let mut all = Vec::new();
     for call in calls.lines().filter(|line| !line.is_empty()) {
-        let words: Vec<&str> = call.split(' ').collect();
+        let args: Vec<&str> = call.split(' ').collect();
         let marked = call.contains('@');
-        let place =
-            |word: &&str| if marked { word.contains('@') } else { word.parse::<f64>().is_ok() };
-        for at in (0..words.len()).filter(|at| place(&words[*at])) {
+        let location =
+            |arg: &&str| if marked { arg.contains('@') } else { arg.parse::<f64>().is_ok() };
+        for at in (0..args.len()).filter(|at| location(&args[*at])) {
             for value in VALUES {
-                let word = if marked { words[at].replace('@', value) } else { (*value).to_owned() };
-                let mut words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-                words[at] = quoted(word);
-                all.push(words.join(" "));
+                let arg = if marked { args[at].replace('@', value) } else { (*value).to_owned() };
+                let mut args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
+                args[at] = quoted(arg);
+                all.push(args.join(" "));
             }
         }
     }
@@ -415,16 +415,16 @@ fn line(text: &str) -> Line {
 }
 
 /// Brings a server into the state in which every call finds it.
-fn set_up(speaker: &mut Speaker, protocol: &str, look: &[&str]) -> String {
+fn set_up(speaker: &mut Speaker, protocol: &str, query: &[&str]) -> String {
     let hello = format!("HELLO {protocol}");
     let calls = ["SELECT 0", "FLUSHALL"].iter().chain(SETUP).copied().chain([&*hello]);
     let lines: Vec<Line> = calls.map(line).collect();
     speaker.say_all(&lines).expect("it is answered");
-    state(speaker, look)
+    state(speaker, query)
 }
 
-fn state(speaker: &mut Speaker, look: &[&str]) -> String {
-    let lines: Vec<Line> = look.iter().map(|look| line(look)).collect();
+fn state(speaker: &mut Speaker, query: &[&str]) -> String {
+    let lines: Vec<Line> = query.iter().map(|query| line(query)).collect();
     let said = speaker.say_all(&lines).expect("it is answered");
     said.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }
@@ -434,27 +434,27 @@ fn settings(call: &str, speaker: &mut Speaker) -> Option<String> {
     let name = call.strip_prefix("CONFIG SET ")?.split(' ').next()?;
     let left = speaker.say(&["CONFIG", "GET", name]).expect("it is answered");
     let usual = CALLS.lines().find(|line| line.starts_with(&format!("CONFIG SET {name} ")))?;
-    speaker.say(&line(usual).words).expect("it is answered");
+    speaker.say(&line(usual).args).expect("it is answered");
     Some(left.to_string())
 }
 
 /// What our node answers otherwise than a peer, where we do not mean to.
-fn differences(dialect: Dialect, calls: &[String], look: &[&str]) -> Vec<String> {
+fn differences(dialect: Dialect, calls: &[String], query: &[&str]) -> Vec<String> {
     let mut found = Vec::new();
     let peer = dialect.start(&[]);
     let ours = Path::new(env!("CARGO_BIN_EXE_conformance-node"));
     let ours = Server::start(ours, dialect.our_arguments());
     for protocol in ["2", "3"] {
         let (mut ours, mut peer) = (ours.speaker().unwrap(), peer.speaker().unwrap());
-        let clean = set_up(&mut peer, protocol, look);
-        assert_eq!(set_up(&mut ours, protocol, look), clean, "they begin with the same data");
+        let clean = set_up(&mut peer, protocol, query);
+        assert_eq!(set_up(&mut ours, protocol, query), clean, "they begin with the same data");
         for call in calls {
             let line = line(call);
-            let said = ours.say(&line.words);
-            let Ok(expected) = peer.say(&line.words) else { panic!("{call}: the peer is gone") };
+            let said = ours.say(&line.args);
+            let Ok(expected) = peer.say(&line.args) else { panic!("{call}: the peer is gone") };
             let Ok(said) = said else { panic!("{call}: our node is gone") };
             let settings = settings(call, &mut ours) == settings(call, &mut peer);
-            let (after, expected_after) = (state(&mut ours, look), state(&mut peer, look));
+            let (after, expected_after) = (state(&mut ours, query), state(&mut peer, query));
             let replies = said.agrees(&expected, line.compare) && settings;
             let agrees = replies && after == expected_after;
             let excused = WE_DIFFER.iter().any(|(with, answer, _)| {
@@ -467,8 +467,8 @@ fn differences(dialect: Dialect, calls: &[String], look: &[&str]) -> Vec<String>
                 }
             }
             if after != clean || expected_after != clean {
-                set_up(&mut ours, protocol, look);
-                set_up(&mut peer, protocol, look);
+                set_up(&mut ours, protocol, query);
+                set_up(&mut peer, protocol, query);
             }
         }
     }
@@ -482,7 +482,7 @@ fn edge_values_of_numbers_are_answered_as_redis_does() {
     // Later releases corrected the lag of a consumer group.
     let (groups, others): (Vec<_>, Vec<_>) =
         variants(CALLS).into_iter().partition(|call| call.starts_with("XGROUP"));
-    let mut found = differences(Dialect::Redis7, &others, LOOK);
+    let mut found = differences(Dialect::Redis7, &others, QUERIES);
     found.extend(differences(Dialect::Redis8, &groups, &["XINFO GROUPS x", "XPENDING x g"]));
     assert!(found.is_empty(), "{} differ\n{}", found.len(), found.join("\n"));
 }
@@ -490,6 +490,6 @@ fn edge_values_of_numbers_are_answered_as_redis_does() {
 #[test]
 #[ignore = "needs Valkey 9"]
 fn edge_values_of_later_commands_are_answered_as_valkey_does() {
-    let found = differences(Dialect::Valkey9, &variants(LATER_CALLS), LATER_LOOK);
+    let found = differences(Dialect::Valkey9, &variants(LATER_CALLS), LATER_QUERIES);
     assert!(found.is_empty(), "{} differ\n{}", found.len(), found.join("\n"));
 }

@@ -57,7 +57,7 @@ fn sorted_sets_are_answered_as_redis_does() {
 
 #[test]
 #[ignore = "needs Redis and Valkey"]
-fn places_are_answered_as_redis_does() {
+fn positions_are_answered_as_redis_does() {
     check_file("geo.txt");
 }
 

@@ -39,16 +39,16 @@ const LATER_ON_PURPOSE: &[(&str, &str)] = &[
 ];
 
 /// Options of Valkey that the node does not describe.
-const WORDS_ON_PURPOSE: &[(&str, &str)] =
+const TOKENS_ON_PURPOSE: &[(&str, &str)] =
     &[("shutdown arguments", "SAFE and FAILOVER: a primary switches over in any case")];
 
 /// The words that a command knows, from its arguments as [`shown`].
-fn words_of(arguments: &str) -> BTreeSet<&str> {
-    let mut words = arguments.split([' ', ']']);
+fn tokens_of(arguments: &str) -> BTreeSet<&str> {
+    let mut tokens = arguments.split([' ', ']']);
     let mut found = BTreeSet::new();
-    while let Some(word) = words.next() {
-        if word == "token" {
-            found.extend(words.next());
+    while let Some(token) = tokens.next() {
+        if token == "token" {
+            found.extend(tokens.next());
         }
     }
     found
@@ -175,7 +175,7 @@ fn commands_are_described_as_redis_describes_them() {
             name == excused || *excused == name.split(' ').next().unwrap_or_default()
         });
         // Later releases added options, and allow blocking commands in scripts.
-        let (known, needed) = (words_of(said), words_of(expected));
+        let (known, needed) = (tokens_of(said), tokens_of(expected));
         let is_newer = known.len() > needed.len() && known.is_superset(&needed)
             || said.starts_with("[blocking") && *said == expected.replace(" noscript", "");
         if said != expected && !on_purpose && !is_newer {
@@ -190,17 +190,17 @@ fn commands_are_described_as_redis_describes_them() {
 /// Valkey names each argument a second time, for people; Redis 7.0 does not, and neither do we.
 fn without_display_text(said: &str) -> String {
     let mut kept = Vec::new();
-    let mut words = said.split(' ');
-    while let Some(word) = words.next() {
-        if word == "display_text" {
+    let mut tokens = said.split(' ');
+    while let Some(token) = tokens.next() {
+        if token == "display_text" {
             // What closes the argument's list stands behind the name that goes.
-            let name = words.next().unwrap_or_default();
+            let name = tokens.next().unwrap_or_default();
             let closing = name.trim_start_matches(|letter| letter != ']');
             if let Some(last) = kept.last_mut() {
                 *last = format!("{last}{closing}");
             }
         } else {
-            kept.push(word.to_owned());
+            kept.push(token.to_owned());
         }
     }
     kept.join(" ")
@@ -224,9 +224,9 @@ fn later_commands_are_described_as_valkey_describes_them() {
         }
         // What older commands are is Redis' word, but for options that came later.
         let (differs, excuses) = if redis.contains_key(&arity) {
-            let known = ours.get(&name).map(|said| words_of(said)).unwrap_or_default();
-            let misses = fact == "arguments" && !words_of(&expected).is_subset(&known);
-            (misses, WORDS_ON_PURPOSE)
+            let known = ours.get(&name).map(|said| tokens_of(said)).unwrap_or_default();
+            let misses = fact == "arguments" && !tokens_of(&expected).is_subset(&known);
+            (misses, TOKENS_ON_PURPOSE)
         } else {
             let is_compared =
                 ["arity", "flags", "categories", "arguments", "since"].contains(&fact);
@@ -248,7 +248,7 @@ fn every_command_and_option_of_redis_8_exists_or_is_listed_as_unsupported() {
     for (name, expected) in facts_of(peer.port()) {
         let Some(command) = name.strip_suffix(" arguments") else { continue };
         let is_covered = match ours.get(&name) {
-            Some(said) => words_of(&expected).is_subset(&words_of(said)),
+            Some(said) => tokens_of(&expected).is_subset(&tokens_of(said)),
             None => is_listed_as_absent(&command.to_lowercase()),
         };
         missing.extend((!is_covered).then_some(name));

@@ -79,9 +79,9 @@ HPEXPIREAT timed 99999999999999 FIELDS 1 a
 HSETEX timed2 EXAT 99999999999 FIELDS 2 x 1 y 2
 ";
 
-fn tell(speaker: &mut Speaker, text: &str) {
+fn submit(speaker: &mut Speaker, text: &str) {
     for line in read_dialogue(text).expect("it can be read") {
-        let reply = speaker.say(&line.words).expect("it is answered");
+        let reply = speaker.say(&line.args).expect("it is answered");
         assert!(!reply.head.starts_with(b"-"), "{}: {reply}", line.text);
     }
 }
@@ -94,7 +94,7 @@ fn holds(server: &Server) -> Vec<String> {
         assert!(began.elapsed() < Duration::from_secs(20), "it loads for ever");
         std::thread::sleep(Duration::from_millis(20));
     }
-    let looks = "
+    let queries = "
 PFCOUNT hll
 DEBUG DIGEST
 DBSIZE
@@ -111,10 +111,10 @@ OBJECT ENCODING large:hash
 OBJECT ENCODING ints16
 OBJECT ENCODING large:zset
 ";
-    let looks = read_dialogue(looks).unwrap();
-    looks
+    let queries = read_dialogue(queries).unwrap();
+    queries
         .iter()
-        .map(|look| format!("{}: {}", look.text, speaker.say(&look.words).unwrap()))
+        .map(|query| format!("{}: {}", query.text, speaker.say(&query.args).unwrap()))
         .collect()
 }
 
@@ -140,11 +140,11 @@ fn snapshot_of(server: &Server) -> tempfile::TempDir {
 
 fn fill(server: &Server, more: &str) {
     let mut speaker = server.speaker().expect("it accepts");
-    tell(&mut speaker, FEW);
+    submit(&mut speaker, FEW);
     for line in many() {
-        tell(&mut speaker, &line);
+        submit(&mut speaker, &line);
     }
-    tell(&mut speaker, more);
+    submit(&mut speaker, more);
 }
 
 fn there_and_back(dialect: Dialect, more: &str) {
@@ -176,7 +176,7 @@ const LOGS: &[&str] = &["--appendonly", "yes", "--appendfsync", "no"];
 fn files_of(server: &Server) -> tempfile::TempDir {
     let mut speaker = server.speaker().expect("it accepts");
     // The reply to this write says that the file has all before it.
-    tell(&mut speaker, "CONFIG SET appendfsync always\nSET int 12345");
+    submit(&mut speaker, "CONFIG SET appendfsync always\nSET int 12345");
     let dir = tempfile::tempdir().unwrap();
     let files = dir.path().join("appendonlydir");
     std::fs::create_dir(&files).unwrap();
@@ -235,24 +235,24 @@ fn valkey_9_and_we_load_each_others_snapshots() {
 fn valkey_9_and_we_load_each_others_fields_that_expire() {
     there_and_back(Dialect::Valkey9, FIELDS);
     let peer = Dialect::Valkey9.start(&[]);
-    tell(&mut peer.speaker().unwrap(), FIELDS);
+    submit(&mut peer.speaker().unwrap(), FIELDS);
     let ours = ours(Dialect::Valkey9, snapshot_of(&peer));
-    let look = "HPEXPIRETIME timed FIELDS 3 a b c\nHPEXPIRETIME timed2 FIELDS 2 x y\nHGET timed a";
-    for line in read_dialogue(look).unwrap() {
-        let said = ours.speaker().unwrap().say(&line.words).unwrap();
-        assert_eq!(said, peer.speaker().unwrap().say(&line.words).unwrap(), "{}", line.text);
+    let query = "HPEXPIRETIME timed FIELDS 3 a b c\nHPEXPIRETIME timed2 FIELDS 2 x y\nHGET timed a";
+    for line in read_dialogue(query).unwrap() {
+        let said = ours.speaker().unwrap().say(&line.args).unwrap();
+        assert_eq!(said, peer.speaker().unwrap().say(&line.args).unwrap(), "{}", line.text);
     }
 }
 
 #[test]
 fn a_peer_that_has_no_fields_that_expire_refuses_a_snapshot_with_them() {
     let ours = ours(Dialect::Redis7, tempfile::tempdir().unwrap());
-    tell(&mut ours.speaker().unwrap(), FIELDS);
+    submit(&mut ours.speaker().unwrap(), FIELDS);
     let snapshot = snapshot_of(&ours);
     let bytes = std::fs::read(snapshot.path().join("dump.rdb")).unwrap();
     assert!(bytes.starts_with(b"VALKEY080"));
     // Without them it is one that Redis 7.0 reads.
-    tell(&mut ours.speaker().unwrap(), "DEL timed timed2");
+    submit(&mut ours.speaker().unwrap(), "DEL timed timed2");
     let bytes = std::fs::read(snapshot_of(&ours).path().join("dump.rdb")).unwrap();
     assert!(bytes.starts_with(b"REDIS0010"));
 }
@@ -265,10 +265,10 @@ fn payloads_of_every_value_change_hands() {
         let ours = ours(dialect, tempfile::tempdir().unwrap());
         for (from, to) in [(&peer, &ours), (&ours, &peer)] {
             let (mut from, mut to) = (from.speaker().unwrap(), to.speaker().unwrap());
-            tell(&mut from, "FLUSHALL");
-            tell(&mut to, "FLUSHALL");
-            tell(&mut from, FEW);
-            many().iter().for_each(|line| tell(&mut from, line));
+            submit(&mut from, "FLUSHALL");
+            submit(&mut to, "FLUSHALL");
+            submit(&mut from, FEW);
+            many().iter().for_each(|line| submit(&mut from, line));
             let keys = from.say(&["KEYS", "*"]).unwrap().elements;
             for key in keys {
                 let key = payload(&key.head);
@@ -276,7 +276,7 @@ fn payloads_of_every_value_change_hands() {
                 let said = to.say(&[b"RESTORE", key, b"0", payload(&dumped)]).unwrap();
                 let name = key.escape_ascii();
                 assert_eq!(said.to_string(), "+OK\\r\\n", "{dialect}: {name}");
-                tell(&mut from, &format!("PERSIST {name}"));
+                submit(&mut from, &format!("PERSIST {name}"));
                 let digest = [&b"DEBUG"[..], b"DIGEST-VALUE", key];
                 assert_eq!(
                     to.say(&digest).unwrap(),

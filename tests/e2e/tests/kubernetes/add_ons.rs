@@ -63,10 +63,9 @@ fn a_certificate_and_a_pod_monitor_are_asked_for_once_their_kinds_are_known() {
     world.change("cache", json!({"monitoring": null}));
     assert!(!monitored());
 
-    let ask = |words: &str| {
+    let ask = |line: &str| {
         let (ca, ip) = (authority.file.path().display(), &world.pods("cache")[0].ip);
-        let all =
-            format!("-c --tls --cacert {ca} -h {ip} -p 6380 --user app -a marked-app {words}");
+        let all = format!("-c --tls --cacert {ca} -h {ip} -p 6380 --user app -a marked-app {line}");
         run("redis-cli", &all.split(' ').collect::<Vec<_>>(), None)
     };
     assert_eq!(ask("CONFIG GET tcp-backlog"), "tcp-backlog\n1024\n");

@@ -21,9 +21,9 @@ fn every_combination_of_values_renders_and_the_default_stays_in_its_namespace() 
     let monitors = "metrics.serviceMonitor.enabled=true,metrics.podMonitor.enabled=true,\
                     metrics.alerts.enabled=true,metrics.dashboard.enabled=true";
     let bare = "crds.install=false,networkPolicy.enabled=false,metrics.service=false,replicas=1";
-    let placed = "nodeSelector.a=b,tolerations[0].operator=Exists,imagePullSecrets[0].name=a";
+    let scheduling = "nodeSelector.a=b,tolerations[0].operator=Exists,imagePullSecrets[0].name=a";
     for scope in ["clusterWide=false", "clusterWide=true", "watchNamespaces={a,b}"] {
-        for more in [monitors, bare, placed, "nodeAccess=true", "nodeAccess=false"] {
+        for more in [monitors, bare, scheduling, "nodeAccess=true", "nodeAccess=false"] {
             let is_wide = scope == "clusterWide=true" || more == "nodeAccess=true";
             let rendered = render(&format!("{scope},{more}"));
             assert_eq!(rendered.contains("kind: ClusterRoleBinding"), is_wide, "{scope},{more}");
@@ -154,8 +154,8 @@ fn checkov_finds_nothing_in_the_chart_and_in_the_pods() {
     std::fs::write(folder.path().join("chart.yaml"), render(&format!("image.digest={digest}")))
         .unwrap();
     let folder = format!("--directory={}", folder.path().display());
-    let words = [&folder, "--framework=kubernetes", "--skip-download", "--soft-fail", "-o=json"];
-    let report: Value = run(&checkov, &words, None).parse().unwrap();
+    let args = [&folder, "--framework=kubernetes", "--skip-download", "--soft-fail", "-o=json"];
+    let report: Value = run(&checkov, &args, None).parse().unwrap();
     let of = |list: &str, field: &str| -> BTreeSet<String> {
         let checks = report["results"][list].as_array().unwrap().iter();
         checks.map(|check| check[field].as_str().unwrap().to_owned()).collect()

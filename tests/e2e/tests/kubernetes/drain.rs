@@ -14,13 +14,13 @@ fn a_drain_goes_unnoticed_and_leaves_a_last_copy_alone() {
     world.create("cache", "shards: 3");
     world.create("single", "shards: 1\nreplicasPerShard: 0");
     let (single, password) = (world.pods("single"), world.password("cache"));
-    let machine = &single[0].machine;
+    let kube_node = &single[0].machine;
     let leaders = (0..3).filter_map(|shard| primary(&world, "cache", &password, shard));
-    println!("{machine} leads {}", leaders.filter(|pod| pod.machine == *machine).count());
+    println!("{kube_node} leads {}", leaders.filter(|pod| pod.machine == *kube_node).count());
     let loads = ["cache", "single"].map(|name| (name, Load::start(&world, name, 3)));
     let drain = |timeout| {
         let nodes = "--pod-selector=holdfast.dev/cluster";
-        world.try_kubectl(&["drain", machine, nodes, "--delete-emptydir-data", timeout])
+        world.try_kubectl(&["drain", kube_node, nodes, "--delete-emptydir-data", timeout])
     };
     assert!(!drain("--timeout=6s").status.success(), "the budget has let the last copy go");
     assert_eq!(world.pods("single"), single);
@@ -29,10 +29,10 @@ fn a_drain_goes_unnoticed_and_leaves_a_last_copy_alone() {
     assert!(drain("--timeout=120s").status.success());
     for (name, load) in loads {
         world.wait_whole(name, &world.password(name));
-        assert!(world.pods(name).iter().all(|pod| pod.machine != *machine));
+        assert!(world.pods(name).iter().all(|pod| pod.machine != *kube_node));
         load.finish(&world, name, &[]).assert_unharmed();
     }
-    world.kubectl(&["uncordon", machine]);
+    world.kubectl(&["uncordon", kube_node]);
     world.end();
 }
 

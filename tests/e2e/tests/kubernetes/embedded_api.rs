@@ -109,7 +109,7 @@ fn edits(both: &mut Both, world: &World) {
 
 fn explain_and_edit(flags: &[&str], world: &World) {
     let at = [flags, &["--namespace", &world.namespace]].concat();
-    let kubectl = |words: &[&str]| run("kubectl", &[&at[..], words].concat(), None);
+    let kubectl = |args: &[&str]| run("kubectl", &[&at[..], args].concat(), None);
     let explained = |path: &str| {
         let text = kubectl(&["explain", path, "--recursive"]);
         text.split_once("FIELDS:").unwrap().1.matches("\t<").count()

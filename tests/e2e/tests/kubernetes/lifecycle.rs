@@ -22,8 +22,8 @@ fn wait_for_writes(world: &World, load: &Load) {
 }
 
 fn hibernate_and_wake(world: &World, spec: &str, edit: Value) {
-    let plugin = |words: &[&str]| {
-        let all = [words, &["-n", &world.namespace, "--timeout=170"]].concat();
+    let plugin = |args: &[&str]| {
+        let all = [args, &["-n", &world.namespace, "--timeout=170"]].concat();
         run(&program("kubectl-holdfast"), &all, None)
     };
     let claims = || world.kubectl(&["get", "pvc", "-o=jsonpath={.items[*].metadata.uid}"]);

@@ -83,7 +83,7 @@ fn redis_cli_and_redis_benchmark_work_unmodified() {
 /// External clients must be given external addresses, because they cannot reach pod IPs.
 #[test]
 #[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
-fn clients_outside_of_kubernetes_reach_every_node_by_its_machine() {
+fn clients_outside_of_kubernetes_reach_every_node_by_its_kube_node() {
     let world = World::new("outside");
     world.create("cache", "shards: 3\nreplicasPerShard: 1");
     let password = world.password("cache");

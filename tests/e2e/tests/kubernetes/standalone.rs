@@ -17,8 +17,8 @@ fn ask(at: (&str, u16), password: &str, commands: &[&str]) -> String {
     let replies = || {
         let mut node = connect_to(at.0, at.1, password, Duration::from_secs(5))?;
         commands.iter().try_fold(String::new(), |_, line| {
-            let words: Vec<&str> = line.split(' ').collect();
-            redis::cmd(words[0]).arg(&words[1..]).query(&mut node)
+            let args: Vec<&str> = line.split(' ').collect();
+            redis::cmd(args[0]).arg(&args[1..]).query(&mut node)
         })
     };
     replies().unwrap_or_else(|error| error.to_string())
@@ -105,8 +105,8 @@ fn the_connection_secret_follows_tls_and_a_new_password() {
     let authority_file = std::fs::read_to_string(authority.file.path()).unwrap();
     assert_eq!(world.connection("cache", "ca.crt"), authority_file);
     for (pod, count) in world.pods("cache").iter().zip(["1", "2"]) {
-        let words = ["-n", "7", "INCR", "count"];
-        assert_eq!(crate::tls::ask(&authority, &pod.ip, "p@ss/second", &words), count);
+        let args = ["-n", "7", "INCR", "count"];
+        assert_eq!(crate::tls::ask(&authority, &pod.ip, "p@ss/second", &args), count);
     }
     assert!(world.condition("cache", "QuorumSize").starts_with("True ArbitersVote"));
     world.end();

@@ -22,11 +22,11 @@ fn a_pod_that_is_refused_unscheduled_or_not_started_is_explained() {
     for (name, spec, ..) in cases {
         world.apply(&manifest(name, &format!("shards: 1\nreplicasPerShard: 0\n{spec}"))).unwrap();
     }
-    for (name, _, reason, words) in cases {
+    for (name, _, reason, text) in cases {
         world.wait_for_condition(name, "PodsBlocked", &format!("True {reason}"));
         let ready = world.condition(name, "Ready");
         println!("{name}: {ready}");
-        assert!(ready.starts_with("False") && ready.contains(words), "{ready}");
+        assert!(ready.starts_with("False") && ready.contains(text), "{ready}");
     }
     // A size may be lowered, in both kinds of unit.
     for size in ["1000m", "1023MiB", "1G", "1048575kb", "1073741823", "2GB"] {

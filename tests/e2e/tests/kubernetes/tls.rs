@@ -11,10 +11,10 @@ use holdfast_e2e::{Load, World};
 use serde_json::json;
 
 /// Sends one command over TLS and follows redirects. A failure gives an empty or error text.
-pub(crate) fn ask(authority: &Authority, ip: &str, password: &str, words: &[&str]) -> String {
+pub(crate) fn ask(authority: &Authority, ip: &str, password: &str, args: &[&str]) -> String {
     let mut client = std::process::Command::new("timeout");
     client.args(["2", "redis-cli", "-c", "--tls", "-h", ip, "-p", "6380", "--cacert"]);
-    client.arg(authority.file.path()).args(words).env("REDISCLI_AUTH", password);
+    client.arg(authority.file.path()).args(args).env("REDISCLI_AUTH", password);
     text(&client.output().unwrap().stdout).trim().to_owned()
 }
 
@@ -22,8 +22,8 @@ pub(crate) fn ask(authority: &Authority, ip: &str, password: &str, words: &[&str
 fn write(ip: &str, authority: &Authority, password: &str, stop: &AtomicBool) -> Vec<u32> {
     let is_acknowledged = |number: &u32| {
         std::thread::sleep(Duration::from_millis(10));
-        let words = ["SADD", &format!("set:{}", number % 8), &number.to_string()];
-        ask(authority, ip, password, &words) == "1"
+        let args = ["SADD", &format!("set:{}", number % 8), &number.to_string()];
+        ask(authority, ip, password, &args) == "1"
     };
     // The bound ends the thread if the test panics before it sets `stop`.
     (0..5000).take_while(|_| !stop.load(Ordering::Relaxed)).filter(is_acknowledged).collect()

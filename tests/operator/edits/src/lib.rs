@@ -79,13 +79,13 @@ fn descend(schema: &Value, path: &[String], parents: &[Value], into: &mut Vec<Fi
     }
 }
 
-/// The minimal value that the schema accepts, with `word` for any string.
-fn least(schema: &Value, word: &str) -> Value {
+/// The minimal value that the schema accepts, with `keyword` for any string.
+fn least(schema: &Value, keyword: &str) -> Value {
     match schema["type"].as_str() {
         _ if schema["enum"].is_array() => schema["enum"][0].clone(),
         Some("object") => {
             let required = schema["required"].as_array().into_iter().flatten();
-            let field = |name: &str| (name.to_owned(), least(&schema["properties"][name], word));
+            let field = |name: &str| (name.to_owned(), least(&schema["properties"][name], keyword));
             // A rule requires a user to have a password.
             let needed =
                 schema["properties"].get("passwordSecretRefs").and(Some("passwordSecretRefs"));
@@ -96,8 +96,8 @@ fn least(schema: &Value, word: &str) -> Value {
                 .collect::<Map<_, _>>()
                 .into()
         }
-        Some("array") => json!([least(&schema["items"], word)]),
-        Some("string") => json!(word),
+        Some("array") => json!([least(&schema["items"], keyword)]),
+        Some("string") => json!(keyword),
         Some("integer") => json!(1),
         Some("boolean") => json!(true),
         _ => json!("1Gi"),
@@ -123,9 +123,9 @@ fn around_bounds(schema: &Value) -> Vec<Value> {
         let low = bound(low).into_iter().flat_map(|low| [low - 1, low]);
         low.chain(bound(high).into_iter().flat_map(|high| [high, high + 1]))
     };
-    let words = |count: i64| (0..count).map(|number| format!("a{number}"));
-    let list = |count| words(count).map(|word| least(&schema["items"], &word)).collect();
-    let map = |count| words(count).map(|word| (word, json!("1"))).collect();
+    let keywords = |count: i64| (0..count).map(|number| format!("a{number}"));
+    let list = |count| keywords(count).map(|keyword| least(&schema["items"], &keyword)).collect();
+    let map = |count| keywords(count).map(|keyword| (keyword, json!("1"))).collect();
     let mut values: Vec<Value> = around("minimum", "maximum").map(Value::from).collect();
     values.extend(around("minLength", "maxLength").map(|n| json!("a".repeat(n as usize))));
     values.extend(around("minItems", "maxItems").map(list).map(Value::Array));

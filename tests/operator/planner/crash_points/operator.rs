@@ -34,7 +34,7 @@ pub(super) enum Trouble {
     /// The request is carried out, but the operator sees a timeout.
     ReplyLost,
     /// Two seconds pass between the observation and this effect.
-    StaleLook,
+    StaleObservation,
     /// The watches lag: the next observation shows objects and pods as before this effect.
     HiddenEvents,
     /// Another operator takes over and runs a full pass between the observation and this effect.
@@ -52,7 +52,7 @@ impl Trouble {
         Self::Refused,
         Self::TakenForDone,
         Self::ReplyLost,
-        Self::StaleLook,
+        Self::StaleObservation,
         Self::HiddenEvents,
         Self::SecondOperator,
     ];
@@ -87,7 +87,7 @@ pub(super) struct Operator {
     /// The stale state that lagging watches show at the next observation.
     shelved: Option<Observed>,
     dies_soon: bool,
-    looks: usize,
+    reconciles: usize,
 }
 
 impl Operator {
@@ -101,13 +101,13 @@ impl Operator {
             late: None,
             shelved: None,
             dies_soon: false,
-            looks: 0,
+            reconciles: 0,
         }
     }
 
     /// Resets the counters after the setup.
     pub(super) fn begin(mut self) -> Self {
-        (self.effects, self.looks, self.is_at_rest) = (0, 0, false);
+        (self.effects, self.reconciles, self.is_at_rest) = (0, 0, false);
         self
     }
 
@@ -123,12 +123,12 @@ impl Operator {
     /// Observes, plans, acts and reports once. Then half a second passes.
     pub(super) fn pass(&mut self, scenario: &Scenario) {
         let object = self.world.object;
-        scenario.meddle(self.looks, &mut self.world);
+        scenario.meddle(self.reconciles, &mut self.world);
         if self.world.object != object {
             // Requests name the uid of the object that they are for.
             (self.status, self.late) = (RedisClusterStatus::default(), None);
         }
-        self.looks += 1;
+        self.reconciles += 1;
         let is_gone = self.world.deleting && !self.world.has_finalizer;
         if is_gone {
             // Writes to a deleted object are rejected, and objects that it would own are garbage
@@ -140,7 +140,7 @@ impl Operator {
         // A pass in which the operator died does not prove convergence.
         self.is_at_rest = is_idle
             && self.effects == effects
-            && self.looks > scenario.meddles_until()
+            && self.reconciles > scenario.meddles_until()
             && self.late.is_none();
         self.world.tick();
     }
@@ -219,7 +219,7 @@ impl Operator {
                 let _ = self.carry_out(effect);
                 return Seen::Failed("no answer in time".to_owned());
             }
-            Some(Trouble::StaleLook) => (0..4).for_each(|_| self.world.tick()),
+            Some(Trouble::StaleObservation) => (0..4).for_each(|_| self.world.tick()),
             Some(Trouble::HiddenEvents) => self.shelved = Some(self.world.clone().observe()),
             Some(Trouble::SecondOperator) => {
                 let memory = std::mem::take(&mut self.world.memory);

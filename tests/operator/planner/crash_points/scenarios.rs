@@ -39,8 +39,8 @@ impl Scenario {
         panic!("{} has no beginning: {}", self.name, operator.say_plan());
     }
 
-    pub(super) fn meddle(&self, look: usize, world: &mut World) {
-        for (_, happen) in self.then.iter().filter(|(at, _)| *at == look) {
+    pub(super) fn meddle(&self, reconcile: usize, world: &mut World) {
+        for (_, happen) in self.then.iter().filter(|(at, _)| *at == reconcile) {
             happen(world);
         }
     }
@@ -286,8 +286,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "a machine is drained",
         before: in_memory,
         then: &[(0, |world| {
-            world.machines = 2;
-            world.pods.values_mut().for_each(|pod| pod.deleting = pod.machine == "machine-2");
+            world.kube_nodes = 2;
+            world.pods.values_mut().for_each(|pod| pod.deleting = pod.kube_node == "machine-2");
         })],
     },
     Scenario {

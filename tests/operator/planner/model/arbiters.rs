@@ -16,7 +16,7 @@ use super::World;
 #[derive(Clone)]
 pub(crate) struct Arbiter {
     pub(crate) id: NodeId,
-    pub(crate) machine: String,
+    pub(crate) kube_node: String,
     pub(crate) revision: String,
     pub(crate) deleting: bool,
     created_at_ms: i64,
@@ -43,7 +43,7 @@ fn ip_of(id: NodeId) -> String {
 impl World {
     fn is_up(&self, id: NodeId) -> bool {
         let mut pods = self.arbiters.pods.values();
-        pods.any(|pod| pod.id == id && !self.machines_gone.contains(&pod.machine))
+        pods.any(|pod| pod.id == id && !self.kube_nodes_gone.contains(&pod.kube_node))
     }
 
     fn has_majority_in(&self, set: &VoterSet) -> bool {
@@ -62,7 +62,7 @@ impl World {
         let revision = labels.map(|all| all["holdfast.dev/revision"].as_str().unwrap().to_owned());
         let hangs = &self.scheduler.not_ready;
         let stays = |pod: &Arbiter| revision.is_some() && !pod.deleting;
-        self.arbiters.pods.retain(|_, pod| stays(pod) || hangs.contains(&pod.machine));
+        self.arbiters.pods.retain(|_, pod| stays(pod) || hangs.contains(&pod.kube_node));
         for (ordinal, revision) in (0..3).zip(revision.iter().cycle()) {
             self.make_arbiter(arbiter_pod_name("cache", ordinal), revision);
         }
@@ -80,15 +80,16 @@ impl World {
     }
 
     fn make_arbiter(&mut self, name: String, revision: &str) {
-        let all = (0..self.machines).map(|number| format!("machine-{number}"));
-        let free = all.filter(|m| !self.machines_gone.contains(m));
+        let all = (0..self.kube_nodes).map(|number| format!("machine-{number}"));
+        let free = all.filter(|m| !self.kube_nodes_gone.contains(m));
         let free = free.filter(|m| !self.scheduler.cordoned.contains(m));
         let pods = &self.arbiters.pods;
-        let machine = free.min_by_key(|m| pods.values().filter(|pod| pod.machine == *m).count());
-        let Some(machine) = machine.filter(|_| !pods.contains_key(&name)) else { return };
+        let kube_node =
+            free.min_by_key(|m| pods.values().filter(|pod| pod.kube_node == *m).count());
+        let Some(kube_node) = kube_node.filter(|_| !pods.contains_key(&name)) else { return };
         let arbiter = Arbiter {
             id: format!("{:040x}", self.fresh()).parse().unwrap(),
-            machine,
+            kube_node,
             revision: revision.to_owned(),
             deleting: false,
             created_at_ms: self.now_ms,
@@ -153,8 +154,8 @@ impl World {
                 ordinal,
                 uid: pod.id.to_string(),
                 ip: ip_of(pod.id),
-                machine: pod.machine.clone(),
-                zone: self.zones.get(&pod.machine).cloned().unwrap_or_default(),
+                machine: pod.kube_node.clone(),
+                zone: self.zones.get(&pod.kube_node).cloned().unwrap_or_default(),
                 revision: pod.revision.clone(),
                 deleting: pod.deleting,
                 ready: self.arbiters.voters.sets().iter().any(|set| set.has_arbiter(pod.id)),
@@ -168,8 +169,8 @@ impl World {
     }
 
     pub(super) fn arbiter_obstacle(&self) -> Option<Obstacle> {
-        let has_room =
-            (0..self.machines).any(|n| !self.scheduler.cordoned.contains(&format!("machine-{n}")));
+        let has_room = (0..self.kube_nodes)
+            .any(|n| !self.scheduler.cordoned.contains(&format!("machine-{n}")));
         let exist = self.objects.contains_key(&(Kind::StatefulSet, "cache-arbiter".to_owned()));
         (exist && !has_room && self.arbiters.pods.len() < 3).then(|| Obstacle {
             kind: ObstacleKind::Unschedulable,

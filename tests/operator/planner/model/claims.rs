@@ -76,7 +76,7 @@ impl World {
     pub(super) fn release_claims(&mut self) {
         for claim in std::mem::take(&mut self.claims.terminating) {
             let pod = self.pods.get(claim.trim_start_matches("data-"));
-            if pod.is_some_and(|pod| !pod.machine.is_empty() && !pod.has_empty_dir()) {
+            if pod.is_some_and(|pod| !pod.kube_node.is_empty() && !pod.has_empty_dir()) {
                 self.claims.terminating.insert(claim);
             } else if let Some((_, Some(node))) = self.volumes.remove(&claim) {
                 self.nodes.get_mut(&node).unwrap().gone = true;

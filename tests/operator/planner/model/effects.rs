@@ -229,7 +229,8 @@ impl World {
     /// Keys that only this node holds and that no volume keeps.
     pub(super) fn is_last_copy(&self, id: NodeId) -> bool {
         let node = &self.nodes[&id];
-        let others = self.nodes.iter().filter(|(other, n)| **other != id && n.alive && !n.lame);
+        let others =
+            self.nodes.iter().filter(|(other, n)| **other != id && n.alive && !n.lost_data);
         !others
             .fold(node.keyed.clone(), |rest, (_, other)| rest.difference(&other.keyed))
             .is_empty()
@@ -343,7 +344,7 @@ impl World {
             return Err("it has keys".into());
         }
         node.slots = node.slots.difference(slots);
-        node.lame = false;
+        node.lost_data = false;
         let is_copy = |node: &Node| node.alive && node.primary == Some(id);
         if self.nodes.values().any(|node| is_copy(node) && !node.keyed.is_empty()) {
             self.violations.push(format!("slots of {on} were freed although there is a copy"));
@@ -394,7 +395,8 @@ impl World {
         if self.nodes[&id].primary != Some(primary) {
             return Err("it does not follow that primary".into());
         }
-        let (is_alive, has_lost_data) = (self.nodes[&primary].alive, self.nodes[&primary].lame);
+        let (is_alive, has_lost_data) =
+            (self.nodes[&primary].alive, self.nodes[&primary].lost_data);
         match mode {
             FailoverMode::Graceful if !is_alive => return Err("the primary does not answer".into()),
             // A switchover waits until the replica has every write.

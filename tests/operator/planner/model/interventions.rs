@@ -6,9 +6,9 @@ use super::{Memory, World};
 
 impl World {
     /// A Kubernetes node is lost: its processes die, and no kubelet reports that.
-    pub(crate) fn lose_machine(&mut self, machine: &str) {
-        self.machines_gone.insert(machine.to_owned());
-        for pod in self.pods.values_mut().filter(|pod| pod.machine == machine) {
+    pub(crate) fn lose_kube_node(&mut self, kube_node: &str) {
+        self.kube_nodes_gone.insert(kube_node.to_owned());
+        for pod in self.pods.values_mut().filter(|pod| pod.kube_node == kube_node) {
             pod.broken = true;
             if let Some(node) = pod.node.and_then(|id| self.nodes.get_mut(&id)) {
                 node.alive = false;

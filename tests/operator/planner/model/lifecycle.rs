@@ -52,10 +52,10 @@ impl World {
 
     /// `SET restart`, `SET image TAG` or `SET scale PODS`, as kubectl would do it.
     pub(crate) fn edit_set(&mut self, command: &str) {
-        let words: Vec<&str> = command.split(' ').collect();
-        let set = self.sets.get_mut(words[0]).unwrap();
+        let args: Vec<&str> = command.split(' ').collect();
+        let set = self.sets.get_mut(args[0]).unwrap();
         let template = Rc::make_mut(&mut set.template);
-        let fields = match words[1..] {
+        let fields = match args[1..] {
             ["scale", pods] => {
                 set.replicas = pods.parse().unwrap();
                 json!({"f:replicas": {}})

@@ -26,7 +26,7 @@ pub(crate) struct Node {
     pub(crate) stays_out: bool,
     /// Its files are gone, so it can never come back.
     pub(crate) gone: bool,
-    pub(crate) lame: bool,
+    pub(crate) lost_data: bool,
     /// It began with the keys of a node whose nodes.conf was lost.
     pub(crate) is_successor: bool,
     /// A boot state in which it responds but does not serve, until the test clears it.
@@ -57,7 +57,7 @@ pub(crate) struct Node {
     /// Slots whose key it holds.
     pub(crate) keyed: SlotSet,
     /// Slots that its migrations have moved away.
-    pub(crate) handed_over: SlotSet,
+    pub(crate) switched_over: SlotSet,
     /// When a migration last changed its slots.
     pub(crate) moved_at_ms: Option<i64>,
     pub(crate) config_epoch: u64,
@@ -139,7 +139,7 @@ impl World {
             node.offset = u64::from(node.keyed.len());
         } else {
             node.keyed = SlotSet::new();
-            node.lame = had_keys && !node.slots.is_empty() && node.primary.is_none();
+            node.lost_data = had_keys && !node.slots.is_empty() && node.primary.is_none();
         }
     }
 
@@ -182,7 +182,7 @@ impl World {
                     continue;
                 }
                 let ip = self.nodes[one].ip.clone();
-                let words = self.nodes[one].known.clone();
+                let reports = self.nodes[one].known.clone();
                 let listener = self.nodes.get_mut(other).unwrap();
                 // A known node is accepted at its new address. An unknown node is ignored.
                 if !listener.known.contains_key(one) {
@@ -191,7 +191,7 @@ impl World {
                 listener.known.insert(*one, ip);
                 listener.met.insert(*one);
                 listener.failed.remove(one);
-                for (id, address) in words {
+                for (id, address) in reports {
                     if id != *other && !listener.forgotten.contains(&id) {
                         listener.known.entry(id).or_insert(address);
                     }
@@ -239,7 +239,7 @@ impl World {
                     && node.offset > 0
                     && self.may_be_elected(*id)
                     && (node.failed.contains(&owner) && self.has_majority()
-                        || self.nodes[&owner].lame && self.nodes[&owner].alive)
+                        || self.nodes[&owner].lost_data && self.nodes[&owner].alive)
             });
             if let Some(winner) = failing {
                 self.promote(winner);
@@ -254,7 +254,7 @@ impl World {
         // It takes over the slots only if it has heard from the primary.
         let has_met = self.nodes[&winner].met.contains(&primary);
         let slots = if has_met { self.nodes[&primary].slots.clone() } else { SlotSet::new() };
-        let copied = self.nodes[&primary].handed_over.clone();
+        let copied = self.nodes[&primary].switched_over.clone();
         let node = self.nodes.get_mut(&winner).unwrap();
         node.primary = None;
         node.link_up = false;
@@ -282,7 +282,7 @@ impl World {
                     node.has_copy = !node.keyed.is_empty();
                     node.had_stream = true;
                     node.link_up = false;
-                    node.lame = false;
+                    node.lost_data = false;
                 }
             }
         }
@@ -306,7 +306,7 @@ impl World {
             let Some(primary) = self.nodes[&id].primary else { continue };
             let is_up = self.nodes.contains_key(&primary)
                 && self.reaches(id, primary)
-                && !self.nodes[&primary].lame
+                && !self.nodes[&primary].lost_data
                 && self.nodes[&primary].primary.is_none();
             let copy = self.nodes.get(&primary).map(|node| (node.keyed.clone(), node.offset));
             let node = self.nodes.get_mut(&id).unwrap();
@@ -348,7 +348,7 @@ impl World {
         giver.slots = giver.slots.difference(&slots);
         giver.keyed = giver.keyed.difference(&slots);
         giver.moved_at_ms = Some(self.now_ms);
-        giver.handed_over = giver.handed_over.union(&slots);
+        giver.switched_over = giver.switched_over.union(&slots);
         let taker = self.nodes.get_mut(&job.target).unwrap();
         taker.slots = taker.slots.union(&slots);
         taker.keyed = taker.keyed.union(&keyed);
@@ -360,7 +360,7 @@ impl World {
     pub(crate) fn write(&mut self) {
         for id in self.owners() {
             let node = self.nodes.get_mut(&id).unwrap();
-            if node.alive && !node.lame {
+            if node.alive && !node.lost_data {
                 node.keyed = node.slots.clone();
                 node.offset += u64::from(node.slots.len());
             }
@@ -370,7 +370,7 @@ impl World {
 
     /// Slots whose owner serves and holds their key.
     pub(crate) fn slots_with_their_key(&self) -> SlotSet {
-        let serving = self.nodes.values().filter(|node| node.alive && !node.lame);
+        let serving = self.nodes.values().filter(|node| node.alive && !node.lost_data);
         serving.fold(SlotSet::new(), |all, node| all.union(&node.slots.intersection(&node.keyed)))
     }
 }

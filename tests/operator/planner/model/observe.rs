@@ -78,7 +78,7 @@ impl World {
             certificate: self
                 .lacks_certificate
                 .then(|| CertificateFact::Unusable { why: "none".into() }),
-            machines: self.machine_facts(),
+            machines: self.kube_node_facts(),
             ..Observed::default()
         };
         observed.outdate_edited_pods();
@@ -102,11 +102,11 @@ impl World {
             return;
         };
         self.memory.silent_since_ms.remove(&pod.uid);
-        let life = format!("{} {:?}", state.boot_id, state.boot);
+        let boot = format!("{} {:?}", state.boot_id, state.boot);
         let entry =
-            self.memory.answering_since_ms.entry(name.to_owned()).or_insert((life.clone(), now_ms));
-        if entry.0 != life {
-            *entry = (life, now_ms);
+            self.memory.answering_since_ms.entry(name.to_owned()).or_insert((boot.clone(), now_ms));
+        if entry.0 != boot {
+            *entry = (boot, now_ms);
         }
         let incarnation = Incarnation {
             node_id: state.node_id.parse().unwrap(),
@@ -145,9 +145,9 @@ impl World {
             ordinal: pod.ordinal,
             uid: pod.uid.clone(),
             ip: pod.ip.clone(),
-            machine: pod.machine.clone(),
-            machine_ip: format!("ip-of-{}", pod.machine),
-            zone: self.zones.get(&pod.machine).cloned().unwrap_or_default(),
+            machine: pod.kube_node.clone(),
+            machine_ip: format!("ip-of-{}", pod.kube_node),
+            zone: self.zones.get(&pod.kube_node).cloned().unwrap_or_default(),
             options: options.map(|text| serde_json::from_str(text).unwrap()).unwrap_or_default(),
             memory_limit_bytes: limit.as_deref().and_then(quantity::bytes),
             revision: pod.revision.clone(),
@@ -189,7 +189,7 @@ impl World {
             boot: match node.boot {
                 _ if node.stays_out => BootState::Loading,
                 Some(boot) => boot,
-                None if node.lame => BootState::Lame,
+                None if node.lost_data => BootState::Lame,
                 None => BootState::Ready,
             },
             role,
@@ -270,7 +270,7 @@ impl World {
             offset: peer.offset,
             pfail: !peer.alive && peer.dead_ticks > 4,
             fail: node.failed.contains(&peer_id),
-            lame: peer.lame,
+            lame: peer.lost_data,
             slots: self.attributed(id, peer_id).unwrap_or_else(|| self.ranges[&peer_id].clone()),
         }
     }
@@ -344,12 +344,12 @@ impl World {
         facts.collect()
     }
 
-    fn machine_facts(&self) -> BTreeMap<String, MachineFact> {
-        (0..self.machines)
+    fn kube_node_facts(&self) -> BTreeMap<String, MachineFact> {
+        (0..self.kube_nodes)
             .map(|number| {
                 let name = format!("machine-{number}");
-                let is_gone =
-                    self.machines_gone.contains(&name) && !self.scheduler.not_ready.contains(&name);
+                let is_gone = self.kube_nodes_gone.contains(&name)
+                    && !self.scheduler.not_ready.contains(&name);
                 let fact = MachineFact { exists: !is_gone, out_of_service: false };
                 (name, fact)
             })

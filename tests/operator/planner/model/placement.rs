@@ -25,16 +25,16 @@ pub(crate) struct Scheduler {
 }
 
 impl World {
-    fn machine_names(&self) -> impl Iterator<Item = String> + use<> {
-        (0..self.machines).map(|number| format!("machine-{number}"))
+    fn kube_node_names(&self) -> impl Iterator<Item = String> + use<> {
+        (0..self.kube_nodes).map(|number| format!("machine-{number}"))
     }
 
-    fn health(&self, machine: &str) -> HostHealth {
-        if self.scheduler.not_ready.contains(machine) {
+    fn health(&self, kube_node: &str) -> HostHealth {
+        if self.scheduler.not_ready.contains(kube_node) {
             HostHealth::NotReady
-        } else if self.machines_gone.contains(machine) {
+        } else if self.kube_nodes_gone.contains(kube_node) {
             HostHealth::Deleted
-        } else if self.scheduler.cordoned.contains(machine) {
+        } else if self.scheduler.cordoned.contains(kube_node) {
             HostHealth::Cordoned
         } else {
             HostHealth::Ready
@@ -43,7 +43,7 @@ impl World {
 
     /// Schedules the Pending pods. A pod whose claim is missing gets one only once it has changed.
     pub(super) fn schedule(&mut self) {
-        let pending = self.pods.iter().filter(|(_, pod)| pod.machine.is_empty());
+        let pending = self.pods.iter().filter(|(_, pod)| pod.kube_node.is_empty());
         let pending = pending.filter(|_| self.scheduler.balances);
         for name in pending.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             let claim = format!("data-{name}");
@@ -56,40 +56,40 @@ impl World {
             }
             let uid = self.volumes.get(&claim).map(|(uid, _)| uid.clone());
             let pin = uid.as_ref().and_then(|uid| self.scheduler.pins.get(uid));
-            let fitting = self.machine_names().filter(|machine| {
-                self.health(machine) == HostHealth::Ready
-                    && !self.scheduler.full.contains(machine)
-                    && pin.is_none_or(|pin| pin == machine)
+            let fitting = self.kube_node_names().filter(|kube_node| {
+                self.health(kube_node) == HostHealth::Ready
+                    && !self.scheduler.full.contains(kube_node)
+                    && pin.is_none_or(|pin| pin == kube_node)
             });
-            let best = fitting.min_by_key(|machine| {
-                let there = || self.pods.values().filter(|pod| pod.machine == *machine);
+            let best = fitting.min_by_key(|kube_node| {
+                let there = || self.pods.values().filter(|pod| pod.kube_node == *kube_node);
                 (there().any(|pod| pod.shard == self.pods[&name].shard), there().count())
             });
-            let Some(machine) = best else { continue };
+            let Some(kube_node) = best else { continue };
             if let Some(uid) = uid.filter(|_| self.scheduler.has_local_volumes) {
-                self.scheduler.pins.insert(uid, machine.clone());
+                self.scheduler.pins.insert(uid, kube_node.clone());
             }
-            self.pods.get_mut(&name).unwrap().machine = machine;
+            self.pods.get_mut(&name).unwrap().kube_node = kube_node;
         }
     }
 
     /// A Kubernetes node loses power. Its pods are evicted, but no kubelet confirms that.
-    pub(crate) fn power_off(&mut self, machine: &str) {
-        self.lose_machine(machine);
-        self.scheduler.not_ready.insert(machine.to_owned());
-        let there = self.pods.values_mut().filter(|pod| pod.machine == machine);
+    pub(crate) fn power_off(&mut self, kube_node: &str) {
+        self.lose_kube_node(kube_node);
+        self.scheduler.not_ready.insert(kube_node.to_owned());
+        let there = self.pods.values_mut().filter(|pod| pod.kube_node == kube_node);
         there.for_each(|pod| pod.deleting = true);
-        self.arbiters.pods.values_mut().for_each(|pod| pod.deleting |= pod.machine == machine);
+        self.arbiters.pods.values_mut().for_each(|pod| pod.deleting |= pod.kube_node == kube_node);
     }
 
-    pub(crate) fn power_on(&mut self, machine: &str) {
-        self.machines_gone.remove(machine);
-        self.scheduler.not_ready.remove(machine);
+    pub(crate) fn power_on(&mut self, kube_node: &str) {
+        self.kube_nodes_gone.remove(kube_node);
+        self.scheduler.not_ready.remove(kube_node);
     }
 
     /// Whether the pod stays in Terminating.
     pub(super) fn hangs(&self, pod: &str) -> bool {
-        self.scheduler.not_ready.contains(&self.pods[pod].machine)
+        self.scheduler.not_ready.contains(&self.pods[pod].kube_node)
     }
 
     pub(super) fn force_delete_lost(&mut self, name: &str, uid: &str) -> Result<(), String> {
@@ -112,14 +112,15 @@ impl World {
         let overdue = self.pods.iter().filter(|(name, pod)| pod.deleting && self.hangs(name));
         placement.overdue_pods = overdue.map(|(_, pod)| pod.uid.clone()).collect();
         if self.scheduler.is_hidden {
-            let pending = self.pods.iter().filter(|(_, pod)| pod.machine.is_empty());
+            let pending = self.pods.iter().filter(|(_, pod)| pod.kube_node.is_empty());
             let claims = pending.filter_map(|(name, _)| self.volumes.get(&format!("data-{name}")));
             let pinned = claims.filter_map(|(uid, _)| Some((uid.clone(), pins.get(uid)?.clone())));
             placement.conflicting_volumes = pinned.collect();
         } else {
-            placement.health = self.machine_names().map(|m| (m.clone(), self.health(&m))).collect();
+            placement.health =
+                self.kube_node_names().map(|m| (m.clone(), self.health(&m))).collect();
             placement.local_volumes = pins.clone();
-            let ready = self.machine_names().filter(|m| self.health(m) == HostHealth::Ready);
+            let ready = self.kube_node_names().filter(|m| self.health(m) == HostHealth::Ready);
             let hosts = ready.map(|name| {
                 let mountable = uids().filter(|uid| pins.get(*uid).is_none_or(|pin| *pin == name));
                 let zone = self.zones.get(&name).cloned().unwrap_or_default();

@@ -26,15 +26,15 @@ pub(crate) struct Marks {
 impl World {
     /// Runs a manual command, `POD VERB SLOT [POD]`. `migrate` moves the key, `copy` copies it.
     pub(crate) fn by_hand(&mut self, line: &str) -> Result<(), String> {
-        let words: Vec<&str> = line.split(' ').collect();
+        let args: Vec<&str> = line.split(' ').collect();
         let id_in = |pod: &str| self.pods.get(pod).and_then(|pod| pod.node).ok_or("no such pod");
-        let (id, slot) = (id_in(words[0])?, Slot(words[2].parse().unwrap()));
-        let other = words.get(3).map_or(Ok(id), |pod| id_in(pod))?;
+        let (id, slot) = (id_in(args[0])?, Slot(args[2].parse().unwrap()));
+        let other = args.get(3).map_or(Ok(id), |pod| id_in(pod))?;
         if [id, other].iter().any(|id| !self.nodes[id].alive || self.nodes[id].primary.is_some()) {
             return Err("no primary".into());
         }
         self.nodes.get_mut(&id).unwrap().marks.manual_at_ms = Some(self.now_ms);
-        self.command(id, words[1], slot, other)
+        self.command(id, args[1], slot, other)
     }
 
     fn command(&mut self, id: NodeId, verb: &str, slot: Slot, other: NodeId) -> Result<(), String> {

@@ -37,12 +37,12 @@ fn copy_in(text: &str) -> Option<u64> {
 
 /// Checks a node's records when it saves them.
 pub(super) fn saved(world: &mut World, host: HostId, text: &str) -> Result<(), String> {
-    let (seen, place) = (&mut world.durable.records, &world.hosts[host]);
+    let (seen, host_state) = (&mut world.durable.records, &world.hosts[host]);
     let copy = copy_in(text).unwrap_or(0);
     let discarded = seen.copies.insert(host, copy).filter(|old| *old != copy);
     let discarded =
         discarded.filter(|old| !seen.lost.contains(old) && seen.rolled_back != Some(host));
-    for (shard, record) in place.node.iter().flat_map(holdfast_cluster::Node::records) {
+    for (shard, record) in host_state.node.iter().flat_map(holdfast_cluster::Node::records) {
         let version = record.version;
         if **seen.agreed.entry((shard, version)).or_insert_with(|| record.clone().into()) != *record
         {
@@ -61,7 +61,7 @@ pub(super) fn saved(world: &mut World, host: HostId, text: &str) -> Result<(), S
             }
             seen.named.insert(record.primary);
         }
-        let is_listed = record.member(place.id).is_some_and(|one| Some(one.copy) == discarded);
+        let is_listed = record.member(host_state.id).is_some_and(|one| Some(one.copy) == discarded);
         if is_listed && world.durable.is_promised {
             return Err(format!("D2: host {host} discards its copy while it is a member"));
         }
@@ -71,8 +71,8 @@ pub(super) fn saved(world: &mut World, host: HostId, text: &str) -> Result<(), S
 
 /// Forgets the first record of a series if its only member crashed before storing it.
 pub(super) fn crashed(world: &mut World, host: HostId) {
-    let (seen, place) = (&mut world.durable.records, &world.hosts[host]);
-    let stored = place.durable.as_deref().and_then(copy_in);
+    let (seen, host_state) = (&mut world.durable.records, &world.hosts[host]);
+    let stored = host_state.durable.as_deref().and_then(copy_in);
     let unstored = seen.copies.insert(host, stored.unwrap_or(0)).filter(|it| Some(*it) != stored);
     let stays = |record: &Record| record.members.iter().any(|one| Some(one.copy) != unstored);
     seen.agreed.retain(|_, record| stays(record));
@@ -81,12 +81,12 @@ pub(super) fn crashed(world: &mut World, host: HostId) {
 
 /// Checks that a host sends no record or vote that a crash could make it forget.
 pub(crate) fn frame(world: &World, host: HostId, frame: &[u8]) -> Result<(), String> {
-    let place = &world.hosts[host];
-    if place.writing.is_none() || !in_sync::is_in_sync(frame) {
+    let host_state = &world.hosts[host];
+    if host_state.writing.is_none() || !in_sync::is_in_sync(frame) {
         return Ok(());
     }
     let packet = in_sync::decode(frame).map_err(|error| error.to_string())?;
-    let text = place.durable.as_deref().unwrap_or_default();
+    let text = host_state.durable.as_deref().unwrap_or_default();
     let stored = variable(text, &format!("inSync:{}", packet.shard)).and_then(|it| it.parse().ok());
     let rank = |one: Register| (one.record.version, one.promised, one.accepted.map(|it| it.0));
     if stored.map(rank) < Some(rank(packet.register)) {
@@ -105,11 +105,11 @@ pub(super) fn promoted(world: &mut World, host: HostId) -> Result<(), String> {
 
 /// Checks that a replica begins to acknowledge only to the primary that its record names.
 pub(super) fn acknowledges(world: &World, host: HostId) -> Result<(), String> {
-    let place = &world.hosts[host];
-    let Some(node) = &place.node else { return Ok(()) };
+    let host_state = &world.hosts[host];
+    let Some(node) = &host_state.node else { return Ok(()) };
     let Some(primary) = node.routing().my_primary else { return Ok(()) };
     let is_named = node.records().any(|(_, record)| record.primary == primary);
-    if place.server.commit.acknowledges_as().is_some() && !is_named {
+    if host_state.server.commit.acknowledges_as().is_some() && !is_named {
         return Err(format!("D2: host {host} helps a replaced primary to commit"));
     }
     Ok(())
@@ -117,19 +117,19 @@ pub(super) fn acknowledges(world: &World, host: HostId) -> Result<(), String> {
 
 /// Checks that a primary begins to serve more slots only once its record has them.
 pub(super) fn routes(world: &World, host: HostId, routing: &SlotMap) -> Result<(), String> {
-    let place = &world.hosts[host];
-    let Some(node) = place
+    let host_state = &world.hosts[host];
+    let Some(node) = host_state
         .node
         .as_ref()
-        .filter(|_| place.server.commit.is_confirmed() && world.durable.is_promised)
+        .filter(|_| host_state.server.commit.is_confirmed() && world.durable.is_promised)
     else {
         return Ok(());
     };
     let mut own =
-        node.records().filter(|(_, one)| one.is_active && one.primary == place.id).peekable();
+        node.records().filter(|(_, one)| one.is_active && one.primary == host_state.id).peekable();
     let has_record = own.peek().is_some();
-    let recorded = own.fold(place.owns, |all, (_, one)| all | samples_in(&one.slots));
-    if has_record && samples_in(&routing.slots_of(place.id)) & !recorded != 0 {
+    let recorded = own.fold(host_state.owns, |all, (_, one)| all | samples_in(&one.slots));
+    if has_record && samples_in(&routing.slots_of(host_state.id)) & !recorded != 0 {
         return Err(format!("D2: host {host} serves slots that its record lacks"));
     }
     Ok(())

@@ -74,7 +74,7 @@ pub(super) fn begin(
     world.hosts[source].server.migrations.exports.push(export);
     let import = Import { source, slots: slots.clone(), take: None, claim: None };
     world.hosts[target].server.migrations.import = Some(import);
-    world.tell(target, ClusterCommand::Transit { slots, change: TransitChange::Stray })?;
+    world.submit(target, ClusterCommand::Transit { slots, change: TransitChange::Stray })?;
     Ok(true)
 }
 
@@ -89,11 +89,11 @@ pub(super) fn step(world: &mut World, host: HostId) -> Result<(), String> {
         }
     }
     step_import(world, host)?;
-    let (history, place) = (&mut world.durable.history, &mut world.hosts[host]);
-    let server = &mut place.server;
-    place.closed = server.migrations.closed();
+    let (history, host_state) = (&mut world.durable.history, &mut world.hosts[host]);
+    let server = &mut host_state.server;
+    host_state.closed = server.migrations.closed();
     let imported = server.migrations.import.as_ref().map_or(0, |one| samples_in(&one.slots));
-    for sample in bits(!(place.owns | imported)) {
+    for sample in bits(!(host_state.owns | imported)) {
         if server.commit.is_confirmed() && history.list(server.log, sample) != 0 {
             server.log = history.set(server.log, sample, 0);
         }
@@ -144,7 +144,7 @@ fn step_export(world: &mut World, host: HostId, export: &mut Export) -> Result<(
         }
         _ => return Ok(()),
     };
-    export.asked = Some(world.tell(host, command)?);
+    export.asked = Some(world.submit(host, command)?);
     Ok(())
 }
 
@@ -170,7 +170,7 @@ fn step_import(world: &mut World, host: HostId) -> Result<(), String> {
         (None, Some((at, epoch_max, offset))) if at <= world.now && offset <= committed => {
             let (slots, from) = (import.slots.clone(), world.hosts[import.source].id);
             let claim = ClusterCommand::ClaimSlots { slots, from, epoch_max };
-            import.claim = Some(world.tell(host, claim)?);
+            import.claim = Some(world.submit(host, claim)?);
             false
         }
         (None, Some(_)) => false,

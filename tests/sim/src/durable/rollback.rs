@@ -33,10 +33,10 @@ pub(super) fn roll_back(world: &mut World) -> Result<(), String> {
             world.after(down_ms, Due::Start(host));
         }
     }
-    let place = &mut world.hosts[victim];
-    (place.server.log, place.server.file) = (file, file);
+    let host_state = &mut world.hosts[victim];
+    (host_state.server.log, host_state.server.file) = (file, file);
     if world.dice.percent(70) {
-        place.durable = nodes_conf;
+        host_state.durable = nodes_conf;
         world.checks.forget_disk(victim);
     }
     checks::note_rollback(world, Some(victim));

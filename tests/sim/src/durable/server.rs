@@ -44,9 +44,10 @@ pub(crate) struct Server {
 
 impl Server {
     pub(super) fn set_role(&mut self, role: &RoleChange) {
-        let (RoleChange::Primary { reign } | RoleChange::ReplicaOf { reign, .. }) = role;
+        let (RoleChange::Primary { reign: term } | RoleChange::ReplicaOf { reign: term, .. }) =
+            role;
         self.commit.set_role(role);
-        if std::mem::replace(&mut self.term, *reign) != *reign {
+        if std::mem::replace(&mut self.term, *term) != *term {
             self.replies.clear();
             self.acks.clear();
             (self.link, self.sync_ends, self.migrations) = Default::default();
@@ -61,28 +62,29 @@ pub(crate) fn on_crash(world: &mut World, host: HostId, keeps_data: bool) {
     if is_lost {
         checks::note_loss(world, host);
     }
-    let (history, place) = (&mut world.durable.history, &mut world.hosts[host]);
-    let lacks_file = is_lost || place.server.lacks_file;
-    let Server { log, file, .. } = place.server;
+    let (history, host_state) = (&mut world.durable.history, &mut world.hosts[host]);
+    let lacks_file = is_lost || host_state.server.lacks_file;
+    let Server { log, file, .. } = host_state.server;
     let offset = world.dice.between(history.offset(file), history.offset(log));
     let log = if lacks_file { 0 } else { history.truncate(log, offset) };
     history.note_fsync(host, file, log);
-    place.server = Server { log, file: log, lacks_file, is_empty: lacks_file, ..Server::default() };
-    (place.has_data_mark, place.keys) = (lacks_file, u64::from(log != 0));
+    host_state.server =
+        Server { log, file: log, lacks_file, is_empty: lacks_file, ..Server::default() };
+    (host_state.has_data_mark, host_state.keys) = (lacks_file, u64::from(log != 0));
 }
 
 /// The process has loaded its file.
 pub(crate) fn on_loaded(world: &mut World, host: HostId) -> Result<(), String> {
-    let place = &mut world.hosts[host];
-    place.offset = world.durable.history.offset(place.server.log);
-    place.server.commit.note_loaded(place.offset);
+    let host_state = &mut world.hosts[host];
+    host_state.offset = world.durable.history.offset(host_state.server.log);
+    host_state.server.commit.note_loaded(host_state.offset);
     report(world, host)
 }
 
 fn report(world: &mut World, host: HostId) -> Result<(), String> {
     let commit = world.hosts[host].server.commit.report().clone();
     let facts = ReplicationFacts { commit, ..replication::facts(world, host) };
-    world.give(host, world.hosts[host].life, Event::Replication(facts))
+    world.give(host, world.hosts[host].incarnation, Event::Replication(facts))
 }
 
 /// One round of every running host.
@@ -104,9 +106,9 @@ pub(crate) fn round(world: &mut World) -> Result<(), String> {
 }
 
 fn fsync(world: &mut World, host: HostId) {
-    let place = &mut world.hosts[host];
-    let server = &mut place.server;
-    let is_stalled = server.stalls_until.max(place.disk_fails_until) > world.now;
+    let host_state = &mut world.hosts[host];
+    let server = &mut host_state.server;
+    let is_stalled = server.stalls_until.max(host_state.disk_fails_until) > world.now;
     if !is_stalled && !server.is_empty && world.dice.percent(70) {
         world.durable.history.note_fsync(host, server.file, server.log);
         (server.file, server.lacks_file) = (server.log, false);
@@ -115,19 +117,20 @@ fn fsync(world: &mut World, host: HostId) {
 
 /// True if a command on the host's data would run now.
 pub(super) fn may_serve(world: &World, host: HostId) -> bool {
-    let place = &world.hosts[host];
-    let (has_lease, commit) = (place.lease.allows(place.local(world.now)), &place.server.commit);
+    let host_state = &world.hosts[host];
+    let (has_lease, commit) =
+        (host_state.lease.allows(host_state.local(world.now)), &host_state.server.commit);
     let may = if commit.applies() { commit.may_serve(has_lease) } else { has_lease };
-    may && place.runs(world.now) && place.paused_until <= world.now
+    may && host_state.runs(world.now) && host_state.paused_until <= world.now
 }
 
 fn serve(world: &mut World, host: HostId) {
     if !may_serve(world, host) {
         return;
     }
-    let (durable, place) = (&mut world.durable, &mut world.hosts[host]);
-    let server = &mut place.server;
-    let open = place.serves & !server.migrations.closed();
+    let (durable, host_state) = (&mut world.durable, &mut world.hosts[host]);
+    let server = &mut host_state.server;
+    let open = host_state.serves & !server.migrations.closed();
     let refuses = server.commit.applies() && server.commit.lacks_copies();
     for sample in bits(open & 0b1_0001_0001 << world.dice.index(SAMPLES.len() / 2)) {
         if !refuses && world.dice.percent(durable.write_percent) {
@@ -141,27 +144,28 @@ fn serve(world: &mut World, host: HostId) {
 }
 
 fn link_to(world: &World, host: HostId) -> Link {
-    (host, world.hosts[host].life, world.hosts[host].server.term)
+    (host, world.hosts[host].incarnation, world.hosts[host].server.term)
 }
 
 fn replicate(world: &mut World, host: HostId, primary: Option<HostId>) {
     let now = world.now;
     let primary = primary.filter(|primary| {
-        let place = &world.hosts[*primary];
-        let is_primary = matches!(place.role, RoleChange::Primary { .. });
-        place.node.is_some() && is_primary && !place.server.is_empty
+        let host_state = &world.hosts[*primary];
+        let is_primary = matches!(host_state.role, RoleChange::Primary { .. });
+        host_state.node.is_some() && is_primary && !host_state.server.is_empty
     });
     let link = primary.map(|primary| link_to(world, primary));
-    let place = &mut world.hosts[host];
-    if place.server.link != link || link.is_none() || world.loss > 0 && world.dice.percent(5) {
-        (place.server.link, place.server.sync_ends, place.link_up) = (None, None, false);
+    let host_state = &mut world.hosts[host];
+    if host_state.server.link != link || link.is_none() || world.loss > 0 && world.dice.percent(5) {
+        (host_state.server.link, host_state.server.sync_ends, host_state.link_up) =
+            (None, None, false);
     }
     let flows = |from: &HostId| world.hosts[*from].runs(now) && world.network.reaches(host, *from);
     let Some(primary) = primary.filter(flows).filter(|_| world.dice.percent(80)) else { return };
     let (source, source_id) = (world.hosts[primary].server.log, world.hosts[primary].id);
     let sends_full_sync = world.hosts[primary].server.commit.may_send_full_sync();
-    let (history, place) = (&world.durable.history, &mut world.hosts[host]);
-    let server = &mut place.server;
+    let (history, host_state) = (&world.durable.history, &mut world.hosts[host]);
+    let server = &mut host_state.server;
     if server.link.is_none() {
         let may_continue = !server.is_empty && history.continues(source, server.log);
         if may_continue && world.dice.percent(95) {
@@ -181,9 +185,9 @@ fn replicate(world: &mut World, host: HostId, primary: Option<HostId>) {
     }
     server.log = source;
     let copy = server.commit.acknowledges_as().filter(|_| !server.lacks_file);
-    let ack = copy.map(|copy| (Member { node: place.id, copy }, history.offset(server.file)));
-    (place.link_up, place.copy_of) = (true, Some(source_id));
-    place.data.streamed(place.local(now));
+    let ack = copy.map(|copy| (Member { node: host_state.id, copy }, history.offset(server.file)));
+    (host_state.link_up, host_state.copy_of) = (true, Some(source_id));
+    host_state.data.streamed(host_state.local(now));
     world.hosts[primary].server.acks.extend(ack.map(|ack| (host, ack)));
 }
 
@@ -194,13 +198,13 @@ fn commit(world: &mut World, host: HostId) -> Result<(), String> {
         world.hosts[*replica].server.link == Some(link_to(world, host))
             || !world.network.reaches(host, *replica)
     });
-    let (durable, place) = (&mut world.durable, &mut world.hosts[host]);
-    let (now, server) = (place.local(world.now), &mut place.server);
+    let (durable, host_state) = (&mut world.durable, &mut world.hosts[host]);
+    let (now, server) = (host_state.local(world.now), &mut host_state.server);
     let synced = (!server.lacks_file).then(|| durable.history.offset(server.file));
     let log = LogState { end: durable.history.offset(server.log), synced };
     let is_news = server.commit.advance(now, log, &acks.values().copied().collect::<Vec<_>>());
     server.acks = acks;
-    (place.offset, place.keys) = (log.end, u64::from(log.end > 0));
+    (host_state.offset, host_state.keys) = (log.end, u64::from(log.end > 0));
     server.replies.retain(|_| durable.is_promised);
     let committed = server.commit.offset();
     server.commit.note_committed_write(committed);

@@ -88,15 +88,15 @@ fn functions(lines: &[String]) -> Vec<(String, usize)> {
 }
 
 fn function_name(line: &str) -> Option<String> {
-    let mut words = line.split_whitespace();
-    let fn_at = words.by_ref().find(|word| {
-        !matches!(*word, "pub" | "const" | "async" | "unsafe" | "extern")
-            && !word.starts_with("pub(")
+    let mut tokens = line.split_whitespace();
+    let fn_at = tokens.by_ref().find(|token| {
+        !matches!(*token, "pub" | "const" | "async" | "unsafe" | "extern")
+            && !token.starts_with("pub(")
     })?;
     if fn_at != "fn" || line.trim_end().ends_with(';') {
         return None;
     }
-    let name = words.next()?.split(['(', '<']).next()?;
+    let name = tokens.next()?.split(['(', '<']).next()?;
     Some(name.to_owned())
 }
 
@@ -114,8 +114,8 @@ fn names_say_what_a_thing_is() {
 }
 
 fn banned_name(line: &str) -> bool {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    words.windows(2).any(|pair| {
+    let tokens: Vec<&str> = line.split_whitespace().collect();
+    tokens.windows(2).any(|pair| {
         let name = pair[1].split(['<', '(', '{', ';', ':', '=']).next().unwrap_or("");
         match pair[0] {
             "struct" | "enum" | "trait" | "type" => {

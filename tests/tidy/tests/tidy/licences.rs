@@ -10,11 +10,11 @@ use super::sources::root;
 fn listed(key: &str) -> Vec<String> {
     let text = std::fs::read_to_string(root().join("deny.toml")).expect("deny.toml is there");
     let lines = text.lines().skip_while(|line| !line.starts_with(key)).skip(1);
-    let words = lines.take_while(|line| !line.starts_with(']')).filter_map(|line| {
+    let tokens = lines.take_while(|line| !line.starts_with(']')).filter_map(|line| {
         let line = line.split('#').next()?;
         line.split('"').nth(1).map(str::to_owned)
     });
-    words.collect()
+    tokens.collect()
 }
 
 /// `name version|licence` of every crate of the workspace's tree.
@@ -38,11 +38,11 @@ fn crates() -> Vec<(String, String)> {
 /// Whether a licence expression can be met by what is allowed. AND binds stronger than OR.
 fn is_met(expression: &str, allowed: &[String]) -> bool {
     let expression = expression.trim();
-    for word in [" OR ", " AND "] {
-        if let Some(at) = outermost(expression, word) {
+    for token in [" OR ", " AND "] {
+        if let Some(at) = outermost(expression, token) {
             let left = is_met(&expression[..at], allowed);
-            let right = is_met(&expression[at + word.len()..], allowed);
-            return if word == " OR " { left || right } else { left && right };
+            let right = is_met(&expression[at + token.len()..], allowed);
+            return if token == " OR " { left || right } else { left && right };
         }
     }
     match expression.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
@@ -52,8 +52,8 @@ fn is_met(expression: &str, allowed: &[String]) -> bool {
 }
 
 /// Where a word stands outside of all parentheses.
-fn outermost(expression: &str, word: &str) -> Option<usize> {
-    expression.match_indices(word).map(|(at, _)| at).find(|at| {
+fn outermost(expression: &str, token: &str) -> Option<usize> {
+    expression.match_indices(token).map(|(at, _)| at).find(|at| {
         let before = &expression[..*at];
         before.matches('(').count() == before.matches(')').count()
     })
@@ -75,8 +75,8 @@ fn no_banned_crate_and_no_foreign_source_is_in_the_tree() {
     let banned = listed("deny = [");
     assert!(!banned.is_empty(), "deny.toml bans nothing");
     for (name, _) in crates() {
-        let word = name.split(' ').next().unwrap_or_default();
-        assert!(!banned.iter().any(|one| one == word), "{word} is banned by deny.toml");
+        let token = name.split(' ').next().unwrap_or_default();
+        assert!(!banned.iter().any(|one| one == token), "{token} is banned by deny.toml");
         assert!(!name.contains("git+") && !name.contains("https:"), "{name} is from elsewhere");
     }
 }

@@ -44,7 +44,7 @@ struct Counts {
     failed_syncs: usize,
 }
 
-struct Machine<'a> {
+struct Simulation<'a> {
     seed: u64,
     dice: Dice,
     names: AofNames,
@@ -57,7 +57,7 @@ struct Machine<'a> {
     counts: &'a mut Counts,
 }
 
-impl Machine<'_> {
+impl Simulation<'_> {
     fn end(&self) -> u64 {
         self.writes.last().map_or(0, |(_, end)| *end)
     }
@@ -72,9 +72,9 @@ impl Machine<'_> {
             match loaded {
                 // A base's only key is the number of writes that it covers.
                 Loaded::Entry { key, .. } => found = str::from_utf8(&key).unwrap().parse().unwrap(),
-                Loaded::Command(words) => {
+                Loaded::Command(args) => {
                     let next = self.writes.get(found).map(|(value, _)| value);
-                    assert!(words.last() == next, "seed {seed}: write {found} is another");
+                    assert!(args.last() == next, "seed {seed}: write {found} is another");
                     found += 1;
                 }
                 Loaded::Log { begin, bytes } => {
@@ -117,10 +117,10 @@ impl Machine<'_> {
         fs::write(base.insert(disk.set.as_ref().unwrap().temporary_base()), writer.take()).unwrap();
     }
 
-    fn live(&mut self, life: usize) {
+    fn live(&mut self, incarnation: usize) {
         let (mut disk, reported) = disk_in(&self.names.dir);
         disk.take(ToDisk::Open { set: Box::new(self.start()), offset: self.end() });
-        let names = StreamNames { id: [b'0' + life as u8; 40], second: None };
+        let names = StreamNames { id: [b'0' + incarnation as u8; 40], second: None };
         // The random generator, not the clock, decides when a second has passed.
         disk.take(ToDisk::Fsync([Fsync::Always, Fsync::No][self.dice.roll(2)]));
         let mut base = None;
@@ -206,7 +206,7 @@ fn after_a_torn_crash_everything_synced_is_there_and_of_the_rest_a_beginning() {
         seed += 1;
         let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         let (dice, names) = (Dice(seed), names(&dir.path().canonicalize().unwrap()));
-        let mut machine = Machine {
+        let mut simulation = Simulation {
             seed,
             dice,
             names,
@@ -215,11 +215,11 @@ fn after_a_torn_crash_everything_synced_is_there_and_of_the_rest_a_beginning() {
             written: 0,
             counts: &mut counts,
         };
-        for life in 0..INCARNATIONS {
-            machine.live(life);
-            machine.crash();
+        for incarnation in 0..INCARNATIONS {
+            simulation.live(incarnation);
+            simulation.crash();
         }
-        machine.start();
+        simulation.start();
         MEDIUM.take();
     }
     println!("{seed} seeds of {INCARNATIONS} lives: {counts:?}");

@@ -36,7 +36,7 @@ impl Demand {
 /// The lane of a request that its command has accepted. The last of repeated options counts.
 fn of_stream(args: &[Vec<u8>]) -> Demand {
     let (mut at, mut name, mut claim_ms) = (1, None, None);
-    while let Some(option) = args.get(at).filter(|word| !word.eq_ignore_ascii_case(b"streams")) {
+    while let Some(option) = args.get(at).filter(|arg| !arg.eq_ignore_ascii_case(b"streams")) {
         if option.eq_ignore_ascii_case(b"group") {
             name = args.get(at + 1);
             at += 3;

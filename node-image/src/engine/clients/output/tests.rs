@@ -53,7 +53,7 @@ fn a_reply_waits_for_its_offset_and_those_behind_it_wait_too() {
 }
 
 #[test]
-fn a_promised_reply_keeps_its_place() {
+fn a_promised_reply_keeps_its_position() {
     let mut output = Output::default();
     output.push(b"a", 0);
     output.promise(AnswerToken(7));

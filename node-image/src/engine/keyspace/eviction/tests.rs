@@ -22,8 +22,8 @@ fn overfull(policy: &str, megabytes: usize) -> Core {
     core
 }
 
-fn must_wait(core: &Core, id: ClientId, words: &[&[u8]]) -> bool {
-    backpressure::must_wait(core, id, table::find(words[0]).unwrap(), words)
+fn must_wait(core: &Core, id: ClientId, args: &[&[u8]]) -> bool {
+    backpressure::must_wait(core, id, table::find(args[0]).unwrap(), args)
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn a_replica_removes_nothing_and_when_configured_to_its_log_hears_nothing_of_it(
 fn who_needs_memory_waits_while_a_snapshot_keeps_all_that_could_go() {
     let mut core = overfull("allkeys-lru", 80);
     let id = core.clients.add(ClientKind::Normal, None, core.now_ms);
-    let cut = core.store.begin_cut(SnapshotFilter::All);
+    let snapshot = core.store.begin_cut(SnapshotFilter::All);
     for n in 0..80 {
         let key = n.to_string();
         core.store.insert_text(0, key.as_bytes(), b"small now", None, core.now_ms);
@@ -73,7 +73,7 @@ fn who_needs_memory_waits_while_a_snapshot_keeps_all_that_could_go() {
     assert!(must_wait(&core, id, &[b"EVAL", b"return 1", b"0"]));
     assert!(!must_wait(&core, id, &[b"GET", b"1"]));
     assert!(!must_wait(&core, id, &[b"DEL", b"none"]));
-    core.store.cancel_cut(cut);
+    core.store.cancel_cut(snapshot);
     assert!(is_short(&mut core), "nothing is left, and the limit is below what the node needs");
     assert_eq!(core.store.len(0), 0);
     assert!(!must_wait(&core, id, &[b"SET", b"new", b"1"]));

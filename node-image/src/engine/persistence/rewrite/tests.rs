@@ -50,7 +50,7 @@ impl World {
     fn begun(&self) -> Option<u64> {
         self.disk
             .try_iter()
-            .filter_map(|order| match order {
+            .filter_map(|request| match request {
                 ToDisk::Begin { attempt, .. } => Some(attempt),
                 _ => None,
             })
@@ -61,10 +61,10 @@ impl World {
         on_rewrite_ended(&mut self.core, attempt, result.map_err(str::to_owned));
     }
 
-    fn must_wait(&mut self, words: &[&[u8]]) -> bool {
+    fn must_wait(&mut self, args: &[&[u8]]) -> bool {
         let id = self.core.clients.add(ClientKind::Normal, None, 0);
-        let command = table::find(words[0]).unwrap();
-        crate::engine::dispatch::backpressure::must_wait(&self.core, id, command, words)
+        let command = table::find(args[0]).unwrap();
+        crate::engine::dispatch::backpressure::must_wait(&self.core, id, command, args)
     }
 
     fn writes_wait(&mut self) -> bool {
@@ -168,9 +168,9 @@ fn a_set_whose_first_base_was_given_up_is_never_gone_on_with() {
     want_rewrite(&mut world.core);
     set(&mut world.core, "appendonly", "no");
     world.turn(0);
-    let orders: Vec<ToDisk> = world.disk.try_iter().collect();
-    assert!(orders.iter().any(|order| matches!(order, ToDisk::Close)));
-    assert!(!orders.iter().any(|order| matches!(order, ToDisk::NextIncrement { .. })));
+    let requests: Vec<ToDisk> = world.disk.try_iter().collect();
+    assert!(requests.iter().any(|request| matches!(request, ToDisk::Close)));
+    assert!(!requests.iter().any(|request| matches!(request, ToDisk::NextIncrement { .. })));
 }
 
 #[test]
@@ -188,8 +188,8 @@ fn a_replica_that_discarded_its_data_leaves_its_files_and_its_mark_alone() {
 
     crate::engine::shutdown::on_signal(&mut world.core, false);
     (0..3).for_each(|_| crate::engine::shutdown::on_turn(&mut world.core));
-    let orders: Vec<ToDisk> = world.disk.try_iter().collect();
-    assert!(matches!(orders.last(), Some(ToDisk::Stop { .. })));
-    assert!(!orders.iter().any(|order| matches!(order, ToDisk::Mark { .. })));
+    let requests: Vec<ToDisk> = world.disk.try_iter().collect();
+    assert!(matches!(requests.last(), Some(ToDisk::Stop { .. })));
+    assert!(!requests.iter().any(|request| matches!(request, ToDisk::Mark { .. })));
     assert!(!crate::disk::snapshot_path(&world.core.config).exists());
 }

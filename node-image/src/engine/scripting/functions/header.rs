@@ -31,8 +31,8 @@ pub(super) fn of_library(source: &[u8]) -> Result<Head, CommandError> {
     if line.contains(&0) {
         return Err(INVALID);
     }
-    let words = split_words(line).ok_or(INVALID)?;
-    let (first, options) = words.split_first().ok_or(INVALID)?;
+    let tokens = split_words(line).ok_or(INVALID)?;
+    let (first, options) = tokens.split_first().ok_or(INVALID)?;
     let engine = first.get(2..).unwrap_or_default();
     let mut name = None;
     for option in options {

@@ -148,10 +148,10 @@ mod tests {
     }
 
     #[test]
-    fn every_event_has_a_place_of_its_own_and_is_found_by_its_name() {
-        let mut places: Vec<usize> = Event::ALL.iter().map(|event| *event as usize).collect();
-        places.sort_unstable();
-        assert_eq!(places, (0..Event::ALL.len()).collect::<Vec<_>>());
+    fn every_event_has_an_index_of_its_own_and_is_found_by_its_name() {
+        let mut indexes: Vec<usize> = Event::ALL.iter().map(|event| *event as usize).collect();
+        indexes.sort_unstable();
+        assert_eq!(indexes, (0..Event::ALL.len()).collect::<Vec<_>>());
         for event in Event::ALL {
             assert_eq!(Event::find(event.name().to_uppercase().as_bytes()), Some(event));
         }

@@ -107,8 +107,8 @@ fn auxiliary_data_of_modules_is_skipped_and_reported_if_it_has_content() {
     let unused = [start, &b"\x02\x00\x00"[..]].concat();
     let used = [start, &b"\x01\x05\x03abcd\x04abcdefgh\x05\x03idx\x05\xc0\x07\x00"[..]].concat();
     let body = [&unused, &b"\x00\x01k\x01v"[..], &used].concat();
-    for piece in [1, 999] {
-        let items = read_all(&snapshot_of("REDIS0011", &body), piece).unwrap();
+    for chunk in [1, 999] {
+        let items = read_all(&snapshot_of("REDIS0011", &body), chunk).unwrap();
         let [Item::Entry { .. }, Item::Aux { key, value }, Item::End] = &items[..] else {
             panic!("{items:?}");
         };

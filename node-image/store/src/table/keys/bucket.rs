@@ -68,21 +68,21 @@ impl Bucket {
     pub(super) fn len(&self) -> usize {
         match &self.more {
             Some(more) => FIRST + more.len(),
-            None => self.first.iter().filter(|place| place.is_some()).count(),
+            None => self.first.iter().filter(|cell| cell.is_some()).count(),
         }
     }
 
-    pub(super) fn get(&self, place: usize) -> Option<&Entry> {
-        match place.checked_sub(FIRST) {
-            Some(place) => self.more.as_deref()?.get(place),
-            None => self.first.get(place)?.as_ref(),
+    pub(super) fn get(&self, index: usize) -> Option<&Entry> {
+        match index.checked_sub(FIRST) {
+            Some(index) => self.more.as_deref()?.get(index),
+            None => self.first.get(index)?.as_ref(),
         }
     }
 
-    pub(super) fn get_mut(&mut self, place: usize) -> Option<&mut Entry> {
-        match place.checked_sub(FIRST) {
-            Some(place) => self.more.as_deref_mut()?.get_mut(place),
-            None => self.first.get_mut(place)?.as_mut(),
+    pub(super) fn get_mut(&mut self, index: usize) -> Option<&mut Entry> {
+        match index.checked_sub(FIRST) {
+            Some(index) => self.more.as_deref_mut()?.get_mut(index),
+            None => self.first.get_mut(index)?.as_mut(),
         }
     }
 
@@ -129,8 +129,8 @@ impl Bucket {
 
     /// Adds an entry. Returns the number of bytes by which the overflow array grew.
     pub(super) fn push(&mut self, entry: Entry) -> usize {
-        if let Some(place) = self.first.iter_mut().find(|place| place.is_none()) {
-            *place = Some(entry);
+        if let Some(cell) = self.first.iter_mut().find(|cell| cell.is_none()) {
+            *cell = Some(entry);
             return 0;
         }
         let mut more = self.more.take().map_or_else(Vec::new, Vec::from);
@@ -145,7 +145,7 @@ impl Bucket {
     /// Removes the last entry. Also returns the bytes by which the overflow array shrank.
     pub(super) fn pop(&mut self) -> (Option<Entry>, usize) {
         let Some(more) = self.more.take() else {
-            let last = self.first.iter_mut().rev().find(|place| place.is_some());
+            let last = self.first.iter_mut().rev().find(|cell| cell.is_some());
             return (last.and_then(Option::take), 0);
         };
         let mut more = Vec::from(more);
@@ -157,9 +157,9 @@ impl Bucket {
     }
 
     /// Removes the entry at an index. The last entry fills the gap.
-    pub(super) fn remove(&mut self, place: usize) -> (Option<Entry>, usize) {
+    pub(super) fn remove(&mut self, index: usize) -> (Option<Entry>, usize) {
         let (last, freed) = self.pop();
-        match (last, self.get_mut(place)) {
+        match (last, self.get_mut(index)) {
             (Some(last), Some(gap)) => (Some(std::mem::replace(gap, last)), freed),
             (last, _) => (last, freed),
         }

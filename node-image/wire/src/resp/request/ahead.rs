@@ -112,12 +112,12 @@ fn header(buffer: &[u8], at: usize, kind: u8) -> Option<(usize, usize)> {
 fn long_header(digits: &[u8], at: usize) -> Option<(usize, usize)> {
     const DIGITS_MAX: usize = 9;
     let mut number = 0;
-    for (place, byte) in digits.iter().take(DIGITS_MAX + 1).enumerate() {
+    for (index, byte) in digits.iter().take(DIGITS_MAX + 1).enumerate() {
         match byte {
             b'1'..=b'9' => number = number * 10 + usize::from(byte - b'0'),
-            b'0' if place > 0 => number *= 10,
-            b'\r' if place > 0 && digits.get(place + 1) == Some(&b'\n') => {
-                return Some((number, at + place + 2));
+            b'0' if index > 0 => number *= 10,
+            b'\r' if index > 0 && digits.get(index + 1) == Some(&b'\n') => {
+                return Some((number, at + index + 2));
             }
             _ => return None,
         }

@@ -21,8 +21,8 @@ fn read_all(
                 all.push(args.collect());
                 at = end;
             }
-            Ok(Step::Inline { words, end }) => {
-                all.push(words);
+            Ok(Step::Inline { words: argv, end }) => {
+                all.push(argv);
                 at = end;
             }
             Err(error) => return (all, at, Some(error)),
@@ -41,16 +41,16 @@ fn a_pipeline_is_many_requests() {
     bytes.extend_from_slice(b"PING\r\n\r\n*0\r\n*-1\r\n");
     bytes.extend_from_slice(&encode(&["GET", ""]));
     let (all, at, error) = read_all(&mut Parser::new(), &bytes, &LIMITS);
-    let words = |words: &[&str]| words.iter().map(|w| w.as_bytes().to_vec()).collect::<Vec<_>>();
+    let args = |args: &[&str]| args.iter().map(|w| w.as_bytes().to_vec()).collect::<Vec<_>>();
     assert_eq!(
         all,
         [
-            words(&["SET", "k", "v"]),
-            words(&["PING"]),
-            words(&[]),
-            words(&[]),
-            words(&[]),
-            words(&["GET", ""])
+            args(&["SET", "k", "v"]),
+            args(&["PING"]),
+            args(&[]),
+            args(&[]),
+            args(&[]),
+            args(&["GET", ""])
         ]
     );
     assert_eq!((at, error), (bytes.len(), None));
@@ -97,15 +97,15 @@ fn a_header_allocates_nothing() {
 }
 
 #[test]
-fn inline_words_have_quotes_and_escapes() {
-    let words = |text: &str| split_words(text.as_bytes());
-    let expected = |words: &[&[u8]]| Some(words.iter().map(|w| w.to_vec()).collect::<Vec<_>>());
-    assert_eq!(words(r#"set "a b" 'c "d'"#), expected(&[b"set", b"a b", b"c \"d"]));
-    assert_eq!(words(r#""\x00\xff\n\"" '\''"#), expected(&[b"\x00\xff\n\"", b"'"]));
-    assert_eq!(words(r#""a"b"#), None);
-    assert_eq!(words(r#""a"#), None);
-    assert_eq!(words("  \t "), expected(&[]));
-    assert_eq!(words(r#"a """#), expected(&[b"a", b""]));
+fn inline_arguments_have_quotes_and_escapes() {
+    let args = |text: &str| split_words(text.as_bytes());
+    let expected = |args: &[&[u8]]| Some(args.iter().map(|w| w.to_vec()).collect::<Vec<_>>());
+    assert_eq!(args(r#"set "a b" 'c "d'"#), expected(&[b"set", b"a b", b"c \"d"]));
+    assert_eq!(args(r#""\x00\xff\n\"" '\''"#), expected(&[b"\x00\xff\n\"", b"'"]));
+    assert_eq!(args(r#""a"b"#), None);
+    assert_eq!(args(r#""a"#), None);
+    assert_eq!(args("  \t "), expected(&[]));
+    assert_eq!(args(r#"a """#), expected(&[b"a", b""]));
 }
 
 fn requests() -> impl Strategy<Value = Vec<Vec<Vec<u8>>>> {
@@ -115,7 +115,7 @@ fn requests() -> impl Strategy<Value = Vec<Vec<Vec<u8>>>> {
 
 proptest! {
     #[test]
-    fn bytes_may_come_in_any_pieces(
+    fn bytes_may_come_in_any_chunks(
         requests in requests(),
         cuts in proptest::collection::vec(1..30_usize, 1..40),
     ) {
@@ -205,10 +205,10 @@ proptest! {
         cut in any::<prop::sample::Index>(),
     ) {
         let mut bytes: Vec<u8> = requests.iter().flat_map(|args| encode(args)).collect();
-        for (place, byte) in flips {
+        for (index, byte) in flips {
             if !bytes.is_empty() {
-                let place = place.index(bytes.len());
-                bytes[place] = byte;
+                let index = index.index(bytes.len());
+                bytes[index] = byte;
             }
         }
         bytes.truncate(cut.index(bytes.len() + 1));

@@ -82,7 +82,7 @@ fn choose_keys(shards: &Shards, plan: &Plan) -> Result<Vec<String>, Failure> {
         let primary = shards.primary(shard)?;
         let key = (0..200).map(|n| format!("list:{}:{n}", plan.seed)).find(|key| {
             keys.iter().all(|other| key_slot(other.as_bytes()) != key_slot(key.as_bytes()))
-                && primary.order(&format!("DEL {key}")).is_ok()
+                && primary.run_command(&format!("DEL {key}")).is_ok()
         });
         keys.push(key.ok_or_else(|| format!("{} accepts no writes", primary.ip))?);
     }
@@ -166,7 +166,7 @@ fn approach_handoff(shards: &Shards, keys: &[String], migration: Migration) -> R
     };
     let receiver = retry(RECOVERY, || shards.primary(source))?;
     let began = start(target, source)?;
-    retry(RECOVERY, || receiver.order(&format!("LLEN {}", keys[0])))
+    retry(RECOVERY, || receiver.run_command(&format!("LLEN {}", keys[0])))
         .map_err(|error| format!("an undisturbed migration did not complete {error}"))?;
     let delay = began.elapsed() * at_percent / 100;
     sleep(MARGIN);

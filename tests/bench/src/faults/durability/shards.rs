@@ -75,7 +75,7 @@ impl Shards {
 
     /// Succeeds if all nodes are healthy, all copies are in sync, and no migration is running.
     pub fn check_settled(&self) -> Result<(), Failure> {
-        if let Some(ip) = self.cluster.stranger() {
+        if let Some(ip) = self.cluster.foreign_node() {
             return Err(format!("{ip} is down or does not see all nodes as healthy").into());
         }
         for server in &self.cluster.servers {
@@ -120,7 +120,7 @@ impl Shards {
         retry(RECOVERY, || {
             let (source, id) = (self.primary(from)?, text(&self.primary(to)?.ask("CLUSTER MYID")?));
             let began = Instant::now();
-            source.order(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {ranges} NODE {id}"))?;
+            source.run_command(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {ranges} NODE {id}"))?;
             Ok(began)
         })
     }
@@ -129,7 +129,7 @@ impl Shards {
     pub fn replace(&mut self, n: usize, old_id: &str) -> Result<(), Failure> {
         let primary = retry(RECOVERY, || self.primary_among(&self.members(n % SHARDS)))?;
         for server in self.cluster.servers.iter().filter(|server| server.is_alive()) {
-            retry(RECOVERY, || match server.order(&format!("CLUSTER FORGET {old_id}")) {
+            retry(RECOVERY, || match server.run_command(&format!("CLUSTER FORGET {old_id}")) {
                 // FORGET spreads by gossip.
                 Err(error) if error.to_string().contains("Unknown node") => Ok(()),
                 result => result,

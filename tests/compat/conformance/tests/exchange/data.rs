@@ -142,10 +142,11 @@ fn random_writes_have_the_replies_and_results_of_redis_8_8() {
         let [ours, theirs] = clients.each_mut().map(|client| client.request(&request).unwrap());
         errors += usize::from(matches!(theirs, Value::Error(_)));
         assert_eq!(text(&ours), text(&theirs), "write {number}: {shown}");
-        if let Some(key) = shown.split(' ').find(|word| word.starts_with('x') && word.len() == 2) {
-            for look in [format!("XINFO GROUPS {key}"), format!("XRANGE {key} - +")] {
-                let [ours, theirs] = clients.each_mut().map(|client| client.text(&look));
-                assert_eq!(ours, theirs, "{look} after write {number}: {shown}");
+        if let Some(key) = shown.split(' ').find(|token| token.starts_with('x') && token.len() == 2)
+        {
+            for query in [format!("XINFO GROUPS {key}"), format!("XRANGE {key} - +")] {
+                let [ours, theirs] = clients.each_mut().map(|client| client.text(&query));
+                assert_eq!(ours, theirs, "{query} after write {number}: {shown}");
             }
         }
     }

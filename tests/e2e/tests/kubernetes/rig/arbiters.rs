@@ -38,21 +38,21 @@ fn fail_over(test: &str, shards: u16, mode: &str) {
     let spec = "storage: {size: 1Gi}\nscheduling: {spread: {node: Required}}";
     world.create("cache", &format!("shards: {shards}\nmode: {mode}\n{spec}"));
     let probe = Probe { world: &world, password: world.password("cache"), shards };
-    let machines: Vec<String> = world.arbiters("cache").into_iter().map(|a| a.machine).collect();
+    let kube_nodes: Vec<String> = world.arbiters("cache").into_iter().map(|a| a.machine).collect();
     let cut = |pod: &Pod| {
         // Clients still reach both sides.
-        let others = machines.iter().filter(|other| **other != pod.machine);
+        let others = kube_nodes.iter().filter(|other| **other != pod.machine);
         let from = others.flat_map(|other| ["--from", other]);
         let args: Vec<&str> = ["node", &pod.machine].into_iter().chain(from).collect();
         run(&fault_tool("cut"), &args, None);
     };
     // Replace the pod, or the kubelet's restart backoff would grow with each kill.
     let renew = |pod: &Pod| drop(world.kubectl(&["delete", "pod", &pod.name]));
-    let on_machine = |tool| move |pod: &Pod| do_to_machine(tool, &pod.machine);
+    let on_kube_node = |tool| move |pod: &Pod| do_to_machine(tool, &pod.machine);
     let faults: [(&str, [Action<'_>; 2]); 3] = [
         ("process killed", [&|pod| world.kill_now(&pod.name), &renew]),
-        ("Kubernetes node cut off", [&cut, &on_machine("heal")]),
-        ("Kubernetes node crashed", [&on_machine("crash"), &on_machine("restart")]),
+        ("Kubernetes node cut off", [&cut, &on_kube_node("heal")]),
+        ("Kubernetes node crashed", [&on_kube_node("crash"), &on_kube_node("restart")]),
     ];
     let operators = NoOperator::begin();
     let mut longest = Duration::ZERO;
@@ -111,7 +111,7 @@ impl Probe<'_> {
     }
 
     /// Whether this pod is a primary whose replica has its last write.
-    fn leads(&self, pod: &Pod) -> Option<()> {
+    fn is_primary(&self, pod: &Pod) -> Option<()> {
         let mut node = connect(&pod.ip, &self.password, 5 * TIMEOUT).ok()?;
         redis::cmd("INCR").arg(self.key_of(pod)).exec(&mut node).ok()?;
         let info: String = redis::cmd("CLIENT").arg("INFO").query(&mut node).ok()?;
@@ -128,7 +128,8 @@ impl Probe<'_> {
                 pod.ready
                     && address.is_ok_and(|at| TcpStream::connect_timeout(&at, TIMEOUT).is_ok())
             };
-            let primaries: Vec<_> = pods.iter().filter(|pod| self.leads(pod).is_some()).collect();
+            let primaries: Vec<_> =
+                pods.iter().filter(|pod| self.is_primary(pod).is_some()).collect();
             let is_whole = pods.iter().chain(&arbiters).all(is_up)
                 && primaries.len() == usize::from(self.shards);
             is_whole.then(|| primaries[0].clone())

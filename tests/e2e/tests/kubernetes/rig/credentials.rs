@@ -12,11 +12,11 @@ use holdfast_e2e::{Load, World, program};
 const SECRET_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Sends one command over TLS. An error reply is returned like any other.
-fn ask(ca: &Path, ip: &str, login: &[&str], words: &[&str]) -> String {
+fn ask(ca: &Path, ip: &str, login: &[&str], args: &[&str]) -> String {
     let ca = ca.to_str().unwrap();
     let mut all = vec!["-c", "--tls", "--cacert", ca, "-h", ip, "-p", "6380", "--no-auth-warning"];
     all.extend_from_slice(login);
-    all.extend_from_slice(words);
+    all.extend_from_slice(args);
     run("redis-cli", &all, None).trim().to_owned()
 }
 
@@ -32,8 +32,7 @@ fn certificate_password_and_users_change_without_a_restart() {
                 networking: {endpointType: ip}";
     world.create("cache", spec);
     let (pods, first) = (world.pods("cache"), world.password("cache"));
-    let ask =
-        |ip: &str, login: &[&str], words: &[&str]| ask(authority.file.path(), ip, login, words);
+    let ask = |ip: &str, login: &[&str], args: &[&str]| ask(authority.file.path(), ip, login, args);
     let old = ["-a", first.as_str()];
     assert_eq!(ask(&pods[0].ip, &old, &["SET", "k", "v"]), "OK");
     let load = Load::start(&world, "cache", 3);

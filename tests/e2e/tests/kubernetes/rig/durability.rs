@@ -13,7 +13,7 @@ const CALM: Duration = Duration::from_secs(1);
 
 #[test]
 #[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
-fn no_acknowledged_write_is_lost_to_kills_crashed_machines_and_the_loss_of_all_pods() {
+fn no_acknowledged_write_is_lost_to_kills_crashed_kube_nodes_and_the_loss_of_all_pods() {
     let world = World::on_rig("volumes");
     let episodes = rounds(3, 24);
     world.create(

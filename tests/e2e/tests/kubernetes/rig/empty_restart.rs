@@ -19,9 +19,9 @@ fn a_primary_that_comes_back_empty_follows_its_replica() {
         let victim = primary(&world, "cache", &password, round % 3).expect("there is a primary");
         let killed_at = world.kill(&victim.name);
         world.wait("the empty node follows its replica", Duration::from_secs(60), || {
-            let leads = primary(&world, "cache", &password, round % 3)?;
+            let serving = primary(&world, "cache", &password, round % 3)?;
             let follows = role(&victim.ip, &password)? == "slave";
-            (leads.name != victim.name && follows).then_some(())
+            (serving.name != victim.name && follows).then_some(())
         });
         let outcome = load.finish(&world, "cache", &[(killed_at, Instant::now())]);
         assert_eq!(outcome.lost_older_than(Duration::from_secs(1)), 0, "{outcome}");

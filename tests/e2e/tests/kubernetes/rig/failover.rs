@@ -60,15 +60,15 @@ fn spread_again(world: &World, password: &str, shards: u16) {
     let load = Load::start(world, "cache", shards);
     let auto = r#"{"spec":{"failover":{"failback":"Auto"}}}"#;
     world.kubectl(&["patch", "rediscluster", "cache", "--type=merge", "-p", auto]);
-    let machines = world.wait("no machine leads most shards", Duration::from_secs(60), || {
+    let kube_nodes = world.wait("no machine leads most shards", Duration::from_secs(60), || {
         let leaders = (0..u32::from(shards)).map(|shard| primary(world, "cache", password, shard));
-        let mut machines: Vec<String> =
+        let mut kube_nodes: Vec<String> =
             leaders.map(|pod| Some(pod?.machine)).collect::<Option<_>>()?;
-        machines.sort();
-        let most = machines.chunk_by(|a, b| a == b).map(<[String]>::len).max()?;
-        (most * 2 < usize::from(shards)).then_some(machines)
+        kube_nodes.sort();
+        let most = kube_nodes.chunk_by(|a, b| a == b).map(<[String]>::len).max()?;
+        (most * 2 < usize::from(shards)).then_some(kube_nodes)
     });
     let outcome = load.finish(world, "cache", &[]);
-    println!("primaries lead from {machines:?}; {outcome}");
+    println!("primaries lead from {kube_nodes:?}; {outcome}");
     assert_eq!(outcome.lost, 0, "{outcome}");
 }

@@ -36,9 +36,9 @@ fn primaries_spread_again_after_a_drain() {
     });
     world.wait_whole("cache", &password);
     let primaries = (0..3).filter_map(|shard| primary(&world, "cache", &password, shard));
-    let mut machines: Vec<String> = primaries.map(|pod| pod.machine).collect();
-    machines.sort();
-    assert_eq!(machines, ["node1", "node2", "node3"]);
+    let mut kube_nodes: Vec<String> = primaries.map(|pod| pod.machine).collect();
+    kube_nodes.sort();
+    assert_eq!(kube_nodes, ["node1", "node2", "node3"]);
     assert_eq!(world.pods("cache").iter().filter(|pod| !before.contains(pod)).count(), 1);
     load.finish(&world, "cache", &[]).assert_kept();
     world.end();

@@ -16,7 +16,7 @@ fn holdfast(world: &World, args: &[&str]) -> String {
 
 #[test]
 #[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
-fn volumes_grow_and_primaries_change_places_while_clients_write() {
+fn volumes_grow_and_primaries_change_roles_while_clients_write() {
     let world = World::on_rig("day-two");
     world.create("cache", "shards: 3\nstorage: {size: 1Gi}\npersistence: {mode: aof}");
     let uids = || -> Vec<String> { world.pods("cache").into_iter().map(|pod| pod.uid).collect() };

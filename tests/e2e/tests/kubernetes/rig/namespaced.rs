@@ -22,8 +22,8 @@ fn a_second_release_needs_permissions_only_in_its_namespace() {
     let first: Value = helm(&["get", "values", "holdfast", "-o", "json"]).parse().unwrap();
     let tag = first["image"]["tag"].as_str().unwrap();
     let values = format!("--set=crds.install=false,replicas=1,image.tag={tag},nodeImage.tag={tag}");
-    let as_team = |words: &[&str]| {
-        run("helm", &[words, &["--kube-as-user=team", "-n", &world.namespace]].concat(), None)
+    let as_team = |args: &[&str]| {
+        run("helm", &[args, &["--kube-as-user=team", "-n", &world.namespace]].concat(), None)
     };
     while_watching_only(OPERATORS, || {
         as_team(&["install", "holdfast", &in_repository("charts/holdfast"), "--wait", &values]);
@@ -43,9 +43,9 @@ fn while_watching_only(namespace: &str, test: impl FnOnce() + std::panic::Unwind
     };
     install(&format!(r#"clusterWide=false,watchNamespaces=["{namespace}"]"#));
     // The tests that follow need their operator back, however this one ends.
-    let life = std::panic::catch_unwind(test);
+    let outcome = std::panic::catch_unwind(test);
     install("clusterWide=true,watchNamespaces=[]");
-    life.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
 }
 
 fn run_a_whole_lifecycle(world: &World) {

@@ -31,7 +31,7 @@ fn clients_do_not_notice_that_the_control_plane_is_away() {
 
 #[test]
 #[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
-fn one_and_two_shards_survive_kills_and_crashed_machines() {
+fn one_and_two_shards_survive_kills_and_crashed_kube_nodes() {
     const SPEC: &str = "arbiters: {enabled: false}\nscheduling: {spread: {node: Required}}";
     const TAINT: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
     for shards in [1, 2] {

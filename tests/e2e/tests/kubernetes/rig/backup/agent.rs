@@ -46,18 +46,18 @@ fn the_agent_of_a_lost_kubernetes_node_is_replaced() {
     // The agent gets a Kubernetes node without the operator and the data.
     let operator = world.kubectl(&["get", "pods", "--namespace=holdfast-system", field]);
     let busy = format!("{operator} {}", world.pods("cache")[0].machine);
-    busy.split_whitespace().for_each(|machine| drop(world.kubectl(&["cordon", machine])));
+    busy.split_whitespace().for_each(|kube_node| drop(world.kubectl(&["cordon", kube_node])));
     let destination: serde_json::Value = serde_norway::from_str(&store).unwrap();
     world.edit("cache", json!({"backup": {"destination": destination, "continuous": true}}));
     world.wait_for_condition("cache", "ContinuousArchiving", "True");
-    busy.split_whitespace().for_each(|machine| drop(world.kubectl(&["uncordon", machine])));
+    busy.split_whitespace().for_each(|kube_node| drop(world.kubectl(&["uncordon", kube_node])));
 
-    let machine = || world.try_kubectl(&["get", "pod", "cache-backup-0", field]).stdout;
-    let lost = String::from_utf8(machine()).unwrap();
+    let kube_node = || world.try_kubectl(&["get", "pod", "cache-backup-0", field]).stdout;
+    let lost = String::from_utf8(kube_node()).unwrap();
     do_to_machine("crash", &lost);
     fill(&world, "cache", 10, "redis.call('set', tag .. i, i)");
     world.wait("the agent runs elsewhere", 2 * PATIENCE, || {
-        (![lost.as_bytes(), b""].contains(&&*machine())).then_some(())
+        (![lost.as_bytes(), b""].contains(&&*kube_node())).then_some(())
     });
     do_to_machine("restart", &lost);
     world.wait_for_condition("cache", "ContinuousArchiving", "True");

@@ -78,7 +78,7 @@ fn write(sources: &[Source], has_databases: bool, stop: &AtomicBool) {
     let mut servers: Vec<_> = sources.iter().map(Source::connect).collect();
     while !stop.load(Relaxed) && began.elapsed() < PATIENCE {
         let request = load.request();
-        if has_databases || !request.iter().any(|word| word == b"MOVE" || word == b"DB") {
+        if has_databases || !request.iter().any(|arg| arg == b"MOVE" || arg == b"DB") {
             servers.iter_mut().for_each(|server| drop(server.request(&request)));
         }
         sleep(Duration::from_millis(1));

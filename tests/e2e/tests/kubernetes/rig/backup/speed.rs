@@ -31,8 +31,8 @@ fn fill(world: &World, thousands: std::ops::Range<u32>) {
 
 /// The time from the agent's last "Started" to its last "Finished".
 fn logged(log: &str) -> f64 {
-    let [start, end] = ["Started:", "Finished:"].map(|word| {
-        let line: Value = log.lines().rfind(|line| line.contains(word)).unwrap().parse().unwrap();
+    let [start, end] = ["Started:", "Finished:"].map(|token| {
+        let line: Value = log.lines().rfind(|line| line.contains(token)).unwrap().parse().unwrap();
         line["timestamp"].as_str().unwrap().parse::<Timestamp>().unwrap()
     });
     end.duration_since(start).as_secs_f64()

@@ -251,8 +251,8 @@ fn all() -> Vec<&'static Command> {
     table::all().iter().flat_map(with_subcommands).collect()
 }
 
-fn one_of<'a>(u: &mut Unstructured<'_>, words: &[&'a str]) -> Result<&'a str> {
-    u.choose(words).copied()
+fn one_of<'a>(u: &mut Unstructured<'_>, args: &[&'a str]) -> Result<&'a str> {
+    u.choose(args).copied()
 }
 
 fn key_at(command: &Command, at: usize) -> bool {
@@ -268,14 +268,14 @@ fn key_at(command: &Command, at: usize) -> bool {
     })
 }
 
-fn number_of_keys_at(command: &Command, place: usize) -> bool {
+fn number_of_keys_at(command: &Command, position: usize) -> bool {
     command.keys.iter().any(|spec| match (spec.begin, spec.find) {
-        (Begin::Index(index), Find::KeyNum { at, .. }) => place == index + at,
+        (Begin::Index(index), Find::KeyNum { at, .. }) => position == index + at,
         _ => false,
     })
 }
 
-fn any_word(u: &mut Unstructured<'_>, last: &[u8]) -> Result<Vec<u8>> {
+fn any_arg(u: &mut Unstructured<'_>, last: &[u8]) -> Result<Vec<u8>> {
     Ok(match u.int_in_range(0..=19)? {
         0..=3 => one_of(u, KEYS)?.into(),
         4..=8 => one_of(u, NUMBERS)?.into(),
@@ -298,27 +298,27 @@ pub fn request(u: &mut Unstructured<'_>, last: &[u8]) -> Result<Vec<Vec<u8>>> {
         static ALL: Vec<&'static Command> = all();
     }
     let command = ALL.with(|all| u.choose(all).copied())?;
-    let mut words: Vec<Vec<u8>> = Vec::new();
+    let mut args: Vec<Vec<u8>> = Vec::new();
     if !command.container.is_empty() {
-        words.push(command.container.into());
+        args.push(command.container.into());
     }
-    words.push(command.name.into());
+    args.push(command.name.into());
     let least = command.arity.unsigned_abs() as usize;
     let more = if command.arity < 0 { u.int_in_range(0..=6)? } else { 0 };
     let wrong = u.ratio(1, 50)?;
     let count = if wrong { u.int_in_range(0..=8)? } else { least + more };
-    while words.len() < count {
-        let at = words.len();
-        let word = if number_of_keys_at(command, at) && u.ratio(9, 10)? {
+    while args.len() < count {
+        let at = args.len();
+        let arg = if number_of_keys_at(command, at) && u.ratio(9, 10)? {
             one_of(u, &["1", "2", "1", "2", "0", "3"])?.into()
         } else if key_at(command, at) && u.ratio(14, 15)? {
             one_of(u, KEYS)?.into()
-        } else if command.name.starts_with("eval") && at == words.len() && at == 1 {
+        } else if command.name.starts_with("eval") && at == args.len() && at == 1 {
             one_of(u, SCRIPTS)?.into()
         } else {
-            any_word(u, last)?
+            any_arg(u, last)?
         };
-        words.push(word);
+        args.push(arg);
     }
-    Ok(words)
+    Ok(args)
 }
