@@ -166,7 +166,7 @@ enum Command {
         #[arg(long)]
         pod: Option<String>,
         /// Command to run, for example `-- GET greeting`.
-        #[arg(last = true, value_name = "COMMAND")]
+        #[arg(id = "words", last = true, value_name = "COMMAND")]
         args: Vec<String>,
     },
     /// Pause reconciliation. The operator applies no changes and repairs no failures.
