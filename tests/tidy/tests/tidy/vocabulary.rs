@@ -125,7 +125,7 @@ fn declarations(tokens: TokenStream, within: Within, found: &mut Vec<(String, bo
                 found.push((name.to_owned(), is_public));
             }
             Within::Fields | Within::Parameters if after == ":" => {
-                found.push((name.to_owned(), is_public))
+                found.push((name.to_owned(), is_public));
             }
             // In `Type { field: binding }`, the field is declared elsewhere.
             Within::Pattern if after == ":" => {}
