@@ -6,6 +6,9 @@ make_rig() { GOGC=400 tests/rig/build; }
 
 make_tests() { cargo test --locked --workspace --no-run; }
 
+# The test target selects the features of the test build, so that no dependency is compiled again.
+make_soak() { cargo build --locked --workspace --bin holdfast-soak --test kubernetes; }
+
 in_rig() { HOLDFAST_E2E_CONTEXT=holdfast-rig tests/rig/exec "$@"; }
 
 # rig_up IMAGE_ARCHIVE...: an empty cluster of three Kubernetes nodes that have these images.
