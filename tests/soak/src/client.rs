@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_testkit::text;
 use holdfast_wire::resp::request::encode;
-use holdfast_wire::resp::value::{Parser, Value};
+use holdfast_wire::resp::{self, Value};
 use rustls::{ClientConnection, StreamOwned};
 use socket2::{Domain, Socket, Type};
 
@@ -30,11 +30,7 @@ pub(crate) fn command(line: impl AsRef<str>) -> Command {
 trait Transport: Read + Write + Send {}
 impl<T: Read + Write + Send> Transport for T {}
 
-pub(crate) struct Connection {
-    transport: Box<dyn Transport>,
-    parser: Parser,
-    inbox: Vec<u8>,
-}
+pub(crate) struct Connection(resp::Client<Box<dyn Transport>>);
 
 impl Connection {
     /// To this very node, with all permissions.
@@ -66,23 +62,11 @@ impl Connection {
     }
 
     pub(crate) fn send(&mut self, commands: &[Command]) -> io::Result<()> {
-        self.transport
-            .write_all(&commands.iter().map(|it| encode(it)).collect::<Vec<_>>().concat())?;
-        self.transport.flush()
+        self.0.send(&commands.iter().map(|it| encode(it)).collect::<Vec<_>>().concat())
     }
 
     pub(crate) fn receive(&mut self) -> io::Result<Value> {
-        let mut chunk = [0; 16 << 10];
-        loop {
-            if let Some((value, used)) = self.parser.next(&self.inbox).expect("valid RESP") {
-                self.inbox.drain(..used);
-                return Ok(value);
-            }
-            match self.transport.read(&mut chunk)? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                count => self.inbox.extend_from_slice(&chunk[..count]),
-            }
-        }
+        self.0.receive()
     }
 
     fn open(platform: &Platform, ip: &str, port: (u16, bool), users: &[&str]) -> Option<Self> {
@@ -100,7 +84,7 @@ impl Connection {
             let session = ClientConnection::new(platform.tls.clone(), NAME.try_into().unwrap());
             transport = Box::new(StreamOwned::new(session.unwrap(), transport));
         }
-        let mut connection = Self { transport, parser: Parser::default(), inbox: Vec::new() };
+        let mut connection = Self(resp::Client::new(transport, 16 << 10));
         for (user, secret) in users.iter().flat_map(|it| PASSWORD_SECRETS.map(|name| (it, name))) {
             let reply = connection.call(&[command(format!("AUTH {user} soak-{secret}"))]).ok()?;
             if text(&reply) == "OK" {

@@ -13,6 +13,8 @@ pub(crate) struct Plan {
     pub(crate) seed: u64,
     pub(crate) spec: Value,
     pub(crate) workloads: Vec<Kind>,
+    /// The one workload that writes every few milliseconds, and so meets short races.
+    pub(crate) fast: Kind,
     pub(crate) episodes: Vec<Episode>,
 }
 
@@ -34,9 +36,11 @@ impl Plan {
     pub(crate) fn new(seed: u64, episodes: usize, on_rig: bool) -> Self {
         let random = &mut Random::new(seed);
         let spec = edits::first_spec(random);
-        let workloads =
-            Kind::ALL.into_iter().filter(|kind| *kind == Kind::Append || random.percent(65));
-        let mut plan = Self { seed, spec, workloads: workloads.collect(), episodes: Vec::new() };
+        let fast =
+            random.pick(&[Kind::Append, Kind::Transaction, Kind::MoveQueue, Kind::LargeHash]);
+        let workloads = Kind::ALL.into_iter().filter(|kind| *kind == fast || random.percent(60));
+        let mut plan =
+            Self { seed, spec, workloads: workloads.collect(), fast, episodes: Vec::new() };
         while plan.episodes.len() < episodes {
             let spec = plan.episodes.last().map_or(&plan.spec, Episode::last_spec);
             plan.episodes.extend(Episode::new(random, spec, on_rig));
@@ -65,18 +69,20 @@ impl Episode {
     /// `None` if the manual says that the operator would block these edits.
     fn new(random: &mut Random, spec: &Value, on_rig: bool) -> Option<Self> {
         let mut episode = Self { steps: Vec::new(), specs: vec![spec.clone()] };
-        for _ in 0..random.pick(&[1, 2, 2, 3, 3, 4]) {
+        for _ in 0..random.pick(&[1, 2, 3, 3, 4, 5]) {
             let spec = episode.last_spec();
             let step = if spec["backup"].is_object() && random.percent(10) {
                 Step::Backup
-            } else if random.percent(50) {
+            } else if random.percent(if episode.edits().count() == 0 { 35 } else { 70 }) {
                 Step::Fault(Fault::new(random, spec, on_rig))
             } else {
                 let edit = Edit::new(random, spec);
                 episode.specs.push(edits::patched(spec, &edit.patch));
                 Step::Edit(edit)
             };
-            episode.steps.push((random.pick(&[0, 100, 400, 1000, 2000, 4000]), step));
+            let longest_ms = random.pick(&[100, 1000, 3000, 8000]);
+            let pause_ms = if episode.steps.is_empty() { 1000 } else { random.below(longest_ms) };
+            episode.steps.push((pause_ms as u64, step));
         }
         let undone = episode.edits().filter_map(|edit| edit.undo.as_ref());
         let last = undone.fold(episode.last_spec().clone(), |spec, it| edits::patched(&spec, it));
@@ -99,6 +105,7 @@ impl fmt::Display for Step {
 impl fmt::Display for Plan {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "seed {}: {} {:?}", self.seed, json!({"spec": self.spec}), self.workloads)?;
+        write!(out, ", fast: {:?}", self.fast)?;
         for (number, episode) in self.episodes.iter().enumerate() {
             for (pause_ms, step) in &episode.steps {
                 write!(out, "\n  episode {number}, after {pause_ms} ms: {step}")?;

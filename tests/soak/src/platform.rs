@@ -99,7 +99,12 @@ impl Platform {
             let space = rustix::fs::statvfs(&volumes).unwrap();
             let size = (space.f_blocks - space.f_bfree + 1) * space.f_frsize;
             let mut mount = std::process::Command::new("mount");
-            mount.args([&format!("-oremount,size={size}"), &volumes]).status().unwrap().success()
+            mount
+                .args([&format!("-oremount,size={size}"), &volumes])
+                .output()
+                .unwrap()
+                .status
+                .success()
         });
         Box::new(move || drop(run("mount", &["-oremount,size=2g", &volumes], None)))
     }

@@ -31,8 +31,14 @@ pub(crate) fn seed(args: &Args, seed: u64) -> ExitCode {
     println!("{plan}");
     let platform = Platform::start((!args.rig).then_some(&args.holdfast), args.directory(seed));
     let cluster = Cluster::create(&platform, NAME, &plan.spec);
-    let workloads: Vec<_> = plan.workloads.iter().map(|it| Workload::new(*it, seed)).collect();
-    let mut run = Run { cluster: &cluster, workloads: &workloads, counts: Counts::new() };
+    let workloads: Vec<_> =
+        plan.workloads.iter().map(|it| Workload::new(*it, seed, *it == plan.fast)).collect();
+    let mut run = Run {
+        cluster: &cluster,
+        workloads: &workloads,
+        counts: Counts::new(),
+        steps_ms: Vec::new(),
+    };
     if let Err(violation) = run.all(&plan) {
         platform.save_evidence();
         println!("{:?}: {}", violation.check, violation.message);
@@ -50,6 +56,7 @@ struct Run<'a> {
     cluster: &'a Cluster<'a>,
     workloads: &'a [Workload],
     counts: Counts,
+    steps_ms: Vec<i64>,
 }
 
 impl Run<'_> {
@@ -69,8 +76,9 @@ impl Run<'_> {
         }
         let (history_ms, random) = (began_ms..now_ms(), &mut Random::new(plan.seed));
         eventually(|| resources::check_quiet(self.cluster))?;
-        if let Some(target) = restore::choose(self.cluster, history_ms, random)? {
-            restore::check(self.cluster, &target, self.workloads, random)?;
+        let targets = restore::choose(self.cluster, history_ms, &self.steps_ms, random)?;
+        for (name, target) in ["restored-a", "restored-b"].into_iter().zip(targets) {
+            restore::check(self.cluster.platform, name, &target, self.workloads, random)?;
             self.count("restores", 1);
         }
         for workload in self.workloads {
@@ -113,7 +121,6 @@ impl Run<'_> {
         let (step_ms, actions) = scope(|scope| {
             self.workloads.iter().for_each(|it| it.start(scope, cluster, &is_over));
             let monitor = scope.spawn(|| monitor(cluster, &is_over));
-            sleep(Duration::from_secs(1));
             let step_ms = self.steps(episode);
             let actions = recovery::wait(cluster, episode.last_spec(), rules);
             is_over.store(true, Relaxed);
@@ -138,6 +145,7 @@ impl Run<'_> {
                 sleep(Duration::from_millis(*pause_ms));
                 log(step);
                 let began_ms = now_ms();
+                self.steps_ms.push(began_ms);
                 match step {
                     Step::Edit(edit) => {
                         cluster.patch(&edit.patch);

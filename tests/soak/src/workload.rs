@@ -21,6 +21,9 @@ use crate::now_ms;
 const REFUSALS: &str = "MOVED ASK TRYAGAIN CLUSTERDOWN LOADING NOREPLICAS MISCONF READONLY \
                         UNBLOCKED MASTERDOWN EXECABORT";
 
+/// The longest pause between two requests of most clients.
+const PAUSE_MS: usize = 200;
+
 /// The large hash has this many fields, of which each write replaces one.
 pub(crate) const LARGE_FIELDS: usize = 256;
 const LARGE_FIELD_BYTES: usize = 32 << 10;
@@ -101,6 +104,8 @@ pub(crate) struct Workload {
     /// The hash tag of its keys.
     pub(crate) tag: String,
     pub(crate) history: Mutex<History>,
+    /// The longest pause between two writes.
+    pause_ms: usize,
 }
 
 /// The command that defines the function of [`Kind::Function`].
@@ -112,8 +117,13 @@ pub(crate) fn load_function() -> Command {
 }
 
 impl Workload {
-    pub(crate) fn new(kind: Kind, seed: u64) -> Self {
-        Self { kind, tag: format!("{{{kind:?}{seed}}}"), history: Mutex::default() }
+    pub(crate) fn new(kind: Kind, seed: u64, is_fast: bool) -> Self {
+        let pause_ms = match kind {
+            _ if !is_fast => PAUSE_MS,
+            Kind::LargeHash => 40,
+            _ => 12,
+        };
+        Self { kind, tag: format!("{{{kind:?}{seed}}}"), history: Mutex::default(), pause_ms }
     }
 
     /// A command in which `@` stands for the hash tag.
@@ -133,16 +143,17 @@ impl Workload {
             scope.spawn(move || {
                 let client = &mut Client::new(cluster, self.kind as u64 * 3 + number);
                 while !is_over.load(Relaxed) {
-                    if number == 0 {
-                        self.write(client);
-                    } else {
+                    let mut pause_ms = PAUSE_MS;
+                    if number > 0 {
                         self.read(client, is_over);
+                    } else if self.write(client) == Outcome::Acknowledged {
+                        pause_ms = self.pause_ms;
                     }
                     // New connections reach other relays, and reveal what a connection leaks.
                     if client.random.percent(2) {
                         client.connection = None;
                     }
-                    sleep(Duration::from_millis(client.random.below(100) as u64));
+                    sleep(Duration::from_millis(client.random.below(pause_ms) as u64));
                 }
             });
         }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::{Check, Verdict, content, eventually, recovery, writes};
 use crate::cluster::{Cluster, items, time_ms};
 use crate::guarantee::Guarantee;
+use crate::platform::Platform;
 use crate::random::Random;
 use crate::workload::{Kind, Outcome, Workload};
 use crate::{edits, log, time};
@@ -20,13 +21,15 @@ pub(crate) struct Target {
     time_ms: Range<i64>,
 }
 
-/// `None` if there is neither a window nor a backup. The writes were made in `history_ms`.
+/// A second that follows a step or ends a window, and any other second or a backup, as far as
+/// they exist. The writes were made in `history_ms`.
 pub(crate) fn choose(
     cluster: &Cluster<'_>,
     history_ms: Range<i64>,
+    steps_ms: &[i64],
     random: &mut Random,
-) -> Verdict<Option<Target>> {
-    let mut targets = Vec::new();
+) -> Verdict<Vec<Target>> {
+    let (mut targets, mut critical) = (Vec::new(), Vec::new());
     if cluster.object()["spec"]["backup"]["continuous"] == true {
         let status = eventually(|| {
             let status = cluster.object()["status"]["backup"].take();
@@ -42,6 +45,10 @@ pub(crate) fn choose(
                 let at = jiff::Timestamp::from_millisecond(second).unwrap().to_string();
                 let recovery = json!({"source": edits::location(), "targetTime": at});
                 targets.push(Target { recovery, time_ms: second..second });
+                let follows_step = steps_ms.iter().any(|step| (0..3000).contains(&(second - step)));
+                if follows_step || [from, to].contains(&second) {
+                    critical.extend(targets.last().cloned());
+                }
             }
         }
         Check::Restore.require(!targets.is_empty(), || format!("no window: {status}"))?;
@@ -51,7 +58,7 @@ pub(crate) fn choose(
     if targets.is_empty() || backups.len() > 1 && random.percent(40) {
         targets = backups;
     }
-    Ok((!targets.is_empty()).then(|| random.pick(&targets)))
+    Ok([critical, targets].iter().filter(|it| !it.is_empty()).map(|it| random.pick(it)).collect())
 }
 
 fn backup(object: &Value) -> Option<Target> {
@@ -62,7 +69,8 @@ fn backup(object: &Value) -> Option<Target> {
 }
 
 pub(crate) fn check(
-    source: &Cluster<'_>,
+    platform: &Platform,
+    name: &'static str,
     target: &Target,
     workloads: &[Workload],
     random: &mut Random,
@@ -75,7 +83,7 @@ pub(crate) fn check(
         "bootstrap": {"recovery": target.recovery},
     });
     log(format!("restore {spec}"));
-    let cluster = Cluster::create(source.platform, "restored", &spec);
+    let cluster = Cluster::create(platform, name, &spec);
     let verdict = recovery::wait(&cluster, &spec, Guarantee::COMPLETE)
         .and_then(|_| workloads.iter().try_for_each(|it| compare(&cluster, it, &target.time_ms)));
     verdict.map_err(|violation| Check::Restore.violation(violation.message))
