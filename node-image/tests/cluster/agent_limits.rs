@@ -58,7 +58,9 @@ fn a_load_ignores_every_limit_for_clients() {
         .unwrap();
     assert_eq!(agent.read().unwrap(), "OK");
     agent.write(&encode(&["HOLDFAST", "LOAD-DUMP", "0", "k"]).repeat(8)).unwrap();
-    std::thread::sleep(Duration::from_secs(3));
+    // This one has been idle for less time than the agent.
+    let closed = log_in(&node, "secret").receive().unwrap_err();
+    assert_eq!(closed.kind(), std::io::ErrorKind::UnexpectedEof);
     let mut client = log_in(&node, "secret");
     let used: usize = field(&client.text("INFO memory"), "used_memory").parse().unwrap();
     assert!(used < 5 * LARGE_BYTES, "unread replies take {used} bytes");
@@ -95,7 +97,9 @@ fn a_snapshot_and_a_stream_ignore_the_output_limit_of_replicas() {
     });
     snapshot.text("REPLCONF holdfast-observer 1 rdb-only 1 capa eof");
     snapshot.send(&["PSYNC", "?", "-1"]).unwrap();
-    std::thread::sleep(Duration::from_secs(2));
+    snapshot.socket().peek(&mut [0]).unwrap();
+    let is_up = || log_in(&node, "secret").text("PING") == "PONG";
+    node.assert_for(Duration::from_secs(2), "the limits are checked each second", is_up);
     std::io::Read::read_exact(&mut snapshot.socket(), &mut vec![0; LARGE_BYTES]).unwrap();
     assert_eq!(field(&client.text("INFO stats"), "client_output_buffer_limit_disconnections"), "0");
 }

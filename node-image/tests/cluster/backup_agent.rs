@@ -46,7 +46,9 @@ fn a_closed_node_keeps_expired_keys_and_obeys_only_the_newest_loader() {
     assert_eq!([old.text("HOLDFAST LOAD-BEGIN"), new.text("HOLDFAST LOAD-BEGIN")], ["OK"; 2]);
     assert!(old.call(&load("SET k old\r\n")).unwrap().contains("not loading"));
     assert_eq!(new.call(&load("SET k v PXAT 1\r\nPERS")).unwrap(), "OK");
-    std::thread::sleep(std::time::Duration::from_millis(300));
+    let is_kept = || node.state().keys == 1;
+    holdfast_testkit::eventually("a tick has counted the key", is_kept);
+    node.assert_for(std::time::Duration::from_millis(300), "it does not expire", is_kept);
     assert_eq!(new.call(&load("IST k\r\n")).unwrap(), "OK");
     for request in ["GET k", "SET k w", "KEYS *", "FLUSHALL", "EVAL return 0", "EVAL_RO return 0"] {
         assert!(node.ask(request).starts_with("-LOADING"), "{request}");

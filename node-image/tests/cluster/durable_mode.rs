@@ -146,8 +146,7 @@ fn slots_stay_closed_while_the_target_shard_of_a_handoff_is_down() {
     eventually("the handoff is overdue", is_closed);
     target.kill();
     // Longer than the source waits for a failed target in the default mode.
-    std::thread::sleep(Duration::from_secs(4));
-    assert!(is_closed());
+    source.assert_for(Duration::from_secs(4), "the slot stays closed", is_closed);
     target.restart();
     eventually("one side serves", || [&source, &target].iter().any(|it| it.ask("GET bar") == "1"));
 }
@@ -179,8 +178,8 @@ fn a_replica_that_missed_a_write_is_promoted_only_by_accepting_the_loss() {
     eventually("it is refused", || {
         replica.ask("CLUSTER FAILOVER TAKEOVER").contains("in-sync set")
     });
-    std::thread::sleep(Duration::from_secs(2));
-    assert_ne!(replica.state().primary_id, "");
+    let is_replica = || !replica.state().primary_id.is_empty();
+    replica.assert_for(Duration::from_secs(2), "it is not promoted", is_replica);
 
     eventually("it is accepted", || replica.control().text("HOLDFAST ACCEPT-LOSS") == "OK");
     eventually("it serves", || replica.ask("SET later 1") == "OK");

@@ -25,7 +25,8 @@ fn a_primary_without_its_majority_acknowledges_nothing_and_goes_on_with_it() {
     let goes_on = std::thread::scope(|scope| {
         let answer =
             scope.spawn(move || (writer.text(&format!("SET {KEY} after")), began.elapsed()));
-        std::thread::sleep(Duration::from_millis(1500));
+        until("it waits", || first.ask("INFO clients").contains("blocked_clients:1").then_some(()));
+        first.assert_for(Duration::from_millis(1500), "no reply", || !answer.is_finished());
         // Reads do not wait, and the write has not happened yet.
         assert_eq!(first.ask(&format!("GET {KEY}")), "before");
         assert!(!answer.is_finished(), "a write was answered without leave");
@@ -102,10 +103,9 @@ fn what_the_disk_has_late_is_not_acknowledged_without_a_lease() {
     let mut writer = first.open();
     std::thread::scope(|scope| {
         let answer = scope.spawn(move || writer.text(&format!("SET {KEY} value")));
-        std::thread::sleep(Duration::from_millis(200));
+        until("it has run", || (first.state().keys == 1).then_some(()));
         others.iter().for_each(|node| node.signal("STOP"));
-        std::thread::sleep(Duration::from_millis(2500));
-        assert!(!answer.is_finished(), "a write was answered without leave");
+        first.assert_for(Duration::from_millis(2500), "no reply", || !answer.is_finished());
         others.iter().for_each(|node| node.signal("CONT"));
         assert_eq!(answer.join().unwrap(), "OK");
     });

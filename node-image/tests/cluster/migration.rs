@@ -332,7 +332,7 @@ fn migrate_to_a_silent_target_gives_up_after_its_time_and_others_are_served_mean
     let waiting = std::thread::spawn(move || {
         connection.text(&format!("MIGRATE 127.0.0.1 {port} foo 0 1500"))
     });
-    std::thread::sleep(Duration::from_millis(300));
+    let _link = silent.accept().unwrap();
     let begin = std::time::Instant::now();
     assert_eq!(node.ask("GET foo"), "bar");
     assert!(begin.elapsed() < Duration::from_millis(1000), "{:?}", begin.elapsed());
@@ -380,7 +380,9 @@ fn a_key_that_a_script_wrote_without_naming_it_while_it_moved_stays_here() {
     let named = std::thread::spawn(move || text(&waiting.request(&named).unwrap()));
     let unnamed = ["EVAL", "return redis.call('SET', 'foo', 'new')", "0"];
     assert_eq!(text(&node.open().request(&unnamed).unwrap()), "OK");
-    std::thread::sleep(Duration::from_millis(200));
+    let is_waiting_script =
+        |client: &str| client.contains("flags=b") && client.contains("cmd=eval");
+    until("it waits", || node.ask("CLIENT LIST").lines().any(is_waiting_script).then_some(()));
     assert!(!named.is_finished(), "a script that names its key waits");
     assert_eq!(node.ask("GET foo"), "new");
     target.answer.send(()).unwrap();

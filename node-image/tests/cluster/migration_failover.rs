@@ -46,8 +46,9 @@ fn a_source_that_dies_for_good_while_the_claim_waits_for_the_disk_leaves_the_slo
     });
     cluster.nodes[0].kill();
     // The claim is on the disk after five seconds; an election takes one.
-    std::thread::sleep(Duration::from_secs(3));
-    assert_eq!(cluster.nodes[successor].state().slots, [], "it may not know whose the slots are");
+    let replica = &cluster.nodes[successor];
+    let waits = || replica.state().slots.is_empty();
+    replica.assert_for(Duration::from_millis(2500), "it may not know whose the slots are", waits);
     until("the target has them", || {
         let slots = cluster.nodes[2].state().slots;
         slots.contains(&(0, MOVING - 1)).then_some(())
@@ -128,8 +129,9 @@ fn slots_stay_where_they_are_until_the_replicas_of_both_sides_keep_up() {
         let slow = &cluster.nodes[replica_of(&cluster, 2)];
         slow.signal("STOP");
         start_migration(&cluster, from, to);
-        std::thread::sleep(Duration::from_secs(4));
-        assert_eq!(job(&cluster, from).0, "running");
+        until("keys have moved", || (job(&cluster, from).1 > 0).then_some(()));
+        let runs = || job(&cluster, from).0 == "running";
+        cluster.nodes[to].assert_for(Duration::from_secs(4), "the handoff waits", runs);
         assert_eq!(cluster.nodes[from].state().slots.first().map(|range| range.0), Some(0));
         slow.signal("CONT");
         wait_job(&cluster, from);

@@ -130,8 +130,8 @@ fn a_node_that_lost_its_data_says_so_everywhere_and_serves_nothing() {
     assert_eq!(node.info("cluster_state"), "fail");
     assert_eq!(node.info("holdfast_lame"), "1");
     // Nothing of that changes when the wait after a start is over.
-    std::thread::sleep(std::time::Duration::from_millis(2500));
-    assert!(node.ask("GET foo").starts_with("-CLUSTERDOWN"));
+    let refuses = || node.ask("GET foo").starts_with("-CLUSTERDOWN");
+    node.assert_for(std::time::Duration::from_millis(2500), "it serves nothing", refuses);
     assert_eq!((node.info("cluster_state").as_str(), node.state().boot), ("fail", BootState::Lame));
     assert_eq!(status_of(admin, "/readyz"), "503");
 }

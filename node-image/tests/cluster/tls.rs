@@ -140,8 +140,11 @@ fn a_node_of_another_authority_is_not_heard() {
         let meet = format!("CLUSTER MEET 127.0.0.1 {} {}", home.port, home.bus_port);
         assert_eq!(guest.ask(&meet), "OK");
     }
-    // Longer than a handshake lasts.
-    std::thread::sleep(Duration::from_secs(3));
+    for node in [&cluster.nodes[0], &foreign, &plain] {
+        until("the handshakes end", || {
+            (!node.ask("CLUSTER NODES").contains("handshake")).then_some(())
+        });
+    }
     assert_eq!(cluster.nodes[0].info("cluster_known_nodes"), "3");
     for guest in [&foreign, &plain] {
         assert_eq!(guest.info("cluster_known_nodes"), "1");

@@ -14,8 +14,8 @@ fn a_write_is_not_acknowledged_before_the_kernel_has_it() {
         disk.set(Note::HangsWrites, true);
         writer.send(&["INCR", "n"]).unwrap();
         until("the write hangs", || (disk.get(Note::Hanging) > 0).then_some(()));
-        // A reply that does not wait leaves in the turn of its write.
-        std::thread::sleep(std::time::Duration::from_millis(200));
+        // A reply that does not wait leaves in the turn of its write. This one needs a later turn.
+        assert_eq!(server.ask("PING"), "PONG");
         server.kill();
         let reply = writer.read();
         assert!(reply.is_err(), "{policy}: acknowledged: {reply:?}");

@@ -157,6 +157,7 @@ fn scripts_that_say_that_they_only_read_come_through_a_pause_of_writes() {
     }
     assert_eq!(client.ask("EXEC"), "[read]");
     other.send(&["FCALL", "writes", "0"]);
+    node.wait_for_blocked(1);
     assert!(other.is_silent_for(std::time::Duration::from_millis(200)));
     assert_eq!(client.ask("CLIENT UNPAUSE"), "OK");
     assert_eq!(text(&other.receive()), "written");

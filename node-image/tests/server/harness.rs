@@ -61,6 +61,16 @@ impl Node {
         self.dir.path()
     }
 
+    pub(crate) fn wait_for_log(&self, text: &str) {
+        eventually(text, || self.server.log().contains(text));
+    }
+
+    /// Waits until this many clients are blocked or postponed.
+    pub(crate) fn wait_for_blocked(&self, count: usize) {
+        let mut client = self.client();
+        eventually("they wait", || info(&mut client, "blocked_clients") == count.to_string());
+    }
+
     pub(crate) fn rss_bytes(&self) -> u64 {
         self.status("VmRSS") * 1024
     }

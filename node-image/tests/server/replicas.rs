@@ -57,9 +57,9 @@ fn a_pause_stops_a_replica_except_for_what_it_reports() {
     follow(&node, &mut asks);
     assert_eq!(admin.ask("CLIENT PAUSE 100000 ALL"), "OK");
     // Each is cut off as soon as its request has run, since that has a reply.
+    asks.send(&["PING"]);
     reports.send(&["REPLCONF", "capa", "eof"]);
     assert_eq!(reports.try_receive(), None);
-    asks.send(&["PING"]);
     assert!(asks.is_silent_for(Duration::from_millis(200)));
     assert_eq!(admin.ask("CLIENT UNPAUSE"), "OK");
     assert_eq!(asks.try_receive(), None);

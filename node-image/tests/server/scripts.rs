@@ -145,7 +145,8 @@ fn no_key_leaves_in_the_middle_of_a_script_whoever_looks_at_it() {
     eventually("others hear of it", || other.ask("PING").starts_with("-BUSY"));
     std::thread::sleep(std::time::Duration::from_millis(500));
     assert_eq!(other.ask("WATCH k"), "OK");
-    std::thread::sleep(std::time::Duration::from_millis(50));
+    // The script runs on between two of these replies.
+    (0..3).for_each(|_| assert!(other.ask("PING").starts_with("-BUSY")));
     assert_eq!(other.ask("SCRIPT KILL"), "OK");
     let said = text(&slow.receive());
     assert!(said.contains("Script killed by user"), "{said}");

@@ -28,7 +28,7 @@ fn a_signal_is_called_off_when_saving_fails_unless_it_is_meant_with_force() {
     let mut client = node.client();
     client.ask("SET k v");
     node.signal();
-    std::thread::sleep(Duration::from_millis(300));
+    node.wait_for_log("Errors trying to shut down");
     assert_eq!(client.ask("GET k"), "v");
     assert_eq!(client.ask("CONFIG SET shutdown-on-sigterm force"), "OK");
     assert_eq!(node.terminate(), Some(0));
@@ -69,7 +69,7 @@ fn a_primary_ends_when_its_replica_has_everything() {
     crate::replicas::follow(&node, &mut replica);
     admin.ask("SET k v");
     admin.send(&["SHUTDOWN"]);
-    std::thread::sleep(Duration::from_millis(300));
+    node.wait_for_blocked(1);
     assert!(node.is_running());
     replica.send(&["REPLCONF", "ACK", "100000000"]);
     assert_eq!(node.wait(), Some(0));

@@ -192,7 +192,10 @@ fn values_of_many_records_cross_whole_also_to_a_client_that_reads_late() {
         client.stream.write_all(&encode(&[b"GET".as_slice(), b"big"])).unwrap();
     }
     // Thirty million bytes do not fit into the kernel's buffers: the node must stop and go on.
-    std::thread::sleep(Duration::from_millis(300));
+    let mut plain = secured.node.client();
+    eventually("replies wait", || {
+        plain.ask("CLIENT LIST").lines().any(|it| it.contains("cmd=get") && !it.contains("omem=0"))
+    });
     assert_eq!(secured.node.client().call(&["PING"]), Value::Simple(b"PONG".to_vec()));
     for _ in 0..10 {
         assert_eq!(client.answer().unwrap(), Value::Bulk(big.clone()));
@@ -231,8 +234,7 @@ fn files_that_do_not_fit_together_leave_the_last_good_ones_in_force() {
     let refused = plain.ask("CONFIG SET tls-key-file /nowhere/key");
     assert!(refused.starts_with("-ERR CONFIG SET failed"), "{refused}");
     assert!(refused.contains("tls-key-file /nowhere/key"), "{refused}");
-    // Longer than the look at the files takes.
-    std::thread::sleep(Duration::from_millis(1500));
+    secured.node.wait_for_log("node.key");
     let mut client = secured.connect(Some("client"));
     assert_eq!(client.call(&[b"PING"]), Value::Simple(b"PONG".to_vec()));
     assert_eq!(client.shown(), secured.shown);

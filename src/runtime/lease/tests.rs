@@ -66,7 +66,7 @@ fn a_lease_whose_token_was_wiped_still_gives_a_token_above_its_transitions() {
 /// An API server that knows one Lease, with resourceVersions as the real one has them.
 mod api_server {
     use std::convert::Infallible;
-    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
     use std::sync::{Arc, Mutex};
 
     use http_body_util::{BodyExt, Full};
@@ -80,6 +80,7 @@ mod api_server {
     pub(super) struct ApiServer {
         pub(super) lease: Arc<Mutex<Option<Value>>>,
         pub(super) is_dumb: Arc<AtomicBool>,
+        pub(super) requests: Arc<AtomicUsize>,
     }
 
     impl ApiServer {
@@ -107,6 +108,7 @@ mod api_server {
             if self.is_dumb.load(Ordering::Relaxed) {
                 std::future::pending::<()>().await;
             }
+            self.requests.fetch_add(1, Ordering::Relaxed);
             let method = request.method().clone();
             let body = request.into_body().collect().await.unwrap().to_bytes();
             let (code, answer) = self.decide(&method, serde_json::from_slice(&body).ok());
@@ -158,13 +160,14 @@ const AGES: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn one_leads_and_the_other_follows_at_once_when_the_lease_is_given_back() {
-    let client = ApiServer::default().client().await;
-    let first = acquire(&client, &quick("a")).await;
-    let second = tokio::spawn({
-        let client = client.clone();
-        async move { acquire(&client, &quick("b")).await }
-    });
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    let server = ApiServer::default();
+    let first = acquire(&server.client().await, &quick("a")).await;
+    let server = ApiServer { lease: server.lease, ..ApiServer::default() };
+    let client = server.client().await;
+    let second = tokio::spawn(async move { acquire(&client, &quick("b")).await });
+    while server.requests.load(std::sync::atomic::Ordering::Relaxed) < 3 && !second.is_finished() {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
     assert!(!second.is_finished(), "two lead at the same time");
     first.release().await.unwrap();
     let second = tokio::time::timeout(AGES, second).await.unwrap().unwrap();

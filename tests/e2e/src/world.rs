@@ -188,6 +188,19 @@ impl World {
         assert_eq!(code, 200, "{answer}");
     }
 
+    /// Waits for a whole reconcile that begins after this call. It makes an edit without effect.
+    pub fn reconcile(&self, name: &str) {
+        let generation = self.object(name).unwrap()["metadata"]["generation"].as_i64().unwrap();
+        self.edit(
+            name,
+            json!({"failover": {"lostNode": {"gracePeriodSeconds": 600 + generation}}}),
+        );
+        self.wait(&format!("{name} is reconciled"), PATIENCE, || {
+            let observed = self.object(name)?["status"]["observedGeneration"].as_i64()?;
+            (observed > generation).then_some(())
+        });
+    }
+
     /// Patches the spec, and returns the time until the cluster was Ready again.
     pub fn change(&self, name: &str, spec: Value) -> Duration {
         let began = Instant::now();

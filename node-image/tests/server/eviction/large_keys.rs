@@ -160,6 +160,7 @@ fn a_second_version_that_does_not_fit_waits_for_the_snapshot() {
         let (mut client, (last, others)) = (node.client(), lines.split_last().unwrap());
         others.iter().for_each(|line| ok(&node, line));
         client.send(&last.split(' ').collect::<Vec<_>>());
+        node.wait_for_blocked(1);
         assert!(client.is_silent_for(Duration::from_millis(300)));
         hold_snapshots(&node, false);
         assert!(!text(&client.receive()).starts_with('-'));

@@ -35,6 +35,7 @@ fn the_policy_block_leaves_lost_slots_to_a_person() {
         (condition(&world, "DataLossRisk") == "True CopiesLost").then_some(())
     });
     sleep(Duration::from_secs(20));
+    (0..2).for_each(|_| world.reconcile("cache"));
     assert_eq!(condition(&world, "DataLossRisk"), "True CopiesLost");
     assert!(condition(&world, "Ready").starts_with("False"), "{}", condition(&world, "Ready"));
     let patch = r#"{"spec": {"dataLossPolicy": "ReassignEmpty"}}"#;

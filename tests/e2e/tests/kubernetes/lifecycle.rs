@@ -1,6 +1,5 @@
 //! Hibernation, a restore with running pods, and manual edits of a StatefulSet lose no write.
 
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use holdfast_e2e::world::{DURABLE, PATIENCE, run};
@@ -162,7 +161,7 @@ fn edits_of_a_statefulset_are_undone_and_rollout_restart_restarts_the_shard() {
     let events = events(&world);
     assert!(events.contains("by kubectl-set") && events.contains("ShardRestarting"), "{events}");
     let generation = set()["metadata"]["generation"].take();
-    sleep(Duration::from_secs(3));
+    (0..2).for_each(|_| world.reconcile("cache"));
     assert_eq!(set()["metadata"]["generation"], generation);
     assert_eq!(self::events(&world).matches("undoing").count(), events.matches("undoing").count());
     world.end();

@@ -133,6 +133,7 @@ fn a_lost_last_copy_blocks_the_shard_until_the_loss_is_accepted() {
     world.wait_for_condition("cache", "Ready", "False Blocked");
     // Longer than the operator waits before a takeover in Async mode.
     sleep(Duration::from_secs(12));
+    (0..2).for_each(|_| world.reconcile("cache"));
     let durable = world.condition("cache", "Durable");
     assert!(
         durable.starts_with("False NoInSyncCopy") && durable.contains(&stale.name),
