@@ -12,7 +12,7 @@ use std::sync::{Mutex, Once};
 use std::time::Duration;
 
 use crate::api::{API, http};
-use crate::rig::{self, on_machines};
+use crate::rig::{self, on_nodes};
 use crate::world::{OPERATORS, World, text};
 
 static PASSWORDS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
@@ -35,7 +35,7 @@ pub(crate) fn hold_logs() {
 }
 
 fn open_logs() {
-    for path in on_machines("log/pods/*/*/*.log") {
+    for path in on_nodes("log/pods/*/*/*.log") {
         if let Ok(file) = File::open(&path) {
             LOGS.lock().unwrap().entry(path).or_insert(file);
         }

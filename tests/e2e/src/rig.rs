@@ -28,12 +28,12 @@ pub fn fault_tool(name: &str) -> String {
 }
 
 /// Runs a fault tool, such as `crash` or `restart`, on a Kubernetes node.
-pub fn do_to_machine(tool: &str, kube_node: &str) {
+pub fn do_to_node(tool: &str, kube_node: &str) {
     run(&fault_tool(tool), &["node", kube_node], None);
 }
 
 /// The files below `/var` that match `pattern`, on all Kubernetes nodes.
-pub fn on_machines(pattern: &str) -> Vec<PathBuf> {
+pub fn on_nodes(pattern: &str) -> Vec<PathBuf> {
     require();
     let state = std::env::var("KUBE_STATE");
     let state = state.as_deref().unwrap_or("/var/tmp/holdfast-kubernetes");

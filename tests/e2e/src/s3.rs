@@ -8,7 +8,7 @@ use holdfast_testkit::{Process, free_port, programs};
 use serde_json::json;
 
 use crate::rig::HOST;
-use crate::world::{PATIENCE, run};
+use crate::world::{WAIT_MAX, run};
 use crate::{World, leaks, secrets};
 
 const SECRET_KEY: &str = "a-secret-key-for-the-test-store";
@@ -60,7 +60,7 @@ impl S3 {
             (http, grpc)
         });
         process.spawn(&[]).unwrap();
-        world.wait("SeaweedFS serves S3", PATIENCE, || TcpStream::connect((HOST, port)).ok());
+        world.wait("SeaweedFS serves S3", WAIT_MAX, || TcpStream::connect((HOST, port)).ok());
         let master = format!("-master=127.0.0.1:{}.{}", master.0, master.1);
         run(weed.to_str().unwrap(), &["shell", &master], Some("s3.bucket.create -name backups\n"));
         Self::give_access(world);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::load::Outcome;
 use crate::redis_nodes::primary;
-use crate::world::PATIENCE;
+use crate::world::WAIT_MAX;
 use crate::{Load, Pod, World};
 
 /// A write acknowledged this long before a fault must have reached the replica.
@@ -19,11 +19,11 @@ pub fn strike(world: &World, round: u32, harm: impl Fn(&Pod), repair: impl Fn(&P
     let leader = || primary(world, "cache", &password, round % shards);
     let load = Load::start(world, "cache", shards as u16);
     sleep(2 * WINDOW);
-    let (victim, began) = (world.wait("a primary", PATIENCE, leader), Instant::now());
+    let (victim, began) = (world.wait("a primary", WAIT_MAX, leader), Instant::now());
     harm(&victim);
-    world.wait("another pod leads", PATIENCE, || leader().filter(|pod| pod.name != victim.name));
+    world.wait("another pod leads", WAIT_MAX, || leader().filter(|pod| pod.name != victim.name));
     let promoted_at = Instant::now();
-    world.wait("every writer writes", PATIENCE, || {
+    world.wait("every writer writes", WAIT_MAX, || {
         load.has_written_since(promoted_at).then_some(())
     });
     load.stop();

@@ -20,7 +20,7 @@ use crate::rig::{self, fault_tool};
 pub const OPERATORS: &str = "holdfast-system";
 
 /// The timeout of most waits: far more than any of them takes.
-pub const PATIENCE: Duration = Duration::from_mins(3);
+pub const WAIT_MAX: Duration = Duration::from_mins(3);
 
 /// A spec whose data outlives its pods.
 pub const DURABLE: &str = "shards: 3\nstorage: {size: 1Gi}\npersistence: {mode: aof}";
@@ -47,7 +47,7 @@ pub struct Pod {
     /// The Ready condition. False while the pod is terminating.
     pub ready: bool,
     /// The Kubernetes node that it runs on. Empty until it is scheduled.
-    pub machine: String,
+    pub node: String,
 }
 
 impl World {
@@ -170,7 +170,7 @@ impl World {
 
     /// Waits until [`Self::condition`] starts with `beginning`.
     pub fn wait_for_condition(&self, name: &str, kind: &str, beginning: &str) {
-        self.wait(&format!("{name} has {kind}={beginning}"), PATIENCE, || {
+        self.wait(&format!("{name} has {kind}={beginning}"), WAIT_MAX, || {
             self.condition(name, kind).starts_with(beginning).then_some(())
         });
     }
@@ -195,7 +195,7 @@ impl World {
             name,
             json!({"failover": {"lostNode": {"gracePeriodSeconds": 600 + generation}}}),
         );
-        self.wait(&format!("{name} is reconciled"), PATIENCE, || {
+        self.wait(&format!("{name} is reconciled"), WAIT_MAX, || {
             let observed = self.object(name)?["status"]["observedGeneration"].as_i64()?;
             (observed > generation).then_some(())
         });
@@ -205,14 +205,14 @@ impl World {
     pub fn change(&self, name: &str, spec: Value) -> Duration {
         let began = Instant::now();
         self.edit(name, spec);
-        self.wait_ready(name, 5 * PATIENCE);
+        self.wait_ready(name, 5 * WAIT_MAX);
         began.elapsed()
     }
 
     /// Waits until every pod is ready and responds, and the cluster is Ready. The status alone is
     /// not enough: it may date from before a fault.
     pub fn wait_whole(&self, name: &str, password: &str) {
-        self.wait(&format!("{name} is whole"), PATIENCE, || {
+        self.wait(&format!("{name} is whole"), WAIT_MAX, || {
             let answers = |pod: &Pod| pod.ready && role(&pod.ip, password).is_some();
             let whole = self.pods(name).iter().filter(|pod| answers(pod)).count();
             let all = self.object(name)?["status"]["nodesReady"] == format!("{whole}/{whole}");
@@ -226,7 +226,7 @@ impl World {
         let before = pods();
         let all = format!("holdfast.dev/cluster in ({})", names.join(","));
         self.kubectl(&["delete", "pod", "-l", &all, "--grace-period=0", "--force", "--wait=false"]);
-        self.wait("all pods are new and run", PATIENCE, || {
+        self.wait("all pods are new and run", WAIT_MAX, || {
             let is_new = |pod: &&Pod| pod.runs && before.iter().all(|old| old.uid != pod.uid);
             (pods().iter().filter(is_new).count() == before.len()).then_some(())
         });
@@ -361,7 +361,7 @@ fn pod(item: &Value) -> Pod {
         uid: token("/metadata/uid"),
         runs: item.pointer("/status/containerStatuses/0/state/running").is_some(),
         ready: ready && item["metadata"]["deletionTimestamp"].is_null(),
-        machine: token("/spec/nodeName"),
+        node: token("/spec/nodeName"),
     }
 }
 

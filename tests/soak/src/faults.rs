@@ -126,8 +126,8 @@ impl Fault {
             Kind::Store(fault) => Some(platform.store.inject(fault)),
             Kind::CrashKubernetesNode => {
                 let node = random.pick(&["node1", "node2", "node3"]);
-                rig::do_to_machine("crash", node);
-                Some(Box::new(|| rig::do_to_machine("restart", node)) as Undo<'_>)
+                rig::do_to_node("crash", node);
+                Some(Box::new(|| rig::do_to_node("restart", node)) as Undo<'_>)
             }
             Kind::Crowd => {
                 let pod = victims(cluster, Target::One(Role::Primary), random)?.remove(0);

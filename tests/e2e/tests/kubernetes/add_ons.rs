@@ -4,7 +4,7 @@
 
 use holdfast_e2e::World;
 use holdfast_e2e::secrets::{Authority, secret};
-use holdfast_e2e::world::{PATIENCE, manifest, run};
+use holdfast_e2e::world::{WAIT_MAX, manifest, run};
 use serde_json::json;
 
 const SPEC: &str = "shards: 3
@@ -43,19 +43,19 @@ fn a_certificate_and_a_pod_monitor_are_asked_for_once_their_kinds_are_known() {
     let world = World::new("add-ons");
     world.apply(&secret("app", &[("password", "marked-app")])).unwrap();
     world.apply(&manifest("cache", SPEC)).unwrap();
-    world.wait("the status names what is missing", PATIENCE, || {
+    world.wait("the status names what is missing", WAIT_MAX, || {
         let operation = world.object("cache")?["status"]["operation"].to_string();
         operation.contains("cert-manager is not installed").then_some(())
     });
     let certificates = define(&world, "cert-manager.io", "Certificate");
     let monitors = define(&world, "monitoring.coreos.com", "PodMonitor");
-    let names = world.wait("a certificate is asked for", PATIENCE, || {
+    let names = world.wait("a certificate is asked for", WAIT_MAX, || {
         let names = world.kubectl(&["get", &certificates, "-o=jsonpath={..dnsNames}"]);
         serde_json::from_str(&names).ok()
     });
     let authority = Authority::generate();
     world.apply(&authority.secret("cache-tls", names)).unwrap();
-    world.wait_ready("cache", PATIENCE);
+    world.wait_ready("cache", WAIT_MAX);
     assert!(!world.kubectl(&["get", "secrets"]).contains("default-user"));
 
     let monitored = || !world.kubectl(&["get", &monitors, "-l=release=mine", "-o=name"]).is_empty();
@@ -71,10 +71,10 @@ fn a_certificate_and_a_pod_monitor_are_asked_for_once_their_kinds_are_known() {
     assert_eq!(ask("CONFIG GET tcp-backlog"), "tcp-backlog\n1024\n");
     assert_eq!(ask("SET k saved"), "OK\n");
     world.kubectl(&["delete", "pods", "--all"]);
-    world.wait("new pods", PATIENCE, || {
+    world.wait("new pods", WAIT_MAX, || {
         world.pods("cache").iter().filter(|pod| pod.ready).nth(5).map(drop)
     });
-    world.wait_ready("cache", PATIENCE);
+    world.wait_ready("cache", WAIT_MAX);
     assert_eq!(ask("GET k"), "saved\n");
     world.end();
     run("kubectl", &["delete", "crd", &certificates, &monitors], None);

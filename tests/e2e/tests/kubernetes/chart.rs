@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use holdfast_e2e::world::{OPERATORS, PATIENCE, helm, manifest, required_program, run};
+use holdfast_e2e::world::{OPERATORS, WAIT_MAX, helm, manifest, required_program, run};
 use holdfast_e2e::{Load, World, in_repository, other_tag};
 use serde_json::{Value, json};
 
@@ -78,7 +78,7 @@ fn an_upgrade_brings_the_definition_and_restarts_no_node() {
     assert!(!(is_made_up && former.contains(" maxParallelShards:")));
     assert!(present.contains(" maxParallelShards:"));
     helm(&["test", "holdfast"]);
-    world.wait("the new operator offers its image", PATIENCE, || {
+    world.wait("the new operator offers its image", WAIT_MAX, || {
         world.object("cache")?["status"].get("newerNodeImage").map(drop)
     });
     world.change("cache", json!({"update": {"maxParallelShards": 2}}));
@@ -91,7 +91,7 @@ fn an_upgrade_brings_the_definition_and_restarts_no_node() {
         world.change(name, json!({"image": {"tag": tag}}));
         assert_nodes_run(&world, name, tag);
         let rolled = Instant::now();
-        world.wait("the new nodes take writes", PATIENCE, || {
+        world.wait("the new nodes take writes", WAIT_MAX, || {
             load.has_written_since(rolled).then_some(())
         });
         load.finish(&world, name, &[]).assert_unharmed();
@@ -121,7 +121,7 @@ fn every_sample_becomes_ready_and_goes_with_its_namespace() {
         let name = applied.rsplit('/').next().unwrap();
         // A restore or an import waits for a source, which the user provides.
         if world.object(name).unwrap()["spec"]["bootstrap"].is_null() {
-            world.wait_ready(name, PATIENCE);
+            world.wait_ready(name, WAIT_MAX);
         }
     }
     // This adds a finalizer, which must not block the namespace's deletion.
@@ -144,7 +144,7 @@ fn checkov_finds_nothing_in_the_chart_and_in_the_pods() {
     for (name, more) in [("plain", ""), ("more", more)] {
         let spec = format!("shards: 1\nimage: {{digest: '{digest}'}}\n{resources}\n{more}");
         world.apply(&manifest(name, &spec)).unwrap();
-        world.wait("the pods are made", PATIENCE, || (world.pods(name).len() == 2).then_some(()));
+        world.wait("the pods are made", WAIT_MAX, || (world.pods(name).len() == 2).then_some(()));
     }
     let kinds = "pods,statefulsets,networkpolicies,services,configmaps,serviceaccounts";
     let made = world.kubectl(&["get", kinds, "-l=holdfast.dev/cluster", "-o=yaml"]);

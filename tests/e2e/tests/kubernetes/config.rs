@@ -2,7 +2,7 @@
 
 use holdfast_e2e::World;
 use holdfast_e2e::redis_nodes::connect;
-use holdfast_e2e::world::{PATIENCE, manifest, run};
+use holdfast_e2e::world::{WAIT_MAX, manifest, run};
 use serde_json::{Value, json};
 
 const SPEC: &str = r#"shards: 1
@@ -37,7 +37,7 @@ fn directives_reach_the_nodes_and_mistakes_are_refused() {
     let password = world.password("cache");
     let limits = "normal 0 0 0 slave 268435456 67108864 60 pubsub 67108864 16777216 30";
     for pod in world.pods("cache") {
-        let mut node = connect(&pod.ip, &password, PATIENCE).unwrap();
+        let mut node = connect(&pod.ip, &password, WAIT_MAX).unwrap();
         for (name, value) in [
             ("activedefrag", "yes"),
             ("rdbchecksum", "no"),
@@ -84,7 +84,7 @@ fn an_object_stored_under_the_first_schema_stays_editable() {
         "metadata": {"name": "old"},
         "spec": {"shards": 1, "config": {"maxmemory": "1gb", "maxclients": 0}},
     });
-    world.wait("the object is stored", PATIENCE, || world.apply(&object.to_string()).ok());
+    world.wait("the object is stored", WAIT_MAX, || world.apply(&object.to_string()).ok());
 
     let upgrade = json!([{"op": "replace", "path": field, "value": today}]).to_string();
     world.kubectl(&["patch", "crd", &name, "--type=json", "-p", &upgrade]);
@@ -93,7 +93,7 @@ fn an_object_stored_under_the_first_schema_stays_editable() {
         let args = ["patch", &name, "old", "--type=merge", "-p", &patch, dry_run];
         world.try_kubectl(&args).status.success()
     };
-    world.wait("the new schema is served", PATIENCE, || {
+    world.wait("the new schema is served", WAIT_MAX, || {
         (!is_admitted(json!({"config": {"save": ""}}), "--dry-run=server")).then_some(())
     });
     let edits = [json!({"shards": 2}), json!({"config": {"activedefrag": true}})];

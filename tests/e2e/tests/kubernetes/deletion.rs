@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use holdfast_e2e::redis_nodes::primary;
-use holdfast_e2e::world::{PATIENCE, manifest};
+use holdfast_e2e::world::{WAIT_MAX, manifest};
 use holdfast_e2e::{Load, World};
 use serde_json::json;
 
@@ -54,7 +54,7 @@ fn an_object_that_is_replaced_at_once_gets_secrets_of_its_own() {
     hold(r#"["holdfast.dev/test"]"#);
     world.kubectl(&["delete", "rediscluster", "cache"]);
     world.apply(&manifest("cache", "shards: 1")).unwrap();
-    world.wait("the status tells what it waits for", PATIENCE, || {
+    world.wait("the status tells what it waits for", WAIT_MAX, || {
         assert!(!world.is_ready("cache"), "it runs with the former password");
         let status = world.object("cache")?["status"].to_string();
         (status.contains("Secret cache-default-user") && world.pods("cache").is_empty())
@@ -100,14 +100,14 @@ fn a_protected_cluster_outlives_every_deletion_and_leaves_nothing_once_it_is_let
     world.change("cache", json!({"deletionPolicy": "Protect"}));
     let (before, load) = (kinds_left(&world), Load::start(&world, "cache", 1));
     world.kubectl(&["delete", "rediscluster", "cache", "--cascade=foreground", "--wait=false"]);
-    world.wait("Kubernetes has deleted all that it would", PATIENCE, || {
+    world.wait("Kubernetes has deleted all that it would", WAIT_MAX, || {
         let finalizers = world.object("cache")?["metadata"]["finalizers"].to_string();
         (!finalizers.contains("foregroundDeletion")).then_some(())
     });
     assert_eq!(kinds_left(&world), before);
     load.finish(&world, "cache", &[]).assert_unharmed();
     world.edit("cache", json!({"deletionPolicy": "Delete"}));
-    world.wait("nothing is left", PATIENCE, || {
+    world.wait("nothing is left", WAIT_MAX, || {
         (kinds_left(&world).is_empty() && world.object("cache").is_none()).then_some(())
     });
     world.end();

@@ -3,7 +3,7 @@
 
 use holdfast_e2e::api::API;
 use holdfast_e2e::redis_nodes::primary;
-use holdfast_e2e::world::PATIENCE;
+use holdfast_e2e::world::WAIT_MAX;
 use holdfast_e2e::{Load, Pod, World};
 use serde_json::json;
 
@@ -14,9 +14,9 @@ fn a_drain_goes_unnoticed_and_leaves_a_last_copy_alone() {
     world.create("cache", "shards: 3");
     world.create("single", "shards: 1\nreplicasPerShard: 0");
     let (single, password) = (world.pods("single"), world.password("cache"));
-    let kube_node = &single[0].machine;
+    let kube_node = &single[0].node;
     let leaders = (0..3).filter_map(|shard| primary(&world, "cache", &password, shard));
-    println!("{kube_node} leads {}", leaders.filter(|pod| pod.machine == *kube_node).count());
+    println!("{kube_node} leads {}", leaders.filter(|pod| pod.node == *kube_node).count());
     let loads = ["cache", "single"].map(|name| (name, Load::start(&world, name, 3)));
     let drain = |timeout| {
         let nodes = "--pod-selector=holdfast.dev/cluster";
@@ -29,7 +29,7 @@ fn a_drain_goes_unnoticed_and_leaves_a_last_copy_alone() {
     assert!(drain("--timeout=120s").status.success());
     for (name, load) in loads {
         world.wait_whole(name, &world.password(name));
-        assert!(world.pods(name).iter().all(|pod| pod.machine != *kube_node));
+        assert!(world.pods(name).iter().all(|pod| pod.node != *kube_node));
         load.finish(&world, name, &[]).assert_unharmed();
     }
     world.kubectl(&["uncordon", kube_node]);
@@ -52,8 +52,8 @@ fn an_empty_pod_is_no_copy_to_a_budget() {
             json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod.name}});
         API.ask("POST", &path, "json", &eviction).unwrap().0 == 201
     };
-    world.wait("the replica may go", PATIENCE, || evict(&replica).then_some(()));
-    world.wait("the kubelet has asked its successor", PATIENCE, || {
+    world.wait("the replica may go", WAIT_MAX, || evict(&replica).then_some(()));
+    world.wait("the kubelet has asked its successor", WAIT_MAX, || {
         let events = world.kubectl(&["get", "events", "--field-selector=reason=Unhealthy"]);
         let pods = world.pods("cache");
         let runs =
@@ -62,6 +62,6 @@ fn an_empty_pod_is_no_copy_to_a_budget() {
     });
     assert!(!evict(&leader), "the only copy was let go");
     world.change("cache", json!({"paused": false}));
-    world.wait("the primary may go now", PATIENCE, || evict(&leader).then_some(()));
+    world.wait("the primary may go now", WAIT_MAX, || evict(&leader).then_some(()));
     world.end();
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use holdfast_e2e::world::{DURABLE, PATIENCE, run};
+use holdfast_e2e::world::{DURABLE, WAIT_MAX, run};
 use holdfast_e2e::{Load, World, program};
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ fn events(world: &World) -> String {
 
 fn wait_for_writes(world: &World, load: &Load) {
     let now = Instant::now();
-    world.wait("all writers write", PATIENCE, || load.has_written_since(now).then_some(()));
+    world.wait("all writers write", WAIT_MAX, || load.has_written_since(now).then_some(()));
 }
 
 fn hibernate_and_wake(world: &World, spec: &str, edit: Value) {
@@ -102,7 +102,7 @@ fn restore(test: &str, arbiters: bool) {
         let create = ["-n", &world.namespace, "create", "-f", "-"];
         run("kubectl", &create, Some(&object.to_string()));
     }
-    world.wait_ready("cache", PATIENCE);
+    world.wait_ready("cache", WAIT_MAX);
     wait_for_writes(&world, &load);
     let outcome = load.finish(&world, "cache", &[]);
     println!("{outcome}");
@@ -118,7 +118,7 @@ fn edits_of_a_statefulset_are_undone_and_rollout_restart_restarts_the_shard() {
     let set = || get(&world, &["statefulset/cache-0"]);
     let uids = || world.pods("cache").into_iter().map(|pod| pod.uid).collect::<Vec<_>>();
     let (spec, first, load) = (set()["spec"].take(), uids(), Load::start(&world, "cache", 1));
-    let undone = || world.wait("it is undone", PATIENCE, || (set()["spec"] == spec).then_some(()));
+    let undone = || world.wait("it is undone", WAIT_MAX, || (set()["spec"] == spec).then_some(()));
     let patch = |kind: &str, patch: Value| {
         world.kubectl(&["patch", "statefulset/cache-0", kind, "-p", &patch.to_string()]);
     };
@@ -144,14 +144,14 @@ fn edits_of_a_statefulset_are_undone_and_rollout_restart_restarts_the_shard() {
     world.kubectl(&["set", "env", "statefulset/cache-0", "EDITED=yes"]);
     world.kubectl(&["delete", "pod", "-l=holdfast.dev/role=replica"]);
     let is_edited = || get(&world, &["pods"]).to_string().contains("EDITED");
-    world.wait("a pod has the edit", PATIENCE, || is_edited().then_some(()));
+    world.wait("a pod has the edit", WAIT_MAX, || is_edited().then_some(()));
     world.change("cache", json!({"paused": false}));
     undone();
     assert!(!is_edited() && uids().iter().any(|uid| first.contains(uid)));
 
     let before = uids();
     world.kubectl(&["rollout", "restart", "statefulset/cache-0"]);
-    world.wait("both pods are new", PATIENCE, || {
+    world.wait("both pods are new", WAIT_MAX, || {
         (uids().iter().all(|uid| !before.contains(uid)) && world.is_ready("cache")).then_some(())
     });
     world.kubectl(&["scale", "statefulset/cache-0", "--replicas=3"]);

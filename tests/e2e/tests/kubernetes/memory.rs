@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_e2e::World;
 use holdfast_e2e::redis_nodes::{connect, peer_login, primary};
-use holdfast_e2e::world::PATIENCE;
+use holdfast_e2e::world::WAIT_MAX;
 use redis::{Connection, RedisResult};
 use serde_json::json;
 
@@ -65,7 +65,7 @@ fn during_a_full_sync(world: &World, name: &str, mut meanwhile: impl FnMut()) {
     let serving = primary(world, name, &password, 0).unwrap();
     let replica = world.pods(name).into_iter().find(|pod| pod.uid != serving.uid).unwrap();
     world.kubectl(&["delete", "pod", &replica.name, "--wait=false"]);
-    world.wait("the new replica is in sync", PATIENCE, || {
+    world.wait("the new replica is in sync", WAIT_MAX, || {
         meanwhile();
         let is_new = |pod: &holdfast_e2e::Pod| pod.name == replica.name && pod.uid != replica.uid;
         world.pods(name).iter().any(|pod| is_new(pod) && pod.ready).then_some(())
@@ -126,7 +126,7 @@ fn a_limit_range_implies_maxmemory_and_an_oom_kill_is_remembered() {
     writer.ask::<()>("CONFIG SET maxmemory 0");
     writer.fill();
     world.wait_for_condition("cache", "DataLost", "True KeysLost");
-    world.wait_ready("cache", PATIENCE);
+    world.wait_ready("cache", WAIT_MAX);
     world.wait_for_condition("cache", "OOMKilled", "True ContainerOOMKilled");
     let warnings = ["get", "events", "--field-selector=type=Warning", "-o=jsonpath={..reason}"];
     let warnings = world.kubectl(&warnings);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_e2e::api::API;
 use holdfast_e2e::prometheus::Prometheus;
 use holdfast_e2e::redis_nodes::{connect, primary};
-use holdfast_e2e::world::{OPERATORS, PATIENCE, helm, run};
+use holdfast_e2e::world::{OPERATORS, WAIT_MAX, helm, run};
 use holdfast_e2e::{World, in_repository};
 use serde_json::{Value, json};
 
@@ -121,7 +121,7 @@ fn every_query_of_the_dashboards_returns_data() {
     }));
     let password = world.password("cache");
     let ip = primary(&world, "cache", &password, 0).unwrap().ip;
-    let mut node = connect(&ip, &password, PATIENCE).unwrap();
+    let mut node = connect(&ip, &password, WAIT_MAX).unwrap();
     redis::cmd("MSET").arg(&["{k}a", "1", "{k}b", "1"]).exec(&mut node).unwrap();
     redis::cmd("SETEX").arg(&["{k}c", "3600", "1"]).exec(&mut node).unwrap();
 

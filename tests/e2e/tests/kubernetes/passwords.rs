@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_e2e::redis_nodes::connect;
 use holdfast_e2e::secrets::{Authority, secret};
-use holdfast_e2e::world::{PATIENCE, run};
+use holdfast_e2e::world::{WAIT_MAX, run};
 use holdfast_e2e::{Load, World, program};
 use serde_json::{Value, json};
 
@@ -44,8 +44,8 @@ fn wait_applied(world: &World, kind: &str, at_most: Duration) {
 
 fn switch(world: &World, default_user: &Value, old: &str, new: &str) {
     world.edit("cache", json!({"auth": {"defaultUser": default_user}}));
-    wait_applied(world, "CredentialsApplied", PATIENCE);
-    world.wait("the switch is complete", PATIENCE, || {
+    wait_applied(world, "CredentialsApplied", WAIT_MAX);
+    world.wait("the switch is complete", WAIT_MAX, || {
         assert_none_rejects(world, old);
         assert_none_rejects(world, new);
         world.is_ready("cache").then_some(())
@@ -89,7 +89,7 @@ fn changes_arrive_within_ten_seconds_and_a_new_pod_accepts_the_old_password() {
     wait_applied(&world, "CredentialsApplied", DELIVERY);
     let replace_a_pod = || {
         world.kubectl(&["delete", "pod", "cache-0-1"]);
-        world.wait("the new pod accepts both passwords", PATIENCE, || {
+        world.wait("the new pod accepts both passwords", WAIT_MAX, || {
             assert_none_rejects(&world, "marked-first");
             let pods = world.pods("cache");
             accepts(&pods.get(1)?.ip, "default", "marked-second")?.then_some(())
@@ -155,7 +155,7 @@ fn passwords_come_from_files_that_the_operator_does_not_read() {
         "users": [{"name": "app", "passwordFiles": ["/mnt/files/app"]}],
     });
     world.edit("cache", json!({"podTemplate": volumes, "auth": auth}));
-    world.wait("the switch is complete", PATIENCE, || {
+    world.wait("the switch is complete", WAIT_MAX, || {
         assert_none_rejects(&world, &generated);
         world.is_ready("cache").then_some(())
     });

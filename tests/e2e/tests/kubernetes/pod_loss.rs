@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use holdfast_e2e::world::{DURABLE, PATIENCE};
+use holdfast_e2e::world::{DURABLE, WAIT_MAX};
 use holdfast_e2e::{Load, World, rounds, summary};
 use serde_json::json;
 
@@ -29,7 +29,7 @@ fn all_pods_deleted_at_once_form_the_same_cluster_again() {
     world.kubectl(&["wait", "rediscluster/cache", "--for=condition=Paused"]);
     world.replace_all_pods(&["cache"]);
     let all_run = Instant::now();
-    world.wait("the nodes serve by themselves", PATIENCE, || {
+    world.wait("the nodes serve by themselves", WAIT_MAX, || {
         let are_ready = world.pods("cache").iter().all(|pod| pod.ready);
         (are_ready && load.has_written_since(all_run)).then_some(())
     });

@@ -1,7 +1,7 @@
 //! Pod settings roll out under load and stay `restricted`. Object settings restart nothing. A
 //! namespace's users can see and edit clusters through the built-in roles.
 
-use holdfast_e2e::world::{PATIENCE, manifest};
+use holdfast_e2e::world::{WAIT_MAX, manifest};
 use holdfast_e2e::{Load, World};
 use serde_json::{Value, json};
 
@@ -52,7 +52,7 @@ fn pod_settings_roll_out_under_load() {
     }
     let over_the_data = json!([{"name": "scratch", "mountPath": "/data"}]);
     world.edit("cache", json!({"podTemplate": {"volumeMounts": over_the_data}}));
-    world.wait("the status names the field", PATIENCE, || {
+    world.wait("the status names the field", WAIT_MAX, || {
         world.condition("cache", "Ready").contains("volumeMounts[0].mountPath").then_some(())
     });
     world.end();

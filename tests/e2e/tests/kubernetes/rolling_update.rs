@@ -2,7 +2,7 @@
 //! first pod, and reverting the spec is enough to recover.
 
 use holdfast_e2e::load::{TIME_OUT, beside_control};
-use holdfast_e2e::world::{PATIENCE, manifest};
+use holdfast_e2e::world::{WAIT_MAX, manifest};
 use holdfast_e2e::{Load, World, other_tag, rounds, summary};
 use serde_json::json;
 
@@ -39,7 +39,7 @@ fn a_bad_image_takes_one_replica_and_is_taken_back() {
     world.create("cache", "shards: 3");
     let (before, load) = (world.pods("cache"), Load::start(&world, "cache", 3));
     world.edit("cache", json!({"image": {"tag": "missing"}}));
-    world.wait("the status tells why it has stopped", PATIENCE, || {
+    world.wait("the status tells why it has stopped", WAIT_MAX, || {
         let object = world.object("cache")?;
         object["status"]["operation"]["step"].as_str()?.contains("ImagePull").then_some(())
     });
@@ -57,7 +57,7 @@ fn a_spread_that_cannot_be_had_is_taken_back() {
     let world = World::on_three_nodes("crowded");
     let spec = "shards: 1\nreplicasPerShard: 3\nscheduling: {spread: {node: Required}}";
     world.apply(&manifest("cache", spec)).unwrap();
-    world.wait("each of the three machines runs a pod", PATIENCE, || {
+    world.wait("each of the three machines runs a pod", WAIT_MAX, || {
         let (running, waiting): (Vec<_>, Vec<_>) =
             world.pods("cache").into_iter().partition(|pod| pod.runs);
         (running.len() == 3 && waiting.len() == 1).then_some(())

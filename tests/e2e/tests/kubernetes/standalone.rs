@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_e2e::api::tethered;
 use holdfast_e2e::redis_nodes::{connect_to, keys_on_primaries};
 use holdfast_e2e::secrets::{Authority, secret};
-use holdfast_e2e::world::{PATIENCE, run, text};
+use holdfast_e2e::world::{WAIT_MAX, run, text};
 use holdfast_e2e::{World, program};
 use serde_json::json;
 
@@ -64,7 +64,7 @@ fn every_address_leads_to_one_server_that_hibernates_and_grows_into_a_cluster() 
     let refusal = text(&world.try_kubectl(&["scale", "rdc/cache", "--replicas=2"]).stderr);
     assert!(refusal.contains("spec.mode") && refusal.contains("spec.shards"), "{refusal}");
     world.edit("cache", json!({"hibernate": true}));
-    world.wait("no pod is left", PATIENCE, || {
+    world.wait("no pod is left", WAIT_MAX, || {
         (world.pods("cache").is_empty() && world.arbiters("cache").is_empty()).then_some(())
     });
     world.change("cache", json!({"hibernate": false}));
@@ -75,7 +75,7 @@ fn every_address_leads_to_one_server_that_hibernates_and_grows_into_a_cluster() 
     assert!(world.condition("cache", "Stalled").contains("databases other than 0 have keys"));
     assert_eq!(world.pods("cache").len(), 2);
     assert_eq!(at_service(&["SELECT 9", "MOVE count 0"]), "1");
-    world.wait_ready("cache", PATIENCE);
+    world.wait_ready("cache", WAIT_MAX);
     assert_eq!((world.pods("cache").len(), world.arbiters("cache").len()), (6, 0));
     assert_eq!(keys_on_primaries(&world, "cache", &password).len(), 3);
     world.change("cache", json!({"mode": "Standalone", "shards": 1}));
@@ -94,7 +94,7 @@ fn the_connection_secret_follows_tls_and_a_new_password() {
     world.create("cache", &format!("{SPEC}\nauth: {{defaultUser: {{secretRef: {{name: mine}}}}}}"));
     let host = format!("cache.{}.svc", world.namespace);
     let wait_for = |uri: String| {
-        world.wait(&uri, PATIENCE, || (world.connection("cache", "uri") == uri).then_some(()));
+        world.wait(&uri, WAIT_MAX, || (world.connection("cache", "uri") == uri).then_some(()));
     };
     wait_for(format!("redis://default:first-secret@{host}:6379"));
     assert_eq!(world.object("cache").unwrap()["status"]["binding"]["name"], "cache-connection");

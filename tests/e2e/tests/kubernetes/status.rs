@@ -1,7 +1,7 @@
 //! When Kubernetes does not run a cluster's pods, the status gives Kubernetes' own reason.
 
 use holdfast_e2e::World;
-use holdfast_e2e::world::{PATIENCE, manifest};
+use holdfast_e2e::world::{WAIT_MAX, manifest};
 use serde_json::json;
 
 #[test]
@@ -46,7 +46,7 @@ fn a_scale_out_that_a_quota_refuses_is_explained_and_can_be_taken_back() {
     world.wait_for_condition("cache", "PodsBlocked", "True PodRefused");
     assert!(world.condition("cache", "Ready").contains("exceeded quota: few"));
     world.edit("cache", json!({"shards": 1}));
-    world.wait_ready("cache", PATIENCE);
+    world.wait_ready("cache", WAIT_MAX);
     let of_shards = ["get", "statefulsets", "-l=holdfast.dev/shard", "-o=name"];
     assert_eq!(world.kubectl(&of_shards), "statefulset.apps/cache-0\n");
     world.wait_for_condition("cache", "QuorumSize", "False ArbitersBlocked");

@@ -1,7 +1,7 @@
 //! Storage is added, moved to another class and shrunk, and the persistence mode changes, while
 //! clients write. No acknowledged write is lost.
 
-use holdfast_e2e::world::{PATIENCE, manifest};
+use holdfast_e2e::world::{WAIT_MAX, manifest};
 use holdfast_e2e::{Load, World};
 use serde_json::{Value, json};
 
@@ -111,7 +111,7 @@ fn storage_waits_for_a_replica_and_the_persistence_mode_rolls_out() {
         "cache",
         json!({"persistence": {"mode": "aof"}, "update": {"primary": "Supervised"}}),
     );
-    world.wait("the replica is replaced", PATIENCE, || {
+    world.wait("the replica is replaced", WAIT_MAX, || {
         world.condition("cache", "UpdateBlocked").starts_with("True Supervised").then_some(())
     });
     assert!(

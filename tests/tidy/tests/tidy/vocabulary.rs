@@ -56,11 +56,11 @@ const ORDINARY_IN: [(&str, &str); 4] = [
 /// Names that are public or are command-line values, and so stay. Do not add to them.
 const PUBLIC: &str = "\
     AskLeave BothPlaces Condemn Condemned HandOver HearsEveryLife LOOK_EVERY Lame Leave LogPiece \
-    Look MachineFact MachineGone MachineOutOfService NeverLame Order PATIENCE PATIENCE_MS \
+    Look MachineFact MachineGone MachineOutOfService NeverLame Order PATIENCE_MS \
     PIECE_BYTES Place SnapshotPiece TellExternal Told Word begin_anew begin_cut buried \
-    buried_bytes buried_objects bury cancel_cut condemn copy_is_of_this_life cut do_to_machine \
+    buried_bytes buried_objects bury cancel_cut condemn copy_is_of_this_life cut \
     door expire_cycles_cut hand_over handover has_buried is_handing_over keeper lame leave life \
-    listen_anew look machine machine_ip machines on_machines on_piece on_snapshot_piece order \
+    listen_anew look machine machine_ip machines on_piece on_snapshot_piece order \
     patience piece pieces place place_count place_in_last place_promise primary_lame reign \
     running_cuts scan_cut set_handing_over shelves split_words start_keeper stranger_since_ms \
     tells_names wished_primary words";

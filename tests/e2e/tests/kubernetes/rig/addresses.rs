@@ -5,8 +5,8 @@ use std::net::ToSocketAddrs;
 use std::time::Instant;
 
 use holdfast_e2e::redis_nodes::keys_on_primaries;
-use holdfast_e2e::rig::on_machines;
-use holdfast_e2e::world::{DURABLE, PATIENCE};
+use holdfast_e2e::rig::on_nodes;
+use holdfast_e2e::world::{DURABLE, WAIT_MAX};
 use holdfast_e2e::{Load, Pod, World};
 use serde_json::json;
 
@@ -22,7 +22,7 @@ fn the_cluster_forms_again_while_dns_returns_the_old_addresses() {
         host.to_socket_addrs().is_ok_and(|mut all| all.any(|at| at.ip().to_string() == pod.ip))
     };
     let before = world.pods("cache");
-    world.wait("DNS knows all pods", PATIENCE, || before.iter().all(is_reported).then_some(()));
+    world.wait("DNS knows all pods", WAIT_MAX, || before.iter().all(is_reported).then_some(()));
     let policy = json!({
         "matchConstraints": {"resourceRules": [{"apiGroups": ["discovery.k8s.io"],
             "apiVersions": ["*"], "operations": ["*"], "resources": ["endpointslices"]}]},
@@ -36,7 +36,7 @@ fn the_cluster_forms_again_while_dns_returns_the_old_addresses() {
         world.apply(&object.to_string()).unwrap();
     }
     let load = Load::start(&world, "cache", 3);
-    world.wait("DNS stands still", PATIENCE, || {
+    world.wait("DNS stands still", WAIT_MAX, || {
         let edit = ["label", "endpointslices", "--all", "--dry-run=server", "a=b"];
         (!world.try_kubectl(&edit).status.success()).then_some(())
     });
@@ -57,7 +57,7 @@ fn two_clusters_that_get_each_other_s_addresses_stay_apart() {
     let world = World::on_rig("neighbours");
     // Makes the CNI allocate from the first free address again.
     let reuse = || {
-        let marks = on_machines("lib/cni/networks/*/last_reserved_ip.0");
+        let marks = on_nodes("lib/cni/networks/*/last_reserved_ip.0");
         marks.iter().for_each(|mark| std::fs::remove_file(mark).unwrap());
     };
     reuse();

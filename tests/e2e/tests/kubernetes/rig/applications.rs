@@ -4,7 +4,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
-use holdfast_e2e::world::PATIENCE;
+use holdfast_e2e::world::WAIT_MAX;
 use holdfast_e2e::{Load, World, in_repository};
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 fn five_applications_keep_working_through_an_update_and_a_killed_primary() {
     let world = World::on_rig("applications");
     world.kubectl(&["apply", "-f", &in_repository("crds/samples/standalone.yaml")]);
-    world.wait_ready("standalone", PATIENCE);
+    world.wait_ready("standalone", WAIT_MAX);
     // The applications run outside Kubernetes, where the Service's name does not resolve.
     let url = world.connection("standalone", "uri");
     let url = url.replace(&world.connection("standalone", "host"), &world.service_ip("standalone"));

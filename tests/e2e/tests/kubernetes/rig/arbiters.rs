@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use holdfast_e2e::load::key_in_slot;
 use holdfast_e2e::redis_nodes::connect;
-use holdfast_e2e::rig::{do_to_machine, fault_tool};
-use holdfast_e2e::world::{OPERATORS, PATIENCE, run};
+use holdfast_e2e::rig::{do_to_node, fault_tool};
+use holdfast_e2e::world::{OPERATORS, WAIT_MAX, run};
 use holdfast_e2e::{Pod, World, rounds, summary};
 
 const GAP_MAX: Duration = Duration::from_secs(2);
@@ -38,17 +38,17 @@ fn fail_over(test: &str, shards: u16, mode: &str) {
     let spec = "storage: {size: 1Gi}\nscheduling: {spread: {node: Required}}";
     world.create("cache", &format!("shards: {shards}\nmode: {mode}\n{spec}"));
     let probe = Probe { world: &world, password: world.password("cache"), shards };
-    let kube_nodes: Vec<String> = world.arbiters("cache").into_iter().map(|a| a.machine).collect();
+    let kube_nodes: Vec<String> = world.arbiters("cache").into_iter().map(|a| a.node).collect();
     let cut = |pod: &Pod| {
         // Clients still reach both sides.
-        let others = kube_nodes.iter().filter(|other| **other != pod.machine);
+        let others = kube_nodes.iter().filter(|other| **other != pod.node);
         let from = others.flat_map(|other| ["--from", other]);
-        let args: Vec<&str> = ["node", &pod.machine].into_iter().chain(from).collect();
+        let args: Vec<&str> = ["node", &pod.node].into_iter().chain(from).collect();
         run(&fault_tool("cut"), &args, None);
     };
     // Replace the pod, or the kubelet's restart backoff would grow with each kill.
     let renew = |pod: &Pod| drop(world.kubectl(&["delete", "pod", &pod.name]));
-    let on_kube_node = |tool| move |pod: &Pod| do_to_machine(tool, &pod.machine);
+    let on_kube_node = |tool| move |pod: &Pod| do_to_node(tool, &pod.node);
     let faults: [(&str, [Action<'_>; 2]); 3] = [
         ("process killed", [&|pod| world.kill_now(&pod.name), &renew]),
         ("Kubernetes node cut off", [&cut, &on_kube_node("heal")]),
@@ -63,7 +63,7 @@ fn fail_over(test: &str, shards: u16, mode: &str) {
     }
     drop(operators);
     assert!(longest <= GAP_MAX, "no writes for {longest:?}");
-    world.wait_ready("cache", PATIENCE);
+    world.wait_ready("cache", WAIT_MAX);
     world.end();
 }
 
@@ -121,7 +121,7 @@ impl Probe<'_> {
 
     /// Waits until every node is back, and returns the primary of shard 0.
     fn wait_whole(&self) -> Pod {
-        let primary = self.world.wait("every node is back", PATIENCE, || {
+        let primary = self.world.wait("every node is back", WAIT_MAX, || {
             let (pods, arbiters) = (self.world.pods("cache"), self.world.arbiters("cache"));
             let is_up = |pod: &Pod| {
                 let address = format!("{}:6379", pod.ip).parse();
@@ -156,7 +156,7 @@ impl Probe<'_> {
             Some(())
         };
         let began = Instant::now();
-        while until_an_error().is_none() && !stop.load(Relaxed) && began.elapsed() < PATIENCE {
+        while until_an_error().is_none() && !stop.load(Relaxed) && began.elapsed() < WAIT_MAX {
             sleep(Duration::from_millis(20));
         }
     }

@@ -4,7 +4,7 @@
 //! Admission policies stand in for the `restricted-v2` security context constraint. The rig has the
 //! plugin OwnerReferencesPermissionEnforcement.
 
-use holdfast_e2e::world::{DURABLE, PATIENCE, text};
+use holdfast_e2e::world::{DURABLE, WAIT_MAX, text};
 use holdfast_e2e::{Load, World};
 use serde_json::{Value, json};
 
@@ -54,7 +54,7 @@ fn policies(namespace: &str) -> String {
 fn a_cluster_with_storage_runs_under_an_assigned_user_and_its_protection_ends() {
     let world = World::on_rig("assigned-ids");
     world.apply(&policies(&world.namespace)).unwrap();
-    world.wait("the policies are in force", PATIENCE, || {
+    world.wait("the policies are in force", WAIT_MAX, || {
         let fixed = r#"--overrides={"spec": {"securityContext": {"runAsUser": 65532}}}"#;
         let tried = world.try_kubectl(&["run", "a", "--image=a", "--dry-run=server", fixed]);
         text(&tried.stderr).contains("ValidatingAdmissionPolicy").then_some(())
@@ -75,7 +75,7 @@ fn a_cluster_with_storage_runs_under_an_assigned_user_and_its_protection_ends() 
     assert_eq!(ours("-o=jsonpath={..ownerReferences}"), "");
     world.kubectl(&["delete", "rediscluster", "cache", "--wait=false"]);
     world.edit("cache", json!({"deletionPolicy": "Delete"}));
-    world.wait("nothing is left", PATIENCE, || {
+    world.wait("nothing is left", WAIT_MAX, || {
         (world.object("cache").is_none() && ours("-o=name").is_empty()).then_some(())
     });
     let kinds = "mutatingadmissionpolicies,mutatingadmissionpolicybindings,\

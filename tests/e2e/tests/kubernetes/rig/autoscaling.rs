@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_e2e::redis_nodes::{connect, keys_on_primaries, primary};
 use holdfast_e2e::rig::fault_tool;
-use holdfast_e2e::world::{PATIENCE, run};
+use holdfast_e2e::world::{WAIT_MAX, run};
 use holdfast_e2e::{Load, World, in_repository};
 use holdfast_wire::slot::key_slot;
 use serde_json::{Value, json};
@@ -53,7 +53,7 @@ fn an_hpa_scales_out_under_load_and_never_below_the_data() {
     let object = || world.object("cache").unwrap();
     let until_desired = |shards: u32| {
         let what = format!("the autoscaler asks for {shards} shards");
-        world.wait(&what, PATIENCE, || (object()["spec"]["shards"] == shards).then_some(()));
+        world.wait(&what, WAIT_MAX, || (object()["spec"]["shards"] == shards).then_some(()));
     };
     let load = Load::start(&world, "cache", 3);
     autoscale(&world, [2, 3], 1);
@@ -62,13 +62,13 @@ fn an_hpa_scales_out_under_load_and_never_below_the_data() {
     // From the first migration on, a much lower demand must have no effect until the pause ends.
     let is_paused = |object: &Value| object["status"]["autoscalingPause"].is_object();
     let is_migrating = || object()["status"]["slots"]["migrating"].as_i64() > Some(0);
-    world.wait("slots move to the new shard", PATIENCE, || {
+    world.wait("slots move to the new shard", WAIT_MAX, || {
         (is_migrating() && object()["status"]["shards"] == 3).then_some(())
     });
     autoscale(&world, [1, 3], 1_000_000);
     let active = r#"-o=jsonpath={.status.conditions[?(@.type=="ScalingActive")].status}"#;
     let (mut was_inactive, mut has_settled) = (false, false);
-    world.wait("the pause ends", PATIENCE, || {
+    world.wait("the pause ends", WAIT_MAX, || {
         let now = object();
         if !is_paused(&now) {
             return Some(());
@@ -88,7 +88,7 @@ fn an_hpa_scales_out_under_load_and_never_below_the_data() {
     // The count that was held back does not keep the autoscaler from following the load again.
     autoscale(&world, [1, 3], 1);
     until_desired(3);
-    world.wait_ready("cache", PATIENCE);
+    world.wait_ready("cache", WAIT_MAX);
     load.finish(&world, "cache", &[]).assert_kept();
     let keys = keys_on_primaries(&world, "cache", &password);
     assert_eq!(keys.keys().filter(|key| key.starts_with("fill:")).count(), KEYS);

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use holdfast_e2e::redis_nodes::{primary, role};
 use holdfast_e2e::s3::{S3, location};
-use holdfast_e2e::world::{PATIENCE, text};
+use holdfast_e2e::world::{WAIT_MAX, text};
 use holdfast_e2e::{World, context, program, rounds};
 use holdfast_testkit::Connection;
 use jiff::Timestamp;
@@ -22,7 +22,7 @@ use serde_json::json;
 use writer::{Writers, now_ms};
 
 fn connect(host: &str, port: u16, password: &str) -> Option<Connection> {
-    let mut server = Connection::over(TcpStream::connect((host, port)).ok()?, PATIENCE).ok()?;
+    let mut server = Connection::over(TcpStream::connect((host, port)).ok()?, WAIT_MAX).ok()?;
     server.call(&["AUTH", password]).ok().map(|_| server)
 }
 
@@ -88,7 +88,7 @@ fn back_up_in_turmoil(world: &World, is_slow: &AtomicBool) -> i64 {
         "--for=jsonpath={.status.phase}=Completed",
         "--timeout=3m",
     ]);
-    world.wait_ready("cache", PATIENCE);
+    world.wait_ready("cache", WAIT_MAX);
     began_ms
 }
 
@@ -124,7 +124,7 @@ fn a_backup_during_a_scale_out_and_a_failover_restores_and_so_does_any_second() 
     let history = writers.finish(&world, "cache");
     let flushed_ms = now_ms();
     primaries(&world, "cache").iter_mut().for_each(|node| assert_eq!(node.text("FLUSHALL"), "OK"));
-    world.wait("the flush is archived", PATIENCE, || {
+    world.wait("the flush is archived", WAIT_MAX, || {
         (archived_ms(&world) > flushed_ms + 1000).then_some(())
     });
     println!(

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use holdfast_e2e::rig::do_to_machine;
+use holdfast_e2e::rig::do_to_node;
 use holdfast_e2e::strike::strike;
 use holdfast_e2e::world::DURABLE;
 use holdfast_e2e::{Load, Pod, World, other_tag, rounds, summary};
@@ -84,7 +84,7 @@ fn with_volumes() {
     };
     let gaps: Vec<_> = (0..rounds(1, 4)).map(|_| under_load(&world, replace).1).collect();
     row("all pods force-deleted, volumes", "15.4 s", &gaps);
-    let [off, on] = ["crash", "restart"].map(|tool| |pod: &Pod| do_to_machine(tool, &pod.machine));
+    let [off, on] = ["crash", "restart"].map(|tool| |pod: &Pod| do_to_node(tool, &pod.node));
     strikes(&world, "machine crashed", "3.7 s", off, on);
     world.end();
 }

@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use holdfast_e2e::redis_nodes::primary;
-use holdfast_e2e::rig::do_to_machine;
-use holdfast_e2e::world::PATIENCE;
+use holdfast_e2e::rig::do_to_node;
+use holdfast_e2e::world::WAIT_MAX;
 use holdfast_e2e::{Load, World, rounds};
 
 /// How long clients write to the healthy cluster before each fault.
@@ -25,17 +25,17 @@ fn no_acknowledged_write_is_lost_to_kills_crashed_kube_nodes_and_the_loss_of_all
     for episode in 0..episodes {
         std::thread::sleep(CALM);
         let leader = || primary(&world, "cache", &password, episode / 3 % 3);
-        let (victim, began) = (world.wait("a primary", PATIENCE, leader), Instant::now());
+        let (victim, began) = (world.wait("a primary", WAIT_MAX, leader), Instant::now());
         let fault = match episode % 3 {
             0 => {
                 world.kill(&victim.name);
                 "primary killed"
             }
             1 => {
-                do_to_machine("crash", &victim.machine);
+                do_to_node("crash", &victim.node);
                 // Long enough for an election, where the others are a majority.
                 std::thread::sleep(3 * CALM);
-                do_to_machine("restart", &victim.machine);
+                do_to_node("restart", &victim.node);
                 "machine crashed"
             }
             _ => {

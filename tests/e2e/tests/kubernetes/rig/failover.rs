@@ -63,7 +63,7 @@ fn spread_again(world: &World, password: &str, shards: u16) {
     let kube_nodes = world.wait("no machine leads most shards", Duration::from_secs(60), || {
         let leaders = (0..u32::from(shards)).map(|shard| primary(world, "cache", password, shard));
         let mut kube_nodes: Vec<String> =
-            leaders.map(|pod| Some(pod?.machine)).collect::<Option<_>>()?;
+            leaders.map(|pod| Some(pod?.node)).collect::<Option<_>>()?;
         kube_nodes.sort();
         let most = kube_nodes.chunk_by(|a, b| a == b).map(<[String]>::len).max()?;
         (most * 2 < usize::from(shards)).then_some(kube_nodes)

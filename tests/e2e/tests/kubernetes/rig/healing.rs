@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use holdfast_e2e::redis_nodes::primary;
-use holdfast_e2e::rig::do_to_machine;
+use holdfast_e2e::rig::do_to_node;
 use holdfast_e2e::world::run;
 use holdfast_e2e::{Load, World};
 
@@ -15,7 +15,7 @@ struct Crashed<'a>(&'a str);
 
 impl Drop for Crashed<'_> {
     fn drop(&mut self) {
-        do_to_machine("restart", self.0);
+        do_to_node("restart", self.0);
     }
 }
 
@@ -36,7 +36,7 @@ fn primaries_spread_again_after_a_drain() {
     });
     world.wait_whole("cache", &password);
     let primaries = (0..3).filter_map(|shard| primary(&world, "cache", &password, shard));
-    let mut kube_nodes: Vec<String> = primaries.map(|pod| pod.machine).collect();
+    let mut kube_nodes: Vec<String> = primaries.map(|pod| pod.node).collect();
     kube_nodes.sort();
     assert_eq!(kube_nodes, ["node1", "node2", "node3"]);
     assert_eq!(world.pods("cache").iter().filter(|pod| !before.contains(pod)).count(), 1);
@@ -57,10 +57,10 @@ fn pods_and_local_volumes_of_a_lost_node_are_replaced() {
     // Losing the operator too would only add the time that its Lease takes to expire.
     let nodes = "-o=jsonpath={.items[*].spec.nodeName}";
     let operators = run("kubectl", &["get", "pod", "-n", "holdfast-system", nodes], None);
-    let lost = &before.iter().find(|pod| !operators.contains(&pod.machine)).unwrap().machine;
+    let lost = &before.iter().find(|pod| !operators.contains(&pod.node)).unwrap().node;
 
     let began = Instant::now();
-    do_to_machine("crash", lost);
+    do_to_node("crash", lost);
     let crashed = Crashed(lost);
     world.wait_for_condition("cache", "PodsStranded", "True ReplacementScheduled");
     let stranded = world.condition("cache", "PodsStranded");
@@ -69,12 +69,12 @@ fn pods_and_local_volumes_of_a_lost_node_are_replaced() {
     let load = Load::start(&world, "cache", 3);
     world.wait("every pod runs elsewhere", HEALING, || {
         let pods = world.pods("cache");
-        (pods.len() == 6 && pods.iter().all(|pod| pod.ready && pod.machine != *lost)).then_some(())
+        (pods.len() == 6 && pods.iter().all(|pod| pod.ready && pod.node != *lost)).then_some(())
     });
     world.wait_whole("cache", &password);
     println!("redundancy returned {:.0?} after the crash", began.elapsed());
     let replaced = claims().split(' ').filter(|uid| !claims_before.contains(uid)).count();
-    assert_eq!(replaced, before.iter().filter(|pod| pod.machine == *lost).count());
+    assert_eq!(replaced, before.iter().filter(|pod| pod.node == *lost).count());
 
     drop(crashed);
     world.kubectl(&["wait", "node", lost, "--for=condition=Ready", "--timeout=120s"]);

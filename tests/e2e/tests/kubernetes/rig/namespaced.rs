@@ -64,7 +64,7 @@ fn run_a_whole_lifecycle(world: &World) {
     load.finish(world, "cache", &[]).assert_unharmed();
     world.kubectl(&["delete", "rediscluster", "cache", "--timeout=120s"]);
     assert_eq!(world.kubectl(&["get", "pods,pvc", "-l=holdfast.dev/shard", "-o=name"]), "");
-    world.wait("the arbiters are collected", holdfast_e2e::world::PATIENCE, || {
+    world.wait("the arbiters are collected", holdfast_e2e::world::WAIT_MAX, || {
         world.kubectl(&["get", "pods,pvc", "-o=name"]).is_empty().then_some(())
     });
     let operators = "--selector=app.kubernetes.io/component=operator";

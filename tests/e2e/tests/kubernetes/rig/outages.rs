@@ -4,9 +4,9 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use holdfast_e2e::rig::{do_to_machine, fault_tool};
+use holdfast_e2e::rig::{do_to_node, fault_tool};
 use holdfast_e2e::strike::strike;
-use holdfast_e2e::world::{PATIENCE, run};
+use holdfast_e2e::world::{WAIT_MAX, run};
 use holdfast_e2e::{Load, Pod, World, rounds, summary};
 use serde_json::json;
 
@@ -21,7 +21,7 @@ fn clients_do_not_notice_that_the_control_plane_is_away() {
     sleep(Duration::from_secs(rounds(20, 300).into()));
     run(&fault_tool("restart"), &["control-plane"], None);
     let back = Instant::now();
-    world.wait("the API server answers", PATIENCE, || world.object("cache"));
+    world.wait("the API server answers", WAIT_MAX, || world.object("cache"));
     world.change("cache", json!({"shards": 4}));
     println!("a shard was added {:.0?} after the control plane came back", back.elapsed());
     assert!(world.pods("cache").starts_with(&before));
@@ -44,12 +44,12 @@ fn one_and_two_shards_survive_kills_and_crashed_kube_nodes() {
         println!("{shards}x1, container killed: {}", summary(&gaps));
         // Unreachability proves nothing. The taint confirms that the Kubernetes node is off.
         let off = |pod: &Pod| {
-            do_to_machine("crash", &pod.machine);
-            world.kubectl(&["taint", "node", &pod.machine, TAINT]);
+            do_to_node("crash", &pod.node);
+            world.kubectl(&["taint", "node", &pod.node, TAINT]);
         };
         let on = |pod: &Pod| {
-            do_to_machine("restart", &pod.machine);
-            world.kubectl(&["taint", "node", &pod.machine, &format!("{TAINT}-")]);
+            do_to_node("restart", &pod.node);
+            world.kubectl(&["taint", "node", &pod.node, &format!("{TAINT}-")]);
         };
         let crash = |round| strike(&world, round, off, on).longest_gap();
         let gaps: Vec<_> = (0..rounds(1, 10)).map(crash).collect();

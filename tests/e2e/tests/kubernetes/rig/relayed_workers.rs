@@ -5,8 +5,8 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use holdfast_e2e::redis_nodes::connect;
-use holdfast_e2e::rig::do_to_machine;
-use holdfast_e2e::world::PATIENCE;
+use holdfast_e2e::rig::do_to_node;
+use holdfast_e2e::world::WAIT_MAX;
 use holdfast_e2e::{World, rounds};
 use redis::{Connection, cmd};
 
@@ -35,19 +35,19 @@ fn no_job_is_lost_that_was_pushed_two_seconds_after_the_fault() {
         pods.sort_by_key(|pod| object["status"]["shardStatus"][0]["primary"] != pod.name);
         let (mut producer, queue) = (open(&pods[0].ip).unwrap(), format!("jobs{round}"));
         let block = |_| {
-            let mut worker = world.wait("a worker connects", PATIENCE, || open(&service));
+            let mut worker = world.wait("a worker connects", WAIT_MAX, || open(&service));
             let request = cmd("BRPOP").arg(&queue).arg(0).get_packed_command();
             worker.send_packed_command(&request).unwrap();
             worker
         };
         let mut workers: Vec<_> = (0..WORKERS).map(block).collect();
-        world.wait("they block", PATIENCE, || {
+        world.wait("they block", WAIT_MAX, || {
             let info: String = cmd("INFO").query(&mut producer).unwrap();
             info.contains(&format!("blocked_clients:{WORKERS}\r")).then_some(())
         });
 
         let (fault, repair) = [("crash", "restart"), ("cut", "heal")][episodes as usize % 2];
-        do_to_machine(fault, &pods[1].machine);
+        do_to_node(fault, &pods[1].node);
         sleep(Duration::from_secs(2));
         (0..JOBS).for_each(|job| cmd("LPUSH").arg(&queue).arg(job).exec(&mut producer).unwrap());
         let mut jobs: BTreeSet<usize> =
@@ -58,8 +58,8 @@ fn no_job_is_lost_that_was_pushed_two_seconds_after_the_fault() {
         assert_eq!(jobs.len(), JOBS);
 
         world.wait_for_condition("cache", "Ready", "False");
-        do_to_machine(repair, &pods[1].machine);
-        world.wait_ready("cache", PATIENCE);
+        do_to_node(repair, &pods[1].node);
+        world.wait_ready("cache", WAIT_MAX);
         // The Service may not have had the replica yet.
         episodes += u32::from(relayed > 0);
         if episodes == rounds(2, 10) {

@@ -5,8 +5,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use holdfast_e2e::redis_nodes::{connect, primary};
-use holdfast_e2e::rig::{do_to_machine, fault_tool};
-use holdfast_e2e::world::{DURABLE, PATIENCE, run};
+use holdfast_e2e::rig::{do_to_node, fault_tool};
+use holdfast_e2e::world::{DURABLE, WAIT_MAX, run};
 use holdfast_e2e::{Load, Pod, World, program, rounds};
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ fn since(world: &World) -> String {
 
 fn wait_for_writes(world: &World, load: &Load) {
     let now = Instant::now();
-    world.wait("every writer writes", PATIENCE, || load.has_written_since(now).then_some(()));
+    world.wait("every writer writes", WAIT_MAX, || load.has_written_since(now).then_some(()));
 }
 
 /// Kills the process, so that it cannot switch over, and replaces the pod and its volume.
@@ -34,7 +34,7 @@ fn delete_volume(world: &World, pod: &Pod) {
     world.kubectl(&["delete", &claim, "--wait=false"]);
     world.kill_now(&pod.name);
     world.kubectl(&["delete", "pod", &pod.name, "--grace-period=1"]);
-    world.wait("the claim is gone", PATIENCE, || (uid() != before).then_some(()));
+    world.wait("the claim is gone", WAIT_MAX, || (uid() != before).then_some(()));
 }
 
 #[test]
@@ -46,23 +46,23 @@ fn no_acknowledged_write_is_lost_to_crashes_partitions_and_deleted_volumes() {
     let load = Load::start(&world, "cache", 6);
     for episode in 0..rounds(3, 21) {
         // With two primaries on the victim's Kubernetes node, there would be no election.
-        let mut primaries = world.wait("the primaries are spread", PATIENCE, || {
+        let mut primaries = world.wait("the primaries are spread", WAIT_MAX, || {
             let found = (0..3).map(|shard| primary(&world, "cache", &password, shard));
             let pods: Vec<Pod> = found.collect::<Option<_>>()?;
-            let is_spread = (0..3).all(|at| pods[at].machine != pods[(at + 1) % 3].machine);
+            let is_spread = (0..3).all(|at| pods[at].node != pods[(at + 1) % 3].node);
             (is_spread && world.is_ready("cache")).then_some(pods)
         });
         wait_for_writes(&world, &load);
         let (victim, began) = (primaries.remove(episode as usize / 3 % 3), Instant::now());
         let (fault, repair) = match episode % 3 {
             0 => {
-                do_to_machine("crash", &victim.machine);
+                do_to_node("crash", &victim.node);
                 ("Kubernetes node crashed", Some("restart"))
             }
             1 => {
                 // Clients still reach both sides.
-                let (one, other) = (&primaries[0].machine, &primaries[1].machine);
-                let args = ["node", &victim.machine, "--from", one, "--from", other];
+                let (one, other) = (&primaries[0].node, &primaries[1].node);
+                let args = ["node", &victim.node, "--from", one, "--from", other];
                 run(&fault_tool("cut"), &args, None);
                 ("Kubernetes node cut off", Some("heal"))
             }
@@ -75,7 +75,7 @@ fn no_acknowledged_write_is_lost_to_crashes_partitions_and_deleted_volumes() {
         wait_for_writes(&world, &load);
         wait_for_writes(&world, &load);
         if let Some(tool) = repair {
-            do_to_machine(tool, &victim.machine);
+            do_to_node(tool, &victim.node);
         }
         world.wait_whole("cache", &password);
         println!("episode {episode}, {fault}: whole after {:.1?}", began.elapsed());
@@ -126,7 +126,7 @@ fn a_lost_last_copy_blocks_the_shard_until_the_loss_is_accepted() {
     let (last, stale) = (&pods[0], &pods[1]);
     assert_eq!(increment(last, "kept"), Some(1));
     world.do_to_pod("cut", &stale.name);
-    world.wait("the primary goes on alone", PATIENCE, || increment(last, "lost"));
+    world.wait("the primary goes on alone", WAIT_MAX, || increment(last, "lost"));
     delete_volume(&world, last);
     world.do_to_pod("heal", &stale.name);
 
@@ -143,7 +143,7 @@ fn a_lost_last_copy_blocks_the_shard_until_the_loss_is_accepted() {
 
     let accept = ["accept-data-loss", "cache", "--shard", "0", "-n", &world.namespace];
     run(&program("kubectl-holdfast"), &accept, None);
-    world.wait_ready("cache", PATIENCE);
+    world.wait_ready("cache", WAIT_MAX);
     assert_eq!((increment(stale, "kept"), increment(stale, "lost")), (Some(2), Some(1)));
     assert!(since(&world) > promised);
     let events = world.kubectl(&["get", "events", "--field-selector=type=Warning"]);

@@ -2,10 +2,10 @@
 
 use age::secrecy::ExposeSecret as _;
 use holdfast_e2e::World;
-use holdfast_e2e::rig::do_to_machine;
+use holdfast_e2e::rig::do_to_node;
 use holdfast_e2e::s3::{S3, location};
 use holdfast_e2e::secrets::secret;
-use holdfast_e2e::world::PATIENCE;
+use holdfast_e2e::world::WAIT_MAX;
 use serde_json::json;
 
 use super::{delete, fill, primaries};
@@ -14,7 +14,7 @@ use super::{delete, fill, primaries};
 fn keys_after_deletion(world: &World, store: &str) -> String {
     fill(world, "cache", 10, "redis.call('set', tag .. 'last' .. i, i)");
     delete(world, "cache");
-    world.wait("the agent has ended", PATIENCE, || {
+    world.wait("the agent has ended", WAIT_MAX, || {
         (!world.try_kubectl(&["get", "pod", "cache-backup-0"]).status.success()).then_some(())
     });
     let recovery = format!("bootstrap: {{recovery: {{source: {store}}}}}");
@@ -45,7 +45,7 @@ fn the_agent_of_a_lost_kubernetes_node_is_replaced() {
     world.create("cache", "shards: 1\nreplicasPerShard: 0\narbiters: {enabled: false}");
     // The agent gets a Kubernetes node without the operator and the data.
     let operator = world.kubectl(&["get", "pods", "--namespace=holdfast-system", field]);
-    let busy = format!("{operator} {}", world.pods("cache")[0].machine);
+    let busy = format!("{operator} {}", world.pods("cache")[0].node);
     busy.split_whitespace().for_each(|kube_node| drop(world.kubectl(&["cordon", kube_node])));
     let destination: serde_json::Value = serde_norway::from_str(&store).unwrap();
     world.edit("cache", json!({"backup": {"destination": destination, "continuous": true}}));
@@ -54,12 +54,12 @@ fn the_agent_of_a_lost_kubernetes_node_is_replaced() {
 
     let kube_node = || world.try_kubectl(&["get", "pod", "cache-backup-0", field]).stdout;
     let lost = String::from_utf8(kube_node()).unwrap();
-    do_to_machine("crash", &lost);
+    do_to_node("crash", &lost);
     fill(&world, "cache", 10, "redis.call('set', tag .. i, i)");
-    world.wait("the agent runs elsewhere", 2 * PATIENCE, || {
+    world.wait("the agent runs elsewhere", 2 * WAIT_MAX, || {
         (![lost.as_bytes(), b""].contains(&&*kube_node())).then_some(())
     });
-    do_to_machine("restart", &lost);
+    do_to_node("restart", &lost);
     world.wait_for_condition("cache", "ContinuousArchiving", "True");
     let windows = world.object("cache").unwrap()["status"]["backup"]["windows"].take();
     assert_eq!(windows.as_array().unwrap().len(), 1, "{windows}");

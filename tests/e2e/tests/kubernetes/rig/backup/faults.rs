@@ -7,7 +7,7 @@ use holdfast_e2e::World;
 use holdfast_e2e::redis_nodes::peer_login;
 use holdfast_e2e::s3::{Fault, S3, location};
 use holdfast_e2e::secrets::{Authority, secret};
-use holdfast_e2e::world::{PATIENCE, manifest};
+use holdfast_e2e::world::{WAIT_MAX, manifest};
 use serde_json::json;
 
 use super::{fill, plugin, primaries};
@@ -42,7 +42,7 @@ fn at_every_step(test: &str, fault: Fault, kills: bool) {
     let spec =
         format!("{SMALL}\nbootstrap: {{recovery: {{source: {}}}}}", through("copy-bootstrap-0"));
     world.apply(&manifest("copy", &spec)).unwrap();
-    world.wait_ready("copy", 2 * PATIENCE);
+    world.wait_ready("copy", 2 * WAIT_MAX);
     let content = |name| holdfast_testkit::content::through(primaries(&world, name).remove(0), &[]);
     assert!(content("cache") == content("copy"));
     let steps = seen.lock().unwrap().len();

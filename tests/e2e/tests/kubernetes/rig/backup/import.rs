@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use holdfast_e2e::World;
 use holdfast_e2e::rig::HOST;
 use holdfast_e2e::secrets::{Authority, secret};
-use holdfast_e2e::world::{PATIENCE, manifest, run};
+use holdfast_e2e::world::{WAIT_MAX, manifest, run};
 use holdfast_testkit::content::{self, Content};
 use holdfast_testkit::{Connection, Process, free_port, programs, until, writes};
 
@@ -76,7 +76,7 @@ const LEFT_OUT: &[&str] = &["entries-read", "lag", "consumers", "pending"];
 fn write(sources: &[Source], has_databases: bool, stop: &AtomicBool) {
     let (mut load, began) = (writes::Load::new(true), Instant::now());
     let mut servers: Vec<_> = sources.iter().map(Source::connect).collect();
-    while !stop.load(Relaxed) && began.elapsed() < PATIENCE {
+    while !stop.load(Relaxed) && began.elapsed() < WAIT_MAX {
         let request = load.request();
         if has_databases || !request.iter().any(|arg| arg == b"MOVE" || arg == b"DB") {
             servers.iter_mut().for_each(|server| drop(server.request(&request)));
@@ -199,7 +199,7 @@ fn what_cannot_be_imported_is_named_and_a_missed_flush_is_found() {
         ("notify-keyspace-events", "CONFIG SET notify-keyspace-events EA"),
         ("Following", "FLUSHALL;SET new 1"),
     ] {
-        world.wait(message, PATIENCE, || condition().contains(message).then_some(()));
+        world.wait(message, WAIT_MAX, || condition().contains(message).then_some(()));
         send(remedy);
     }
     assert!(
@@ -207,7 +207,7 @@ fn what_cannot_be_imported_is_named_and_a_missed_flush_is_found() {
             .unwrap_err()
             .contains("the source has 1 keys and this cluster 2")
     );
-    world.wait("the cutover succeeds", PATIENCE, || {
+    world.wait("the cutover succeeds", WAIT_MAX, || {
         // Some of these expire during the pause, when the source still counts them.
         (1..300).for_each(|ms| send(&format!("SET brief{ms} 1 PX {ms}")));
         let result = plugin(&world, "cutover copy --pause-source 5");

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use holdfast_e2e::s3::{S3, location};
-use holdfast_e2e::world::{PATIENCE, manifest, run};
+use holdfast_e2e::world::{WAIT_MAX, manifest, run};
 use holdfast_e2e::{World, rounds};
 use holdfast_testkit::{Server, programs};
 use jiff::Timestamp;
@@ -88,7 +88,7 @@ fn a_backup_needs_little_memory_at_any_size() {
     world
         .apply(&manifest("copy", &format!("{shape}\nbootstrap: {{recovery: {{backup: of{all}}}}}")))
         .unwrap();
-    let log = world.wait("the agent runs", PATIENCE, || {
+    let log = world.wait("the agent runs", WAIT_MAX, || {
         Some(world.try_kubectl(&["logs", "-f", "copy-bootstrap-0"]).stdout)
             .filter(|log| !log.is_empty())
     });
