@@ -1,7 +1,5 @@
 //! SHUTDOWN and signals: what a node does before it exits, and when it refuses to exit.
 
-use std::time::Duration;
-
 use crate::harness::{Node, eventually, info};
 
 /// A directory stands where the snapshot would be written.

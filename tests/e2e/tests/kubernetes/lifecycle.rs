@@ -1,6 +1,6 @@
 //! Hibernation, a restore with running pods, and manual edits of a StatefulSet lose no write.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use holdfast_e2e::world::{DURABLE, WAIT_MAX, run};
 use holdfast_e2e::{Load, World, program};
