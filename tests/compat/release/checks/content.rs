@@ -7,18 +7,27 @@ use holdfast_wire::resp::value::Value;
 use crate::fixtures::{Surface, assert_no_breaks, in_repository, read};
 use crate::node::{Client, items};
 
-/// Runs inputs/writes.txt.
-pub fn fill(client: &mut Client) {
+/// Runs inputs/writes.txt, and calls `take_base` in the place of its BGREWRITEAOF.
+pub fn fill_with(client: &mut Client, mut take_base: impl FnMut(&mut Client)) {
     let writes = read(&in_repository("tests/compat/release/inputs/writes.txt"));
     for line in writes.lines().filter(|line| !line.starts_with('#')) {
-        if line != "BGREWRITEAOF" {
+        if line == "BGREWRITEAOF" {
+            take_base(client);
+        } else {
             client.call(line);
-        } else if client.text("INFO persistence").contains("aof_enabled:1") {
-            client.call(line);
+        }
+    }
+}
+
+/// Runs inputs/writes.txt.
+pub fn fill(client: &mut Client) {
+    fill_with(client, |client| {
+        if client.text("INFO persistence").contains("aof_enabled:1") {
+            client.call("BGREWRITEAOF");
             client.repeat_until("INFO persistence", "aof_rewrite_scheduled:0");
             client.repeat_until("INFO persistence", "aof_rewrite_in_progress:0");
         }
-    }
+    });
 }
 
 /// A reply on one line.
@@ -54,6 +63,9 @@ fn describe_stream(client: &mut Client, key: &str) -> Vec<String> {
     let info = client.call(&format!("XINFO STREAM {key} FULL COUNT 0"));
     let kept = ["entries", "last-generated-id", "max-deleted-entry-id", "entries-added"];
     let mut lines = vec![pick(&info, &kept)];
+    if key.contains("idempotent") {
+        lines.push(pick(&info, &["idmp-duration", "idmp-maxsize"]));
+    }
     for group in items(field(&info, "groups")) {
         let name = pick(group, &["name"]);
         lines
@@ -119,7 +131,7 @@ pub fn describe(client: &mut Client) -> Surface {
     lines
 }
 
-/// Asserts that a node holds exactly what the release's node had acknowledged.
+/// Asserts that `today` has exactly the lines that the release recorded.
 pub fn assert_same(fixture: &Path, today: &Surface) {
     let recorded: Surface = read(fixture).lines().map(str::to_owned).collect();
     let lost = recorded.difference(today).map(|line| format!("lost: {line}"));

@@ -1,8 +1,8 @@
-//! The CRD keeps its names, columns, fields, enum values and defaults, with no tighter constraint.
+//! Each CRD keeps its names, columns, fields, enum values and defaults, with no tighter constraint.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::fixtures::{assert_no_breaks, read_yaml, recording, releases, write};
+use crate::fixtures::{assert_no_breaks, read_yaml, recorded, recording, write};
 use crate::schema::{self, is_within, strip_prose};
 
 /// The CRD's spec without its schemas, and the schema of each version.
@@ -17,15 +17,18 @@ fn split(mut spec: Value) -> (Value, Value) {
 }
 
 #[test]
-fn the_crd_accepts_and_shows_what_it_did() {
-    let mut today = serde_json::to_value(holdfast::api::crd().spec).unwrap();
+fn the_crds_accept_and_show_what_they_did() {
+    check("crd.yaml", json!(holdfast::api::crd().spec));
+    check("backup-crd.yaml", json!(holdfast::api::backup_crd().spec));
+}
+
+fn check(file: &str, mut today: Value) {
     strip_prose(&mut today);
     if let Some(folder) = recording() {
-        write(&folder.join("crd.yaml"), &serde_norway::to_string(&today).unwrap());
+        write(&folder.join(file), &serde_norway::to_string(&today).unwrap());
     }
     let (spec, schemas) = split(today);
-    for release in releases() {
-        let fixture = release.join("crd.yaml");
+    for fixture in recorded(file) {
         let (old_spec, old_schemas) = split(read_yaml(&fixture));
         let mut breaks = Vec::new();
         if !is_within(&old_spec, &spec) {

@@ -30,6 +30,14 @@ pub fn releases() -> Vec<PathBuf> {
     found
 }
 
+/// A fixture in each release that has it. Those before its feature do not.
+pub fn recorded(fixture: &str) -> Vec<PathBuf> {
+    let all = releases().into_iter().map(|release| release.join(fixture));
+    let found: Vec<PathBuf> = all.skip_while(|path| !path.exists()).collect();
+    assert!(!found.is_empty(), "no release has {fixture}");
+    found
+}
+
 /// The sorted entries of a folder.
 pub fn entries(folder: &Path) -> Vec<PathBuf> {
     let listed = fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display()));

@@ -1,72 +1,164 @@
 //! A directory of an earlier `holdfast local --dir` opens with its cluster and its keys.
 
-use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use holdfast::api::RedisCluster;
-use holdfast_testkit::{TIMEOUT, until};
-use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::Api;
+use holdfast_testkit::{TIMEOUT, field, text, until};
+use k8s_openapi::ByteString;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use rustix::process::Signal;
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
 
 use crate::content::describe_keys;
-use crate::fixtures::{Surface, entries, in_repository, name};
-use crate::node::{Client, spawn};
+use crate::fixtures::{Surface, copy, in_repository};
+use crate::node::{Client, Running, spawn};
 use crate::stored::check_directory;
 
-/// The address and password of the only node, once it is ready and the cluster is Ready.
-async fn endpoint(kubeconfig: &Path) -> Option<(SocketAddr, String)> {
-    let (file, options) = (Kubeconfig::read_from(kubeconfig).ok()?, KubeConfigOptions::default());
-    let config = kube::Config::from_custom_kubeconfig(file, &options).await.ok()?;
-    let api = kube::Client::try_from(config).unwrap();
-    let cluster = Api::<RedisCluster>::default_namespaced(api.clone()).get("local").await.ok()?;
-    let pod = Api::<Pod>::default_namespaced(api.clone()).get("local-0-0").await.ok()?.status?;
-    let secret = Api::<Secret>::default_namespaced(api).get("local-default-user").await.ok()?;
-    let is_ready = pod.container_statuses?.iter().all(|container| container.ready)
-        && serde_json::json!(cluster.status)["phase"] == "Ready";
-    let password = String::from_utf8(secret.data?["password"].0.clone()).unwrap();
-    is_ready.then_some((SocketAddr::new(pod.pod_ip?.parse().unwrap(), 6379), password))
+pub const OWN_API: &str = "/apis/holdfast.dev/v1alpha1/namespaces/default";
+const CORE_API: &str = "/api/v1/namespaces/default";
+
+/// A running `holdfast local` whose cluster is named `local` and has one shard.
+pub struct Local {
+    running: Running,
+    api: kube::Client,
+    runtime: Runtime,
+    _addresses: MutexGuard<'static, ()>,
 }
 
-/// Runs `holdfast local`, makes these writes, describes the node, and stops it as Ctrl-C does.
-fn run(folder: &Path, manifests: &[&str], writes: &[&str]) -> Surface {
-    let mut local = spawn(&[&["local", "--dir", folder.to_str().unwrap()], manifests].concat());
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let (address, password) = until("the cluster is Ready", || {
-        assert!(local.process.is_running(), "holdfast local has exited");
-        runtime.block_on(endpoint(&folder.join("kubeconfig")))
-    });
-    let mut client = Client::connect(address).unwrap();
-    client.call(&format!("AUTH {password}"));
-    client.repeat_until("SET probe 1", "OK");
-    client.call("DEL probe");
-    for line in writes {
-        client.call(line);
+impl Local {
+    pub fn start(folder: &Path, manifest: Option<PathBuf>) -> Self {
+        /// Two at a time could give one address to two pods.
+        static ADDRESSES: Mutex<()> = Mutex::new(());
+        let addresses = ADDRESSES.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut args = vec!["local", "--dir", folder.to_str().unwrap()];
+        args.extend(manifest.as_deref().and_then(Path::to_str));
+        let (mut running, runtime) = (spawn(&args), Runtime::new().unwrap());
+        let api = until("the kubeconfig is written", || {
+            assert!(running.process.is_running(), "holdfast local has exited");
+            let file = Kubeconfig::read_from(folder.join("kubeconfig")).ok()?;
+            runtime.block_on(async {
+                let options = KubeConfigOptions::default();
+                kube::Config::from_custom_kubeconfig(file, &options).await.ok()?.try_into().ok()
+            })
+        });
+        Self { running, api, runtime, _addresses: addresses }
     }
-    let mut lines = describe_keys(&mut client);
-    lines.insert(format!("node {}", client.text("CLUSTER MYID")));
-    local.process.send_signal(Signal::INT).unwrap();
-    assert!(local.process.wait_for(TIMEOUT).unwrap().success());
-    lines
+
+    /// The object at this path of the API, or null.
+    pub fn get(&self, path: &str) -> Value {
+        let request = hyper::Request::get(path).body(Vec::new()).unwrap();
+        self.runtime.block_on(self.api.request(request)).unwrap_or_default()
+    }
+
+    pub fn create(&self, path: &str, object: &Value) {
+        let request = hyper::Request::post(path).header("content-type", "application/json");
+        let request = request.body(object.to_string().into_bytes()).unwrap();
+        self.runtime.block_on(self.api.request::<Value>(request)).unwrap();
+    }
+
+    /// Waits until the cluster is Ready and one of its nodes accepts a write.
+    pub fn primary(&self) -> Client {
+        self.wait_for("Ready");
+        let accepts = |client: &mut Client| text(&client.request("SET probe 1")) == "OK";
+        let mut client = until("a node accepts writes", || {
+            (0..2).find_map(|ordinal| self.connect(ordinal).take_if(accepts))
+        });
+        client.call("DEL probe");
+        client
+    }
+
+    /// Waits until a condition of the cluster is True.
+    pub fn wait_for(&self, condition: &str) {
+        until(condition, || {
+            let cluster = self.get(&format!("{OWN_API}/redisclusters/local"));
+            let mut all = cluster["status"]["conditions"].as_array()?.iter();
+            all.any(|one| one["type"] == condition && one["status"] == "True").then_some(())
+        });
+    }
+
+    /// Stops it as Ctrl-C does.
+    pub fn stop(mut self) {
+        self.running.process.send_signal(Signal::INT).unwrap();
+        assert!(self.running.process.wait_for(TIMEOUT).unwrap().success());
+    }
+
+    /// `None` until the pod is ready.
+    fn connect(&self, ordinal: u16) -> Option<Client> {
+        let pod = self.get(&format!("{CORE_API}/pods/local-0-{ordinal}"));
+        let is_ready = pod["status"]["containerStatuses"][0]["ready"] == true;
+        let ip = pod["status"]["podIP"].as_str().filter(|_| is_ready)?;
+        let secret = self.get(&format!("{CORE_API}/secrets/local-default-user"));
+        let ByteString(password) =
+            serde_json::from_value(secret["data"]["password"].clone()).ok()?;
+        let mut client = Client::connect(SocketAddr::new(ip.parse().unwrap(), 6379))?;
+        client.call(&format!("AUTH {}", password.escape_ascii()));
+        Some(client)
+    }
+
+    /// The primary's keys, and the ID of each node.
+    fn describe(&self, nodes: u16) -> Surface {
+        let mut lines = describe_keys(&mut self.primary());
+        for ordinal in 0..nodes {
+            let mut client = until("the pod is ready", || self.connect(ordinal));
+            lines.insert(format!("node {}", client.text("CLUSTER MYID")));
+        }
+        lines
+    }
+}
+
+/// Starts the cluster of a file in inputs/manifests, and writes to it once `condition` is True.
+fn start_filled(folder: &Path, manifest: &str, condition: &str) -> Local {
+    let manifest = in_repository("tests/compat/release/inputs/manifests").join(manifest);
+    let local = Local::start(folder, Some(manifest));
+    local.wait_for(condition);
+    let mut client = local.primary();
+    client.call("SET greeting hello PXAT 4102444800000");
+    client.call("HSET cart apples 3 pears 1");
+    local
 }
 
 #[test]
 fn a_directory_of_holdfast_local_opens() {
-    let make = |folder: &Path| {
-        let manifest = in_repository("tests/compat/release/inputs/manifests/local.yaml");
-        let writes = ["SET greeting hello PXAT 4102444800000", "HSET cart apples 3 pears 1"];
-        let content = run(folder, &[manifest.to_str().unwrap()], &writes);
-        // Each start writes the rest again, and it holds absolute paths.
-        for entry in entries(folder) {
-            match name(&entry) {
-                "api.json" | "volumes" => {}
-                _ if entry.is_dir() => fs::remove_dir_all(entry).unwrap(),
-                _ => fs::remove_file(entry).unwrap(),
-            }
-        }
-        content
+    let describe_and_stop = |local: Local| {
+        let lines = local.describe(1);
+        local.stop();
+        lines
     };
-    check_directory("local", make, |folder| run(folder, &[], &[]));
+    let make = |folder: &Path| {
+        let live = TempDir::new().unwrap();
+        let lines = describe_and_stop(start_filled(live.path(), "local.yaml", "Ready"));
+        // Each start writes the rest again, and it holds absolute paths.
+        for entry in ["api.json", "volumes"] {
+            copy(&live.path().join(entry), &folder.join(entry));
+        }
+        lines
+    };
+    check_directory("local", make, |folder| describe_and_stop(Local::start(folder, None)));
+}
+
+#[test]
+fn a_durable_shard_keeps_its_keys_and_commits_on_both_copies_after_a_kill() {
+    let describe = |local: &Local| {
+        let mut client = local.primary();
+        client.repeat_until("CLUSTER INFO", "holdfast_in_sync_copies:2");
+        let mode = field(&client.text("CLUSTER INFO"), "holdfast_durability");
+        let mut lines = local.describe(2);
+        lines.insert(format!("durability {mode}"));
+        lines
+    };
+    let make = |folder: &Path| {
+        let live = TempDir::new().unwrap();
+        let local = start_filled(live.path(), "local-sync.yaml", "Durable");
+        let lines = describe(&local);
+        // A stop can shrink the in-sync set. But it releases the operator's Lease, for which the
+        // next start would wait 15 seconds.
+        copy(&live.path().join("volumes"), &folder.join("volumes"));
+        local.stop();
+        copy(&live.path().join("api.json"), &folder.join("api.json"));
+        lines
+    };
+    check_directory("durable", make, |folder| describe(&Local::start(folder, None)));
 }

@@ -1,10 +1,11 @@
 //! What earlier releases offered and stored still works. See ../README.md.
 //!
 //! The same code makes the fixtures: `../record` compiles it inside a release's tree and runs it
-//! with `HOLDFAST_RECORD` set. So it may use only Rust paths that every recorded release has.
+//! with `HOLDFAST_RECORD` set. So it may use only Rust paths that the newest recorded release has.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "test code")]
 
+mod backups;
 mod chart;
 mod command_lines;
 mod content;

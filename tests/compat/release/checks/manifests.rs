@@ -3,18 +3,21 @@
 use std::path::Path;
 
 use holdfast::api::{RedisCluster, crd};
-use holdfast::resources::{configuration, stateful_set};
+use holdfast::resources::{arbiter_revision, configuration, stateful_set};
 use holdfast::validate::{Defaults, ValidatedCluster, validate};
 use holdfast_api_store::schema;
 use serde_json::{Value, json};
 
+use crate::content::assert_same;
 use crate::fixtures::{
-    assert_no_breaks, copy, entries, in_repository, name, read, read_yaml, recording, releases,
-    write,
+    Surface, assert_no_breaks, copy, entries, in_repository, name, read, read_yaml, recorded,
+    recording, releases, write, write_lines,
 };
 
-/// Fields whose content is a Kubernetes type.
-const EMBEDDED: [&str; 4] = ["affinity", "tolerations", "topologySpreadConstraints", "clients"];
+/// Fields whose content is a Kubernetes type or, for `config`, is in directives.txt.
+const EMBEDDED: &str = "affinity clients config containerSecurityContext env envFrom \
+    initContainers livenessProbe readinessProbe securityContext startupProbe tolerations \
+    topologySpreadConstraints volumeMounts volumes";
 
 fn crd_schema() -> Value {
     let mut crd = serde_json::to_value(crd()).unwrap();
@@ -47,6 +50,12 @@ fn rendered(cluster: &ValidatedCluster) -> String {
     serde_norway::to_string(&set.manifest["spec"]).unwrap()
 }
 
+/// The revision that the arbiters of each manifest in a folder would have.
+fn arbiter_revisions(folder: &Path) -> Surface {
+    let revision = |cluster: ValidatedCluster| arbiter_revision(&cluster, cluster.new_cluster_id);
+    entries(folder).iter().map(|file| format!("{} {}", name(file), revision(admit(file)))).collect()
+}
+
 fn find_unused(schema: &Value, values: &[&Value], path: &str, unused: &mut Vec<String>) {
     let items: Vec<&Value> = values.iter().filter_map(|value| value.as_array()).flatten().collect();
     if !items.is_empty() {
@@ -56,7 +65,7 @@ fn find_unused(schema: &Value, values: &[&Value], path: &str, unused: &mut Vec<S
         let given: Vec<&Value> = values.iter().filter_map(|value| value.get(name)).collect();
         if given.is_empty() {
             unused.push(format!("{path}.{name}"));
-        } else if !EMBEDDED.contains(&name.as_str()) {
+        } else if !EMBEDDED.split(' ').any(|embedded| embedded == name) {
             find_unused(field, &given, &format!("{path}.{name}"), unused);
         }
     }
@@ -69,6 +78,7 @@ fn record(folder: &Path) {
     for file in &files {
         write(&folder.join("statefulsets").join(name(file)), &rendered(&admit(file)));
     }
+    write_lines(&folder.join("arbiters.txt"), arbiter_revisions(&folder.join("manifests")));
     let objects: Vec<Value> = files.iter().map(|file| read_yaml(file)).collect();
     let specs: Vec<&Value> = objects.iter().map(|object| &object["spec"]).collect();
     let mut unused = Vec::new();
@@ -88,6 +98,9 @@ fn manifests_stay_valid_and_give_the_same_pods() {
             assert!(today == read(&fixture), "{} is now:\n{today}", fixture.display());
         }
     }
+    for fixture in recorded("arbiters.txt") {
+        assert_same(&fixture, &arbiter_revisions(&fixture.with_file_name("manifests")));
+    }
 }
 
 /// After an operator upgrade the old nodes keep running, and they read the new configuration.
@@ -100,7 +113,7 @@ fn the_operator_configures_nodes_only_with_directives_that_they_know() {
             let cluster = admit(&file);
             let text = configuration(&cluster, cluster.new_cluster_id);
             let used = text.lines().filter_map(|line| line.split(' ').next());
-            let unknown = used.filter(|name| *name != "#" && !known.contains(name));
+            let unknown = used.filter(|name| !name.starts_with('#') && !known.contains(name));
             assert_no_breaks(
                 &file,
                 &unknown.map(|name| format!("new: {name}")).collect::<Vec<_>>(),

@@ -31,7 +31,7 @@ impl Client {
         Connection::over(TcpStream::connect(address).ok()?, TIMEOUT).ok().map(Self)
     }
 
-    fn request(&mut self, line: &str) -> Value {
+    pub fn request(&mut self, line: &str) -> Value {
         self.0.request(&split_words(line.as_bytes()).unwrap()).expect(line)
     }
 

@@ -23,6 +23,11 @@ fn filled_metrics() -> Metrics {
     metrics.slots_lost.get_or_create(&cluster).inc();
     metrics.certificate_expiry.get_or_create(&cluster).set(0.0);
     metrics.last_success.get_or_create(&cluster).set(0.0);
+    metrics.data_losses.get_or_create(&cluster).inc();
+    metrics.oom_kills.get_or_create(&cluster).inc();
+    metrics.last_backup.get_or_create(&cluster).set(0.0);
+    metrics.scheduled_backup.get_or_create(&cluster).set(0.0);
+    metrics.archive_lag.get_or_create(&cluster).set(0.0);
     let effect = EffectLabels { effect: "Apply".into(), result: "ok".into() };
     metrics.effects.get_or_create(&effect).inc();
     let condition = ConditionLabels { namespace, name, condition: "Ready".into() };
@@ -75,8 +80,7 @@ fn reasons_of_conditions_and_events_are_kept() {
     let mut reasons = Surface::new();
     if recording().is_some() {
         reasons = literals(&in_repository("src/report"));
-        let pages = ["docs/conditions.md", "docs/reference/conditions.md"].map(in_repository);
-        let page = read(pages.iter().find(|page| page.exists()).unwrap());
+        let page = read(&in_repository("docs/reference/conditions.md"));
         let words = page.split(|letter: char| !letter.is_alphanumeric());
         reasons.extend(words.filter(|word| today.contains(*word)).map(str::to_owned));
         reasons.retain(|word| !["Type", "Reason", "Secret"].contains(&word.as_str()));

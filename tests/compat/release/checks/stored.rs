@@ -12,7 +12,7 @@ use holdfast_testkit::{eventually, text};
 use tempfile::TempDir;
 
 use crate::content::{assert_same, describe, describe_keys, fill, show};
-use crate::fixtures::{Surface, copy, read, recording, releases, write, write_lines};
+use crate::fixtures::{Surface, copy, read, recorded, recording, write, write_lines};
 use crate::node::{Client, HOLDFAST, Running, free_address, items, start};
 
 const APPEND_ONLY: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
@@ -29,8 +29,8 @@ pub fn check_directory(
         write_lines(&folder.join(format!("stored/{name}.txt")), make(scratch.path()));
         copy(scratch.path(), &folder.join("stored").join(name));
     }
-    for release in releases() {
-        let (stored, scratch) = (release.join("stored").join(name), TempDir::new().unwrap());
+    for stored in recorded(&format!("stored/{name}")) {
+        let scratch = TempDir::new().unwrap();
         copy(&stored, scratch.path());
         assert_same(&stored.with_extension("txt"), &open(scratch.path()));
     }

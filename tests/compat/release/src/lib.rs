@@ -1,7 +1,7 @@
 //! The public Rust paths of earlier releases. This crate compiles only while they all resolve.
 //!
 //! If it fails, re-export the old name from the `compat.rs` of the crate that lost it. Only names
-//! are checked, not signatures. The members of traits and generic items are not listed.
+//! are checked here. `../semver` checks signatures, and the members of traits and generic items.
 
 #![allow(unused_imports, deprecated, reason = "the paths are named and never used")]
 #![allow(elided_lifetimes_in_paths, reason = "the lists name types without their lifetimes")]
@@ -43,3 +43,5 @@ macro_rules! variant {
 
 #[path = "../0.1.0/rust/mod.rs"]
 mod v0_1_0;
+#[path = "../0.2.0/rust/mod.rs"]
+mod v0_2_0;

@@ -1,4 +1,4 @@
-# Every field, except those in every-other-field.yaml, which exclude some of these.
+# Every field, except those in the other manifests, which exclude some of these.
 apiVersion: holdfast.dev/v1alpha1
 kind: RedisCluster
 metadata:
@@ -8,6 +8,32 @@ spec:
   shards: 4
   replicasPerShard: 2
   paused: false
+  hibernate: false
+  durability: {mode: Sync, minCopies: 2}
+  arbiters:
+    enabled: true
+    resources: {requests: {cpu: 20m}, limits: {memory: 1Gi}}
+  statefulSet: {labels: {team: shop}, annotations: {example.com/owner: shop}}
+  backup:
+    destination: {url: "s3://bucket/path", endpoint: "https://s3.example"}
+    pod:
+      labels: {job: agent}
+      annotations: {example.com/job: agent}
+      resources: {requests: {cpu: 20m}, limits: {memory: 1Gi}}
+      serviceAccountName: agent
+  bootstrap:
+    import:
+      address: sentinel.example:26379
+      username: reader
+      passwordSecretRef: {name: source, key: reader}
+      scanOnly: true
+      sentinel: {name: mymaster, passwordSecretRef: {name: source, key: sentinel}}
+      tls: {secretName: source-ca, serverName: redis.example}
+    pod:
+      labels: {job: agent}
+      annotations: {example.com/job: agent}
+      resources: {requests: {cpu: 20m}, limits: {memory: 1Gi}}
+      serviceAccountName: agent
   deletionPolicy: Protect
   dataLossPolicy: Block
   image:
@@ -22,10 +48,13 @@ spec:
   config: {maxmemory-policy: allkeys-lru, timeout: 300, tcp-backlog: 1024}
   storage:
     size: 10Gi
+    labels: {team: shop}
+    annotations: {example.com/owner: shop}
     storageClassName: fast
     retention: {whenDeleted: Delete, whenScaled: Retain}
   persistence: {mode: aof, fsync: always}
   auth:
+    passwordGraceSeconds: 120
     defaultUser:
       disabled: false
       secretRef: {name: passwords, key: default}
@@ -33,12 +62,16 @@ spec:
       - name: app
         rules: "~app:* +@read +@write"
         passwordSecretRefs: [{name: passwords, key: app}, {name: next-password}]
+      - {name: reader, rules: "~* +@read", passwordFiles: [/vault/reader]}
   tls: {secretName: certificate, bus: true, clientAuth: Required, plaintextPort: true}
   networking:
     clusterDomain: cluster.example
     endpointType: hostname
     ipFamilies: [IPv4]
+    service: {type: NodePort, labels: {team: shop}, annotations: {example.com/owner: shop}}
+    headlessService: {labels: {team: shop}, annotations: {example.com/owner: shop}}
     external:
+      labels: {team: shop}
       type: LoadBalancer
       domain: redis.example
       annotations: {example.com/internal: "true"}
@@ -54,12 +87,29 @@ spec:
   podTemplate:
     labels: {team: shop}
     annotations: {example.com/owner: shop}
+    serviceAccountName: shop
+    automountServiceAccountToken: true
+    runtimeClassName: sandbox
+    terminationGracePeriodSeconds: 120
+    securityContext: {runAsUser: 2000, supplementalGroups: [3000]}
+    containerSecurityContext: {runAsGroup: 2000}
+    env: [{name: TZ, value: UTC}]
+    envFrom: [{configMapRef: {name: environment}}]
+    volumes: [{name: vault, emptyDir: {medium: Memory}}]
+    volumeMounts: [{name: vault, mountPath: /vault, readOnly: true}]
+    initContainers: [{name: fetch, image: "registry.example/fetch:1"}]
+    startupProbe: {failureThreshold: 600}
+    livenessProbe: {periodSeconds: 20}
+    readinessProbe: {timeoutSeconds: 3}
     sidecars:
       - name: backup
         image: registry.example/backup:1
         command: [/backup]
         args: [--every, 1h]
         env: {TARGET: bucket}
+        envFrom: [{secretRef: {name: s3}}]
+        securityContext: {runAsUser: 2001}
+        volumeMounts: [{name: vault, mountPath: /vault}]
         readsData: true
         resources:
           requests: {cpu: 10m}
@@ -77,7 +127,11 @@ spec:
       podAntiAffinity:
         requiredDuringSchedulingIgnoredDuringExecution:
           - {topologyKey: rack, labelSelector: {matchLabels: {app: batch}}}
-  failover: {failback: Never, nodeTimeoutMs: 8000, quorumLoss: Manual}
+  failover:
+    failback: Never
+    nodeTimeoutMs: 8000
+    quorumLoss: Manual
+    lostNode: {policy: Wait, gracePeriodSeconds: 60}
   rebalance: {policy: Manual, tolerancePercent: 5, maxConcurrent: 4, bandwidthPerSecond: 20M}
   scaleIn: {maxStep: 2}
   update: {primary: Supervised, noReplica: Proceed, maxLagBytes: 4Mi, maxParallelShards: 2}

@@ -19,7 +19,16 @@ spec:
   tls:
     issuerRef: {name: issuer, kind: ClusterIssuer, group: cert-manager.io}
     clientAuth: None
+    commonName: redis.example
+    dnsNames: [redis.example]
+    duration: 720h
+    renewBefore: 240h
+  podTemplate: {userIds: Platform}
+  backup:
+    destination: {claimName: backups}
+  bootstrap:
+    recovery: {source: {claimName: old-backups}, backup: nightly}
   networking:
-    ipFamilies: [IPv6]
+    ipFamilies: [IPv6, IPv4]
     external: {type: NodePort}
     networkPolicy: {enabled: false}

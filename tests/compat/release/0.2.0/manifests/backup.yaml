@@ -1,0 +1,15 @@
+# A daily backup and continuous archiving. The Secret s3 has AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+apiVersion: holdfast.dev/v1alpha1
+kind: RedisCluster
+metadata:
+  name: orders
+spec:
+  shards: 3
+  backup:
+    destination:
+      url: s3://example-backups/redis
+      region: eu-west-1
+      credentialsSecret: s3
+    schedule: "0 3 * * *"
+    retention: 14d
+    continuous: true
