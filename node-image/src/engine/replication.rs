@@ -452,12 +452,22 @@ pub fn facts(core: &Core) -> ReplicationFacts {
     }
 }
 
+/// Must precede the news that a load or a sync is complete. With the count of the last tick, the
+/// operator would take this node for one that has lost its keys.
+pub(crate) fn publish_key_counts(core: &Core) {
+    core.shared.stats.keys.set(core.store.total_len() as i64);
+    super::standalone::publish(core);
+}
+
 /// Reports the replication state to the bus thread and updates the metrics.
 pub(crate) fn report(core: &mut Core) {
     let facts = facts(core);
     let following = core.replication.following.as_ref();
     let lag = following.map_or(0, |following| following.lag_bytes());
     let stats = &core.shared.stats;
+    if facts.link_up && stats.link_up.get() == 0 {
+        publish_key_counts(core);
+    }
     stats.offset.set(facts.offset as i64);
     stats.lag_bytes.set(lag as i64);
     stats.owes_file.set(i64::from(persistence::owes_file(core)));

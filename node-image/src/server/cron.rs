@@ -133,8 +133,7 @@ fn cut_silent_clients(core: &mut Core) {
 /// Publishes the counters that other threads read.
 fn publish(core: &mut Core) {
     let stats = &core.shared.stats;
-    stats.keys.set(core.store.total_len() as i64);
-    standalone::publish(core);
+    replication::publish_key_counts(core);
     stats.clients.set(core.clients.len() as i64);
     stats.blocked_clients.set(dispatch::count_waiting(core) as i64);
     stats.offset.set(core.log.end() as i64);

@@ -41,6 +41,19 @@ fn a_fencing_token_is_refused_by_the_next_incarnation_of_a_node_that_saw_a_highe
 }
 
 #[test]
+fn a_node_reports_its_keys_as_soon_as_it_has_loaded_them() {
+    let root = tempfile::tempdir().unwrap();
+    let mut node = Server::node(root.path(), &["--appendonly", "yes", "--hz", "1"]);
+    slots_to(&node);
+    assert_eq!(node.ask("SET foo 1"), "OK");
+    node.kill();
+    node.restart();
+    let state =
+        until("it is ready", || Some(node.state()).filter(|it| it.boot == BootState::Ready));
+    assert_eq!(state.keys, 1);
+}
+
+#[test]
 fn a_second_process_over_the_directory_of_a_node_ends_and_says_why() {
     let root = tempfile::tempdir().unwrap();
     let mut node = Server::node(root.path(), &[]);

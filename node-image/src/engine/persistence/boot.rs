@@ -448,6 +448,7 @@ fn announce(core: &mut Core, found: bool) {
         }
     }
     held_output::hold(core);
+    crate::engine::replication::publish_key_counts(core);
     core.to_bus.send(ToBus::Booted { has_data_mark: is_bereft, keys });
 }
 
