@@ -435,6 +435,12 @@ fn reassign_empty(
     let mut followers = topology.replicas_of(down.id).peekable();
     if followers.peek().is_some() {
         match followers.find(|member| member.is_ready()) {
+            // While `Sync` is being switched on, a replica already refuses a takeover.
+            Some(successor)
+                if successor.is_sync() && context.cluster.durability.reported.since.is_empty() =>
+            {
+                plan.steps.push(Step::AcceptLoss { on: successor.address() });
+            }
             Some(successor) => plan.steps.push(takeover(successor)),
             None => plan.wait(
                 WaitingFor::Loading,
