@@ -15,6 +15,7 @@
 //! depends on. `liveness.rs` defines evidence and proof.
 
 mod durable;
+mod reassign;
 
 use super::liveness::{Liveness, liveness_of, replaced};
 use super::step::{FailoverMode, Proof, Step};
@@ -24,7 +25,7 @@ use super::{Context, Plan, orphaned_data};
 use crate::api::{DataLossPolicy, QuorumLoss};
 use crate::resources::{pod_name, shard_name};
 use holdfast_wire::id::NodeId;
-use holdfast_wire::slot::SlotSet;
+use reassign::reassign_empty;
 
 /// How long the nodes get to hold an election on their own.
 const ELECTION_MS: u64 = 1000;
@@ -412,94 +413,4 @@ fn lost_with_its_pod(context: &Context<'_>, heard: &ReportedNode) -> Option<Proo
 fn is_proven_gone(context: &Context<'_>, heard: &ReportedNode) -> bool {
     liveness_of(heard, &context.topology, context.observed).proof.is_some()
         || lost_with_its_pod(context, heard).is_some()
-}
-
-/// Frees the dead owner's slots on every node that lists it, to be assigned as at bootstrap. A new
-/// replica cannot replace it: a node that joined after its death knows its ID but not its slots,
-/// and a takeover claims only known slots. An existing replica without a copy does take over first,
-/// because a node cannot forget its own primary.
-fn reassign_empty(
-    context: &Context<'_>,
-    down: &FailedPrimary<'_, '_>,
-    proof: Proof,
-    about: &str,
-    plan: &mut Plan,
-) {
-    let topology = &context.topology;
-    let takeover = |successor: &Member<'_>| Step::Failover {
-        on: successor.address(),
-        primary_id: down.id,
-        mode: FailoverMode::Takeover,
-        proof: Some(proof.clone()),
-    };
-    let mut followers = topology.replicas_of(down.id).peekable();
-    if followers.peek().is_some() {
-        match followers.find(|member| member.is_ready()) {
-            // While `Sync` is being switched on, a replica already refuses a takeover.
-            Some(successor)
-                if successor.is_sync() && context.cluster.durability.reported.since.is_empty() =>
-            {
-                plan.steps.push(Step::AcceptLoss { on: successor.address() });
-            }
-            Some(successor) => plan.steps.push(takeover(successor)),
-            None => plan.wait(
-                WaitingFor::Loading,
-                about,
-                "waiting for an empty replica to become ready".to_owned(),
-            ),
-        }
-        return;
-    }
-    let FailureKind::LostData(restarted) = down.how else {
-        let reported =
-            topology.members.values().filter(|member| member.peers.contains_key(&down.id));
-        plan.steps.extend(reported.map(|member| Step::GiveUp {
-            on: member.address(),
-            node_id: down.id,
-            proof: proof.clone(),
-        }));
-        return;
-    };
-    // The primary is still running, so a new replica will learn its slots.
-    let members = topology.shard_members(restarted.pod.shard);
-    let successor = members.iter().find(|member| {
-        member.id != down.id
-            && orphaned_data::holder(topology, down.shard).is_none()
-            && member.is_ready()
-            && member.slots.is_empty()
-            && member.state.keys == 0
-    });
-    match successor {
-        Some(successor) => {
-            plan.steps.push(Step::Replicate { on: successor.address(), primary_id: down.id });
-        }
-        // The volume records that it had data, so a new pod would also report the data as lost.
-        None if context.cluster.storage.is_some() => free_slots(topology, restarted, plan),
-        None if context.is_fenced(restarted.pod) => {
-            let message =
-                "the node lost its data; unfence the pod so that it can be replaced".to_owned();
-            plan.wait(WaitingFor::Fenced, &restarted.pod.name, message);
-        }
-        None => plan.steps.push(Step::DeletePod {
-            name: restarted.pod.name.clone(),
-            uid: restarted.pod.uid.clone(),
-            why: "it lost its data and no replica has a copy, so an empty node replaces it"
-                .to_owned(),
-        }),
-    }
-}
-
-/// Removes the slots from a node that restarted without its data, and from its peers' views of it.
-/// It is then an empty primary, and the unowned slots are assigned as at bootstrap.
-fn free_slots(topology: &Topology<'_>, restarted: &Member<'_>, plan: &mut Plan) {
-    let free =
-        |on: &Member<'_>, slots| Step::FreeSlots { on: on.address(), node_id: restarted.id, slots };
-    plan.steps.push(free(restarted, restarted.slots.clone()));
-    for member in topology.members.values() {
-        let Some(peer) = member.peers.get(&restarted.id) else { continue };
-        let believed = SlotSet::from_ranges(&peer.slots).intersection(&restarted.slots);
-        if !believed.is_empty() {
-            plan.steps.push(free(member, believed));
-        }
-    }
 }
