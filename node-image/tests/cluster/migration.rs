@@ -378,11 +378,9 @@ fn a_key_that_a_script_wrote_without_naming_it_while_it_moved_stays_here() {
     target.taken.recv().unwrap();
     let named = ["EVAL", "return redis.call('APPEND', KEYS[1], ARGV[1])", "1", "foo", "!"];
     let named = std::thread::spawn(move || text(&waiting.request(&named).unwrap()));
+    until("the node has seen it", || node.ask("CLIENT LIST").contains("cmd=eval").then_some(()));
     let unnamed = ["EVAL", "return redis.call('SET', 'foo', 'new')", "0"];
     assert_eq!(text(&node.open().request(&unnamed).unwrap()), "OK");
-    let is_waiting_script =
-        |client: &str| client.contains("flags=b") && client.contains("cmd=eval");
-    until("it waits", || node.ask("CLIENT LIST").lines().any(is_waiting_script).then_some(()));
     assert!(!named.is_finished(), "a script that names its key waits");
     assert_eq!(node.ask("GET foo"), "new");
     target.answer.send(()).unwrap();

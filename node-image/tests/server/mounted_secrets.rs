@@ -87,7 +87,7 @@ fn directives_follow_the_configuration_file_and_what_was_set_by_hand_stays() {
     assert!(says("databases").contains("16"));
     // A file that makes no sense changes nothing.
     write("hz 40\nnonsense yes\n");
-    node.wait_for_log("Failed to reload the configuration file");
+    node.wait_for_log("Its previous contents remain in effect");
     assert!(says("hz").contains("30"));
     write("follow-config-file yes\nhz 50\n");
     eventually("a file that is mended counts again", || says("hz").contains("50"));
