@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 
+use super::durability::ENDS_GUARANTEE;
 use super::step::Step;
 use super::topology::Member;
 use super::waiting::WaitingFor;
@@ -58,9 +59,7 @@ pub(super) fn hand_out_slots(context: &Context<'_>, plan: &mut Plan) {
         return plan.wait(WaitingFor::LostSlots, &context.cluster.name, message);
     }
     if !is_birth && !context.cluster.durability.reported.since.is_empty() {
-        // The report clears it first, in case the operator dies in between; see `ends_guarantee`.
-        let message = "clearing status.durability.since before the lost slots are reassigned";
-        return plan.wait(WaitingFor::Durability, &context.cluster.name, message.to_owned());
+        return plan.wait(WaitingFor::Durability, &context.cluster.name, ENDS_GUARANTEE.to_owned());
     }
     if orphaned_data::assign(topology, &unowned, plan) {
         return;

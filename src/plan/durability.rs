@@ -27,12 +27,9 @@ use crate::validate::ValidatedCluster;
 
 type Wait = (WaitingFor, String);
 
-/// Whether the plan waits for `since` to be cleared, so that it can reassign lost slots. The only
-/// other wait with this reason is that of [`for_nodes`], from which `cluster` must come.
-pub(crate) fn ends_guarantee(cluster: &ValidatedCluster, plan: &super::Plan) -> bool {
-    let waits = plan.waiting_on.iter().filter(|wait| wait.reason == WaitingFor::Durability);
-    waits.count() > usize::from(cluster.durability.is_applying)
-}
+/// The wait that clears `since`. It precedes the loss, in case the operator dies in between.
+pub(crate) const ENDS_GUARANTEE: &str =
+    "clearing status.durability.since before the lost slots are reassigned";
 
 /// The spec to apply now, and what a change of `spec.durability` waits for.
 pub(crate) fn for_nodes<'a>(
@@ -55,7 +52,6 @@ pub(crate) fn for_nodes<'a>(
     };
     let mut now = cluster.clone();
     now.durability.stage = stage;
-    now.durability.is_applying = matches!(wait, Some((WaitingFor::Durability, _)));
     now.durability.pending = wait.as_ref().map(|(_, message)| message.clone());
     let about = cluster.name.clone();
     let wait = wait.map(|(reason, message)| Waiting { reason, about, message });

@@ -10,7 +10,7 @@ use super::date;
 use crate::api::{DurabilityMode, DurabilityStatus, OutageStatus};
 use crate::plan::Step;
 use crate::plan::arbiters::Voting;
-use crate::plan::durability::ends_guarantee;
+use crate::plan::durability::ENDS_GUARANTEE;
 use crate::plan::durability::outage::{Outage, outages};
 use crate::plan::topology::{Member, Topology};
 use crate::resources::shard_name;
@@ -79,7 +79,7 @@ impl<'f, 'a> Facts<'f, 'a> {
         let reassigns = |step: &Step| matches!(step, Step::AddSlots { lost: true, .. });
         let ends = settings.is_loss_accepted()
             || self.plan.steps.iter().any(reassigns)
-            || ends_guarantee(self.cluster, self.plan);
+            || self.plan.waiting_on.iter().any(|waiting| waiting.message == ENDS_GUARANTEE);
         if !ends {
             let begins = reported.since.is_empty() && self.is_guarantee_observed();
             status.since = if begins { date(at_ms) } else { reported.since.clone() };

@@ -16,8 +16,6 @@ pub struct DurabilitySettings {
     pub(crate) stage: DurabilityStage,
     /// Why the nodes do not have the desired settings yet. The planner sets it.
     pub(crate) pending: Option<String>,
-    /// That wait has the reason `Durability`. The planner sets it.
-    pub(crate) is_applying: bool,
     /// The annotation `holdfast.dev/accept-data-loss`, or empty.
     pub(crate) accepted_loss: String,
     /// The last `status.durability`.
