@@ -69,7 +69,8 @@ fn bytes_in(live: &Value, name: &str) -> Option<u64> {
 
 /// The value of a directive in an object, if it is a cluster's ConfigMap and has one.
 pub(crate) fn directive_in(live: &Value, name: &str) -> Option<String> {
-    live["data"][KEY].as_str()?.lines().find_map(|line| {
+    let lines = live["data"][KEY].as_str()?.lines();
+    lines.filter(|line| line.trim_start().starts_with(name)).find_map(|line| {
         let args = split_words(line.as_bytes())?;
         let (_, values) = args.split_first().filter(|(first, _)| *first == name.as_bytes())?;
         String::from_utf8(values.join(&b' ')).ok()
