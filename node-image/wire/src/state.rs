@@ -19,12 +19,6 @@ pub fn revision_of(text: &str) -> &str {
     named.unwrap_or_default()
 }
 
-/// Starts [`NodeState::disk_fault`] after a failed snapshot. A wire token: it never changes.
-pub const SNAPSHOT_FAULT: &str = "cannot save a snapshot";
-
-/// The same after a failed rewrite of the append-only file.
-pub const REWRITE_FAULT: &str = "cannot rewrite";
-
 /// A node's own view, taken in one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -164,6 +158,37 @@ impl NodeState {
     /// outdated, so they must not be merged into those of a shard.
     pub fn has_orphaned_data(&self) -> bool {
         self.role == NodeRole::Primary && self.has_copy == Some(true)
+    }
+
+    /// What failed, if `disk_fault` is set.
+    pub fn disk_fault_kind(&self) -> Option<DiskFaultKind> {
+        let mut known = [DiskFaultKind::Snapshot, DiskFaultKind::Rewrite].into_iter();
+        let kind = known.find(|kind| self.disk_fault.starts_with(kind.token()));
+        (!self.disk_fault.is_empty()).then(|| kind.unwrap_or(DiskFaultKind::Write))
+    }
+}
+
+/// What a node could not write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DiskFaultKind {
+    /// A snapshot. The previous one is intact.
+    Snapshot,
+    /// A new base of the append-only file. The previous one is intact.
+    Rewrite,
+    /// Anything else, such as the append-only file or nodes.conf.
+    Write,
+}
+
+impl DiskFaultKind {
+    /// The start of [`NodeState::disk_fault`]. Released operators match on it, so it never changes.
+    /// A fault with an unknown start is a `Write`.
+    pub fn token(self) -> &'static str {
+        match self {
+            Self::Snapshot => "cannot save a snapshot",
+            Self::Rewrite => "cannot rewrite",
+            Self::Write => "cannot persist writes",
+        }
     }
 }
 
@@ -346,3 +371,24 @@ pub struct MigrationState {
 
 /// The most databases of a standalone cluster. Each takes about 140 KiB even when it is empty.
 pub const STANDALONE_DATABASES_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_the_disk_faults_of_released_nodes() {
+        for (fault, kind) in [
+            ("", None),
+            ("cannot save a snapshot: full", Some(DiskFaultKind::Snapshot)),
+            ("cannot rewrite the append-only file: full", Some(DiskFaultKind::Rewrite)),
+            ("cannot persist writes: full", Some(DiskFaultKind::Write)),
+            ("a fault of a newer node", Some(DiskFaultKind::Write)),
+        ] {
+            let state = NodeState { disk_fault: fault.to_owned(), ..NodeState::default() };
+            assert_eq!(state.disk_fault_kind(), kind, "{fault}");
+        }
+        assert_eq!(DiskFaultKind::Snapshot.token(), "cannot save a snapshot");
+        assert_eq!(DiskFaultKind::Rewrite.token(), "cannot rewrite");
+    }
+}

@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_wire::id::NodeId;
-use holdfast_wire::state::{REWRITE_FAULT, SNAPSHOT_FAULT};
+use holdfast_wire::state::DiskFaultKind;
 use holdfast_wire::voters::ARBITERS;
 
 use crate::api::{ANNOTATION_ACCEPT_LOSS, DurabilityMode};
@@ -110,9 +110,11 @@ pub(crate) fn outages<'t, 'a>(
 
 /// Whether its disk lets a node be elected. A failed snapshot or rewrite leaves its file intact.
 fn is_sound(member: &Member<'_>) -> bool {
-    let fault = &member.state.disk_fault;
-    let is_minor = [SNAPSHOT_FAULT, REWRITE_FAULT].iter().any(|it| fault.starts_with(it));
-    fault.is_empty() || is_minor && !member.state.owes_file
+    match member.state.disk_fault_kind() {
+        None => true,
+        Some(DiskFaultKind::Snapshot | DiskFaultKind::Rewrite) => !member.state.owes_file,
+        Some(_) => false,
+    }
 }
 
 /// Whether a voter outside the shard may still return. One whose pod runs another node cannot.

@@ -1,6 +1,6 @@
 //! Disk faults on the command thread: the error for writers, and the status for other threads.
 
-use holdfast_wire::state::{REWRITE_FAULT, SNAPSHOT_FAULT};
+use holdfast_wire::state::DiskFaultKind::{self, Rewrite, Snapshot, Write};
 
 use super::rewrite::outgrown;
 use super::save;
@@ -59,22 +59,24 @@ fn append_error(core: &Core) -> Option<&String> {
 /// A failure counts only while the node will retry it. A manual BGSAVE on a node without save
 /// points would otherwise stay a fault forever.
 fn fault(core: &Core) -> Option<DiskFault> {
-    let fault = |message, refuses_writes| Some(DiskFault { message, refuses_writes });
+    let fault = |kind: DiskFaultKind, rest: &str, refuses_writes| {
+        Some(DiskFault { message: format!("{}{rest}", kind.token()), refuses_writes })
+    };
     if let Some(error) = append_error(core) {
-        return fault(format!("cannot persist writes: {error}"), true);
+        return fault(Write, &format!(": {error}"), true);
     }
     if core.persistence.held.is_stalled {
-        return fault("cannot persist writes: the disk is not responding".to_owned(), false);
+        return fault(Write, ": the disk is not responding", false);
     }
     if let Some(error) = core.persistence.save.error()
         && !core.config.save_points().is_empty()
     {
-        return fault(format!("{SNAPSHOT_FAULT}: {error}"), save::refuses_write(core));
+        return fault(Snapshot, &format!(": {error}"), save::refuses_write(core));
     }
     let aof = &core.persistence.aof;
     let error = aof.rewrite_error.as_ref().filter(|_| core.config.yes(Name::Appendonly))?;
     if super::lacks_first_base(core) || outgrown(aof, &core.config) {
-        return fault(format!("{REWRITE_FAULT} the append-only file: {error}"), false);
+        return fault(Rewrite, &format!(" the append-only file: {error}"), false);
     }
     None
 }
