@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 
-use super::durability::ENDS_GUARANTEE;
 use super::step::Step;
 use super::topology::Member;
 use super::waiting::WaitingFor;
@@ -59,7 +58,7 @@ pub(super) fn hand_out_slots(context: &Context<'_>, plan: &mut Plan) {
         return plan.wait(WaitingFor::LostSlots, &context.cluster.name, message);
     }
     if !is_birth && !context.cluster.durability.reported.since.is_empty() {
-        return plan.wait(WaitingFor::Durability, &context.cluster.name, ENDS_GUARANTEE.to_owned());
+        return plan.end_guarantee();
     }
     if orphaned_data::assign(topology, &unowned, plan) {
         return;

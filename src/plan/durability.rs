@@ -19,7 +19,7 @@ use super::arbiters::Voting;
 use super::storage::claims::has_data_on_disk;
 use super::tls::directive;
 use super::topology::{Member, Topology, newest_set};
-use super::{Context, Waiting, WaitingFor};
+use super::{Context, Plan, Step, Waiting, WaitingFor};
 use crate::facts::{Observed, PodFact};
 use crate::resources::{Kind, revision, revision_in};
 use crate::validate::DurabilityStage::{self, Disabling, Off, On};
@@ -27,9 +27,22 @@ use crate::validate::ValidatedCluster;
 
 type Wait = (WaitingFor, String);
 
-/// The wait that clears `since`. It precedes the loss, in case the operator dies in between.
-pub(crate) const ENDS_GUARANTEE: &str =
-    "clearing status.durability.since before the lost slots are reassigned";
+/// The field that records the guarantee.
+const SINCE: &str = "status.durability.since";
+
+impl Plan {
+    /// Has the report clear `since`. That precedes a loss, in case the operator dies in between.
+    pub(super) fn end_guarantee(&mut self) {
+        let message = "clearing it before the lost slots are reassigned";
+        self.wait(WaitingFor::Durability, SINCE, message.to_owned());
+    }
+
+    /// Whether this plan gives up acknowledged writes, or is about to.
+    pub(crate) fn ends_guarantee(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step, Step::AddSlots { lost: true, .. }))
+            || self.waiting_on.iter().any(|waiting| waiting.about == SINCE)
+    }
+}
 
 /// The spec to apply now, and what a change of `spec.durability` waits for.
 pub(crate) fn for_nodes<'a>(

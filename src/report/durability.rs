@@ -8,9 +8,7 @@ use std::collections::BTreeSet;
 use super::conditions::{Facts, Judgement, no};
 use super::date;
 use crate::api::{DurabilityMode, DurabilityStatus, OutageStatus};
-use crate::plan::Step;
 use crate::plan::arbiters::Voting;
-use crate::plan::durability::ENDS_GUARANTEE;
 use crate::plan::durability::outage::{Outage, outages};
 use crate::plan::topology::{Member, Topology};
 use crate::resources::shard_name;
@@ -76,11 +74,7 @@ impl<'f, 'a> Facts<'f, 'a> {
         if serving.any(|owner| !owner.is_sync() || owner.copies().is_none()) {
             return status;
         }
-        let reassigns = |step: &Step| matches!(step, Step::AddSlots { lost: true, .. });
-        let ends = settings.is_loss_accepted()
-            || self.plan.steps.iter().any(reassigns)
-            || self.plan.waiting_on.iter().any(|waiting| waiting.message == ENDS_GUARANTEE);
-        if !ends {
+        if !settings.is_loss_accepted() && !self.plan.ends_guarantee() {
             let begins = reported.since.is_empty() && self.is_guarantee_observed();
             status.since = if begins { date(at_ms) } else { reported.since.clone() };
         }
