@@ -27,5 +27,4 @@ mod queries;
 mod setup;
 pub(crate) mod state;
 
-pub(crate) use queries::NOT_DURABLE;
 pub use setup::{Parts, StartError, open, start};

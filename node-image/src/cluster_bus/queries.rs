@@ -20,7 +20,7 @@ pub(super) struct PendingQuery {
 }
 
 /// The reply to a command whose write failed. Its change may still become durable later.
-pub(crate) const NOT_DURABLE: &str = "ERR the cluster configuration could not be written to disk";
+const NOT_DURABLE: &str = "ERR the cluster configuration could not be written to disk";
 
 impl Bus {
     fn next_token(&mut self) -> u64 {
@@ -85,7 +85,11 @@ impl Bus {
             .partition::<Vec<_>, _>(|answer| answer.after.is_some_and(|t| t <= ticket));
         self.held_answers = kept;
         for answer in refused {
-            self.answer(answer.token, Err(NOT_DURABLE.to_owned()));
+            let error = match self.askers.get(&answer.token.0) {
+                Some(Asker::Import(_)) => format!("{} {NOT_DURABLE}", migration::UNSURE),
+                _ => NOT_DURABLE.to_owned(),
+            };
+            self.answer(answer.token, Err(error));
         }
     }
 

@@ -16,6 +16,9 @@ use holdfast_wire::slot::SlotSet;
 
 use super::disk::SnapshotEntry;
 use super::reply::{AnswerToken, CommandError};
+
+/// The error code of a claim that could not be persisted. It is retried, and may still take effect.
+pub(crate) const UNSURE: &str = "UNSURE";
 use crate::base::client_id::ClientId;
 use crate::net::peer;
 use crate::net::restore::PackedKey;
@@ -135,7 +138,7 @@ pub enum KeyRequest {
     Claimed {
         /// The connection.
         client: ClientId,
-        /// Whether the claim succeeded.
+        /// Whether the claim succeeded. An error is final unless its code is `UNSURE`.
         result: Result<(), String>,
     },
     /// A step of `HOLDFAST MOVEKEYS`.

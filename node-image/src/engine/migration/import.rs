@@ -40,6 +40,7 @@ use crate::engine::persistence;
 use crate::engine::stats::latency::Stopwatch;
 use crate::engine::time_budget::{self, TimeBudget};
 use crate::messages::bus::{Asker, ToBus};
+use crate::messages::migration::UNSURE;
 use crate::messages::migration::progress::{Job, JobState};
 use crate::messages::reply::{AnswerToken, CommandError};
 use crate::messages::shared::migration_held_at;
@@ -319,8 +320,7 @@ pub(super) fn on_claimed(core: &mut Core, client: ClientId, result: Result<(), S
     // The new slot map may have arrived first, and the source has then been answered.
     let Some(import) = imports.iter_mut().find(|import| import.client == client) else { return };
     let token = import.wanted.take().map(|(token, ..)| token);
-    // The cluster retries a claim that it could not persist, so the claim may still take effect.
-    let is_open = result.as_ref().is_err_and(|text| text == crate::cluster_bus::NOT_DURABLE);
+    let is_open = result.as_ref().is_err_and(|text| text.starts_with(UNSURE));
     if result.is_err() && !is_open {
         import.arrival.refused();
     }
@@ -328,7 +328,7 @@ pub(super) fn on_claimed(core: &mut Core, client: ClientId, result: Result<(), S
     if let Some(token) = token {
         core.answer(token, |out| match result {
             Ok(()) => out.simple("TAKEN"),
-            Err(text) if is_open => out.error(&format!("UNSURE {text}")),
+            Err(text) if is_open => out.error(&text),
             Err(text) => out.error(&format!("NOTNOW {text}")),
         });
     }
