@@ -52,24 +52,53 @@ impl CommandError {
         Self::text(format!("ERR wrong number of arguments for '{name}' command"))
     }
 
-    /// Whether this node lacks a command, an option, a format or a database. Replies pass through
-    /// scripts as RESP, so their start is all that identifies them. Redis defines these starts.
-    pub(crate) fn is_unsupported(&self) -> bool {
-        let unknown = Self::new("ERR unknown");
-        [
-            unknown,
-            Self::SYNTAX,
-            Self::BAD_UNIT,
-            Self::BAD_PAYLOAD,
-            Self::BAD_FORMAT,
-            Self::DB_OUT_OF_RANGE,
-        ]
-        .iter()
-        .any(|kind| self.0.starts_with(kind.as_str()))
+    /// What this node lacks, if that is the cause. Replies pass through scripts as RESP, so their
+    /// start is all that identifies them. These starts are part of Redis's protocol.
+    pub(crate) fn unsupported(&self) -> Option<Unsupported> {
+        let starts = [
+            (Self::new("ERR unknown"), Unsupported::Command),
+            (Self::SYNTAX, Unsupported::Argument),
+            (Self::BAD_UNIT, Unsupported::Argument),
+            (Self::BAD_PAYLOAD, Unsupported::Format),
+            (Self::BAD_FORMAT, Unsupported::Format),
+            (Self::DB_OUT_OF_RANGE, Unsupported::Database),
+        ];
+        starts.iter().find(|(start, _)| self.0.starts_with(start.as_str())).map(|(_, what)| *what)
     }
 
     /// The whole text.
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+}
+
+/// What a request needs and this node lacks, whatever its data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unsupported {
+    Command,
+    Argument,
+    Format,
+    Database,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Unsupported::{Argument, Command, Database, Format};
+    use super::*;
+
+    #[test]
+    fn the_replies_of_redis_say_what_is_unsupported() {
+        for (reply, what) in [
+            ("ERR unknown command 'x', with args beginning with: ", Some(Command)),
+            ("ERR unknown subcommand 'x'. Try XGROUP HELP.", Some(Command)),
+            ("ERR syntax error script: on @user_script:1.", Some(Argument)),
+            ("ERR unsupported unit provided. please use M, KM, FT, MI", Some(Argument)),
+            ("ERR DUMP payload version or checksum are wrong", Some(Format)),
+            ("ERR Bad data format", Some(Format)),
+            ("ERR DB index is out of range", Some(Database)),
+            ("ERR no such key", None),
+        ] {
+            assert_eq!(CommandError::new(reply).unsupported(), what, "{reply}");
+        }
     }
 }

@@ -27,7 +27,7 @@ use crate::engine::scripting::functions::Existing;
 use crate::engine::standalone::is_unavailable_to;
 use crate::engine::{durability, replication};
 use crate::messages::bus::ToBus;
-use crate::messages::reply::CommandError;
+use crate::messages::reply::{CommandError, Unsupported};
 
 /// Time for loading between two turns of the event loop.
 const TURN_BUDGET: Duration = Duration::from_millis(10);
@@ -245,7 +245,9 @@ fn key_of(loaded: &Loaded) -> Option<&[u8]> {
 /// Explains how to start without a failing command. Only for the last file, because truncating an
 /// earlier one would leave a gap.
 fn advice(why: &ItemError, location: Option<(&Path, u64)>) -> String {
-    if matches!(why, ItemError::Command { error, .. } if *error == CommandError::DB_OUT_OF_RANGE) {
+    if let ItemError::Command { error, .. } = why
+        && error.unsupported() == Some(Unsupported::Database)
+    {
         return "; check `databases` and `cluster-enabled`".to_owned();
     }
     let Some((path, end)) = location else { return String::new() };
