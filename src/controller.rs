@@ -181,7 +181,6 @@ async fn run_as_leader(
         links: Arc::new(Links::new(wake.clone())),
         leadership: Arc::clone(leadership),
         defaults: options.defaults.clone(),
-        certificates: certificates.clone(),
         node_access: options.node_access,
         is_openshift,
         events: Events::new(options.lease.identity.clone()),
@@ -189,7 +188,7 @@ async fn run_as_leader(
         wake,
     });
     tokio::select! {
-        () = clusters::reconcile_all(&ctx, &lists, woken) => {}
+        () = clusters::reconcile_all(&ctx, certificates, &lists, woken) => {}
         _ = watches.join_next() => {
             tracing::error!("A watch ended unexpectedly; restarting it.");
         }

@@ -212,9 +212,11 @@ async fn wait_for_signal() -> std::io::Result<&'static str> {
 }
 
 fn certificate_policy(args: &RunArgs) -> CertificatePolicy {
-    let [cluster_issuers, names] = [&args.allowed_cluster_issuers, &args.allowed_certificate_names]
-        .map(|list| list.iter().filter(|entry| !entry.is_empty()).cloned().collect());
-    CertificatePolicy { cluster_issuers, names }
+    let entries = |list: &[String]| list.iter().filter(|one| !one.is_empty()).cloned().collect();
+    let mut policy = CertificatePolicy::default();
+    policy.cluster_issuers = entries(&args.allowed_cluster_issuers);
+    policy.names = entries(&args.allowed_certificate_names);
+    policy
 }
 
 fn options(args: RunArgs, default_namespace: &str) -> Result<Options, FlagError> {

@@ -38,8 +38,6 @@ pub struct OperatorContext {
     pub leadership: Arc<Leadership>,
     /// Defaults for what a spec may omit.
     pub defaults: Defaults,
-    /// The certificates that a spec may request.
-    pub certificates: crate::resources::CertificatePolicy,
     /// Whether the operator may read Node objects.
     pub node_access: bool,
     /// Whether the platform is OpenShift.

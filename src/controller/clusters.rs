@@ -27,9 +27,10 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::act::PublishState;
 use crate::api::conditions::ConditionType;
-use crate::controller::reconcile::{Pass, ReconcileError, reconcile};
+use crate::controller::reconcile::{Pass, ReconcileError, reconcile_with_policy};
 use crate::observe::ClusterHistory;
 use crate::plan::Plan;
+use crate::resources::CertificatePolicy;
 use crate::runtime::cache::{ClusterKey, FirstLists};
 use crate::runtime::metrics::{ClusterLabels, ConditionLabels};
 use crate::runtime::{OperatorContext, now_ms};
@@ -66,6 +67,7 @@ const RECENT: usize = 4;
 /// Each task waits only for its own namespace's lists: another may be deleted or forbidden.
 pub(super) async fn reconcile_all(
     ctx: &Arc<OperatorContext>,
+    certificates: &CertificatePolicy,
     lists: &[FirstLists],
     mut woken: mpsc::UnboundedReceiver<ClusterKey>,
 ) {
@@ -82,7 +84,8 @@ pub(super) async fn reconcile_all(
                 {
                     let bell = Arc::new(Notify::new());
                     bells.insert(key.clone(), Arc::clone(&bell));
-                    let kept = reconcile_loop(Arc::clone(ctx), key, bell, Arc::clone(&turns));
+                    let (ctx, turns) = (Arc::clone(ctx), Arc::clone(&turns));
+                    let kept = reconcile_loop(ctx, certificates.clone(), key, bell, turns);
                     tasks.spawn(lists.clone().complete().then(|()| kept));
                 }
             }
@@ -106,6 +109,7 @@ pub(super) async fn reconcile_all(
 /// Reconciles one cluster repeatedly, until its RedisCluster is gone.
 async fn reconcile_loop(
     ctx: Arc<OperatorContext>,
+    certificates: CertificatePolicy,
     key: ClusterKey,
     bell: Arc<Notify>,
     turns: Arc<Permits>,
@@ -123,8 +127,8 @@ async fn reconcile_loop(
             Priority::None => turns.take().await,
         };
         let started = Instant::now();
-        let pass = Box::pin(reconcile(&ctx, &key, &mut history, &mut published));
-        let result = in_turn(turn, pass).await;
+        let pass = reconcile_with_policy(&ctx, &certificates, &key, &mut history, &mut published);
+        let result = in_turn(turn, Box::pin(pass)).await;
         count(&ctx, &key, &result, started.elapsed());
         let wait = match result {
             Ok(None) => break,

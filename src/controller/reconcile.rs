@@ -10,7 +10,7 @@ use crate::observe::{self, ClusterHistory, Observation, ObserveError};
 use crate::plan::backup::has_agent;
 use crate::plan::{Plan, Step, plan, plan_for_invalid_spec};
 use crate::report::{report, report_invalid};
-use crate::resources::agent_name;
+use crate::resources::{CertificatePolicy, agent_name};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 use crate::validate::{ValidatedCluster, validate_partially};
@@ -46,9 +46,21 @@ pub async fn reconcile(
     history: &mut ClusterHistory,
     published: &mut PublishState,
 ) -> Result<Option<Pass>, ReconcileError> {
+    let certificates = CertificatePolicy::default();
+    Box::pin(reconcile_with_policy(ctx, &certificates, key, history, published)).await
+}
+
+/// The same as [`reconcile`], but a spec that requests other certificates than these is invalid.
+pub(super) async fn reconcile_with_policy(
+    ctx: &OperatorContext,
+    certificates: &CertificatePolicy,
+    key: &ClusterKey,
+    history: &mut ClusterHistory,
+    published: &mut PublishState,
+) -> Result<Option<Pass>, ReconcileError> {
     let Some(mut observation) = observe::observe(ctx, key, history).await? else { return Ok(None) };
     let (cluster, mut faults) = validate_partially(&observation.object, &ctx.defaults);
-    faults.extend(ctx.certificates.violations(&cluster));
+    faults.extend(certificates.violations(&cluster));
     let (mut plan, faults) = match ctx.shelves.fault_of(key) {
         Some(unreadable) => (Plan::default(), vec![unreadable]),
         None if faults.is_empty() => {

@@ -9,6 +9,7 @@ use crate::validate::{InvalidSpec, ValidatedCluster};
 
 /// What a RedisCluster may request. The default allows everything.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct CertificatePolicy {
     /// The issuers besides a namespace's own `Issuer`s: a ClusterIssuer's name, `KIND.GROUP/NAME`
     /// for an issuer of another group, or `*` for all.
