@@ -26,7 +26,7 @@ pub(crate) use publish::Urgency;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
-use holdfast_wire::log_mark::{self, LogMark, Position};
+use holdfast_wire::log_mark::{self, Position, StreamMark};
 use holdfast_wire::slot::SlotSet;
 
 use crate::error::{Reason, Result, lock};
@@ -35,7 +35,7 @@ use chain::next_second;
 use publish::Stored;
 
 /// The mark that a request of the stream carries.
-pub(crate) fn mark_in(args: &[&[u8]]) -> Result<Option<LogMark>> {
+pub(crate) fn mark_in(args: &[&[u8]]) -> Result<Option<StreamMark>> {
     match args {
         [b"REPLCONF", _, _, name, json] if *name == log_mark::NAME.as_bytes() => {
             serde_json::from_slice(json).map(Some).map_err(|error| {
@@ -117,7 +117,8 @@ impl Archive {
             return false;
         };
         if let Some(marks) = chunk.last_write {
-            let before = chunk.marks[..marks].last().map_or(chain.last_ms(), |one| one.1.time_ms);
+            let before = chunk.marks[..marks].last();
+            let before = before.map_or(chain.last_ms(), |(_, one)| one.mark.time_ms);
             (live.written_ms, live.has_writes) = (live.written_ms.max(next_second(before)), true);
         }
         let is_open = live.history.append(stream, start, chunk);

@@ -4,7 +4,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use holdfast_testkit::{eventually, text};
-use holdfast_wire::log_mark::{LogMark, Position};
+use holdfast_wire::log_mark::{Position, StreamMark};
 use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::encode;
 
@@ -42,7 +42,7 @@ impl Observer {
             let entry = match &args[..] {
                 [set, key, ..] if set.eq_ignore_ascii_case("set") => key,
                 [_, _, _, name, json] if name == "holdfast-mark" => {
-                    let mark: LogMark = serde_json::from_str(json).unwrap();
+                    let mark: StreamMark = serde_json::from_str(json).unwrap();
                     if mark.is_final { "final" } else { "mark" }
                 }
                 _ => continue,

@@ -20,9 +20,26 @@ pub struct LogMark {
     /// The slots of which the shard has all keys.
     #[serde(with = "as_ranges")]
     pub slots: SlotSet,
+}
+
+/// A mark as the stream carries it: one JSON object with the fields of both structs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct StreamMark {
+    /// What applies up to the next mark.
+    #[serde(flatten)]
+    pub mark: LogMark,
     /// The primary is shutting down without a successor, and accepts no more writes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_final: bool,
+}
+
+impl StreamMark {
+    /// An ordinary or a final mark.
+    pub fn new(mark: LogMark, is_final: bool) -> Self {
+        Self { mark, is_final }
+    }
 }
 
 /// The reply to `HOLDFAST POSITION`.

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use holdfast_wire::log_mark::LogMark;
+use holdfast_wire::log_mark::{LogMark, StreamMark};
 use serde::{Deserialize, Serialize};
 
 use crate::format::Snapshot;
@@ -59,7 +59,8 @@ impl Chain {
     }
 
     /// Closes the chain and returns false if the clock was set back.
-    pub(super) fn add_mark(&mut self, offset: u64, mark: &LogMark) -> bool {
+    pub(super) fn add_mark(&mut self, offset: u64, written: &StreamMark) -> bool {
+        let mark = &written.mark;
         if mark.time_ms <= self.last_ms() {
             self.is_closed = true;
             return false;
@@ -74,7 +75,7 @@ impl Chain {
         {
             self.changes.push(mark.clone());
         }
-        self.is_final = mark.is_final;
+        self.is_final = written.is_final;
         self.stops.retain(|(_, until_ms)| *until_ms <= mark.time_ms);
         self.recent.push((offset, mark.time_ms));
         self.recent.drain(..self.recent.len().saturating_sub(RECENT_MARKS));

@@ -3,7 +3,7 @@
 //!
 //! A journal entry is a list of RESP arrays: a replication ID, an offset, and whole requests.
 
-use holdfast_wire::log_mark::LogMark;
+use holdfast_wire::log_mark::StreamMark;
 use holdfast_wire::resp::request::encode_into;
 
 use super::{Catalog, mark_in};
@@ -23,7 +23,7 @@ const READ_ATTEMPTS: usize = 4;
 pub(crate) struct Chunk {
     pub(crate) bytes: Vec<u8>,
     /// Each mark with the length of `bytes` after it.
-    pub(crate) marks: Vec<(usize, LogMark)>,
+    pub(crate) marks: Vec<(usize, StreamMark)>,
     /// The number of marks before the last write, if there is a write.
     pub(super) last_write: Option<usize>,
 }

@@ -103,7 +103,7 @@ pub(super) fn state_at(
     let mut replay = |bytes: &[u8]| {
         let before_ms = last.time_ms;
         requests.feed(bytes, |args, _| {
-            match mark_in(args)? {
+            match mark_in(args)?.map(|written| written.mark) {
                 _ if stop.is_some() => {}
                 Some(mark) if mark.time_ms >= until_ms => stop = Some(mark),
                 Some(mark) => last = mark,

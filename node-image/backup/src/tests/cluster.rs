@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 
 use holdfast_store::random::Random;
 use holdfast_store::rdb::{Writer, WriterOptions};
-use holdfast_wire::log_mark::{LogMark, NAME, Position};
+use holdfast_wire::log_mark::{LogMark, NAME, Position, StreamMark};
 use holdfast_wire::resp::request::encode;
 use holdfast_wire::slot::{Slot, key_slot};
 
@@ -39,6 +39,7 @@ pub(super) struct Shard {
     log: Vec<u8>,
     pub(super) position: Position,
     pub(super) mark: LogMark,
+    pub(super) is_stopping: bool,
     skew_ms: i64,
 }
 
@@ -51,7 +52,8 @@ impl Shard {
     pub(super) fn write_mark(&mut self, now_ms: i64) {
         self.mark.previous_ms = self.mark.time_ms;
         self.mark.time_ms = (now_ms + self.skew_ms).max(self.mark.time_ms + 1);
-        let mark = serde_json::to_string(&self.mark).unwrap();
+        let mark =
+            serde_json::to_string(&StreamMark::new(self.mark.clone(), self.is_stopping)).unwrap();
         self.log.extend(encode(&["REPLCONF", "GETACK", "*", NAME, &mark]));
     }
 
@@ -106,6 +108,7 @@ impl Cluster {
                 slots: Slot::all().filter(|slot| slot.0 / 5462 == number).collect(),
                 ..LogMark::default()
             },
+            is_stopping: false,
             skew_ms: random.below(500) as i64 - 250,
         });
         let mut cluster = Self {

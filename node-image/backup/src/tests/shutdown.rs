@@ -21,7 +21,7 @@ fn stop(shards: usize) -> (Cluster, Agent) {
                 cluster.write(Some(index));
             }
             if tick == last {
-                cluster.shards[index].mark.is_final = true;
+                cluster.shards[index].is_stopping = true;
                 cluster.shards[index].write_mark(now_ms);
             }
         }

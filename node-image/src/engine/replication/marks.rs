@@ -8,7 +8,7 @@
 //! belong to no second that can be restored. If anything is written after all, here or on a
 //! promoted replica, an ordinary mark comes first.
 
-use holdfast_wire::log_mark::{LogMark, NAME};
+use holdfast_wire::log_mark::{LogMark, NAME, StreamMark};
 use holdfast_wire::resp::request::encode;
 use holdfast_wire::slot::SlotSet;
 
@@ -34,9 +34,7 @@ pub(crate) struct Marks {
 impl Marks {
     /// Records a mark from the primary.
     pub(crate) fn receive(&mut self, json: &[u8]) {
-        let last = serde_json::from_slice(json).ok();
-        *self =
-            Self { last: last.map(|last| LogMark { is_final: false, ..last }), ..Self::default() };
+        *self = Self { last: serde_json::from_slice(json).ok(), ..Self::default() };
     }
 
     pub(super) fn final_end(&self) -> Option<u64> {
@@ -133,13 +131,13 @@ fn append(core: &mut Core, is_final: bool) {
         previous_ms,
         epoch: core.shared.bus.state().config_epoch,
         slots: whole_slots(core),
-        is_final,
     };
-    if let Ok(json) = serde_json::to_string(&mark) {
+    let written = StreamMark::new(mark, is_final);
+    if let Ok(json) = serde_json::to_string(&written) {
         super::append_filler(core, &encode(&["REPLCONF", "GETACK", "*", NAME, &json]));
     }
     let marks = &mut core.replication.marks;
-    marks.last = Some(LogMark { is_final: false, ..mark });
+    marks.last = Some(written.mark);
     if is_final {
         (marks.due_ms, marks.final_end) = (0, Some(core.log.end()));
     }
