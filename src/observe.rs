@@ -154,6 +154,6 @@ pub async fn observe(
     observed.machines = kube::kube_nodes(ctx, &observed).await;
     history.placement.observe(ctx, key, &object, &mut observed, has_time).await;
     let mut all = Observation { key: key.clone(), object, observed, control_password };
-    all.observed.backups = history.backups.observe(ctx, &all, has_time).await;
+    all.observed.backups = history.backups.observe(ctx, &mut all, has_time).await;
     Ok(Some(all))
 }

@@ -124,7 +124,7 @@ pub fn report(
     keep_volatile_figures(&standing, &mut status);
     let mut events = events::events(&standing, &status, outcome);
     events.extend(incidents);
-    events.extend(outcome.done.iter().filter_map(|step| backup::event(step, &observed.backups)));
+    events.extend(outcome.done.iter().filter_map(|step| backup::event(step, observed)));
     let cutoff_ms =
         cluster.backups.retention_ms().map_or(0, |period_ms| observed.at_ms - period_ms);
     events.extend(backup::gap_events(standing.backup.as_ref(), status.backup.as_ref(), cutoff_ms));

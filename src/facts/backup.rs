@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use holdfast_wire::backup_agent::State;
 
-use super::Obstacle;
+use super::{Observed, Obstacle};
 use crate::api::RedisBackup;
 
 /// See the module.
@@ -18,8 +18,6 @@ pub struct BackupFacts {
     pub agent: Option<AgentFact>,
     /// Why that pod does not run.
     pub obstacle: Option<Obstacle>,
-    /// For how long the cluster has had no data pods, as far as this operator remembers.
-    pub without_nodes_ms: u64,
 }
 
 /// The pod of a backup agent.
@@ -31,18 +29,19 @@ pub struct AgentFact {
     pub uid: String,
     /// Its IP address, or empty.
     pub ip: String,
-    /// Its StatefulSet has another template. It is then not asked.
+    /// Its StatefulSet has another template, and it is not being deleted yet. It is then not asked.
     pub is_outdated: bool,
     /// Its last answer, unless that is more than half a minute old.
     pub state: Option<State>,
-    /// The answer is from this observation.
+    /// The answer is from this observation, and the pod is not being deleted.
     pub is_fresh: bool,
-    /// It has a deletion timestamp.
-    pub is_deleting: bool,
-    /// It is being deleted, and its kubelet does not act.
-    pub is_stranded: bool,
-    /// Its program has exited because it does not know an argument.
-    pub rejects_arguments: bool,
+}
+
+impl Observed {
+    /// The agent's pod, if it is being deleted and its kubelet does not act.
+    pub(crate) fn stranded_agent(&self) -> Option<&AgentFact> {
+        self.backups.agent.as_ref().filter(|agent| self.placement.overdue_pods.contains(&agent.uid))
+    }
 }
 
 impl BackupFacts {
@@ -53,9 +52,6 @@ impl BackupFacts {
     /// Why there is no state.
     pub(crate) fn silence(&self) -> String {
         match &self.obstacle {
-            _ if self.agent.as_ref().is_some_and(|agent| agent.rejects_arguments) => {
-                too_old("encryptionSecret and import.once")
-            }
             Some(obstacle) if obstacle.reason.contains(crate::resources::AGENT_PROGRAM) => {
                 "the node image has no backup agent; update it with kubectl holdfast restart"
                     .to_owned()

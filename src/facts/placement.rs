@@ -20,7 +20,8 @@ pub struct Placement {
     /// Claims, by uid, whose volume could not be read and keeps their pod from being scheduled.
     /// The value is the Kubernetes node that the volume was provisioned for, or empty.
     pub conflicting_volumes: BTreeMap<String, String>,
-    /// Uids of pods that still exist after their termination grace period.
+    /// Uids of pods that still exist after their termination grace period. The backup agent's pod
+    /// is listed earlier if its Kubernetes node was already lost when it was deleted.
     pub overdue_pods: BTreeSet<String>,
     /// Uids of pods that are already force-deleted, and that only a finalizer keeps.
     pub finalizing_pods: BTreeSet<String>,
@@ -63,6 +64,8 @@ pub struct PlacementHistory {
     outages: BTreeMap<String, (String, i64)>,
     /// The zone of each Kubernetes node that has run a pod of the cluster.
     used: BTreeMap<String, String>,
+    /// Since when the cluster has had no data pods.
+    without_pods_since_ms: Option<i64>,
 }
 
 /// A lost Kubernetes node that a pod is bound to, directly or through its volume.
@@ -73,6 +76,11 @@ pub(crate) struct LostHost<'a> {
 }
 
 impl Observed {
+    /// For how long the cluster has had no data pods, as far as this operator remembers.
+    pub(crate) fn without_pods_ms(&self) -> u64 {
+        self.placement.history.without_pods_since_ms.map_or(0, |since| self.at_ms.abs_diff(since))
+    }
+
     pub(crate) fn claim_of(&self, pod: &PodFact) -> Option<&VolumeFact> {
         self.volumes.iter().find(|claim| (claim.shard, claim.ordinal) == (pod.shard, pod.ordinal))
     }
@@ -107,6 +115,8 @@ impl Observed {
 impl PlacementHistory {
     /// Records an observation.
     pub fn update(&mut self, observed: &Observed) {
+        let since_ms = self.without_pods_since_ms.unwrap_or(i64::MAX).min(observed.at_ms);
+        self.without_pods_since_ms = observed.pods.is_empty().then_some(since_ms);
         let scheduled = || observed.pods.iter().filter(|pod| !pod.machine.is_empty());
         if self.used.len() > observed.pods.len() + VACATED_MAX {
             self.used.clear();

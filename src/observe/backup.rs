@@ -4,12 +4,13 @@ use std::time::{Duration, Instant};
 
 use holdfast_wire::backup_agent::State;
 use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
 
 use super::Observation;
 use super::kube::pod_fact_in;
 use super::obstacles::{Obstacles, Suspect};
 use crate::api::{BootstrapStage, LABEL_REVISION};
-use crate::facts::{AgentFact, BackupFacts, ObstacleKind};
+use crate::facts::{AgentFact, BackupFacts, Obstacle, ObstacleKind, too_old};
 use crate::resources::{Kind, agent_names};
 use crate::runtime::{OperatorContext, agent};
 use crate::validate::bootstrap_stage;
@@ -28,7 +29,6 @@ pub(super) struct BackupHistory {
     /// The last answer, with its pod's uid.
     answer: Option<(String, Instant, State)>,
     obstacles: Obstacles,
-    without_nodes_since: Option<Instant>,
 }
 
 impl BackupHistory {
@@ -37,11 +37,11 @@ impl BackupHistory {
     pub(super) async fn observe(
         &mut self,
         ctx: &OperatorContext,
-        observation: &Observation,
+        observation: &mut Observation,
         has_time: bool,
     ) -> BackupFacts {
-        let (Observation { key, object, observed, .. }, cache) =
-            (observation, &ctx.shelves.backups);
+        let Observation { key, object, observed, control_password } = observation;
+        let cache = &ctx.shelves.backups;
         let mut facts = BackupFacts { objects: cache.of(key), ..BackupFacts::default() };
         facts.objects.sort_by_key(|backup| backup.metadata.creation_timestamp.clone());
         if let Some(name) =
@@ -51,7 +51,6 @@ impl BackupHistory {
                 cache.clusters().into_iter().filter(|one| one.namespace == key.namespace);
             facts.origin = neighbours.find_map(|cluster| cache.get(&cluster, name));
         }
-        facts.without_nodes_ms = self.without_nodes_ms(observed.pods.is_empty());
         let [bootstrap, backup] = agent_names(&key.name);
         let name =
             if bootstrap_stage(object) == BootstrapStage::Completed { backup } else { bootstrap };
@@ -78,7 +77,7 @@ impl BackupHistory {
         let is_last = object.spec.hibernate && set.is_none();
         let is_current = !is_outdated && (!pod.deleting || is_last);
         let mut is_fresh = false;
-        if let Some(password) = &observation.control_password
+        if let Some(password) = control_password
             && has_time
             && (pod.ready || is_last)
             && is_current
@@ -89,24 +88,19 @@ impl BackupHistory {
         self.answer
             .take_if(|(uid, at, _)| !is_current || *uid != pod.uid || at.elapsed() > STATE_AGE_MAX);
         let state = self.answer.as_ref().map(|(.., state)| state.clone());
+        if is_stranded(&live, observed.at_ms) {
+            observed.placement.overdue_pods.insert(pod.uid.clone());
+        }
+        facts.obstacle = rejected_arguments(&live).or(facts.obstacle);
         facts.agent = Some(AgentFact {
             name: pod.name,
             uid: pod.uid,
             ip: pod.ip,
-            is_outdated,
+            is_outdated: is_outdated && !pod.deleting,
             state,
-            is_fresh,
-            is_deleting: pod.deleting,
-            is_stranded: is_stranded(&live, observed.at_ms),
-            rejects_arguments: exit_code(&live) == Some(USAGE_ERROR),
+            is_fresh: is_fresh && !pod.deleting,
         });
         facts
-    }
-
-    fn without_nodes_ms(&mut self, has_none: bool) -> u64 {
-        let since = self.without_nodes_since.unwrap_or_else(Instant::now);
-        self.without_nodes_since = has_none.then_some(since);
-        self.without_nodes_since.map_or(0, |since| since.elapsed().as_millis() as u64)
     }
 }
 
@@ -127,11 +121,17 @@ fn is_stranded(pod: &Pod, now_ms: i64) -> bool {
     deleted_ms < deadline_ms && (is_lost || now_ms >= deadline_ms + CONFIRMATION_MS)
 }
 
-fn exit_code(pod: &Pod) -> Option<i32> {
+/// The obstacle of an agent that has exited because it does not know an argument.
+fn rejected_arguments(pod: &Pod) -> Option<Obstacle> {
     let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
     let agent = containers.iter().find(|container| container.name == "agent")?;
     let mut states = agent.state.iter().chain(&agent.last_state);
-    states.find_map(|state| Some(state.terminated.as_ref()?.exit_code))
+    let exit_code = states.find_map(|state| Some(state.terminated.as_ref()?.exit_code))?;
+    (exit_code == USAGE_ERROR).then(|| Obstacle {
+        kind: ObstacleKind::ContainerNotRunning,
+        about: format!("Pod {}", pod.name_any()),
+        reason: too_old("encryptionSecret and import.once"),
+    })
 }
 
 #[cfg(test)]
@@ -140,6 +140,17 @@ mod tests {
 
     use super::*;
     use crate::api::ms_of;
+
+    #[test]
+    fn an_agent_that_rejects_its_arguments_is_too_old() {
+        let after = |code: i32| {
+            let agent = json!({"name": "agent", "lastState": {"terminated": {"exitCode": code}}});
+            let pod = json!({"metadata": {"name": "a"}, "status": {"containerStatuses": [agent]}});
+            rejected_arguments(&serde_json::from_value(pod).unwrap())
+        };
+        assert!(after(2).unwrap().to_string().starts_with("Pod a: the node image is too old"));
+        assert_eq!(after(1), None);
+    }
 
     #[test]
     fn only_a_pod_whose_kubelet_is_gone_loses_its_grace_period() {

@@ -89,7 +89,7 @@ pub(super) fn stop_agent(context: &Context<'_>, plan: &mut Plan) {
         plan.wait(WaitingFor::Hibernation, &name, message);
     }
     let archives = cluster.backups.backup.iter().any(|backup| backup.continuous);
-    if archives && observed.backups.without_nodes_ms < LAST_UPLOAD_MS {
+    if archives && observed.without_pods_ms() < LAST_UPLOAD_MS {
         return;
     }
     if let Some(set) = set_named(observed, &name) {
@@ -99,7 +99,7 @@ pub(super) fn stop_agent(context: &Context<'_>, plan: &mut Plan) {
 
 /// The store is fenced against a second agent, so this needs no proof of death.
 pub(super) fn release_stranded_agent(observed: &Observed, plan: &mut Plan) {
-    if let Some(agent) = observed.backups.agent.as_ref().filter(|agent| agent.is_stranded) {
+    if let Some(agent) = observed.stranded_agent() {
         plan.steps.push(BackupStep::ReplaceAgent(agent.name.clone(), agent.uid.clone()).into());
     }
 }
@@ -117,7 +117,7 @@ pub(super) fn backups(context: &Context<'_>, plan: &mut Plan) {
     let mut steps = Vec::new();
     let has_data =
         context.observed.carried.formed && cluster.backups.stage == BootstrapStage::Completed;
-    match facts.agent.as_ref().filter(|agent| !agent.is_deleting) {
+    match &facts.agent {
         Some(agent) if agent.is_outdated => {
             steps.push(BackupStep::ReplaceAgent(agent.name.clone(), agent.uid.clone()));
         }

@@ -9,7 +9,7 @@ use super::conditions::{Facts, Judgement, no, yes};
 use super::events::{EventNote, note};
 use super::verdict::Verdict;
 use crate::api::{BackupPhase, BackupStatus, BootstrapStage, RecoveryWindow, ms_of, second_of};
-use crate::facts::BackupFacts;
+use crate::facts::Observed;
 use crate::plan::backup::{due, has_agent};
 use crate::plan::{BackupStep, Step};
 use crate::resources::backup_directory;
@@ -113,7 +113,7 @@ impl Facts<'_, '_> {
             && self.is_stopping()
             && self.observed.pods.is_empty()
         {
-            let gone_ms = self.observed.at_ms - self.observed.backups.without_nodes_ms as i64;
+            let gone_ms = self.observed.at_ms - self.observed.without_pods_ms() as i64;
             let is_old = archived_ms(state).is_some_and(|to_ms| to_ms < gone_ms - EXIT_MS_MAX);
             return match state.failures.get("upload") {
                 Some(failure) => failed(failure),
@@ -208,12 +208,13 @@ pub(super) fn gap_events(
 }
 
 /// The event for a step that has ended a backup, refused a request, or removed the agent's pod.
-pub(super) fn event(step: &Step, facts: &BackupFacts) -> Option<EventNote> {
+pub(super) fn event(step: &Step, observed: &Observed) -> Option<EventNote> {
+    let facts = &observed.backups;
     let Step::Backup(step) = step else { return None };
     let before = |name: &String| facts.objects.iter().find(|backup| backup.name_any() == *name);
     let (name, status) = match &**step {
         BackupStep::Status(name, _, status) => (name, status),
-        BackupStep::ReplaceAgent(name, _) if facts.agent.as_ref()?.is_stranded => {
+        BackupStep::ReplaceAgent(name, _) if observed.stranded_agent().is_some() => {
             let text = format!("force-deleted pod {name}: its kubelet does not respond");
             return Some(note(true, "PodForceDeleted", text));
         }

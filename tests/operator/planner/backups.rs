@@ -1,7 +1,7 @@
 //! Tests of what the operator asks of the backup agent, and of what it reports about the answers.
 
 use holdfast::api::{BootstrapStage, Carried};
-use holdfast::facts::AgentFact;
+use holdfast::facts::{Obstacle, ObstacleKind};
 use holdfast::plan::{Plan, Step, plan, plan_for_invalid_spec};
 use holdfast::report::{Outcome, report};
 use holdfast_wire::backup_agent::{Failure, State};
@@ -96,14 +96,17 @@ fn an_old_agent_gets_no_request_that_it_would_misread_and_is_instructed_once() {
 }
 
 #[test]
-fn an_agent_that_rejects_its_arguments_is_reported_as_too_old() {
+fn the_obstacle_of_an_agent_that_does_not_start_is_reported() {
     let mut world = archiving();
     let (object, cluster, mut observed) = (world.object(), world.cluster(), world.observe());
-    observed.backups.agent = Some(AgentFact { rejects_arguments: true, ..AgentFact::default() });
+    let (about, reason) = ("Pod a".to_owned(), "the node image is too old".to_owned());
+    observed.backups.agent = None;
+    observed.backups.obstacle =
+        Some(Obstacle { kind: ObstacleKind::ContainerNotRunning, about, reason });
     let plan = plan(&cluster, &observed);
     world.agent.status = report(&object, &cluster, &observed, &plan, &Outcome::default()).status;
     let said = condition(&world, "BackupReady");
-    assert!(said.starts_with("False AgentUnavailable: the node image is too old"), "{said}");
+    assert!(said.starts_with("False AgentUnavailable: Pod a: the node image is too old"), "{said}");
 }
 
 #[test]

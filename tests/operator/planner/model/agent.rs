@@ -119,22 +119,16 @@ impl World {
                 let is_stranded = self.agent.is_stranded;
                 let state = (own == desired && !is_stranded).then(|| state.clone());
                 AgentFact {
-                    is_outdated: own != desired,
-                    is_stranded,
-                    is_deleting: is_stranded,
+                    uid: "agent".to_owned(),
+                    is_outdated: own != desired && !is_stranded,
                     state,
-                    is_fresh: true,
+                    is_fresh: !is_stranded,
                     ..AgentFact::default()
                 }
             },
         );
         let objects = self.agent.objects.values().cloned().map(Arc::new).collect();
-        BackupFacts {
-            objects,
-            agent,
-            without_nodes_ms: self.without_nodes_ms(),
-            ..BackupFacts::default()
-        }
+        BackupFacts { objects, agent, ..BackupFacts::default() }
     }
 
     pub(super) fn carry_out_backup(&mut self, step: &BackupStep) -> Result<(), String> {

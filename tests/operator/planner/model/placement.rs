@@ -111,6 +111,8 @@ impl World {
         let (pins, uids) = (&self.scheduler.pins, || self.volumes.values().map(|(uid, _)| uid));
         let overdue = self.pods.iter().filter(|(name, pod)| pod.deleting && self.hangs(name));
         placement.overdue_pods = overdue.map(|(_, pod)| pod.uid.clone()).collect();
+        let stranded = observed.backups.agent.iter().filter(|_| self.agent.is_stranded);
+        placement.overdue_pods.extend(stranded.map(|agent| agent.uid.clone()));
         if self.scheduler.is_hidden {
             let pending = self.pods.iter().filter(|(_, pod)| pod.kube_node.is_empty());
             let claims = pending.filter_map(|(name, _)| self.volumes.get(&format!("data-{name}")));
