@@ -16,6 +16,7 @@ use crate::event::LinkId;
 use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::ready::LogLevel;
+use crate::retention::Retained;
 use crate::transit::Transit;
 
 impl Node {
@@ -215,7 +216,7 @@ impl Node {
             || self.is_arbiter(header.sender)
             || header.config_epoch != self.config_epoch
             || header.sender <= self.id
-            || self.disk_failed.is_some()
+            || self.conf.is_failing()
             || self.may_take_epoch().is_err()
         {
             return;
@@ -264,7 +265,7 @@ impl Node {
         }
         if self.primary.is_none() {
             self.transit = Transit::default();
-            self.retained = SlotSet::new();
+            self.retained = Retained::default();
             self.slots.clear(self.id);
             self.migrate_to = false;
         }

@@ -15,11 +15,14 @@
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 
-use crate::event::Ticket;
+use crate::event::{Millis, Ticket};
 use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::nodes_conf;
 use crate::ready::{LogLevel, Persist};
+
+/// How long after a failed write it is tried again.
+const RETRY_MS: u64 = 1000;
 
 /// The state that our packets announce while a claim is not yet durable.
 #[derive(Debug, Clone)]
@@ -31,17 +34,36 @@ pub(crate) struct Announced {
     pub(crate) until: Option<Ticket>,
 }
 
-/// Decides whether and how the next text of nodes.conf is written.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ConfText {
+/// The writes of nodes.conf: what was requested, and what is on disk.
+#[derive(Debug, Clone)]
+pub(crate) struct ConfWrites {
+    /// The last requested text, and its ticket.
     last: String,
+    ticket: Ticket,
+    durable: Ticket,
     needs_whole: bool,
+    failed_at: Option<Millis>,
 }
 
-impl ConfText {
-    /// The next text is written even if it is unchanged.
-    pub(crate) fn invalidate(&mut self) {
-        self.last.clear();
+impl ConfWrites {
+    /// Continues after the text with this ticket.
+    pub(crate) fn after(ticket: Ticket) -> Self {
+        Self { last: String::new(), ticket, durable: ticket, needs_whole: false, failed_at: None }
+    }
+
+    /// Whether the text with this ticket, or a later one, is on disk.
+    pub(crate) fn is_durable(&self, ticket: Ticket) -> bool {
+        ticket <= self.durable
+    }
+
+    /// The same, but a ticket that was never issued, as for an unchanged text, means the last one.
+    pub(crate) fn is_stored(&self, ticket: Ticket) -> bool {
+        self.is_durable(ticket.min(self.ticket))
+    }
+
+    /// Whether a write has failed and none has succeeded since.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.failed_at.is_some()
     }
 
     /// The next text is durable only once it is in nodes.conf itself, not just in the journal.
@@ -55,10 +77,10 @@ impl Node {
     pub(crate) fn persist(&mut self) {
         let text = nodes_conf::print(self);
         let next = self.next_ticket();
-        let whole = std::mem::take(&mut self.conf_text.needs_whole);
-        if text == self.conf_text.last && !whole {
+        let whole = std::mem::take(&mut self.conf.needs_whole);
+        if text == self.conf.last && !whole {
             // The text is unchanged, so waiters use the earlier ticket that has the same text.
-            let last = Some(self.ticket).filter(|ticket| *ticket > self.durable);
+            let last = Some(self.conf.ticket).filter(|ticket| *ticket > self.conf.durable);
             let waiting = self.out.send.iter_mut().map(|send| &mut send.after);
             let answers = self.out.answers.iter_mut().map(|answer| &mut answer.after);
             waiting.chain(answers).filter(|after| **after == Some(next)).for_each(|after| {
@@ -67,16 +89,25 @@ impl Node {
             self.settle_gate(last);
             return;
         }
-        self.ticket = next;
+        self.conf.ticket = next;
         self.settle_gate(Some(next));
         let numbered = nodes_conf::numbered(&text, next);
-        self.conf_text.last = text;
+        self.conf.last = text;
         self.out.persist = Some(Persist { ticket: next, text: numbered, whole });
+    }
+
+    /// Repeats a failed write when that is due, even if the text is unchanged.
+    pub(crate) fn retry_persist(&mut self) {
+        if self.conf.failed_at.is_some_and(|since| self.now.since(since) >= RETRY_MS) {
+            self.conf.failed_at = Some(self.now);
+            self.conf.last.clear();
+            self.save = true;
+        }
     }
 
     /// Assigns its ticket to a claim made in this turn. Without a ticket, opens the gate.
     fn settle_gate(&mut self, ticket: Option<Ticket>) {
-        let ticket = ticket.or(self.has_unrecorded_slots().then_some(self.ticket));
+        let ticket = ticket.or(self.has_unrecorded_slots().then_some(self.conf.ticket));
         match (&mut self.reported, ticket) {
             (Some(reported), Some(_)) if reported.until.is_none() => reported.until = ticket,
             (Some(reported), None) if reported.until.is_none() => self.reported = None,
@@ -86,7 +117,7 @@ impl Node {
 
     /// The ticket that a persist request in this turn will get.
     pub(crate) fn next_ticket(&self) -> Ticket {
-        Ticket(self.ticket.0 + 1)
+        Ticket(self.conf.ticket.0 + 1)
     }
 
     /// Requests a save. Anything sent with the returned ticket waits until it is durable.
@@ -120,13 +151,14 @@ impl Node {
     }
 
     pub(crate) fn persisted(&mut self, ticket: Ticket) {
-        self.durable = self.durable.max(ticket);
-        self.disk_failed = None;
+        self.conf.durable = self.conf.durable.max(ticket);
+        self.conf.failed_at = None;
         if self.has_unrecorded_slots() {
             return;
         }
-        let is_open =
-            |reported: &mut Announced| reported.until.is_some_and(|until| until <= self.durable);
+        let is_open = |reported: &mut Announced| {
+            reported.until.is_some_and(|until| until <= self.conf.durable)
+        };
         if let Some(reported) = self.reported.take_if(is_open) {
             self.reroute = true;
             // A new epoch on a node without slots can wait for its heartbeats. When 100 new nodes
@@ -146,7 +178,7 @@ impl Node {
                 ticket.0
             ),
         );
-        self.disk_failed = Some(self.now);
+        self.conf.failed_at = Some(self.now);
     }
 }
 

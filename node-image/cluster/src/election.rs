@@ -81,14 +81,6 @@ struct Asked {
     votes: BTreeSet<NodeId>,
 }
 
-/// This node's most recent vote.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct LastVote {
-    pub(crate) epoch: u64,
-    pub(crate) candidate: NodeId,
-    pub(crate) ticket: Option<Ticket>,
-}
-
 impl Election {
     /// The next moment at which something is due.
     pub(crate) fn wake_at(&self) -> Option<Millis> {
@@ -111,7 +103,7 @@ impl Node {
         let id = self.primary?;
         let primary = self.peers.get(&id)?;
         let is_needed = self.slots.has_slots(id) || self.record().is_some();
-        if !is_needed || self.disk_failed.is_some() {
+        if !is_needed || self.conf.is_failing() {
             return None;
         }
         let cannot_serve = primary.lost_data && primary.kind == Kind::Ours
@@ -242,7 +234,7 @@ impl Node {
                 let primary = self.primary;
                 self.pong_to(|peer| peer.primary == primary);
                 // A failure known only from nodes.conf may be long over, so it is not broadcast.
-                let is_news = |peer: &Peer| peer.fail_since > self.started;
+                let is_news = |peer: &Peer| peer.fail_since > self.started();
                 if let (Some(failed), Reason::Failed, false) = (primary, reason, fast)
                     && self.peers.get(&failed).is_some_and(is_news)
                 {
@@ -267,7 +259,7 @@ impl Node {
         self.current_epoch += 1 + self.elections_ahead();
         // A candidate spends its vote on itself. A winner becomes a voter at once, and its vote for
         // another node in the same epoch could give that epoch two winners.
-        self.last_vote_epoch = self.current_epoch;
+        self.ballot.spend(self.current_epoch);
         self.counters.elections += 1;
         let after = self.durably();
         self.election.attempts += 1;
@@ -302,7 +294,7 @@ impl Node {
 
     fn count_and_retry(&mut self, reason: Reason) {
         let has_won = self.has_won();
-        let (now, durable) = (self.now, self.durable);
+        let now = self.now;
         let asks_once = self.config.is(Mutant::NeverAsksAgain);
         let is_confirmed = self.is_confirmed() || self.config.is(Mutant::WinsOnStaleRecord);
         let retry_ms = if has_won {
@@ -318,7 +310,8 @@ impl Node {
             self.win(epoch);
             return;
         }
-        if asked.sent_at.is_none() && asked.ticket.is_none_or(|ticket| ticket <= durable) {
+        if asked.sent_at.is_none() && asked.ticket.is_none_or(|ticket| self.conf.is_durable(ticket))
+        {
             asked.sent_at = Some(now);
         }
         let Some(sent_at) = asked.sent_at else { return };

@@ -190,7 +190,7 @@ impl Node {
 
     /// Advances a change of the voters, and announces the progress.
     pub(crate) fn step_voters(&mut self) {
-        let is_stored = self.durable >= self.electorate.saved_by;
+        let is_stored = self.conf.is_durable(self.electorate.saved_by);
         let is_changing = self.voters().is_changing();
         let owns = self.votes(self.id) || self.reported.is_some();
         let own = &self.electorate.own;

@@ -16,6 +16,7 @@ use crate::node::Node;
 use crate::ready::{Answer, LogLevel};
 use crate::refusal::Refusal;
 use crate::transit::{EPOCHS_AHEAD, Transit};
+use crate::votes::Ballot;
 
 type Outcome = Result<Reply, Refusal>;
 
@@ -98,7 +99,7 @@ impl Node {
             }
             ClusterCommand::SaveConfig => {
                 self.save = true;
-                self.conf_text.require_whole();
+                self.conf.require_whole();
                 Ok(Reply::Ok)
             }
             other => self.query(other, facts.door),
@@ -397,11 +398,10 @@ impl Node {
         self.shard = ShardId(self.rng.bytes());
         if hard {
             self.id = NodeId(self.rng.bytes());
-            self.conf_text.require_whole();
+            self.conf.require_whole();
             self.current_epoch = 0;
             self.config_epoch = 0;
-            self.last_vote_epoch = 0;
-            self.last_vote = None;
+            self.ballot = Ballot::after(0);
             self.log(LogLevel::Notice, format!("Node hard reset, now I'm {}.", self.id));
         }
         Ok(Reply::Ok)

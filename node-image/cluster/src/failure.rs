@@ -35,9 +35,16 @@ const NEWS_MS_A_VOTER: u64 = 10;
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Suspicions {
     /// There is an unreported change.
-    pub(crate) unreported: bool,
+    unreported: bool,
     /// The earliest time of the next report.
     next: Millis,
+}
+
+impl Suspicions {
+    /// The next report is due as soon as the pace allows.
+    pub(crate) fn note_change(&mut self) {
+        self.unreported = true;
+    }
 }
 
 impl Node {
@@ -110,7 +117,7 @@ impl Node {
     /// Suspects a node and tells the voters without waiting for the next ping.
     pub(crate) fn suspect_aloud(&mut self, id: NodeId) {
         self.suspect(id);
-        self.suspicions.unreported = true;
+        self.suspicions.note_change();
     }
 
     /// Pings the voters, so that gossip reports new and withdrawn suspicions. This is immediate,

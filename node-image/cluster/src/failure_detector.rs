@@ -74,24 +74,25 @@ const SETTLES_WITHIN_MS: u64 = 10_000;
 /// The link to a silent peer is reopened after this long, because it may be dead.
 const RECHECK_MS: u64 = 2000;
 
-/// This node's running time, and when it probes next.
+/// This node's running time, when it probes next, and how fast the cluster grows.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct ProbeClock {
+pub(crate) struct FailureDetector {
     /// Milliseconds for which it was running.
-    ms: u64,
+    awake_ms: u64,
     pub(crate) next_beat: Millis,
+    growth: MembershipGrowth,
 }
 
-impl ProbeClock {
+impl FailureDetector {
     /// Starts a turn, `gap_ms` after the previous one.
     fn turn(&mut self, gap_ms: u64) {
-        self.ms += gap_ms.min(NAP_MS);
+        self.awake_ms += gap_ms.min(NAP_MS);
     }
 }
 
 /// How many members joined recently.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct MembershipGrowth {
+struct MembershipGrowth {
     since: Millis,
     members: usize,
 }
@@ -161,10 +162,10 @@ impl Node {
         let gap_ms = now.since(self.now);
         self.now = self.now.max(now);
         if self.config.is(Mutant::BlamesItsOwnNap) {
-            self.awake.ms += gap_ms;
+            self.detector.awake_ms += gap_ms;
             return;
         }
-        self.awake.turn(gap_ms);
+        self.detector.turn(gap_ms);
         let slept_ms = gap_ms.saturating_sub(NAP_MS);
         if slept_ms == 0 {
             return;
@@ -182,7 +183,7 @@ impl Node {
 
     /// Probes the other voters, unless a lease request has just done so.
     pub(crate) fn step_beats(&mut self) {
-        if self.config.silence_ms == 0 || self.now < self.awake.next_beat || !self.probes() {
+        if self.config.silence_ms == 0 || self.now < self.detector.next_beat || !self.probes() {
             return;
         }
         let voters = self.whom_to_ask(true);
@@ -208,21 +209,21 @@ impl Node {
 
     /// Counts a new member.
     pub(crate) fn note_growth(&mut self) {
-        if self.now.since(self.growth.since) > SETTLES_WITHIN_MS {
-            self.growth = MembershipGrowth { since: self.now, members: 0 };
+        if self.now.since(self.detector.growth.since) > SETTLES_WITHIN_MS {
+            self.detector.growth = MembershipGrowth { since: self.now, members: 0 };
         }
-        self.growth.members += 1;
+        self.detector.growth.members += 1;
     }
 
     /// True if a member has joined recently.
     pub(crate) fn is_growing(&self) -> bool {
-        self.now.since(self.growth.since) <= SETTLES_WITHIN_MS
+        self.now.since(self.detector.growth.since) <= SETTLES_WITHIN_MS
     }
 
     pub(crate) fn is_being_made(&self) -> bool {
         self.slots.size() > FEW + 1
             && self.is_growing()
-            && self.growth.members * 4 > self.peers.len()
+            && self.detector.growth.members * 4 > self.peers.len()
     }
 
     /// Selects the voters to probe now and marks them as probed. `in_turns` allows a large cluster
@@ -230,7 +231,7 @@ impl Node {
     pub(crate) fn whom_to_ask(&mut self, in_turns: bool) -> Vec<NodeId> {
         let pace_ms = self.pace_ms();
         // The extra delay lets the lease request, which has the same interval, go first.
-        self.awake.next_beat = self.now.plus(pace_ms + NAP_MS - CRON_MS);
+        self.detector.next_beat = self.now.plus(pace_ms + NAP_MS - CRON_MS);
         let is_monitor = self.config.arbiter && self.is_delegated();
         let mut voters =
             if is_monitor { self.slots.owners().collect() } else { self.other_voters() };
@@ -243,7 +244,7 @@ impl Node {
         } else if self.asks_in_turns() {
             voters.retain(|id| !self.is_being_asked(*id));
         }
-        let (now, awake_ms) = (self.now, self.awake.ms);
+        let (now, awake_ms) = (self.now, self.detector.awake_ms);
         for id in &voters {
             if let Some(peer) = self.peers.get_mut(id) {
                 peer.timing.excuse(awake_ms, pace_ms);
@@ -265,7 +266,7 @@ impl Node {
 
     /// Records a peer's reply to a probe or ping.
     pub(crate) fn has_answered(&mut self, id: NodeId, light: bool) {
-        let (now, awake_ms, pace_ms) = (self.now, self.awake.ms, self.pace_ms());
+        let (now, awake_ms, pace_ms) = (self.now, self.detector.awake_ms, self.pace_ms());
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.heard = now;
         if light || peer.timing.answered.is_some() {
@@ -277,14 +278,14 @@ impl Node {
         if std::mem::take(&mut peer.pfail) {
             peer.cleared = Some(now);
             self.reroute = true;
-            self.suspicions.unreported = true;
+            self.suspicions.note_change();
         }
         self.forgive(id);
     }
 
     /// How long this member has not replied, in our running time.
     pub(crate) fn silence_of(&self, id: NodeId) -> u64 {
-        self.peers.get(&id).map_or(0, |peer| peer.timing.silence_ms(self.awake.ms))
+        self.peers.get(&id).map_or(0, |peer| peer.timing.silence_ms(self.detector.awake_ms))
     }
 
     /// Suspects Holdfast voters that have been silent for too long, and notifies the voters.
@@ -300,7 +301,7 @@ impl Node {
                 peer.timing.answered = None;
                 continue;
             }
-            let silence_ms = peer.timing.silence_ms(self.awake.ms);
+            let silence_ms = peer.timing.silence_ms(self.detector.awake_ms);
             if silence_ms <= peer.timing.timeout_ms(least_ms, most_ms) {
                 continue;
             }
@@ -364,9 +365,9 @@ mod tests {
 
     #[test]
     fn a_long_sleep_of_our_own_counts_for_a_nap() {
-        let mut awake = ProbeClock::default();
+        let mut awake = FailureDetector::default();
         awake.turn(40);
         awake.turn(60_000);
-        assert_eq!(awake.ms, 40 + NAP_MS);
+        assert_eq!(awake.awake_ms, 40 + NAP_MS);
     }
 }

@@ -5,6 +5,8 @@
 //! them too. This extension is sent only to peers that support it: Holdfast nodes, and other
 //! servers from version 7.2.
 
+use std::collections::BTreeMap;
+
 use holdfast_wire::id::NodeId;
 
 use crate::command::Reply;
@@ -21,10 +23,29 @@ const FORGET_MS_MAX: u64 = 3_600_000;
 /// More epochs than several days of failed elections use up.
 pub(crate) const UNHEARD_EPOCHS: u64 = 1 << 20;
 
+/// Ids that must not come back by gossip, and until when.
+#[derive(Debug, Default)]
+pub(crate) struct Forgotten(BTreeMap<NodeId, Millis>);
+
+impl Forgotten {
+    pub(crate) fn contains(&self, id: NodeId) -> bool {
+        self.0.contains_key(&id)
+    }
+
+    /// Lifts the ban of a node that was met again.
+    pub(crate) fn readmit(&mut self, id: NodeId) {
+        self.0.remove(&id);
+    }
+
+    pub(crate) fn expire(&mut self, now: Millis) {
+        self.0.retain(|_, until| *until > now);
+    }
+}
+
 impl Node {
     /// `CLUSTER FORGET`.
     pub(crate) fn forget(&mut self, id: NodeId) -> Result<Reply, Refusal> {
-        if !self.peers.contains_key(&id) && self.forgotten.contains_key(&id) {
+        if !self.peers.contains_key(&id) && self.forgotten.contains(id) {
             // Another node got the command first, and its gossip has already arrived.
             return Ok(Reply::Ok);
         }
@@ -55,7 +76,7 @@ impl Node {
     }
 
     fn forget_for(&mut self, id: NodeId, ms: u64) {
-        self.forgotten.insert(id, self.now.plus(ms));
+        self.forgotten.0.insert(id, self.now.plus(ms));
         self.remove_peer(id);
     }
 
@@ -83,7 +104,7 @@ impl Node {
     /// The forgotten nodes, each with its remaining seconds.
     pub(crate) fn forgotten_reported(&self) -> Vec<(NodeId, u64)> {
         let left_s = |until: &Millis| until.since(self.now) / 1000;
-        let all = self.forgotten.iter().map(|(id, until)| (*id, left_s(until)));
+        let all = self.forgotten.0.iter().map(|(id, until)| (*id, left_s(until)));
         all.filter(|(_, seconds)| *seconds > 0).collect()
     }
 }

@@ -174,7 +174,7 @@ impl Node {
             ..Peer::default()
         };
         self.current_epoch = self.current_epoch.max(header.current_epoch);
-        self.forgotten.remove(&id);
+        self.forgotten.readmit(id);
         // A node with no peers need not announce the one it met: the others already know that one.
         if !self.peers.is_empty() {
             self.news.note();

@@ -78,7 +78,7 @@ impl Node {
             let rejoin_ms = self.config.node_timeout_ms.clamp(least, most);
             let rejoining = self.health.minority_at.is_some_and(|at| now.since(at) < rejoin_ms);
             let starting = self.health.had_slots_at_start
-                && self.started.is_some_and(|at| now.since(at) < START_DELAY_MS);
+                && self.started().is_some_and(|at| now.since(at) < START_DELAY_MS);
             if rejoining || starting {
                 return;
             }

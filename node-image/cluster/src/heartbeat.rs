@@ -235,7 +235,7 @@ impl Node {
             })
             .map(|(id, _)| *id)
             .collect();
-        if self.cron_runs.is_multiple_of(LOT_EVERY_RUNS) {
+        if self.is_nth_cron(LOT_EVERY_RUNS) {
             let ids: Vec<_> =
                 self.peers.iter().filter(|(_, peer)| waiting(peer)).map(|(id, _)| *id).collect();
             let drawn: Vec<_> = (0..5).filter_map(|_| self.rng.pick(&ids).copied()).collect();
@@ -295,7 +295,7 @@ impl Node {
         if entry.flags & barred != 0
             || entry.bus_port == 0
             || entry.node.is_zero()
-            || self.forgotten.contains_key(&entry.node)
+            || self.forgotten.contains(entry.node)
         {
             return;
         }

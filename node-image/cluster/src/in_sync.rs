@@ -188,7 +188,7 @@ impl Node {
 
     /// The record that this node would propose now, if it may propose.
     fn desired_record(&self) -> Option<Record> {
-        let record = self.record().filter(|_| self.is_member() && self.disk_failed.is_none())?;
+        let record = self.record().filter(|_| self.is_member() && !self.conf.is_failing())?;
         if !self.in_sync.is_confirmed {
             let may = if self.is_primary() { self.may_take_record(record) } else { self.has_won() };
             return (may && self.may_trust_own_log())
@@ -274,9 +274,7 @@ impl Node {
     /// Publishes the commit rules, once the record and the copy ID behind them are on disk.
     pub(crate) fn publish_commit_rules(&mut self) {
         let (record, old) = (self.record(), &self.in_sync.rules);
-        if record.is_none() && !old.is_active
-            || self.durable < self.in_sync.saved_by.min(self.ticket)
-        {
+        if record.is_none() && !old.is_active || !self.conf.is_stored(self.in_sync.saved_by) {
             return;
         }
         let term = self.terms.present;

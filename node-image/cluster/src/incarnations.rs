@@ -33,6 +33,13 @@ use crate::ready::LogLevel;
 /// After this much silence, a process is considered dead if another one uses its node id.
 const SILENT_MS: u64 = 1000;
 
+/// The processes that use the id of a node that is still running.
+#[derive(Debug, Default)]
+pub(crate) struct Incarnations {
+    /// Some link may lead to one that is ignored.
+    has_unheard: bool,
+}
+
 /// A packet's Holdfast extension, which identifies the sending process and its cluster.
 pub(crate) fn introduction(body: &Body) -> Option<Holdfast> {
     match body {
@@ -77,7 +84,7 @@ impl Node {
         if first == Some(boot) || self.config.is(Mutant::HearsEveryLife) {
             return true;
         }
-        self.has_unheard_incarnations = true;
+        self.incarnations.has_unheard = true;
         if let Some(first) = first {
             if self.lives(id, first) {
                 return false;
@@ -108,7 +115,7 @@ impl Node {
     /// Closes the links of ignored incarnations once the earlier incarnation has ended. They then
     /// reconnect and introduce themselves in full.
     pub(crate) fn hear_next_incarnations(&mut self) {
-        if !self.has_unheard_incarnations {
+        if !self.incarnations.has_unheard {
             return;
         }
         let waits = |(link, entry): (&LinkId, &Link)| {
@@ -117,7 +124,7 @@ impl Node {
             (first != boot).then_some((*link, id, first))
         };
         let waiting: Vec<_> = self.links.iter().filter_map(waits).collect();
-        self.has_unheard_incarnations = !waiting.is_empty();
+        self.incarnations.has_unheard = !waiting.is_empty();
         for (link, id, first) in waiting {
             if !self.lives(id, first) {
                 self.close(link);
@@ -129,7 +136,7 @@ impl Node {
     fn end_incarnation(&mut self, id: NodeId, boot: BootId) {
         self.lease_passes(id, id);
         // A vote is repeated for the same request, but not for another incarnation.
-        self.last_vote = self.last_vote.filter(|vote| vote.candidate != id);
+        self.ballot.forget_candidate(id);
         let links = self.links.iter().filter(|(_, link)| link.is_of(id, boot));
         let links: Vec<LinkId> = links.map(|(link, _)| *link).collect();
         for link in links {

@@ -55,7 +55,7 @@ impl Node {
             || peer.is_arbiter
             || !peer.well()
             || peer.primary.unwrap_or(id) == self.primary.unwrap_or(self.id)
-            || self.cron_runs.is_multiple_of(10) && self.is_candidate(peer)
+            || self.is_nth_cron(10) && self.is_candidate(peer)
     }
 
     /// Whether a member gets vote requests. Other candidates learn from them which epochs are used.

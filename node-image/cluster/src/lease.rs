@@ -359,7 +359,7 @@ impl Node {
         let voted = |(_, at): (NodeId, Millis)| self.now.since(at) < HOLD_OURS_MS;
         // Otherwise a restart could make this node recognize the predecessor again. An arbiter's
         // grant counts as soon as the owner adds its set, which may be before it hears of that.
-        let is_stored = self.durable >= peer.owner_by.min(self.ticket)
+        let is_stored = self.conf.is_stored(peer.owner_by)
             || !(self.config.arbiter || self.voters().has_arbiters())
             || self.config.is(Mutant::GrantsBeforePersist);
         self.leases.voter_since.is_some()
@@ -459,7 +459,7 @@ impl Node {
     /// node must not vote in those epochs.
     fn begin_to_vote(&mut self) {
         self.leases.entering = false;
-        self.last_vote_epoch = self.last_vote_epoch.max(self.current_epoch);
+        self.ballot.spend(self.last_vote_epoch().max(self.current_epoch));
         self.save = true;
     }
 

@@ -17,15 +17,17 @@ use holdfast_wire::slot::{Slot, SlotSet};
 
 use crate::config::{ClientListener, Config};
 use crate::counters::Counters;
-use crate::durability_gate::{Announced, ConfText};
-use crate::election::{Election, LastVote};
+use crate::durability_gate::{Announced, ConfWrites};
+use crate::election::Election;
 use crate::electorate::Electorate;
 use crate::event::{Event, LinkId, Millis, ReplicationFacts, Ticket};
 use crate::failure::Suspicions;
-use crate::failure_detector::{MembershipGrowth, ProbeClock};
+use crate::failure_detector::FailureDetector;
+use crate::forget::Forgotten;
 use crate::health::Health;
 use crate::heartbeat::News;
 use crate::in_sync::InSync;
+use crate::incarnations::Incarnations;
 use crate::lease::Leases;
 use crate::manual_failover::{ManualFailover, Shutdown};
 use crate::migration_outcome::Outcomes;
@@ -35,15 +37,20 @@ use crate::ownership::Ownership;
 use crate::peer::{Handshake, Link, Peer};
 use crate::ready::{LogLevel, LogLine, Ready, RoleChange};
 use crate::replica_data::Terms;
+use crate::retention::Retained;
 use crate::rng::Rng;
 use crate::route::SlotMap;
 use crate::sorted_map::SortedMap;
 use crate::transit::Transit;
+use crate::votes::Ballot;
 
 /// How often periodic work runs.
 pub(crate) const CRON_MS: u64 = 100;
 
 /// One member of a cluster.
+///
+/// The protocol's modules all implement `Node`, and share its identity, its view and its epochs.
+/// State that only one of them may change has a type of that module, with private fields.
 #[derive(Debug)]
 pub struct Node {
     pub(crate) config: Config,
@@ -53,11 +60,10 @@ pub struct Node {
     pub(crate) shard: ShardId,
     pub(crate) rng: Rng,
     pub(crate) now: Millis,
-    pub(crate) awake: ProbeClock,
-    pub(crate) growth: MembershipGrowth,
-    pub(crate) started: Option<Millis>,
+    pub(crate) detector: FailureDetector,
+    started: Option<Millis>,
     next_cron: Millis,
-    pub(crate) cron_runs: u64,
+    cron_runs: u64,
     pub(crate) out: Ready,
 
     /// Our own address, if configured or learned from a connection.
@@ -67,24 +73,20 @@ pub struct Node {
     pub(crate) links: SortedMap<LinkId, Link>,
     pub(crate) links_opened: u64,
     pub(crate) news: News,
-    /// Some link may lead to an ignored incarnation of a node; see `incarnations.rs`.
-    pub(crate) has_unheard_incarnations: bool,
+    pub(crate) incarnations: Incarnations,
     pub(crate) suspicions: Suspicions,
-    /// Ids that must not come back by gossip, and until when.
-    pub(crate) forgotten: BTreeMap<NodeId, Millis>,
+    pub(crate) forgotten: Forgotten,
 
     pub(crate) slots: Ownership,
     pub(crate) migrating: BTreeMap<Slot, NodeId>,
     pub(crate) importing: BTreeMap<Slot, NodeId>,
-    /// Lost slots whose keys were not deleted; see `retention.rs`.
-    pub(crate) retained: SlotSet,
+    pub(crate) retained: Retained,
     pub(crate) transit: Transit,
     pub(crate) outcomes: Outcomes,
     pub(crate) primary: Option<NodeId>,
     pub(crate) current_epoch: u64,
     pub(crate) config_epoch: u64,
-    pub(crate) last_vote_epoch: u64,
-    pub(crate) last_vote: Option<LastVote>,
+    pub(crate) ballot: Ballot,
     pub(crate) migrate_to: bool,
 
     pub(crate) facts: ReplicationFacts,
@@ -101,10 +103,7 @@ pub struct Node {
 
     pub(crate) save: bool,
     pub(crate) reroute: bool,
-    pub(crate) conf_text: ConfText,
-    pub(crate) ticket: Ticket,
-    pub(crate) durable: Ticket,
-    pub(crate) disk_failed: Option<Millis>,
+    pub(crate) conf: ConfWrites,
     pub(crate) reported: Option<Announced>,
     routing: Arc<SlotMap>,
     role: Option<RoleChange>,
@@ -137,8 +136,7 @@ impl Node {
             shard: saved.shard.unwrap_or_else(|| ShardId(rng.bytes())),
             rng,
             now: Millis::default(),
-            awake: ProbeClock::default(),
-            growth: MembershipGrowth::default(),
+            detector: FailureDetector::default(),
             started: None,
             next_cron: Millis::default(),
             cron_runs: 0,
@@ -148,20 +146,19 @@ impl Node {
             links: SortedMap::default(),
             links_opened: 0,
             news: News::default(),
-            has_unheard_incarnations: false,
+            incarnations: Incarnations::default(),
             suspicions: Suspicions::default(),
-            forgotten: BTreeMap::new(),
+            forgotten: Forgotten::default(),
             slots: saved.slots,
             migrating: saved.migrating,
             importing: saved.importing,
-            retained: SlotSet::new(),
+            retained: Retained::default(),
             transit: saved.transit,
             outcomes: Outcomes::default(),
             primary: saved.primary,
             current_epoch: saved.current_epoch,
             config_epoch: saved.config_epoch,
-            last_vote_epoch: saved.last_vote_epoch,
-            last_vote: None,
+            ballot: Ballot::after(saved.last_vote_epoch),
             migrate_to: false,
             facts: ReplicationFacts::default(),
             terms: Terms::of(saved.has_foreign_data, saved.has_orphaned_data),
@@ -175,10 +172,7 @@ impl Node {
             counters: Counters::default(),
             save: true,
             reroute: true,
-            conf_text: ConfText::default(),
-            ticket: Ticket(saved.edition),
-            durable: Ticket(saved.edition),
-            disk_failed: None,
+            conf: ConfWrites::after(Ticket(saved.edition)),
             reported: None,
             routing: Arc::new(SlotMap::empty(saved.id)),
             role: None,
@@ -204,11 +198,6 @@ impl Node {
     /// The routing that was published last.
     pub fn routing(&self) -> &Arc<SlotMap> {
         &self.routing
-    }
-
-    /// The epoch of the last vote, which may not be durable yet.
-    pub fn last_vote_epoch(&self) -> u64 {
-        self.last_vote_epoch
     }
 
     /// The highest epoch that it saw.
@@ -256,7 +245,7 @@ impl Node {
             self.seal();
         }
         let wake_at = self.wake_at();
-        let questions = [self.leases.next_ask, self.awake.next_beat].into_iter();
+        let questions = [self.leases.next_ask, self.detector.next_beat].into_iter();
         self.due = questions.filter(|at| *at > self.now).fold(wake_at, Millis::min);
         self.out.wake_at = wake_at;
         std::mem::take(&mut self.out)
@@ -311,12 +300,18 @@ impl Node {
         self.suspect_the_silent();
         self.suspect_unresponsive();
         self.migrate_replica();
-        self.forgotten.retain(|_, until| *until > self.now);
-        if self.disk_failed.is_some_and(|since| self.now.since(since) >= 1000) {
-            self.disk_failed = Some(self.now);
-            self.save = true;
-            self.conf_text.invalidate();
-        }
+        self.forgotten.expire(self.now);
+        self.retry_persist();
+    }
+
+    /// True during every `n`th run of the periodic work.
+    pub(crate) fn is_nth_cron(&self, n: u64) -> bool {
+        self.cron_runs.is_multiple_of(n)
+    }
+
+    /// The time of the first event.
+    pub(crate) fn started(&self) -> Option<Millis> {
+        self.started
     }
 
     /// The work that depends only on the state, not on the event.

@@ -115,7 +115,7 @@ pub(crate) fn print(node: &Node) -> String {
             slot_tokens(&node.slots.of(*id)),
         );
     }
-    let voted = if node.config.is(Mutant::ForgetsItsVote) { 0 } else { node.last_vote_epoch };
+    let voted = if node.config.is(Mutant::ForgetsItsVote) { 0 } else { node.last_vote_epoch() };
     text += &format!("vars currentEpoch {} lastVoteEpoch {voted}", node.current_epoch);
     text += if node.leases.entering { " leaseEntry 1" } else { "" };
     if let Some(id) = node.leases.predecessor.filter(|_| node.leases.entering) {

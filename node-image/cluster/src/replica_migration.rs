@@ -42,7 +42,7 @@ impl Node {
 
     /// Follows an orphan when this replica is the one to go.
     pub(crate) fn migrate_replica(&mut self) {
-        if !self.cron_runs.is_multiple_of(CHECK_EVERY_RUNS) {
+        if !self.is_nth_cron(CHECK_EVERY_RUNS) {
             return;
         }
         let now = self.now;

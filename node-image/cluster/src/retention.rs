@@ -10,6 +10,10 @@ use holdfast_wire::slot::SlotSet;
 
 use crate::node::Node;
 
+/// Lost slots whose keys were not deleted.
+#[derive(Debug, Default)]
+pub(crate) struct Retained(SlotSet);
+
 impl Node {
     /// The slots whose keys this primary deletes now that `claimer` has won `lost`. Called after
     /// the slots are reassigned, and before their MIGRATING marks and transit records are cleared.
@@ -35,12 +39,12 @@ impl Node {
             || may_be_successor && own.is_empty() && *lost != copied.union(&marked);
         if is_replaced {
             // The keys retained earlier are as stale as the rest.
-            return std::mem::take(&mut self.retained).difference(&own).union(lost);
+            return std::mem::take(&mut self.retained.0).difference(&own).union(lost);
         }
         // A node that has just started or was cut off may have been replaced without knowing it.
         let current = if self.health.ok { lost } else { &marked };
         let retained = current.difference(&copied);
-        self.retained = self.retained.union(&retained);
+        self.retained.0 = self.retained.0.union(&retained);
         self.transit.misplaced = self.transit.misplaced.union(&retained);
         lost.difference(&retained)
     }

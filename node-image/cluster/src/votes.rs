@@ -7,8 +7,7 @@
 use holdfast_wire::bus::{Body, Header};
 use holdfast_wire::id::NodeId;
 
-use crate::election::LastVote;
-use crate::event::LinkId;
+use crate::event::{LinkId, Ticket};
 use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::peer::Kind;
@@ -18,13 +17,49 @@ use crate::ready::LogLevel;
 /// long, so that the winner's claim can arrive.
 pub(crate) const HOLD_OURS_MS: u64 = 500;
 
+/// The epoch in which this node last voted, and for whom.
+#[derive(Debug)]
+pub(crate) struct Ballot {
+    epoch: u64,
+    last: Option<LastVote>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LastVote {
+    epoch: u64,
+    candidate: NodeId,
+    ticket: Option<Ticket>,
+}
+
+impl Ballot {
+    /// The state of a node that votes only in later epochs than this.
+    pub(crate) fn after(epoch: u64) -> Self {
+        Self { epoch, last: None }
+    }
+
+    /// Uses up the vote of this epoch without giving it to another node.
+    pub(crate) fn spend(&mut self, epoch: u64) {
+        self.epoch = epoch;
+    }
+
+    /// A vote for this candidate is not repeated.
+    pub(crate) fn forget_candidate(&mut self, id: NodeId) {
+        self.last.take_if(|vote| vote.candidate == id);
+    }
+}
+
 impl Node {
+    /// The epoch of the last vote, which may not be durable yet.
+    pub fn last_vote_epoch(&self) -> u64 {
+        self.ballot.epoch
+    }
+
     pub(crate) fn vote_requested(&mut self, link: LinkId, header: &Header) {
         let candidate = header.sender;
         if !(self.config.arbiter || self.is_primary() && self.slots.has_slots(self.id)) {
             return;
         }
-        if let Some(vote) = self.last_vote
+        if let Some(vote) = self.ballot.last
             && (vote.epoch, vote.candidate) == (header.current_epoch, candidate)
         {
             self.send_vote(link, vote);
@@ -36,10 +71,10 @@ impl Node {
             self.report_newer_claims(link, header);
             return;
         }
-        self.last_vote_epoch = header.current_epoch;
+        self.ballot.epoch = header.current_epoch;
         let ticket = self.durably();
         let vote = LastVote { epoch: header.current_epoch, candidate, ticket };
-        self.last_vote = Some(vote);
+        self.ballot.last = Some(vote);
         let now = self.now;
         let primary = self.peers.get(&candidate).and_then(|peer| peer.primary);
         if let Some(peer) = primary.and_then(|id| self.peers.get_mut(&id)) {
@@ -56,12 +91,12 @@ impl Node {
     fn send_vote(&mut self, link: LinkId, vote: LastVote) {
         let mut packet = self.packet_of(Body::Vote);
         packet.header.current_epoch = vote.epoch;
-        let after = vote.ticket.filter(|ticket| *ticket > self.durable);
+        let after = vote.ticket.filter(|ticket| !self.conf.is_durable(*ticket));
         self.reply(link, vote.candidate, &packet, after);
     }
 
     fn reason_to_deny(&self, header: &Header) -> Option<String> {
-        if self.disk_failed.is_some() {
+        if self.conf.is_failing() {
             return Some("this node cannot save nodes.conf".to_owned());
         }
         if self.leases.entering {
@@ -77,8 +112,8 @@ impl Node {
                 header.current_epoch, self.current_epoch
             ));
         }
-        if self.last_vote_epoch >= header.current_epoch && !self.config.is(Mutant::VotesTwice) {
-            return Some(format!("already voted for epoch {}", self.last_vote_epoch));
+        if self.ballot.epoch >= header.current_epoch && !self.config.is(Mutant::VotesTwice) {
+            return Some(format!("already voted for epoch {}", self.ballot.epoch));
         }
         let Some(primary) = self.peers.get(&header.sender).and_then(|peer| peer.primary) else {
             return Some("it is not a replica".to_owned());

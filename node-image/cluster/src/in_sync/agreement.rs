@@ -290,7 +290,7 @@ impl Node {
         let spared = usize::from(self.config.is(Mutant::AgreesWithoutMajority));
         let is_unanimous = record.members.iter().all(|one| proposal.votes.contains(&one.node))
             && !self.config.is(Mutant::NeedsLostWitnesses);
-        self.durable >= proposal.saved_by.min(self.ticket)
+        self.conf.is_stored(proposal.saved_by)
             && (is_unanimous || witnesses + spared > record.witnesses.len() / 2)
     }
 
@@ -342,13 +342,14 @@ impl Node {
 
     fn send_register(&mut self, shard: ShardId, links: &[LinkId], is_reply: bool) {
         let agreement = &self.in_sync.agreement;
-        let is_due = !links.is_empty() && self.disk_failed.is_none();
+        let is_due = !links.is_empty() && !self.conf.is_failing();
         let Some(register) = agreement.register(shard).filter(|_| is_due).cloned() else { return };
         let resigns = shard == self.shard && self.resigns();
         let packet = Packet { sender: self.id, shard, is_reply, resigns, register };
         let frame: Arc<[u8]> = in_sync::encode_with_extent(&packet, self.log_extent(shard)).into();
         let waits = !(is_reply && self.config.is(Mutant::AcceptsBeforePersist));
-        let after = Some(agreement.saved_by).filter(|ticket| *ticket > self.durable && waits);
+        let after =
+            Some(agreement.saved_by).filter(|ticket| !self.conf.is_durable(*ticket) && waits);
         let sends = links.iter().map(|link| Send { link: *link, frame: Arc::clone(&frame), after });
         self.out.send.extend(sends);
     }
