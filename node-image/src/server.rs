@@ -134,9 +134,7 @@ impl EventLoop {
     /// the replies that it releases leave before more requests are read.
     fn work(&mut self, core: &mut Core, first: Option<ToCore>) {
         let mut watch = Stopwatch::start(core.latency.counts_turns);
-        core.now_ms = unix_ms() as i64;
-        core.shared.stats.core_tick_ms.set(core.now_ms);
-        core.turn_began_at = core.log.end();
+        core.begin_turn(unix_ms() as i64);
         let has_polled = first.is_none();
         self.read_mailbox(core, first);
         cluster::deliver_published(core);
@@ -159,12 +157,9 @@ impl EventLoop {
     }
 
     fn may_wait(&self, core: &Core, wait_ms: Option<u64>) -> Duration {
-        let busy = !core.to_read.is_empty()
+        let busy = core.has_queued_clients()
             || !self.reported.is_empty()
             || self.to_accept
-            || !core.to_resume.is_empty()
-            || !core.to_flush.is_empty()
-            || !core.to_close.is_empty()
             || persistence::wants_turn(core)
             || snapshot::wants_turn(core)
             || replication::wants_turn(core)
@@ -209,7 +204,7 @@ impl EventLoop {
         ready.extend(self.events.iter().map(Ready::of));
         ready.extend(self.reported.drain(..).filter_map(|one| one.take_event()));
         self.events.clear();
-        for id in std::mem::take(&mut core.to_read) {
+        for id in core.take_unread() {
             self.read_client(core, id, true);
         }
         if std::mem::take(&mut self.to_accept) {
@@ -245,23 +240,8 @@ impl EventLoop {
 
     /// Resumes clients whose wait has ended.
     fn resume_clients(core: &mut Core) {
-        Self::resume_paused(core);
-        for id in std::mem::take(&mut core.to_resume) {
+        for id in core.take_resumable() {
             socket::resume(core, id);
-        }
-    }
-
-    /// Retries clients that wait for the end of a pause or for a migrating key. Those that must
-    /// keep waiting are added to the list again.
-    fn resume_paused(core: &mut Core) {
-        if core.pauses.stops(core.now_ms).is_some() && !core.durability.is_failing() {
-            return;
-        }
-        for id in std::mem::take(&mut core.paused) {
-            if let Some(client) = core.clients.get_mut(id) {
-                client.paused = false;
-                core.to_resume.push(id);
-            }
         }
     }
 
@@ -295,7 +275,7 @@ impl EventLoop {
     }
 
     fn drop_closed(core: &mut Core) {
-        for id in std::mem::take(&mut core.to_close) {
+        for id in core.take_closed() {
             Self::drop_client(core, id);
         }
     }
@@ -310,7 +290,7 @@ impl EventLoop {
                 socket::flush(core, id);
             }
         }
-        for id in std::mem::take(&mut core.to_flush) {
+        for id in core.take_unflushed() {
             let waits = core.clients.get(id).is_some_and(|client| client.flush_queued);
             if waits && write_lease::lets_out(core, id) {
                 socket::flush(core, id);

@@ -362,7 +362,7 @@ fn flush_slot(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError
         ctx.reply.ok();
         return Ok(Outcome::Done);
     }
-    ctx.core.current_slot = Some(slot);
+    ctx.core.enter_slot(Some(slot));
     for key in ctx.core.store.keys_in_slot(slot, usize::MAX) {
         // An expired key is deleted or stays hidden by the usual expiry rules.
         if ctx.keys().remove(&key) {

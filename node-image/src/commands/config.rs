@@ -142,7 +142,7 @@ fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         }
         set.map_err(|why| failed(&name, &why))?;
         if config.differs(&ctx.core.config, directive.id)
-            && !ctx.core.clients.get(ctx.client).is_some_and(|client| client.is_peer)
+            && !ctx.core.clients.get(ctx.client).is_some_and(clients::Client::is_peer)
             && let Some(why) = overrides::refusal(ctx.core, directive, &config.shown(directive))
         {
             return Err(failed(&name, &why));
@@ -184,7 +184,7 @@ pub(super) fn is_loopback(client: &clients::Client) -> bool {
     if client.is_local() {
         return true;
     }
-    let address = client.hop.map(|hop| hop.source).or_else(|| client.address.parse().ok());
+    let address = client.source_address();
     address.is_some_and(|address| address.ip().is_loopback())
 }
 

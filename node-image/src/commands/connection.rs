@@ -8,7 +8,7 @@ use super::parse::integer_32;
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::REDIS_VERSION;
 use crate::engine::acl::{self, mounted};
-use crate::engine::clients::{ClientKind, ReplyMode, peers, watch};
+use crate::engine::clients::{ClientKind, peers, watch};
 use crate::engine::core::Core;
 
 const COMMON: Flags = Flags::LOADING.and(Flags::STALE).and(Flags::FAST);
@@ -155,9 +155,7 @@ fn authenticate(ctx: &mut Ctx<'_>, user: &[u8], password: &[u8]) -> Result<(), C
         return Err(WRONG_PASSWORD);
     };
     if let Some(client) = ctx.core.clients.get_mut(id) {
-        client.user = user;
-        client.authenticated = true;
-        (client.is_peer, client.is_surplus) = (is_peer, false);
+        client.log_in(user, is_peer);
     }
     Ok(())
 }
@@ -322,18 +320,7 @@ fn reset(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     if client.kind != ClientKind::Normal {
         return Err(CommandError::new("ERR can only reset normal client connections"));
     }
-    client.protocol = Protocol::Resp2;
-    client.db = 0;
-    client.name.clear();
-    client.asking = false;
-    client.debugs = false;
-    client.readonly = false;
-    client.redirects = false;
-    client.no_evict = false;
-    client.is_peer = false;
-    client.no_touch = false;
-    client.skips_commit = false;
-    client.reply_mode = ReplyMode::On;
+    client.reset_settings();
     client.user = user;
     client.authenticated = open;
     client.stranger_since_ms = ctx.now_ms;

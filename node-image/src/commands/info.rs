@@ -150,7 +150,7 @@ fn clients(core: &mut Core, out: &mut String) {
         core.clients.len().saturating_sub(core.replication.feed.len()),
         core.shared.bus.links(),
         core.config.int(Name::Maxclients),
-        dispatch::count_waiting(core) + core.paused.len() + core.shutdown.asked(),
+        dispatch::count_waiting(core) + core.count_paused() + core.shutdown.asked(),
         core.tracking.client_count(),
         core.blocked.deadlines(),
         core.standalone.relayed(),

@@ -144,7 +144,7 @@ fn run_queued(ctx: &mut Ctx<'_>, command: &'static Command, args: &[&[u8]]) {
         // Otherwise a FLUSHALL would be forwarded to the target of that slot's migration.
         let keys = keys::positions(command, args).unwrap_or_default();
         let first = keys.first().and_then(|first| args.get(*first));
-        ctx.core.current_slot = first.map(|key| key_slot(key));
+        ctx.core.enter_slot(first.map(|key| key_slot(key)));
     }
     // Permissions may have been revoked since the command was queued.
     if let Err(denied) = acl::check(ctx.core, id, command, args, "multi") {

@@ -138,7 +138,7 @@ pub struct Client {
     /// It connected to `read-port` or `tls-read-port`.
     pub(crate) is_reader: bool,
     /// A replica relays it.
-    pub(crate) hop: Option<Hop>,
+    pub(super) hop: Option<Hop>,
     /// CLIENT SETNAME.
     pub name: Vec<u8>,
     /// CLIENT SETINFO LIB-NAME.
@@ -206,15 +206,15 @@ pub struct Client {
     /// It sends keys of a migration, so `maxmemory-clients` does not limit its input.
     pub is_migration: bool,
     /// It has authenticated with the peer password: another node, or the backup agent.
-    pub(crate) is_peer: bool,
+    pub(super) is_peer: bool,
     /// It reads snapshots or the replication stream for backups.
-    pub(crate) is_observer: bool,
+    pub(super) is_observer: bool,
     /// It exceeds `maxclients`, and may only authenticate as a peer.
-    pub(crate) is_surplus: bool,
+    pub(super) is_surplus: bool,
     /// CLIENT NO-TOUCH.
     pub no_touch: bool,
     /// CLIENT DURABILITY OFF.
-    pub(crate) skips_commit: bool,
+    pub(super) skips_commit: bool,
     /// Unix time of the connection.
     pub created_ms: i64,
     /// Unix time of the last request.
@@ -319,6 +319,27 @@ impl Client {
             claims: 0,
             soft_limit_since_ms: None,
         }
+    }
+
+    /// Undoes what the client has set for its connection, as RESET does.
+    pub(crate) fn reset_settings(&mut self) {
+        self.protocol = Protocol::Resp2;
+        self.db = 0;
+        self.name.clear();
+        self.asking = false;
+        self.debugs = false;
+        self.readonly = false;
+        self.redirects = false;
+        self.no_evict = false;
+        self.is_peer = false;
+        self.no_touch = false;
+        self.skips_commit = false;
+        self.reply_mode = ReplyMode::On;
+    }
+
+    /// The other end of its TCP connection, which is a replica if that relays it.
+    pub(crate) fn source_address(&self) -> Option<std::net::SocketAddr> {
+        self.hop.map(|hop| hop.source).or_else(|| self.address.parse().ok())
     }
 
     /// True if the client connected through the Unix socket.

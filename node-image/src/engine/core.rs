@@ -15,6 +15,7 @@
 
 mod answers;
 mod replay;
+mod turn;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -152,22 +153,22 @@ pub struct Core {
     pub rewrites_whole_config: bool,
     /// Answers other clients while this one's script runs too long. The event loop sets it.
     pub(crate) serve_while_busy: fn(&mut Core, ClientId),
-    pub(crate) current_slot: Option<Slot>,
+    pub(super) current_slot: Option<Slot>,
     pub(super) effects_unread: bool,
     pub(super) read_ahead: request::Ahead,
-    pub(crate) executing: Option<ClientId>,
-    pub(crate) pushed_to_executing: Vec<u8>,
-    pub(crate) to_flush: Vec<ClientId>,
+    pub(super) executing: Option<ClientId>,
+    pub(super) pushed_to_executing: Vec<u8>,
+    pub(super) to_flush: Vec<ClientId>,
     /// The state of the write lease, including withheld replies (owner: write_lease).
     pub(super) lease: write_lease::LeaseState,
     pub(crate) durability: Durability,
     /// End of the effect log when this turn began.
-    pub(crate) turn_began_at: u64,
-    pub(crate) to_close: Vec<ClientId>,
-    pub(crate) to_resume: Vec<ClientId>,
+    pub(super) turn_began_at: u64,
+    pub(super) to_close: Vec<ClientId>,
+    pub(super) to_resume: Vec<ClientId>,
     /// Clients whose sockets may hold more input than one turn reads.
-    pub(crate) to_read: BTreeSet<ClientId>,
-    pub(crate) paused: Vec<ClientId>,
+    to_read: BTreeSet<ClientId>,
+    pub(super) paused: Vec<ClientId>,
     /// The pseudo-client that runs the primary's stream; see [`ClientKind::Primary`].
     pub primary_client: ClientId,
     /// The pseudo-client that runs the commands of the file being loaded.

@@ -247,7 +247,9 @@ fn welcome(core: &mut Core, socket: Socket, from: &From, local: String) {
         client.is_reader = matches!(from, From::Network { is_reader: true, .. });
         client.user = std::sync::Arc::clone(core.acl.default_user());
         client.authenticated = open;
-        client.is_surplus = is_surplus;
+        if is_surplus {
+            client.admit_as_surplus();
+        }
     }
     if let From::Network { address, is_reader: false, .. } = from {
         relayed::on_accepted(core, id, *address);

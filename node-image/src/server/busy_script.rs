@@ -10,8 +10,6 @@
 //! logged ahead of the script's effects. Replicas, files and the mailbox wait for the end of the
 //! turn. So do replies to earlier writes of this turn, because no replica has them yet.
 
-use std::mem::take;
-
 use holdfast_store::ExpiryRule;
 
 use super::{accept, socket};
@@ -20,21 +18,31 @@ use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::dispatch::write_lease;
 use crate::engine::persistence::held_output;
-use crate::engine::replication::feed;
 
 /// Bytes that one read asks for.
 const READ_BYTES: usize = 16 * 1024;
 
 /// Serves the other clients once. `running` is the client whose script is running.
 pub(crate) fn serve_others(core: &mut Core, running: ClientId) {
-    let (unit, slot) = (take(&mut core.unit), core.current_slot.take());
-    let (executing, pushed) = (core.executing.take(), take(&mut core.pushed_to_executing));
-    let now_ms = core.now_ms;
-    core.now_ms = clock::unix_ms() as i64;
-    let rule = core.store.expiry_rule();
-    core.store.set_expiry_rule(ExpiryRule::Hide);
-    let early = take(&mut core.to_flush);
-    held_output::set_busy(core, true);
+    core.beside_command(|core| {
+        core.now_ms = clock::unix_ms() as i64;
+        let rule = core.store.expiry_rule();
+        core.store.set_expiry_rule(ExpiryRule::Hide);
+        let answered = core.take_answered(|core| {
+            held_output::set_busy(core, true);
+            read_others(core, running);
+        });
+        for id in answered {
+            if write_lease::lets_out(core, id) {
+                socket::flush(core, id);
+            }
+        }
+        held_output::set_busy(core, false);
+        core.store.set_expiry_rule(rule);
+    });
+}
+
+fn read_others(core: &mut Core, running: ClientId) {
     accept::accept_some(core);
     let mut scratch = vec![0; READ_BYTES];
     let ids: Vec<ClientId> = core
@@ -47,28 +55,6 @@ pub(crate) fn serve_others(core: &mut Core, running: ClientId) {
     for id in ids {
         socket::read_beside_script(core, id, &mut scratch);
     }
-    // Disconnected replicas must not keep counting until the script ends.
-    for id in core.to_close.clone() {
-        feed::on_client_closed(core, id);
-    }
-    let mut answered = take(&mut core.to_flush);
-    if write_lease::is_writing_turn(core) {
-        core.to_flush = early;
-    } else {
-        answered.extend(early);
-    }
-    for id in answered {
-        if write_lease::lets_out(core, id) {
-            socket::flush(core, id);
-        }
-    }
-    held_output::set_busy(core, false);
-    core.store.set_expiry_rule(rule);
-    core.now_ms = now_ms;
-    core.unit = unit;
-    core.current_slot = slot;
-    core.executing = executing;
-    core.pushed_to_executing = pushed;
 }
 
 #[cfg(test)]
@@ -84,13 +70,14 @@ mod tests {
         let mut core = core();
         let (running, _first) = connect(&mut core);
         let (writer, _second) = connect(&mut core);
-        core.turn_began_at = core.log.end();
+        core.begin_turn(core.now_ms);
         core.log.append_raw(EntryKind::Effect, 0, None, b"*1\r\n$8\r\nFLUSHALL\r\n");
         core.push(writer, b"+OK\r\n");
         for _ in 0..2 {
             serve_others(&mut core, running);
             assert_eq!(core.clients.get(writer).unwrap().output.len(), 5);
-            assert_eq!(core.to_flush, [writer]);
+            assert!(core.has_queued_clients());
         }
+        assert_eq!(core.take_unflushed(), [writer]);
     }
 }

@@ -108,7 +108,7 @@ fn cut_silent_clients(core: &mut Core) {
     let silent = |c: &clients::Client| {
         let normal = c.kind == clients::ClientKind::Normal;
         let idle = timeout_ms > 0
-            && !c.is_peer
+            && !c.is_peer()
             && !c.is_waiting()
             && !core.monitors.contains(&c.id)
             && c.subscriptions.is_empty()

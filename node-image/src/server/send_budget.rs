@@ -16,7 +16,7 @@ const FASTER_TIMES: usize = 4;
 pub(super) fn of(core: &Core, id: ClientId) -> Option<usize> {
     let is_behind = core.clients.get(id)?.kind == ClientKind::Replica
         && core.replication.feed.online().all(|replica| replica.client != id);
-    let written = || core.log.end().saturating_sub(core.turn_began_at) as usize;
+    let written = || core.turn_bytes() as usize;
     is_behind.then(|| written().saturating_mul(FASTER_TIMES).saturating_add(LEAST_BYTES))
 }
 

@@ -117,13 +117,9 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
         Some(left) => client.output.write_to(&mut BudgetedWriter { socket, left }, released),
         None => client.output.write_to(socket, released),
     });
+    let is_budget_spent = written.as_ref().is_ok_and(|written| budget == Some(*written));
     match written {
         Ok(written) => {
-            if budget == Some(written) {
-                // The socket still has room, so no writable event will come.
-                client.flush_queued = true;
-                core.to_flush.push(id);
-            }
             if !keeps_buffers {
                 client.output.give_back();
             }
@@ -147,6 +143,10 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
         core.close(id);
         return;
     }
+    if is_budget_spent {
+        // The socket still has room, so no writable event will come.
+        core.want_flush(id);
+    }
     held_output::on_flushed(core, id);
     check_output_size(core, id);
     dispatch::let_go_on(core, id);
@@ -168,7 +168,7 @@ pub(super) fn resume(core: &mut Core, id: ClientId) {
         && let Some(client) = core.clients.get_mut(id)
         && std::mem::take(&mut client.left_unread)
     {
-        core.to_read.insert(id);
+        core.want_read(id);
     }
     check_input_size(core, id);
     core.count_client(id);
@@ -205,8 +205,8 @@ fn take_what_came(
     // Read one extra byte to detect that the limit is exceeded.
     let drained = read_all(client, scratch, ends, bytes_max.saturating_add(1));
     let (read, secured) = (client.read_bytes - before, client.is_secured());
-    if let Some(hop) = client.hop.filter(|_| read > 0) {
-        relayed::on_input(core, hop);
+    if read > 0 && client.is_relayed() {
+        relayed::on_input(core, id);
     }
     core.shared.stats.net_input_bytes.add(read);
     core.shared.stats.reads.add(1);
@@ -230,12 +230,12 @@ fn run_what_came(core: &mut Core, id: ClientId, read: u64, drained: &Drained) {
         Drained::Yes | Drained::Ended => {}
         // A TLS session may hold the rest, and no event would report it.
         Drained::No => {
-            core.to_read.insert(id);
+            core.want_read(id);
         }
         Drained::Full => {
             let Some(client) = core.clients.get(id) else { return };
             if waiting_bytes(client) <= input_bytes_max(core, client) {
-                core.to_read.insert(id);
+                core.want_read(id);
             } else if let Some(client) = core.clients.get_mut(id) {
                 // Reading is pointless until the client continues. See `resume`.
                 client.left_unread = true;
@@ -337,10 +337,9 @@ mod tests {
         let mut scratch = [0; 8];
         other.write_all(&[b'\n'; 8 * READS_MAX + 8]).unwrap();
         read_beside_script(&mut core, id, &mut scratch);
-        assert!(core.to_read.contains(&id));
-        core.to_read.clear();
+        assert!(core.take_unread().contains(&id));
         read_beside_script(&mut core, id, &mut scratch);
-        assert!(core.to_read.is_empty());
+        assert!(core.take_unread().is_empty());
     }
 
     #[test]
@@ -351,9 +350,9 @@ mod tests {
         read_beside_script(&mut core, id, &mut vec![0; 64 * 1024]);
         for _ in 0..2 {
             assert!(defers_read(&mut core, id));
-            assert_eq!(std::mem::take(&mut core.to_resume), [id]);
+            assert_eq!(core.take_resumable(), [id]);
             resume(&mut core, id);
-            assert!(std::mem::take(&mut core.to_read).contains(&id));
+            assert!(core.take_unread().contains(&id));
         }
         assert!(!defers_read(&mut core, id));
         assert_eq!(core.clients.get(id).unwrap().output.len(), 2500 * b"+PONG\r\n".len());
@@ -405,11 +404,11 @@ mod tests {
         core.pauses.pause(PauseMode::All, NOW_MS + 1, NOW_MS);
         let mut scratch = vec![0; 64 * 1024];
         read_beside_script(&mut core, id, &mut scratch);
-        assert!(core.to_read.is_empty(), "there is no room for it");
+        assert!(core.take_unread().is_empty(), "there is no room for it");
         core.now_ms += 1;
         core.clients.get_mut(id).unwrap().paused = false;
         resume(&mut core, id);
-        assert_eq!(std::mem::take(&mut core.to_read).into_iter().collect::<Vec<_>>(), [id]);
+        assert_eq!(core.take_unread().into_iter().collect::<Vec<_>>(), [id]);
         read_beside_script(&mut core, id, &mut scratch);
         assert!(core.clients.get(id).unwrap().output.len() > long.len());
     }
@@ -440,14 +439,14 @@ mod tests {
         let mut core = core();
         let (id, _other) = connect(&mut core);
         core.log.hold_replies(true);
-        core.turn_began_at = core.log.end();
+        core.begin_turn(core.now_ms);
         core.log.append_raw(EntryKind::Effect, 0, None, b"*1\r\n$8\r\nFLUSHALL\r\n");
         core.push(id, b"+OK\r\n");
         held_output::end_turn(&mut core);
         flush(&mut core, id);
         assert_eq!(core.clients.get(id).unwrap().output.len(), 5, "the disk has not answered");
 
-        core.turn_began_at = core.log.end();
+        core.begin_turn(core.now_ms);
         core.release_replies(core.log.end());
         core.shared.leave.show(Lease::Until(Millis(1)), Millis(0));
         assert!(!write_lease::lets_out(&mut core, id));

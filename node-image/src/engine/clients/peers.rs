@@ -4,7 +4,9 @@
 //! is not known yet when `maxclients` applies. So a few surplus connections are accepted, and each
 //! is rejected with its first request unless that makes it a peer.
 
-use super::{Client, ClientId, ClientKind};
+use std::sync::Arc;
+
+use super::{Client, ClientId, ClientKind, User};
 use crate::config::Name;
 use crate::engine::core::Core;
 use crate::messages::reply::CommandError;
@@ -17,6 +19,22 @@ const SURPLUS_MS_MAX: i64 = 1000;
 const TOO_MANY: &str = "ERR max number of clients reached";
 
 impl Client {
+    /// Marks a connection that was accepted beyond `maxclients`.
+    pub(crate) fn admit_as_surplus(&mut self) {
+        self.is_surplus = true;
+    }
+
+    /// Records a successful login, which ends the limits of a surplus connection.
+    pub(crate) fn log_in(&mut self, user: Arc<User>, is_peer: bool) {
+        (self.user, self.authenticated) = (user, true);
+        (self.is_peer, self.is_surplus) = (is_peer, false);
+    }
+
+    /// Whether it has authenticated with the peer password.
+    pub(crate) fn is_peer(&self) -> bool {
+        self.is_peer
+    }
+
     /// True if no limit for clients applies. A replica keeps the output limit of its class.
     pub(crate) fn is_unlimited(&self) -> bool {
         self.is_peer && (self.kind == ClientKind::Normal || self.is_observer)

@@ -50,6 +50,13 @@ fn parse(pair: &str) -> Option<(SocketAddr, SocketAddr)> {
     Some((canonical(source.parse().ok()?), client.parse().ok()?))
 }
 
+impl Client {
+    /// Whether a replica relays it.
+    pub(crate) fn is_relayed(&self) -> bool {
+        self.hop.is_some()
+    }
+}
+
 /// False if there is no connection from that source.
 fn identify(core: &mut Core, hop: Hop, address: SocketAddr) -> bool {
     let id = core.standalone.relayed.by_source.get(&hop.source);
@@ -94,7 +101,8 @@ pub(crate) fn on_report(core: &mut Core, link: ClientId, report: &[u8]) -> bool 
 }
 
 /// A request shows that the relay works, even while the replica's command thread is busy.
-pub(crate) fn on_input(core: &mut Core, hop: Hop) {
+pub(crate) fn on_input(core: &mut Core, id: ClientId) {
+    let Some(hop) = core.clients.get(id).and_then(|client| client.hop) else { return };
     if let Some((_, heard_ms)) = core.standalone.relayed.relays.get_mut(&hop.generation) {
         *heard_ms = core.shared.clock.now_ms();
     }
