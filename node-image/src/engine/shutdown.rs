@@ -446,6 +446,9 @@ fn stop_disk(core: &mut Core) {
 fn await_observers(core: &mut Core, exit_code: u8) {
     let until_ms = core.now_ms + if core.shutdown.how.now { 0 } else { observers::WAIT_MS };
     core.shutdown.phase = Phase::AwaitingObservers { until_ms, exit_code };
+    if core.now_ms < until_ms && observers::lack_the_end(core) {
+        tracing::info!("Waiting for the backup agent to read the end of the replication stream.");
+    }
     end(core, until_ms, exit_code);
 }
 

@@ -1,6 +1,5 @@
 //! However a shard shuts down, the backup agent can read every acknowledged write and a final mark.
 
-use std::thread::sleep;
 use std::time::Duration;
 
 use holdfast_testkit::{eventually, text};
@@ -73,6 +72,11 @@ fn shard(replicas: usize, extra: &[&str]) -> Cluster {
     Cluster::create(1, replicas, &[&MARKS[..], &["--repl-backlog-size", "32mb"], extra].concat())
 }
 
+/// Waits until only the observers keep a node from exiting.
+fn until_it_waits(node: &Server) {
+    eventually("it waits for the agent", || node.log().contains("Waiting for the backup agent"));
+}
+
 fn has_warned(node: &Server) -> bool {
     node.log().contains("has not acknowledged")
 }
@@ -88,10 +92,10 @@ fn a_primary_ends_its_stream_with_a_final_mark_and_waits_for_a_slow_observer() {
         let (mut observer, mut late) = (Observer::of(node), node.open());
         write_much(node);
         node.signal("TERM");
-        sleep(Duration::from_millis(300));
+        until_it_waits(node);
         assert!(observer.read_to("last") && observer.read_to("final"), "{extra:?}");
         late.send(&["SET", "late", "1"]).unwrap();
-        sleep(Duration::from_millis(100));
+        eventually("the write waits", || node.ask("INFO clients").contains("blocked_clients:1"));
         assert!(node.is_running(), "it waits for the acknowledgement");
         observer.acknowledge();
         assert_eq!(node.exit_code(), Some(0));
@@ -154,7 +158,7 @@ fn after_a_switchover_both_streams_can_be_read_although_both_nodes_terminate() {
     old.signal("TERM");
     eventually("the replica is promoted", || new.ask("SET promoted 1") == "OK");
     new.signal("TERM");
-    sleep(Duration::from_millis(200));
+    until_it_waits(new);
     // The agent finds the new primary only now.
     let position: Position = serde_json::from_str(&new.ask("HOLDFAST POSITION")).unwrap();
     let fork = position.fork.unwrap().1;

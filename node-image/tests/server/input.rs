@@ -2,7 +2,7 @@
 
 use std::io::Write;
 use std::net::{Shutdown, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use holdfast_wire::resp::request::encode;
 use holdfast_wire::resp::value::Value;
@@ -158,9 +158,13 @@ fn who_reads_late_gets_every_reply_and_costs_no_processor_meanwhile() {
         all.lines().any(waits)
     });
     let used = |client: &mut Client| info(client, "used_cpu_user").parse::<f64>().unwrap();
-    let before = used(&mut other);
+    let turns = |client: &mut Client| info(client, "eventloop_cycles").parse::<u128>().unwrap();
+    let (began, before, turns_before) = (Instant::now(), used(&mut other), turns(&mut other));
     std::thread::sleep(Duration::from_millis(500));
     assert!(used(&mut other) - before < 0.25, "it spins");
+    // A loop that spins on a busy machine gets little CPU time, but still makes many turns.
+    let turned = turns(&mut other) - turns_before;
+    assert!((1..began.elapsed().as_millis() / 5).contains(&turned), "{turned} turns");
     for _ in 0..40 {
         assert_eq!(text(&late.receive()).len(), 1_000_000);
     }
