@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -29,6 +30,8 @@ type Nodes = Arc<Mutex<Vec<(usize, NodeState)>>>;
 pub(crate) struct StandIns {
     pub(crate) api: Api,
     pub(crate) client: kube::Client,
+    /// How often each node was asked for its state. A reconcile asks once.
+    pub(crate) observations: Vec<Arc<AtomicUsize>>,
     clusters: BTreeMap<String, Nodes>,
     last_ip: u32,
 }
@@ -47,7 +50,8 @@ impl StandIns {
             http::Server { api: api.clone(), token: credentials.token, logs: "".into() };
         tokio::spawn(http::serve(listener, credentials.tls, Arc::new(client_listener)));
         let last_ip = Ipv4Addr::new(127, 255, 0, 0).to_bits();
-        Self { api, client: config.try_into().unwrap(), clusters: BTreeMap::new(), last_ip }
+        let client = config.try_into().unwrap();
+        Self { api, client, observations: Vec::new(), clusters: BTreeMap::new(), last_ip }
     }
 
     /// Creates and starts the pods of all StatefulSets, once at least `sets` of those exist.
@@ -102,9 +106,11 @@ impl StandIns {
         nodes.lock().unwrap().push((own, node));
         listener.set_nonblocking(true).unwrap();
         let listener = TcpListener::from_std(listener).unwrap();
+        let asked = Arc::default();
+        self.observations.push(Arc::clone(&asked));
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                tokio::spawn(converse(socket, Arc::clone(&nodes), own));
+                tokio::spawn(converse(socket, Arc::clone(&nodes), own, Arc::clone(&asked)));
             }
         });
         let status = Patch::Merge(json!({"status": {
@@ -117,7 +123,12 @@ impl StandIns {
     }
 }
 
-async fn converse(mut socket: TcpStream, nodes: Nodes, own: usize) -> Option<()> {
+async fn converse(
+    mut socket: TcpStream,
+    nodes: Nodes,
+    own: usize,
+    asked: Arc<AtomicUsize>,
+) -> Option<()> {
     socket.set_nodelay(true).ok()?;
     let (from, mut to) = socket.split();
     let mut lines = BufReader::new(from).lines();
@@ -128,6 +139,7 @@ async fn converse(mut socket: TcpStream, nodes: Nodes, own: usize) -> Option<()>
             request.push(lines.next_line().await.ok()??);
         }
         let args: Vec<&str> = request.iter().skip(1).step_by(2).map(String::as_str).collect();
+        asked.fetch_add(usize::from(args == ["HOLDFAST", "STATE"]), Relaxed);
         let reply = obey(&mut nodes.lock().unwrap(), own, &args);
         to.write_all(reply.as_bytes()).await.ok()?;
     }

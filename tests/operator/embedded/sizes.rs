@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 use tokio::time::sleep;
 
 use crate::fake_nodes::StandIns;
+use crate::kept_volumes::until;
 use crate::operator::{Operator, shipped};
 use crate::{is_all_asked_for, set_spec, until_ready};
 
@@ -22,7 +23,13 @@ async fn clusters_at_rest_cost_no_write_few_requests_and_little_memory() {
     let took = until_ready(&api, || world.start_pods(3 * count)).await;
     relay.reads.store(0, Relaxed);
     relay.writes.store(0, Relaxed);
+    world.observations.iter().for_each(|asked| asked.store(0, Relaxed));
+    let began = Instant::now();
     sleep(Duration::from_secs(rest_s)).await;
+    // The second observation shows that the reconcile of the first has ended.
+    let is_reconciled = || world.observations.iter().all(|asked| asked.load(Relaxed) >= 2);
+    until("a whole reconcile of each cluster", is_reconciled).await;
+    let rest_s = began.elapsed().as_secs();
     let rate = relay.reads.load(Relaxed) as f64 / rest_s as f64 / count as f64;
     let writes = relay.writes.load(Relaxed);
     let [resident, own] = ["VmRSS", "RssAnon"].map(|name| operator.memory_mib(name));
