@@ -296,9 +296,12 @@ fn request_failover(
         (None, _) => plan.wait(
             WaitingFor::ProofOfDeath,
             about,
-            "the primary does not respond, there is no majority for an election, and it is not \
-             confirmed dead; check its pod and its Kubernetes node"
-                .to_owned(),
+            format!(
+                "the primary does not respond, there is no majority for an election, and it is \
+                 not confirmed dead; check its pod and its Kubernetes node. Once it is certainly \
+                 stopped, run CLUSTER FAILOVER TAKEOVER on {}",
+                replica.pod.name
+            ),
         ),
     }
     false
@@ -309,7 +312,7 @@ fn request_failover(
 fn without_copy(context: &Context<'_>, down: &FailedPrimary<'_, '_>, about: &str, plan: &mut Plan) {
     let topology = &context.topology;
     let proof = down.liveness.proof.clone().or_else(|| match down.how {
-        FailureKind::Silent(heard) => lost_with_its_pod(context, heard),
+        FailureKind::Silent(heard) => replaced(heard, topology, context.observed),
         _ => None,
     });
     let Some(proof) = proof else {
@@ -401,16 +404,7 @@ fn copy_may_come_back(
     })
 }
 
-/// For a cluster without volumes, the proof that the pod is gone and its data with it.
-fn lost_with_its_pod(context: &Context<'_>, heard: &ReportedNode) -> Option<Proof> {
-    if context.cluster.storage.is_some() {
-        None
-    } else {
-        replaced(heard, &context.topology, context.observed)
-    }
-}
-
 fn is_proven_gone(context: &Context<'_>, heard: &ReportedNode) -> bool {
     liveness_of(heard, &context.topology, context.observed).proof.is_some()
-        || lost_with_its_pod(context, heard).is_some()
+        || replaced(heard, &context.topology, context.observed).is_some()
 }

@@ -202,8 +202,8 @@ fn runs_again(
         || replicas.any(|replica| replica.state.link_up && replica.for_ms < silent_ms)
 }
 
-/// Proof that another node has long been running under this node's pod name. It applies where the
-/// data went with the pod or to that node, so only its last clients matter. While a member is
+/// Proof that another node has long been running under this node's pod name. The data then went
+/// with the pod or its claim, or to that node, so only its last clients matter. While a member is
 /// still connected to it, the wait covers the longest time that a process can outlive its pod.
 pub(super) fn replaced(
     heard: &ReportedNode,
