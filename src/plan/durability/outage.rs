@@ -36,7 +36,8 @@ pub(crate) struct Outage<'t, 'a> {
     missing: Vec<String>,
     /// The pod of an in-sync copy that responds, but cannot write to its disk.
     faulty: Option<&'t str>,
-    /// A node that has data but has lost nodes.conf, and so cannot be the candidate.
+    /// A node that has data but has lost nodes.conf, and so cannot be the candidate. `None` while
+    /// an in-sync copy may exist, which the advice to keep this node's data would destroy.
     orphan: Option<&'t Member<'a>>,
 }
 
@@ -78,13 +79,15 @@ impl Outage<'_, '_> {
 }
 
 /// Whether only a member of the in-sync set may become this shard's primary. While `Sync` is in
-/// force there is a set, even if the remaining copies do not know it.
+/// force there is a set, even if the remaining copies do not know it. While it is being switched,
+/// a copy with the mode on assumes that it has missed the first set, and refuses a failover.
 pub(in crate::plan) fn is_guarded(cluster: &ValidatedCluster, members: &[&Member<'_>]) -> bool {
     let has_copy = |one: &&Member<'_>| {
         !one.state.has_orphaned_data() && (one.state.keys > 0 || one.state.has_copy == Some(true))
     };
+    let is_in_force = cluster.durability.reported.mode == DurabilityMode::Sync;
     newest_set(members).is_some()
-        || cluster.durability.reported.mode == DurabilityMode::Sync && members.iter().any(has_copy)
+        || members.iter().any(|one| has_copy(one) && (is_in_force || one.is_sync()))
 }
 
 pub(crate) fn outages<'t, 'a>(
@@ -161,13 +164,17 @@ fn outage<'t, 'a>(
     let last_seen: Vec<_> = silent().map(|node| (&node.boot_id, node.offset)).collect();
     let state = (set.version, candidate.map(|one| &one.state.boot_id), last_seen);
     let missing: Vec<_> = missing.map(|ordinal| pod_name(&cluster.name, shard, ordinal)).collect();
+    let is_replaced = |(_, ordinal)| members.iter().any(|one| one.pod.ordinal == ordinal);
+    let has_no_member = members.iter().all(|one| !one.is_in(&set))
+        && silent().all(|node| node.position.is_some_and(is_replaced));
+    let orphans = members.iter().copied().filter(|one| one.state.has_orphaned_data());
     Some(Outage {
         shard,
         lacks_voters: in_sync > 0 && (may_regain_voters || !missing.is_empty()),
         may_regain_voters,
         candidate,
         faulty: faulty.map(|one| one.pod.name.as_str()),
-        orphan: members.iter().copied().find(|one| one.state.has_orphaned_data()),
+        orphan: orphans.max_by_key(|one| one.state.offset).filter(|_| has_no_member),
         fingerprint: format!("{shard}-{:016x}", fnv64(format!("{state:?}").as_bytes())),
         missing,
     })

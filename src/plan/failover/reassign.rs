@@ -28,10 +28,11 @@ pub(super) fn reassign_empty(
     let mut followers = topology.replicas_of(down.id).peekable();
     if followers.peek().is_some() {
         match followers.find(|member| member.is_ready()) {
-            // While `Sync` is being switched on, a replica already refuses a takeover.
-            Some(successor)
-                if successor.is_sync() && context.cluster.durability.reported.since.is_empty() =>
-            {
+            Some(_) if !context.cluster.durability.reported.since.is_empty() => {
+                plan.end_guarantee();
+            }
+            // With the mode on, a replica refuses a takeover even if it knows no in-sync set.
+            Some(successor) if successor.is_sync() => {
                 plan.steps.push(Step::AcceptLoss { on: successor.address() });
             }
             Some(successor) => plan.steps.push(takeover(successor)),

@@ -5,7 +5,7 @@ use holdfast::facts::NodeView;
 use holdfast::plan::{FailoverMode, Plan, Step, plan};
 use holdfast::report::{Outcome, report};
 use holdfast::resources::Kind;
-use holdfast_wire::slot::SLOTS;
+use holdfast_wire::slot::{SLOTS, SlotSet};
 use serde_json::{Value, json};
 
 use crate::model::World;
@@ -309,6 +309,98 @@ fn without_any_copy_the_data_loss_policy_applies() {
     world.spec["dataLossPolicy"] = json!("ReassignEmpty");
     run(&mut world, 40);
     assert!(world.agent.status.phase == "Ready" && since(&world) > began);
+}
+
+const ORPHAN_ADVICE: &str = "delete the claims and the pods of the shard's other nodes";
+
+#[test]
+fn the_last_copy_is_kept_by_following_the_advice_although_it_has_lost_nodes_conf() {
+    let mut world = created(sync(3, 1));
+    let [_, replica] = roles(&mut world);
+    let primary = stop_last_copy(&mut world);
+    world.pods.get_mut(primary).unwrap().broken = false;
+    world.lose_identity(primary);
+    run(&mut world, 60);
+    let advice = say(&plan_of(&mut world));
+    assert!(advice.contains(ORPHAN_ADVICE), "{advice}");
+    world.delete_claim(replica);
+    recover(&mut world);
+    assert_eq!(world.slots_with_their_key().len(), SLOTS);
+}
+
+#[test]
+fn no_advice_deletes_the_volume_of_an_in_sync_copy_that_may_return() {
+    let mut world = created(sync(3, 2));
+    assert_eq!(roles(&mut world)[0], "cache-0-0");
+    for pod in ["cache-0-1", "cache-0-2"] {
+        world.kill(pod, true);
+    }
+    world.tick();
+    world.kill("cache-0-0", true);
+    for pod in ["cache-0-1", "cache-0-2"] {
+        world.pods.get_mut(pod).unwrap().broken = false;
+    }
+    // Now one replica is outdated, and the other has no identity.
+    world.lose_identity("cache-0-2");
+    run(&mut world, 60);
+    let advice = say(&plan_of(&mut world));
+    assert!(advice.contains("accept-data-loss") && !advice.contains(ORPHAN_ADVICE), "{advice}");
+}
+
+/// Does what the status asks for until the cluster is Ready. Returns whether it asked.
+fn recover(world: &mut World) -> bool {
+    let mut has_asked = false;
+    for _ in 0..100 {
+        run(world, 2);
+        if world.agent.status.phase == "Ready" {
+            return has_asked;
+        } else if condition(world, "DataLossRisk") == "True CopiesLost" {
+            has_asked = true;
+            if world.agent.status.durability.outages.is_empty() {
+                world.spec["dataLossPolicy"] = json!("ReassignEmpty");
+            } else {
+                accept_loss(world);
+            }
+        }
+    }
+    panic!("{}", say(&plan_of(world)))
+}
+
+#[test]
+fn volumes_that_are_lost_during_a_switch_need_only_what_the_status_asks_for() {
+    let mut asked = 0;
+    for (from, to) in [("Async", "Sync"), ("Sync", "Async")] {
+        let mut spec = sync(2, 1);
+        (spec["durability"]["mode"], spec["persistence"]) = (json!(from), json!({"mode": "aof"}));
+        let mut switching = created(spec);
+        // The replica then gets the new configuration before its primary.
+        switching.kill("cache-0-0", false);
+        recover(&mut switching);
+        switching.spec["durability"]["mode"] = json!(to);
+        for _ in 0..10 {
+            run(&mut switching, 1);
+            for lost in [1, 2] {
+                let mut world = switching.clone();
+                roles(&mut world)[..lost].iter().for_each(|pod| world.delete_claim(pod));
+                asked += usize::from(recover(&mut world) && lost == 1);
+                assert_eq!(world.slots_with_their_key().len() == SLOTS, lost == 1);
+            }
+        }
+    }
+    assert!(asked > 0, "no replica had the mode on before it knew a set");
+}
+
+#[test]
+fn an_empty_replica_that_knows_no_set_gets_the_slots_once_the_guarantee_has_ended() {
+    let mut world = created(sync(1, 1));
+    let (reported, [primary, replica]) = (world.agent.status.durability.clone(), roles(&mut world));
+    world.delete_claim(primary);
+    world.forget_sets();
+    world.agent.status.durability = reported.clone();
+    let empty = world.node_in(replica).unwrap();
+    (empty.keyed, empty.offset, empty.has_copy) = (SlotSet::new(), 0, false);
+    assert!(recover(&mut world));
+    assert!(world.in_sync.accepted_losses == 1 && since(&world) > reported.since);
 }
 
 #[test]

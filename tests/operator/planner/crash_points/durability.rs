@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::scenarios::Happening;
 use crate::durability::{accept_loss, lose_last_copy};
+use crate::model::World;
 
 pub(super) fn spec() -> Value {
     json!({"shards": 1, "storage": {"size": "1Gi"}, "durability": {"mode": "Sync"}})
@@ -18,6 +19,13 @@ pub(super) const ON_AND_OFF: &[Happening] = &[
 
 pub(super) const LOSS: &[Happening] = &[
     (0, lose_last_copy),
+    (8, accept_loss),
+    (18, |world| assert_eq!(world.in_sync.accepted_losses, 1)),
+];
+
+pub(super) const LOSS_BEFORE_FIRST_SET: &[Happening] = &[
+    (0, |world| world.delete_claim("cache-0-0")),
+    (0, World::forget_sets),
     (8, accept_loss),
     (18, |world| assert_eq!(world.in_sync.accepted_losses, 1)),
 ];

@@ -475,6 +475,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     Scenario { name: "switch Sync on and off", before: two_shards, then: durability::ON_AND_OFF },
     Scenario { name: "accept a loss in Sync", before: durability::spec, then: durability::LOSS },
     Scenario {
+        name: "lose a primary while Sync begins",
+        before: durability::spec,
+        then: durability::LOSS_BEFORE_FIRST_SET,
+    },
+    Scenario {
         name: "protect",
         before: two_shards,
         then: &[(0, |world| set_spec(world, "deletionPolicy", json!("Protect")))],

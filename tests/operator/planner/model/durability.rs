@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast::api::DurabilityStatus;
 use holdfast::plan::{FailoverMode, Step};
 use holdfast_wire::durability::DurabilityState;
 use holdfast_wire::id::NodeId;
@@ -47,7 +48,18 @@ impl World {
     }
 
     pub(super) fn may_be_elected(&self, id: NodeId) -> bool {
-        self.set_of(id).is_none_or(|(_, members)| members.contains(&id))
+        self.set_of(id).map_or(!self.awaits_set(id), |(_, members)| members.contains(&id))
+    }
+
+    /// Whether it is configured `sync` and knows no set. It may have missed the first one.
+    fn awaits_set(&self, id: NodeId) -> bool {
+        self.in_sync.configured.contains_key(&id) && self.set_of(id).is_none()
+    }
+
+    /// Goes back to when every node had the mode on, and no replica knew a set.
+    pub(crate) fn forget_sets(&mut self) {
+        self.in_sync.sets.clear();
+        self.agent.status.durability = DurabilityStatus::default();
     }
 
     fn keeps_up(&self, id: NodeId, primary: NodeId) -> bool {
@@ -138,6 +150,10 @@ impl World {
                 && self.nodes.values().any(|node| node.alive && node.primary == Some(*id))
         };
         let overrides = match step {
+            Step::Failover { on, mode, .. } if self.awaits_set(on.node_id) => {
+                let is_switchover = *mode == FailoverMode::Graceful;
+                return is_switchover.then_some(()).ok_or("not in the in-sync set".into());
+            }
             Step::Failover { on, mode, .. } => {
                 let is_takeover = *mode == FailoverMode::Takeover;
                 !self.may_be_elected(on.node_id) || is_takeover && self.set_of(on.node_id).is_some()
