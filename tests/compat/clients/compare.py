@@ -1,8 +1,9 @@
 """Compares what the libraries' own tests said here with what they say of Redis 7.0.15.
 
-compare.py OUTPUT REFERENCE EXCUSED SKIPS REPORT: the tool's output, its counts and failures of the
-reference, tests that may fail here with the reasons, redis-py's tests that are skipped there, and
-its report of this run. With RECORD=1 in the environment SKIPS is written from REPORT instead.
+compare.py OUTPUT REFERENCE EXCUSED SKIPS REPORT [OPTION...]: the tool's output, its counts and
+failures of the reference, tests that may fail here with the reasons, redis-py's tests that are
+skipped there, its report of this run, and the tool's options. With RECORD=1 in the environment SKIPS
+is written from REPORT instead.
 """
 
 import json
@@ -53,8 +54,10 @@ for library, (passed, failing, skipped) in counts.items():
             wrong.append(f"{library}: {name}")
     mended = sorted(set(known["failing"]) - set(failed.get(library, [])))
     print(f"{library}: {len(mended)} of the reference's {len(known['failing'])} failures pass here")
-if not counts:
-    wrong.append("the tool came to no end")
+for library in [name for name in sys.argv[6:] if name in reference] or reference:
+    passed, expected = counts.get(library, (0,))[0], reference[library]["passed"]
+    if passed < 0.95 * expected:
+        wrong.append(f"{library}: only {passed} tests passed, and {expected} on the reference")
 
 if "redis-py" in counts:
     cases = ET.parse(report).iter("testcase")
