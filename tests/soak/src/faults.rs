@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::client::Connection;
 use crate::cluster::{Cluster, Pod, Role};
-use crate::platform::{Platform, Undo, signal};
+use crate::platform::{Undo, signal};
 use crate::random::Random;
 use crate::{edits, log, network, store};
 
@@ -27,7 +27,8 @@ pub(crate) enum Kind {
     LoseVolume(Target),
     /// It is killed, and starts without one of its files.
     LoseFile(Target),
-    /// At the end it is killed, and starts with its files as they were at the beginning.
+    /// At the end it is killed, and starts with its files as they were at the beginning. Half of
+    /// the time the rest of its shard restarts too, and so cannot have taken over by then.
     RollBack(Target),
     /// Idle clients take all connections, if `maxclients` is low.
     Crowd,
@@ -153,7 +154,8 @@ impl Fault {
             _ => {
                 let victims = victims(cluster, self.target()?, random)?;
                 let harm = |pod| self.harm_pod(cluster, pod, random);
-                return Some(victims.iter().filter_map(harm).collect());
+                let hit: Vec<_> = victims.iter().filter_map(harm).collect();
+                return (!hit.is_empty()).then(|| hit.into_iter().flatten().collect());
             }
         };
         Some(undo.into_iter().collect())
@@ -174,21 +176,24 @@ impl Fault {
         }
     }
 
+    /// As [`Self::inject`], for one pod.
     fn harm_pod<'a>(
         &self,
-        cluster: &Cluster<'a>,
+        cluster: &'a Cluster<'_>,
         pod: &Pod,
         random: &mut Random,
-    ) -> Option<Undo<'a>> {
+    ) -> Option<Vec<Undo<'a>>> {
         let (platform, pid) = (cluster.platform, pod.pid?);
         log(format!("  on {} at {}", pod.name, pod.ip));
         match self.kind {
-            Kind::Freeze(_) => return Some(freeze(pid)),
-            Kind::Partition(_) => return network::partition(pid, &pod.ip, None),
+            Kind::Freeze(_) => return Some(vec![freeze(pid)]),
+            Kind::Partition(_) => return Some(vec![network::partition(pid, &pod.ip, None)?]),
             Kind::PartitionWithClients(_) => {
-                return network::partition(pid, &pod.ip, Some(platform.host));
+                return Some(vec![network::partition(pid, &pod.ip, Some(platform.host))?]);
             }
-            Kind::RollBack(_) => return Some(roll_back(platform, pod.clone(), pid)),
+            Kind::RollBack(_) => {
+                return Some(vec![roll_back(cluster, pod.clone(), pid, random.percent(50))]);
+            }
             Kind::CutConnections(_) => network::cut_connections(pid)?,
             Kind::DeletePod(_) => platform.delete("pods", &pod.name),
             Kind::LoseVolume(_) => {
@@ -201,15 +206,14 @@ impl Fault {
             Kind::LoseFile(_) => {
                 signal(pid, Signal::STOP);
                 let files = platform.files(pod);
-                if let Some(file) = files.get(random.below(files.len().max(1))) {
-                    let removed = fs::remove_file(file);
-                    log(format!("  removed {}: {removed:?}", file.display()));
-                }
+                let file = files.get(random.below(files.len().max(1)));
+                let removed = file.filter(|file| fs::remove_file(file).is_ok());
                 signal(pid, Signal::KILL);
+                log(format!("  removed {}", removed?.display()));
             }
             _ => signal(pid, Signal::KILL),
         }
-        None
+        Some(Vec::new())
     }
 }
 
@@ -218,20 +222,24 @@ fn freeze<'a>(pid: u32) -> Undo<'a> {
     Box::new(move || signal(pid, Signal::CONT))
 }
 
-fn roll_back(platform: &Platform, pod: Pod, pid: u32) -> Undo<'_> {
-    let thaw = freeze(pid);
+fn roll_back<'a>(cluster: &'a Cluster<'_>, pod: Pod, pid: u32, with_shard: bool) -> Undo<'a> {
+    let (platform, thaw) = (cluster.platform, freeze(pid));
     let read = |file| Some((fs::read(&file).ok()?, file));
     let saved: Vec<(_, PathBuf)> = platform.files(&pod).into_iter().filter_map(read).collect();
     thaw();
     Box::new(move || {
-        signal(pid, Signal::STOP);
+        let mut others = cluster.refresh();
+        others.retain(|other| with_shard && other.has_data() && other.shard == pod.shard);
+        log(format!("  rolls back {}, and kills {} of its shard", pod.name, others.len().max(1)));
+        let pids: Vec<_> = others.iter().filter_map(|other| other.pid).chain([pid]).collect();
+        pids.iter().for_each(|pid| signal(*pid, Signal::STOP));
         let files = platform.files(&pod);
         // Otherwise another process may be using the volume.
         if fs::read_link(format!("/proc/{pid}/exe")).is_ok() {
             files.iter().for_each(|file| _ = fs::remove_file(file));
             saved.iter().for_each(|(content, file)| _ = fs::write(file, content));
         }
-        signal(pid, Signal::KILL);
+        pids.iter().for_each(|pid| signal(*pid, Signal::KILL));
     })
 }
 
