@@ -229,13 +229,13 @@ impl Group {
 
     /// The released entries, in the order of their release.
     pub fn released(&self) -> impl Iterator<Item = StreamId> {
-        self.idle.until(-1).map(|(_, id)| *id)
+        self.idle.until(-1).map(|(_, id)| id)
     }
 
     /// The released entries, and then those last delivered up to this time, oldest first.
     pub fn idle_since(&mut self, at_ms: i64) -> impl Iterator<Item = StreamId> {
         self.idle.build(&self.pending);
-        self.idle.until(at_ms.max(-1)).map(|(_, id)| *id)
+        self.idle.until(at_ms.max(-1)).map(|(_, id)| id)
     }
 
     /// False if [`Group::idle_since`] would find nothing.
@@ -390,6 +390,20 @@ mod tests {
         assert_eq!(group.remove_consumer(b"ann"), Some(2));
         assert_eq!(group.remove_consumer(b"ann"), None);
         assert_eq!(group.pending().len(), 1);
+    }
+
+    #[test]
+    fn a_claim_copies_a_small_part_of_an_idle_index_that_a_clone_shares() {
+        let mut group = group();
+        (1..=20_000).for_each(|ms| group.assign(id(ms), b"ann", (ms * 7919 % 20_000) as i64, 1));
+        let order: Vec<_> = group.idle_since(i64::MAX).collect();
+        assert_eq!(order.len(), 20_000);
+        assert!(order.iter().map(|id| id.ms * 7919 % 20_000).is_sorted());
+        let (mut clone, before) = (group.clone(), crate::unshared::total());
+        group.assign(order[0], b"bob", 20_000, 2);
+        assert!(crate::unshared::total() - before < group.idle.heap_bytes() / 10);
+        assert_eq!(group.idle_since(i64::MAX).last(), Some(order[0]));
+        assert!(clone.idle_since(i64::MAX).eq(order));
     }
 
     #[test]

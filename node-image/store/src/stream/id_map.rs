@@ -22,28 +22,41 @@ use crate::unshared;
 /// The maximum ids per chunk, which keeps copy-on-write cheap.
 const CHUNK_MAX: usize = 128;
 
-type Ids<V> = Vec<(StreamId, V)>;
-type Chunk<V> = Arc<Ids<V>>;
+type Ids<K, V> = Vec<(K, V)>;
+type Chunk<K, V> = Arc<Ids<K, V>>;
 
-fn chunk_bytes<V>(chunk: &Ids<V>) -> usize {
-    heap::shared(size_of::<Ids<V>>()) + heap::array::<(StreamId, V)>(chunk.capacity())
+fn chunk_bytes<K, V>(chunk: &Ids<K, V>) -> usize {
+    heap::shared(size_of::<Ids<K, V>>()) + heap::array::<(K, V)>(chunk.capacity())
 }
 
-/// A sorted map with shared chunks.
+fn search<K: Copy + Ord, V>(chunk: &Ids<K, V>, id: K) -> Result<usize, usize> {
+    chunk.binary_search_by_key(&id, |(id, _)| *id)
+}
+
+/// A chunk to be changed, which is copied first if a clone shares it.
+fn unshare<K: Clone, V: Clone>(chunk: &mut Chunk<K, V>) -> &mut Ids<K, V> {
+    if Arc::strong_count(chunk) > 1 {
+        unshared::add(chunk_bytes(chunk));
+        *chunk = Arc::new(heap::copy(chunk));
+    }
+    Arc::make_mut(chunk)
+}
+
+/// A sorted map with shared chunks. An index that has another order uses its own key as the id.
 #[derive(Clone, Debug)]
-pub struct IdMap<V> {
-    chunks: BTreeMap<StreamId, Chunk<V>>,
+pub struct IdMap<V, K = StreamId> {
+    chunks: BTreeMap<K, Chunk<K, V>>,
     len: usize,
     bytes: Tally,
 }
 
-impl<V> Default for IdMap<V> {
+impl<V, K> Default for IdMap<V, K> {
     fn default() -> Self {
         Self { chunks: BTreeMap::new(), len: 0, bytes: Tally(0) }
     }
 }
 
-impl<V: Clone> IdMap<V> {
+impl<V: Clone, K: Copy + Ord> IdMap<V, K> {
     /// How many ids it has.
     pub fn len(&self) -> usize {
         self.len
@@ -56,74 +69,57 @@ impl<V: Clone> IdMap<V> {
 
     /// The heap size in bytes.
     pub(super) fn heap_bytes(&self) -> usize {
-        self.bytes.0 + heap::tree::<StreamId, Chunk<V>>(self.chunks.len())
+        self.bytes.0 + heap::tree::<K, Chunk<K, V>>(self.chunks.len())
     }
 
     /// The chunk in which an id is, or would be.
-    fn chunk(&self, id: StreamId) -> Option<(StreamId, &Chunk<V>)> {
+    fn chunk(&self, id: K) -> Option<(K, &Chunk<K, V>)> {
         let below = self.chunks.range(..=id).next_back();
         below.map(|(first, chunk)| (*first, chunk))
     }
 
-    /// Like `chunk`, but copies it if shared. The caller must update the returned byte count.
-    fn chunk_mut(&mut self, id: StreamId) -> Option<(StreamId, &mut Ids<V>, &mut Tally)> {
-        let (first, chunk) = self.chunks.range_mut(..=id).next_back()?;
-        if Arc::get_mut(chunk).is_none() {
-            unshared::add(chunk_bytes(chunk));
-            *chunk = Arc::new(heap::copy(chunk));
-        }
-        Some((*first, Arc::get_mut(chunk)?, &mut self.bytes))
-    }
-
-    fn add_chunk(&mut self, first: StreamId, ids: Ids<V>) {
+    fn add_chunk(&mut self, first: K, ids: Ids<K, V>) {
         self.bytes.0 += chunk_bytes(&ids);
         self.chunks.insert(first, Arc::new(ids));
     }
 
     /// The value of an id.
-    pub fn get(&self, id: StreamId) -> Option<&V> {
+    pub fn get(&self, id: K) -> Option<&V> {
         let (_, chunk) = self.chunk(id)?;
-        let at = chunk.binary_search_by_key(&id, |(id, _)| *id).ok()?;
-        chunk.get(at).map(|(_, value)| value)
+        chunk.get(search(chunk, id).ok()?).map(|(_, value)| value)
     }
 
     /// The value of an id, to be changed.
-    pub fn get_mut(&mut self, id: StreamId) -> Option<&mut V> {
-        self.get(id)?;
-        let (_, chunk, _) = self.chunk_mut(id)?;
-        let at = chunk.binary_search_by_key(&id, |(id, _)| *id).ok()?;
-        chunk.get_mut(at).map(|(_, value)| value)
+    pub fn get_mut(&mut self, id: K) -> Option<&mut V> {
+        let (_, chunk) = self.chunks.range_mut(..=id).next_back()?;
+        let at = search(chunk, id).ok()?;
+        unshare(chunk).get_mut(at).map(|(_, value)| value)
     }
 
     /// Sets the value of an id and returns the old value.
-    pub fn insert(&mut self, id: StreamId, value: V) -> Option<V> {
-        if let Some(old) = self.get_mut(id) {
-            return Some(std::mem::replace(old, value));
-        }
-        self.len += 1;
-        let is_last = self.chunks.last_key_value().is_none_or(|(_, last)| {
-            last.last().is_none_or(|(last, _)| *last < id) && last.len() >= CHUNK_MAX
-        });
-        if is_last {
-            self.add_chunk(id, vec![(id, value)]);
+    pub fn insert(&mut self, id: K, value: V) -> Option<V> {
+        let last = self.chunks.last_key_value().and_then(|(_, chunk)| chunk.last());
+        if last.is_none_or(|(last, _)| *last < id) {
+            self.push(id, value);
             return None;
         }
-        if self.chunk(id).is_none()
+        if self.chunks.first_key_value().is_some_and(|(first, _)| id < *first)
             && let Some((_, first)) = self.chunks.pop_first()
         {
             self.chunks.insert(id, first);
         }
-        let upper = self.chunk_mut(id).and_then(|(_, chunk, bytes)| {
-            let before = chunk_bytes(chunk);
-            let at = chunk.partition_point(|(before, _)| *before < id);
-            chunk.insert(at, (id, value));
-            let upper = (chunk.len() > CHUNK_MAX).then(|| chunk.split_off(CHUNK_MAX / 2));
-            if upper.is_some() {
-                heap::shrink(chunk);
-            }
-            bytes.resize(before, chunk_bytes(chunk));
-            upper
-        });
+        let chunk = unshare(self.chunks.range_mut(..=id).next_back()?.1);
+        let before = chunk_bytes(chunk);
+        match search(chunk, id) {
+            Ok(at) => return chunk.get_mut(at).map(|(_, old)| std::mem::replace(old, value)),
+            Err(at) => chunk.insert(at, (id, value)),
+        }
+        self.len += 1;
+        let upper = (chunk.len() > CHUNK_MAX).then(|| chunk.split_off(CHUNK_MAX / 2));
+        if upper.is_some() {
+            heap::shrink(chunk);
+        }
+        self.bytes.resize(before, chunk_bytes(chunk));
         if let Some(upper) = upper
             && let Some((first, _)) = upper.first()
         {
@@ -132,11 +128,24 @@ impl<V: Clone> IdMap<V> {
         None
     }
 
+    /// Adds an id that is above all others.
+    fn push(&mut self, id: K, value: V) {
+        self.len += 1;
+        let Some(last) = self.chunks.last_entry().filter(|last| last.get().len() < CHUNK_MAX)
+        else {
+            return self.add_chunk(id, vec![(id, value)]);
+        };
+        let chunk = unshare(last.into_mut());
+        let before = chunk_bytes(chunk);
+        chunk.push((id, value));
+        self.bytes.resize(before, chunk_bytes(chunk));
+    }
+
     /// Removes an id and returns its value.
-    pub fn remove(&mut self, id: StreamId) -> Option<V> {
-        self.get(id)?;
-        let (key, chunk, bytes) = self.chunk_mut(id)?;
-        let at = chunk.binary_search_by_key(&id, |(id, _)| *id).ok()?;
+    pub fn remove(&mut self, id: K) -> Option<V> {
+        let (&key, chunk) = self.chunks.range_mut(..=id).next_back()?;
+        let at = search(chunk, id).ok()?;
+        let (chunk, bytes) = (unshare(chunk), &mut self.bytes);
         let (_, value) = chunk.remove(at);
         let before = chunk_bytes(chunk);
         if chunk.is_empty() {
@@ -155,7 +164,7 @@ impl<V: Clone> IdMap<V> {
     }
 
     /// Every id from `start` on, with its value.
-    pub fn iter_from(&self, start: StreamId) -> impl Iterator<Item = (StreamId, &V)> {
+    pub fn iter_from(&self, start: K) -> impl Iterator<Item = (K, &V)> {
         let first = self.chunk(start).map_or(start, |(key, _)| key);
         self.chunks
             .range(first..)
@@ -164,8 +173,15 @@ impl<V: Clone> IdMap<V> {
             .map(|(id, value)| (*id, value))
     }
 
+    /// Every id up to `end`, inclusive.
+    pub(super) fn ids_until(&self, end: K) -> impl DoubleEndedIterator<Item = K> {
+        self.chunks.range(..=end).flat_map(move |(_, chunk)| {
+            chunk.iter().take(chunk.partition_point(|(id, _)| *id <= end)).map(|(id, _)| *id)
+        })
+    }
+
     /// Every id with its value.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (StreamId, &V)> {
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (K, &V)> {
         self.chunks.values().flat_map(|chunk| chunk.iter()).map(|(id, value)| (*id, value))
     }
 
@@ -253,6 +269,9 @@ mod tests {
             let rest: Vec<_> = map.iter_from(start).map(|(id, value)| (id, *value)).collect();
             let wanted: Vec<_> = model.range(start..).map(|(id, value)| (*id, *value)).collect();
             prop_assert_eq!(rest, wanted);
+            prop_assert!(map.ids_until(start).eq(model.range(..=start).map(|(id, _)| *id)));
+            let last = model.range(..=start).next_back().map(|(id, _)| *id);
+            prop_assert_eq!(map.ids_until(start).next_back(), last);
         }
     }
 }
