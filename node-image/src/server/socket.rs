@@ -19,6 +19,10 @@ use crate::net::transport::Socket;
 /// Reads of one client in one turn.
 const READS_MAX: usize = 16;
 
+/// So much of a pipeline is read before its requests run. The rest waits in the socket: a larger
+/// query buffer would save little time, and it counts against `maxmemory`.
+const PIPELINE_BYTES: usize = 128 * 1024;
+
 enum Drained {
     /// The socket is empty.
     Yes,
@@ -245,8 +249,11 @@ fn run_what_came(core: &mut Core, id: ClientId, read: u64, drained: &Drained) {
     }
 }
 
-/// Reads until the socket is empty or `bytes_max` bytes are unparsed.
+/// Reads until the socket is empty or `bytes_max` bytes are unparsed, or until a pipeline should
+/// run first.
 fn read_all(client: &mut Client, scratch: &mut [u8], ends: bool, bytes_max: usize) -> Drained {
+    // More input is left over only from a large request, or while the client waits.
+    let is_pipeline = !client.is_peer && waiting_bytes(client) < PIPELINE_BYTES;
     for _ in 0..READS_MAX {
         // What comes after the last request is not kept.
         let is_kept = !client.close_after_reply;
@@ -270,6 +277,9 @@ fn read_all(client: &mut Client, scratch: &mut [u8], ends: bool, bytes_max: usiz
                 client.input_peak = client.input_peak.max(client.input.len());
                 if is_drained && !ends {
                     return Drained::Yes;
+                }
+                if is_pipeline && (PIPELINE_BYTES..bytes_max).contains(&waiting_bytes(client)) {
+                    return Drained::No;
                 }
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Drained::Yes,
@@ -356,6 +366,21 @@ mod tests {
         }
         assert!(!defers_read(&mut core, id));
         assert_eq!(core.clients.get(id).unwrap().output.len(), 2500 * b"+PONG\r\n".len());
+    }
+
+    #[test]
+    fn a_deep_pipeline_runs_in_a_small_query_buffer() {
+        let mut core = core();
+        let (id, mut other) = connect(&mut core);
+        let bytes = request::encode(&["EXISTS", &"k".repeat(1000)]).repeat(4000);
+        let (total, mut scratch) = (bytes.len() as u64, vec![0; 64 * 1024]);
+        let writer = std::thread::spawn(move || other.write_all(&bytes).map(|()| other));
+        while core.clients.get(id).unwrap().read_bytes < total {
+            read_beside_script(&mut core, id, &mut scratch);
+            assert!(core.clients.get(id).unwrap().input.capacity() <= 4 * PIPELINE_BYTES);
+        }
+        let _other = writer.join().unwrap().unwrap();
+        assert_eq!(core.clients.get(id).unwrap().output.len(), 4000 * b":0\r\n".len());
     }
 
     #[test]
