@@ -361,6 +361,9 @@ impl Core {
     /// Outside a command, the caller must end the unit itself.
     pub fn record_own_effect<A: AsRef<[u8]>>(&mut self, db: usize, key: &[u8], args: &[A]) {
         self.note_change();
+        if self.effects_unread {
+            return self.log.pass(request::encoded_len(args));
+        }
         let slot = self.is_cluster().then(|| key_slot(key));
         self.unit.push_loose(db, slot, args);
     }

@@ -163,8 +163,8 @@ impl FastPath {
             },
             args,
         );
-        core.effects_unread = false;
         core.collect_expired();
+        core.effects_unread = false;
         let over = Instant::now();
         let began = self.clock.replace(over).unwrap_or(over);
         let took = core.latency.took(work_began, over.duration_since(began));
