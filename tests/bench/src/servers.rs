@@ -159,15 +159,30 @@ impl Server {
 
     /// Processor time of all its threads so far, in nanoseconds.
     pub fn cpu_ns(&self) -> Result<u64, Failure> {
-        let mut total = 0;
-        for thread in std::fs::read_dir(format!("/proc/{}/task", self.process()))? {
-            // A snapshot's thread may just have ended.
-            let Ok(text) = std::fs::read_to_string(thread?.path().join("schedstat")) else {
-                continue;
-            };
-            total += text.split(' ').next().unwrap_or_default().parse::<u64>()?;
-        }
-        Ok(total)
+        cpu_ns_of(self.process())
+    }
+
+    /// The processes that it has forked, and that still run.
+    fn children(&self) -> Vec<u32> {
+        let pid = self.process();
+        let list = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
+        list.unwrap_or_default().split(' ').filter_map(|child| child.parse().ok()).collect()
+    }
+
+    /// Processor time of those children so far, in nanoseconds.
+    pub fn children_cpu_ns(&self) -> u64 {
+        self.children().into_iter().filter_map(|child| cpu_ns_of(child).ok()).sum()
+    }
+
+    /// The memory that only those children have. When the server writes to a page that it shares
+    /// with a child, its own resident size stays the same, and the old page counts here.
+    pub fn children_bytes(&self) -> u64 {
+        let private_kib = |child| {
+            let text = std::fs::read_to_string(format!("/proc/{child}/smaps_rollup")).ok()?;
+            let line = text.lines().find_map(|line| line.strip_prefix("Private_Dirty:"))?;
+            line.trim().strip_suffix(" kB")?.parse::<u64>().ok()
+        };
+        self.children().into_iter().filter_map(private_kib).sum::<u64>() * 1024
     }
 
     /// Its memory as the kernel counts it.
@@ -185,8 +200,8 @@ impl Server {
         Ok(std::fs::write(format!("/proc/{}/clear_refs", self.process()), "5")?)
     }
 
-    /// Waits until all its threads sleep. It has then consumed what it was sent, and finished what
-    /// it frees in the background.
+    /// Waits until all its threads and children sleep. It has then consumed what it was sent, and
+    /// finished what it frees in the background.
     pub fn wait_until_idle(&self) -> Result<(), Failure> {
         let began = Instant::now();
         // Twice, because a thread may wake another that was looked at just before.
@@ -200,12 +215,27 @@ impl Server {
     }
 
     fn is_busy(&self) -> Result<bool, Failure> {
+        let runs = |dir: &Path| {
+            let stat = std::fs::read_to_string(dir.join("stat")).unwrap_or_default();
+            stat.contains(") R ") || stat.contains(") D ")
+        };
         for thread in std::fs::read_dir(format!("/proc/{}/task", self.process()))? {
-            let stat = std::fs::read_to_string(thread?.path().join("stat")).unwrap_or_default();
-            if stat.contains(") R ") || stat.contains(") D ") {
+            if runs(&thread?.path()) {
                 return Ok(true);
             }
         }
-        Ok(false)
+        Ok(self.children().iter().any(|child| runs(Path::new(&format!("/proc/{child}")))))
     }
+}
+
+fn cpu_ns_of(pid: u32) -> Result<u64, Failure> {
+    let mut total = 0;
+    for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+        // A snapshot's thread may just have ended.
+        let Ok(text) = std::fs::read_to_string(thread?.path().join("schedstat")) else {
+            continue;
+        };
+        total += text.split(' ').next().unwrap_or_default().parse::<u64>()?;
+    }
+    Ok(total)
 }

@@ -88,13 +88,14 @@ impl Subject {
         admin.ask(&["MEMORY", "PURGE"])?;
         server.wait_until_idle()?;
         server.reset_peak()?;
-        let (cpu_ns, rss_bytes) = (server.cpu_ns()?, server.rss_bytes()?);
+        let cpu_ns = server.cpu_ns()? + server.children_cpu_ns();
+        let bytes = server.rss_bytes()? + server.children_bytes();
         session.run(&plan.measured)?;
         server.wait_until_idle()?;
-        let cost = Cost {
-            cpu_ms: server.cpu_ns()?.saturating_sub(cpu_ns) as f64 / 1e6,
-            peak_mib: server.peak_bytes()?.saturating_sub(rss_bytes) as f64 / f64::from(1 << 20),
-        };
+        let cpu_ns = (server.cpu_ns()? + server.children_cpu_ns()).saturating_sub(cpu_ns);
+        let bytes = (server.peak_bytes()? + server.children_bytes()).saturating_sub(bytes);
+        let cost =
+            Cost { cpu_ms: cpu_ns as f64 / 1e6, peak_mib: bytes as f64 / f64::from(1 << 20) };
         session.run(&plan.after)?;
         if admin.info("stats", "total_error_replies")? > errors {
             let kinds = String::from_utf8(admin.ask(&["INFO", "errorstats"])?)?;
