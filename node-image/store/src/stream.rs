@@ -23,6 +23,7 @@ use crate::{
     limits::Limits,
 };
 
+mod chunk_map;
 mod group;
 mod id;
 mod id_map;

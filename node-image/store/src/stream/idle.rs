@@ -1,16 +1,16 @@
 //! A group's pending entries in the order of their idle time, for XREADGROUP CLAIM and XNACK.
 //!
-//! The index is built when a group first needs it, so other groups pay nothing for it. It is an
-//! [`IdMap`], so that a write under a snapshot copies one chunk of it.
+//! The index is built when a group first needs it, so other groups pay nothing for it. It is a
+//! [`ChunkMap`], so that a write under a snapshot copies one chunk of it.
 //!
 //! An entry that XNACK has *released* has no consumer. Its delivery time is a sequence number
 //! counted from `i64::MIN`. So released entries come first, in the order of their release.
 
-use super::{IdMap, Pending, StreamId};
+use super::{IdMap, Pending, StreamId, chunk_map::ChunkMap};
 use crate::heap;
 
 /// Delivery times with their ids.
-type Entries = IdMap<(), (i64, StreamId)>;
+type Entries = ChunkMap<(i64, StreamId), ()>;
 
 /// The index. It is derived data, so any two are equal.
 #[derive(Clone, Debug, Default)]
