@@ -253,7 +253,7 @@ fn run_what_came(core: &mut Core, id: ClientId, read: u64, drained: &Drained) {
 /// run first.
 fn read_all(client: &mut Client, scratch: &mut [u8], ends: bool, bytes_max: usize) -> Drained {
     // More input is left over only from a large request, or while the client waits.
-    let is_pipeline = !client.is_peer && waiting_bytes(client) < PIPELINE_BYTES;
+    let is_pipeline = !client.is_peer() && waiting_bytes(client) < PIPELINE_BYTES;
     for _ in 0..READS_MAX {
         // What comes after the last request is not kept.
         let is_kept = !client.close_after_reply;
