@@ -19,30 +19,8 @@ pub(super) fn reassign_empty(
     plan: &mut Plan,
 ) {
     let topology = &context.topology;
-    let takeover = |successor: &Member<'_>| Step::Failover {
-        on: successor.address(),
-        primary_id: down.id,
-        mode: FailoverMode::Takeover,
-        proof: Some(proof.clone()),
-    };
-    let mut followers = topology.replicas_of(down.id).peekable();
-    if followers.peek().is_some() {
-        match followers.find(|member| member.is_ready()) {
-            Some(_) if !context.cluster.durability.reported.since.is_empty() => {
-                plan.end_guarantee();
-            }
-            // With the mode on, a replica refuses a takeover even if it knows no in-sync set.
-            Some(successor) if successor.is_sync() => {
-                plan.steps.push(Step::AcceptLoss { on: successor.address() });
-            }
-            Some(successor) => plan.steps.push(takeover(successor)),
-            None => plan.wait(
-                WaitingFor::Loading,
-                about,
-                "waiting for an empty replica to become ready".to_owned(),
-            ),
-        }
-        return;
+    if topology.replicas_of(down.id).next().is_some() {
+        return promote_empty_replica(context, down, proof, about, plan);
     }
     let FailureKind::LostData(restarted) = down.how else {
         let reported =
@@ -80,6 +58,29 @@ pub(super) fn reassign_empty(
             why: "it lost its data and no replica has a copy, so an empty node replaces it"
                 .to_owned(),
         }),
+    }
+}
+
+fn promote_empty_replica(
+    context: &Context<'_>,
+    down: &FailedPrimary<'_, '_>,
+    proof: Proof,
+    about: &str,
+    plan: &mut Plan,
+) {
+    let Some(successor) = context.topology.replicas_of(down.id).find(|one| one.is_ready()) else {
+        let message = "waiting for an empty replica to become ready";
+        return plan.wait(WaitingFor::Loading, about, message.to_owned());
+    };
+    let on = successor.address();
+    if !context.cluster.durability.reported.since.is_empty() {
+        plan.end_guarantee();
+    } else if successor.is_sync() {
+        // With the mode on, a replica refuses a takeover even if it knows no in-sync set.
+        plan.steps.push(Step::AcceptLoss { on });
+    } else {
+        let (primary_id, mode) = (down.id, FailoverMode::Takeover);
+        plan.steps.push(Step::Failover { on, primary_id, mode, proof: Some(proof) });
     }
 }
 
