@@ -35,7 +35,7 @@ pub(crate) fn run(text: &str) -> String {
 fn perform(world: &mut World, command: &str) -> String {
     let (verb, rest) = command.split_once(' ').unwrap_or((command, ""));
     match verb {
-        "wish" => world.spec = serde_norway::from_str(rest).unwrap(),
+        "spec" => world.spec = serde_norway::from_str(rest).unwrap(),
         "plan" => return say(&plan_of(world)),
         "rescue" => {
             return say(&holdfast::plan::plan_for_invalid_spec(
@@ -54,7 +54,7 @@ fn perform(world: &mut World, command: &str) -> String {
         "kill" => world.kill(rest, true),
         "restart" => world.kill(rest, false),
         "lose-identity" => world.lose_identity(rest),
-        "mend" => world.pods.get_mut(rest).unwrap().broken = false,
+        "repair" => world.pods.get_mut(rest).unwrap().broken = false,
         "silence" => world.pods.get_mut(rest).unwrap().silenced = true,
         "heal" => world.pods.get_mut(rest).unwrap().silenced = false,
         // The kubelet has not started the pod yet.
@@ -73,13 +73,13 @@ fn perform(world: &mut World, command: &str) -> String {
         "force-delete-pod" => world.force_delete(rest),
         "kill-lingering" => world.kill_lingering(),
         "delete-all-pods" => world.pods.values_mut().for_each(|pod| pod.deleting = true),
-        "lose-machine" => world.lose_kube_node(rest),
-        "make-anew" => {
+        "lose-kube-node" => world.lose_kube_node(rest),
+        "recreate" => {
             world.recreate();
             world.spec = serde_norway::from_str(rest).unwrap();
         }
         // Recreates the object before Kubernetes has garbage collected the Secrets.
-        "make-anew-at-once" => {
+        "recreate-at-once" => {
             let mut secrets = world.objects.clone();
             secrets.retain(|(kind, _), _| *kind == Kind::Secret);
             secrets.values_mut().for_each(|live| live["is_left_behind"] = true.into());
@@ -150,7 +150,7 @@ fn perform(world: &mut World, command: &str) -> String {
         "pod-quota" => world.pod_quota = rest.parse().unwrap(),
         "keep-apart" => world.keeps_apart = true,
         "elections" => world.elections = rest == "on",
-        "machines" => world.kube_nodes = rest.parse().unwrap(),
+        "kube-nodes" => world.kube_nodes = rest.parse().unwrap(),
         "zones" => {
             let zones = rest.split(' ').enumerate();
             world.zones = zones.map(|(at, zone)| (format!("machine-{at}"), zone.into())).collect();
