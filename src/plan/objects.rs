@@ -234,7 +234,7 @@ fn apply_stateful_set(context: &Context<'_>, shard: u16, plan: &mut Plan) {
         let makes_pods =
             set.is_none_or(|set| set.replicas < pods || set.revision != context.revision);
         match &context.observed.certificate {
-            // A new pod could not join. At bootstrap there is nothing to lose, so pods just wait.
+            // A new pod could not join. At formation there is nothing to lose, so pods just wait.
             Some(CertificateFact::Unusable { why })
                 if makes_pods && context.observed.carried.formed =>
             {

@@ -17,7 +17,7 @@ pub(super) fn replicas(context: &Context<'_>, plan: &mut Plan) {
     shards.extend(context.topology.members.values().map(|member| member.pod.shard));
     for shard in shards {
         let Leader::Member(leader) = context.topology.leader(shard) else { continue };
-        // At bootstrap, the node that gets the slots is the primary. Until then none replicates.
+        // At formation, the node that gets the slots is the primary. Until then none replicates.
         let is_born = context.observed.carried.formed || !leader.slots.is_empty();
         if !leader.is_serving_primary() || !is_born || leader.state.has_orphaned_data() {
             continue;

@@ -135,7 +135,7 @@ pub(super) fn template_is_current(context: &Context<'_>, shard: u16) -> bool {
 }
 
 /// `scheduling.spread` is not in the revision, because no serving pod is replaced for it. But a
-/// pod's rule also keeps others off its Kubernetes node, so at bootstrap running pods are replaced.
+/// pod's rule also keeps others off its Kubernetes node, so at formation running pods are replaced.
 fn waits_by_a_former_rule(context: &Context<'_>, pod: &PodFact) -> bool {
     let template = context.stateful_set(pod.shard).map_or("", |set| &set.template);
     let waits = |other: &PodFact| other.shard == pod.shard && other.machine.is_empty();

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, SlotSet};
 
-use super::bootstrap::tail;
+use super::formation::tail;
 use super::open_slots::is_resharded_by_hand;
 use super::step::Step;
 use super::topology::{Leader, Member};

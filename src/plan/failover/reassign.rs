@@ -7,7 +7,7 @@ use crate::plan::step::{FailoverMode, Proof, Step};
 use crate::plan::topology::{Member, Topology};
 use crate::plan::{Context, Plan, WaitingFor, orphaned_data};
 
-/// Frees the dead owner's slots on every node that lists it, to be assigned as at bootstrap. A new
+/// Frees the dead owner's slots on every node that lists it, to be assigned as at formation. A new
 /// replica cannot replace it: a node that joined after its death knows its ID but not its slots,
 /// and a takeover claims only known slots. An existing replica without a copy does take over first,
 /// because a node cannot forget its own primary.
@@ -85,7 +85,7 @@ fn promote_empty_replica(
 }
 
 /// Removes the slots from a node that restarted without its data, and from its peers' views of it.
-/// It is then an empty primary, and the unowned slots are assigned as at bootstrap.
+/// It is then an empty primary, and the unowned slots are assigned as at formation.
 fn free_slots(topology: &Topology<'_>, restarted: &Member<'_>, plan: &mut Plan) {
     let free =
         |on: &Member<'_>, slots| Step::FreeSlots { on: on.address(), node_id: restarted.id, slots };

@@ -3,7 +3,7 @@
 //! This happens once. Until the status says that the cluster is formed, unowned slots are assigned,
 //! but only when every pod answers and none holds a key. An existing owner keeps its slots
 //! (invariant S4). After that, an unowned slot is a loss, and `spec.dataLossPolicy` applies. Every
-//! step is idempotent, so an interrupted bootstrap resumes.
+//! step is idempotent, so an interrupted formation resumes.
 
 use std::collections::BTreeMap;
 
