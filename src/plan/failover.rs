@@ -232,6 +232,18 @@ fn awaits_files(context: &Context<'_>, down: &FailedPrimary<'_, '_>, replica: &M
         && replica.for_ms < FILES_MS
 }
 
+/// After the whole shard was down, as in a hibernation: the proof that the primary's files will not
+/// return, because its pod runs another node on a new volume.
+fn lost_volume(
+    context: &Context<'_>,
+    down: &FailedPrimary<'_, '_>,
+    replica: &Member<'_>,
+) -> Option<Proof> {
+    let FailureKind::Silent(heard) = down.how else { return None };
+    replaced(heard, &context.topology, context.observed)
+        .filter(|_| context.cluster.storage.is_some() && is_from_files(replica))
+}
+
 /// How long the replica has been eligible for promotion, as far as this operator has observed.
 fn eligible_ms(down: &FailedPrimary<'_, '_>, replica: &Member<'_>) -> u64 {
     let waited_ms = if is_from_files(replica) { FILES_MS } else { 0 };
@@ -250,7 +262,8 @@ fn request_failover(
         plan.steps.push(Step::Failover { on: replica.address(), primary_id: down.id, mode, proof });
         true
     };
-    if awaits_files(context, down, replica) {
+    let lost_volume = lost_volume(context, down, replica);
+    if lost_volume.is_none() && awaits_files(context, down, replica) {
         let message = "all nodes of the shard restarted; waiting for the primary, which may have \
                        newer writes";
         plan.wait(WaitingFor::PodRunning, about, message.to_owned());
@@ -280,7 +293,7 @@ fn request_failover(
         );
         return false;
     }
-    match (&down.liveness.proof, context.cluster.quorum_loss) {
+    match (down.liveness.proof.clone().or(lost_volume), context.cluster.quorum_loss) {
         (Some(_), QuorumLoss::Manual) => plan.wait(
             WaitingFor::ManualFailover,
             about,
@@ -290,9 +303,7 @@ fn request_failover(
                 replica.pod.name
             ),
         ),
-        (Some(proof), QuorumLoss::Auto) => {
-            return failover(FailoverMode::Takeover, Some(proof.clone()));
-        }
+        (proof @ Some(_), QuorumLoss::Auto) => return failover(FailoverMode::Takeover, proof),
         (None, _) => plan.wait(
             WaitingFor::ProofOfDeath,
             about,

@@ -132,9 +132,19 @@ pub(super) fn begin(context: &Context<'_>, plan: &mut Plan) {
     }
 }
 
-/// Whether scaling down would delete claims, because an edit or a webhook has changed the policy.
+/// Whether scaling down would delete claims: an edit or a webhook has changed the policy, or
+/// Kubernetes keeps a deleted claim only for the pod that uses it.
 fn deletes_claims(context: &Context<'_>, plan: &mut Plan) -> bool {
-    let found = sets(context.observed).find(|set| set.state.deletes_claims);
+    let observed = context.observed;
+    let mut running = observed.pods.iter().filter(|pod| !pod.deleting);
+    if let Some(pod) = running.find(|pod| observed.claim_of(pod).is_some_and(|it| it.deleting)) {
+        let message = "hibernation would destroy its volume, whose claim is being deleted. Undo \
+                       spec.hibernate, and delete such pods one at a time, each while another pod \
+                       of its shard is in sync";
+        plan.wait(WaitingFor::UnsafeStop, &pod.name, message.to_owned());
+        return true;
+    }
+    let found = sets(observed).find(|set| set.state.deletes_claims);
     if let Some(set) = found {
         let message = "hibernation would delete the volumes; set the StatefulSet's \
                        persistentVolumeClaimRetentionPolicy.whenScaled to Retain";

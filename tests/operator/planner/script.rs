@@ -94,6 +94,7 @@ fn perform(world: &mut World, command: &str) -> String {
         "restore" => world.restore(rest == "with-statefulsets"),
         "edit-statefulset" => world.edit_set(rest),
         "delete-claim-of" => world.delete_claim(rest),
+        "delete-only-claim" => _ = world.claims.terminating.insert(rest.to_owned()),
         // The volume's nodes.conf claims these slots with this epoch.
         "claim" => {
             let args: Vec<&str> = rest.split(' ').collect();
