@@ -93,7 +93,8 @@ impl Node {
                 self.log(LogLevel::Notice, "Taking over the master (user request).".to_owned());
                 self.close_gate();
                 self.pass_unheard_epochs();
-                self.bump_epoch();
+                // Always a new one: after a restart, a replica has its primary's epoch as its own.
+                self.take_highest_epoch();
                 self.replace_primary(false);
             }
             FailoverKind::Force => {

@@ -270,6 +270,24 @@ fn force_and_takeover_need_less() {
 }
 
 #[test]
+fn a_restarted_replica_that_takes_over_keeps_the_slots_when_its_primary_returns() {
+    let mut net = Net::cluster(1, 1);
+    // Twice, because the order of the ids would settle a tie.
+    for (old, new) in [(0, 1), (1, 0)] {
+        net.kill(new);
+        net.start(new);
+        net.run(3000);
+        let epoch = net.node(old).config_epoch;
+        net.kill(old);
+        net.ok(new, ClusterCommand::Failover(FailoverKind::Takeover));
+        assert!(net.node(new).config_epoch > epoch);
+        net.start(old);
+        net.run(3000);
+        assert!(net.node(new).is_primary() && !net.node(old).is_primary());
+    }
+}
+
+#[test]
 fn a_dataless_primary_is_replaced_also_when_it_is_the_only_voter() {
     for primaries in [1, 2, 3] {
         let mut net = Net::cluster(primaries, 1);
