@@ -296,6 +296,17 @@ pub fn close_log(core: &mut Core) {
     }
 }
 
+/// Records the entries since the last batch that changed nothing, such as pings. A rewrite needs
+/// that first: if it fails, the next batch must start where the old files end.
+fn append_gap(core: &mut Core) {
+    append(core);
+    let (end, names) = (core.log.end(), core.replication.history.names());
+    let gap = core.persistence.aof.scribe.finish(names, end).filter(|it| !it.bytes.is_empty());
+    if let Some(batch) = gap {
+        send(core, Some(batch_writer::Batch { is_last: false, ..batch }), end);
+    }
+}
+
 /// True while the bytes queued for the disk thread exceed their limit.
 pub fn is_backlogged(core: &Core) -> bool {
     let bytes_max = core.memory.allowance(WAITING_BYTES_MAX as usize);

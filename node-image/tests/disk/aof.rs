@@ -119,6 +119,28 @@ fn a_rewrite_shrinks_the_file_while_writes_go_on_and_loses_none() {
 }
 
 #[test]
+fn the_files_load_after_a_failed_rewrite_that_followed_an_entry_without_effect() {
+    for blocked in ["appendonly.aof.2.incr.aof", "appendonly.aof.2.base.rdb"] {
+        let root = tempfile::tempdir().unwrap();
+        let mut server = Server::ours(root.path(), &["--appendonly", "yes"]);
+        let replica = Server::ours(root.path(), &[]);
+        crate::first_base::synchronise(&replica, &server);
+        server.ask("SET before 1");
+        // It is in the replication stream, but not in the file.
+        server.ask("PUBLISH channel message");
+        let obstacle = server.dir.join("appendonlydir").join(blocked);
+        std::fs::create_dir(&obstacle).unwrap();
+        assert!(server.ask("BGREWRITEAOF").starts_with("Background"));
+        until("it fails", || (server.info("aof_last_bgrewrite_status") == "err").then_some(()));
+        assert_eq!(server.ask("SET after 1"), "OK");
+        server.kill();
+        std::fs::remove_dir(&obstacle).unwrap();
+        server.restart();
+        assert_eq!(server.ask("EXISTS before after"), "2", "{blocked}");
+    }
+}
+
+#[test]
 #[ignore = "needs Redis 7.0"]
 fn a_stock_server_loads_our_files_and_we_load_its_files() {
     let root = tempfile::tempdir().unwrap();

@@ -98,6 +98,7 @@ pub(super) fn start_rewrite(core: &mut Core) {
         is_kept: core.config.yes(Name::Appendonly),
     });
     if core.persistence.aof.open {
+        super::append_gap(core);
         core.to_disk.send(ToDisk::NextIncrement { attempt });
     } else {
         if let Err(error) = std::fs::create_dir_all(names.path("")) {
