@@ -233,15 +233,17 @@ fn awaits_files(context: &Context<'_>, down: &FailedPrimary<'_, '_>, replica: &M
 }
 
 /// After the whole shard was down, as in a hibernation: the proof that the primary's files will not
-/// return, because its pod runs another node on a new volume.
+/// return, because its pod runs another node on a new volume. Other replicas may have newer files,
+/// so they first get the time that the primary would have had.
 fn lost_volume(
     context: &Context<'_>,
     down: &FailedPrimary<'_, '_>,
     replica: &Member<'_>,
 ) -> Option<Proof> {
     let FailureKind::Silent(heard) = down.how else { return None };
+    let is_best = replica.for_ms >= FILES_MS || copy_may_come_back(context, down).is_none();
     replaced(heard, &context.topology, context.observed)
-        .filter(|_| context.cluster.storage.is_some() && is_from_files(replica))
+        .filter(|_| context.cluster.storage.is_some() && is_from_files(replica) && is_best)
 }
 
 /// How long the replica has been eligible for promotion, as far as this operator has observed.
