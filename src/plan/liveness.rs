@@ -13,6 +13,7 @@
 //!   the Node is gone, or tainted out-of-service        proof
 //!   the node id answers with a newer boot id           proof, for the older incarnation
 //!   the node reports a restart without its data        proof, for its data
+//!   another node has long run under its pod's name     proof, where `failover.rs` accepts it
 //! ```
 //!
 //! An exited container never runs again, so the kubelet's report does not expire (ADR 5). But a
