@@ -45,7 +45,7 @@ impl Node {
             .map(|(owner, _)| owner)
             .collect();
         for owner in newer {
-            let claim_pending = owner == self.id && self.reported.is_some();
+            let claim_pending = owner == self.id() && self.reported().is_some();
             if !claim_pending {
                 self.reply(link, header.sender, &self.update_about(owner), None);
             }
@@ -62,7 +62,8 @@ impl Node {
 
     /// Handles an UPDATE: an owner's claim, relayed by a third node.
     pub(crate) fn reported_update(&mut self, node: NodeId, config_epoch: u64, slots: &SlotSet) {
-        if node == self.id {
+        let now = self.now();
+        if node == self.id() {
             return;
         }
         self.defend_slots(node, config_epoch, slots);
@@ -72,7 +73,7 @@ impl Node {
             return;
         }
         peer.config_epoch = config_epoch;
-        peer.epoch_since = self.now;
+        peer.epoch_since = now;
         peer.owner_by = ticket;
         if peer.is_replica {
             peer.is_replica = false;
@@ -81,7 +82,7 @@ impl Node {
         self.changed();
         self.drop_unclaimed(node, slots);
         self.apply_claim(node, config_epoch, slots);
-        if self.primary == Some(node) {
+        if self.primary() == Some(node) {
             self.ask_again(config_epoch);
         }
     }
@@ -97,18 +98,18 @@ impl Node {
 
     /// Assigns to `claimer` the slots that its epoch wins, and handles any loss to this shard.
     fn apply_claim(&mut self, claimer: NodeId, epoch: u64, claimed: &SlotSet) {
-        if claimer == self.id {
+        if claimer == self.id() {
             return;
         }
         // Only a primary skips importing slots: a replica learns their new owner from this claim.
-        let importing = self.importing.keys().filter(|_| self.is_primary());
+        let importing = self.open_slots.importing().keys().filter(|_| self.is_primary());
         let importing: SlotSet = importing.copied().collect();
         let wanted = claimed.difference(&self.slots.of(claimer)).difference(&importing);
         let wanted = wanted.difference(&self.defend_slots(claimer, epoch, &wanted));
         if wanted.is_empty() {
             return;
         }
-        let shard_primary = self.primary.unwrap_or(self.id);
+        let shard_primary = self.primary().unwrap_or(self.id());
         let mut won = self.slots.free().intersection(&wanted);
         let mut lost = SlotSet::new();
         let newcomer = !self.slots.has_slots(claimer);
@@ -143,9 +144,9 @@ impl Node {
             }
         }
         let dropped = self.slots_to_drop(claimer, &lost);
-        self.migrating.retain(|slot, _| !won.contains(*slot));
+        self.open_slots.end_migrating(&won);
         if claimer == shard_primary {
-            self.importing.retain(|slot, _| !won.contains(*slot));
+            self.open_slots.end_importing(&won);
         }
         self.transit.settle(&won);
         self.changed();
@@ -156,13 +157,10 @@ impl Node {
 
     fn is_newer(&self, epoch: u64, owner: NodeId) -> bool {
         // Our unannounced claim yields to an announced claim with the same epoch.
-        let is_unreported = owner == self.id
-            && self
-                .reported
-                .as_ref()
-                .is_some_and(|reported| reported.config_epoch < self.config_epoch);
+        let is_unreported = owner == self.id()
+            && self.reported().is_some_and(|reported| reported.config_epoch < self.config_epoch());
         let ours = self.config_epoch_of(owner);
-        self.config.is(Mutant::BelievesOldEpochs)
+        self.config().is(Mutant::BelievesOldEpochs)
             || epoch > ours
             || (is_unreported && epoch == ours)
     }
@@ -179,9 +177,9 @@ impl Node {
         let all_gone = !self.slots.has_slots(shard_primary);
         // Another shard's primary may own exactly these slots too, at the end of its drain.
         let replaced = claimed.len() == lost.len() && self.is_in_our_shard(claimer, true)
-            || self.share_record(claimer, self.id);
-        if self.config.is(Mutant::KeepsItsSlots) && self.is_primary() {
-            self.slots.assign(lost, self.id);
+            || self.share_record(claimer, self.id());
+        if self.config().is(Mutant::KeepsItsSlots) && self.is_primary() {
+            self.slots.assign(lost, self.id());
             return;
         }
         if self.is_primary() && !(all_gone && replaced) {
@@ -191,7 +189,7 @@ impl Node {
             let packet = self.update_about(claimer);
             self.send_to(&links, &packet, None);
         }
-        let may_move = self.config.allow_replica_migration && !self.holds_recorded_slots();
+        let may_move = self.config().allow_replica_migration && !self.holds_recorded_slots();
         if all_gone && (may_move || replaced) {
             self.log(
                 LogLevel::Notice,
@@ -212,23 +210,23 @@ impl Node {
     pub(crate) fn resolve_epoch_collision(&mut self, header: &Header) {
         let both_primaries = self.is_primary() && header.replica_of.is_none();
         if !both_primaries
-            || self.config.arbiter
+            || self.config().arbiter
             || self.is_arbiter(header.sender)
-            || header.config_epoch != self.config_epoch
-            || header.sender <= self.id
+            || header.config_epoch != self.config_epoch()
+            || header.sender <= self.id()
             || self.conf.is_failing()
             || self.may_take_epoch().is_err()
         {
             return;
         }
         self.close_gate();
-        self.current_epoch += 1;
-        self.config_epoch = self.current_epoch;
+        self.epochs.claim(self.current_epoch() + 1);
         self.log(
             LogLevel::Verbose,
             format!(
                 "configEpoch collision with node {}. Updating ours to {}.",
-                header.sender, self.config_epoch
+                header.sender,
+                self.config_epoch()
             ),
         );
     }
@@ -237,19 +235,18 @@ impl Node {
     /// already the highest. The caller must have closed the gate.
     pub(crate) fn bump_epoch(&mut self) -> Option<u64> {
         let highest = self.highest_epoch();
-        if self.config_epoch != 0 && self.config_epoch == highest {
+        if self.config_epoch() != 0 && self.config_epoch() == highest {
             return None;
         }
-        self.current_epoch = highest + 1;
-        self.config_epoch = self.current_epoch;
-        Some(self.config_epoch)
+        self.epochs.claim(highest + 1);
+        Some(self.config_epoch())
     }
 
     /// If our primary has become a replica, follows its new primary.
     pub(crate) fn follow_successor(&mut self) {
-        let primary = self.primary.and_then(|id| self.peers.get(&id));
+        let primary = self.primary().and_then(|id| self.peers.get(&id));
         let successor = primary.filter(|peer| peer.is_replica).and_then(|peer| peer.primary);
-        let Some(successor) = successor.filter(|id| *id != self.id) else { return };
+        let Some(successor) = successor.filter(|id| *id != self.id()) else { return };
         if self.peers.get(&successor).is_some_and(|peer| !peer.is_replica) {
             self.follow(successor, false);
         }
@@ -259,29 +256,27 @@ impl Node {
     /// shard's previous primary.
     pub(crate) fn follow(&mut self, primary: NodeId, replaced: bool) {
         self.begin_term_of(primary, replaced);
-        if self.primary.is_none() || !replaced {
-            self.migrating.clear();
-            self.importing.clear();
+        if self.primary().is_none() || !replaced {
+            self.open_slots.clear();
         }
-        if self.primary.is_none() {
+        if self.primary().is_none() {
             self.transit = Transit::default();
             self.retained = Retained::default();
-            self.slots.clear(self.id);
-            self.migrate_to = false;
+            self.slots.clear(self.id());
         }
-        self.primary = Some(primary);
+        self.role.follow(primary);
         self.forget_primary();
-        self.lost_data = false;
+        self.role.end_data_loss();
         if let Some(peer) = self.peers.get_mut(&primary) {
             peer.migrate_to = true;
             if let Some(shard) = peer.shard {
-                self.shard = shard;
+                self.role.enter_shard(shard);
             }
         }
         self.end_manual_failover();
         self.election = crate::election::Election::default();
         // Discard any claim of ours that is still waiting for the disk: it must not be announced.
-        self.reported = None;
+        self.conf.discard_claim();
         self.changed();
         self.broadcast_pong();
     }

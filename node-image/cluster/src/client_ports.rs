@@ -13,7 +13,7 @@ use crate::node::Node;
 impl Node {
     /// Converts the client ports in a packet to this node's order.
     pub(crate) fn order_ports(&self, Packet { header, body }: &mut Packet) {
-        if header.tls_port_first != Some(!self.config.tls_cluster) {
+        if header.tls_port_first != Some(!self.config().tls_cluster) {
             return;
         }
         swap(&mut header.port, &mut header.second_port);

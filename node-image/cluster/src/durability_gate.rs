@@ -43,12 +43,20 @@ pub(crate) struct ConfWrites {
     durable: Ticket,
     needs_whole: bool,
     failed_at: Option<Millis>,
+    reported: Option<Announced>,
 }
 
 impl ConfWrites {
     /// Continues after the text with this ticket.
     pub(crate) fn after(ticket: Ticket) -> Self {
-        Self { last: String::new(), ticket, durable: ticket, needs_whole: false, failed_at: None }
+        Self {
+            last: String::new(),
+            ticket,
+            durable: ticket,
+            needs_whole: false,
+            failed_at: None,
+            reported: None,
+        }
     }
 
     /// Whether the text with this ticket, or a later one, is on disk.
@@ -70,9 +78,19 @@ impl ConfWrites {
     pub(crate) fn require_whole(&mut self) {
         self.needs_whole = true;
     }
+
+    /// Opens the gate without announcing the claim that waits behind it.
+    pub(crate) fn discard_claim(&mut self) {
+        self.reported = None;
+    }
 }
 
 impl Node {
+    /// What our packets announce while the gate is closed.
+    pub(crate) fn reported(&self) -> Option<&Announced> {
+        self.conf.reported.as_ref()
+    }
+
     /// Requests that the current state be persisted.
     pub(crate) fn persist(&mut self) {
         let text = nodes_conf::print(self);
@@ -98,19 +116,19 @@ impl Node {
 
     /// Repeats a failed write when that is due, even if the text is unchanged.
     pub(crate) fn retry_persist(&mut self) {
-        if self.conf.failed_at.is_some_and(|since| self.now.since(since) >= RETRY_MS) {
-            self.conf.failed_at = Some(self.now);
+        if self.conf.failed_at.is_some_and(|since| self.now().since(since) >= RETRY_MS) {
+            self.conf.failed_at = Some(self.now());
             self.conf.last.clear();
-            self.save = true;
+            self.request_save();
         }
     }
 
     /// Assigns its ticket to a claim made in this turn. Without a ticket, opens the gate.
     fn settle_gate(&mut self, ticket: Option<Ticket>) {
         let ticket = ticket.or(self.has_unrecorded_slots().then_some(self.conf.ticket));
-        match (&mut self.reported, ticket) {
+        match (&mut self.conf.reported, ticket) {
             (Some(reported), Some(_)) if reported.until.is_none() => reported.until = ticket,
-            (Some(reported), None) if reported.until.is_none() => self.reported = None,
+            (Some(reported), None) if reported.until.is_none() => self.conf.reported = None,
             _ => {}
         }
     }
@@ -122,8 +140,8 @@ impl Node {
 
     /// Requests a save. Anything sent with the returned ticket waits until it is durable.
     pub(crate) fn durably(&mut self) -> Option<Ticket> {
-        self.save = true;
-        if self.config.is(Mutant::SendsBeforePersist) {
+        self.request_save();
+        if self.config().is(Mutant::SendsBeforePersist) {
             return None;
         }
         Some(self.next_ticket())
@@ -132,16 +150,16 @@ impl Node {
     /// Closes the gate before a claim changes the state: see the top of this file.
     pub(crate) fn close_gate(&mut self) {
         self.changed();
-        if self.config.is(Mutant::SendsBeforePersist) {
+        if self.config().is(Mutant::SendsBeforePersist) {
             self.broadcast_pong();
             return;
         }
-        match &mut self.reported {
+        match &mut self.conf.reported {
             // A second claim before the first is durable: both wait for the second.
             Some(reported) => reported.until = None,
             None => {
-                self.reported = Some(Announced {
-                    primary: self.primary,
+                self.conf.reported = Some(Announced {
+                    primary: self.primary(),
                     config_epoch: self.own_config_epoch(),
                     slots: self.own_slots(),
                     until: None,
@@ -159,8 +177,8 @@ impl Node {
         let is_open = |reported: &mut Announced| {
             reported.until.is_some_and(|until| until <= self.conf.durable)
         };
-        if let Some(reported) = self.reported.take_if(is_open) {
-            self.reroute = true;
+        if let Some(reported) = self.conf.reported.take_if(is_open) {
+            self.request_reroute();
             // A new epoch on a node without slots can wait for its heartbeats. When 100 new nodes
             // start with the same epoch, each takes dozens of new ones.
             if !reported.slots.is_empty() || !self.own_slots().is_empty() {
@@ -178,7 +196,7 @@ impl Node {
                 ticket.0
             ),
         );
-        self.conf.failed_at = Some(self.now);
+        self.conf.failed_at = Some(self.now());
     }
 }
 

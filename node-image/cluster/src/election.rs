@@ -100,7 +100,7 @@ impl Election {
 impl Node {
     /// Why the primary should be replaced, if it should.
     fn cause(&self) -> Option<Reason> {
-        let id = self.primary?;
+        let id = self.primary()?;
         let primary = self.peers.get(&id)?;
         let is_needed = self.slots.has_slots(id) || self.record().is_some();
         if !is_needed || self.conf.is_failing() {
@@ -110,7 +110,7 @@ impl Node {
             || self.is_outside_set(id)
             || self
                 .record()
-                .is_some_and(|one| one.primary == self.id && primary.primary == Some(self.id));
+                .is_some_and(|one| one.primary == self.id() && primary.primary == Some(self.id()));
         match (primary.failed(), cannot_serve) {
             _ if self.manual.can_start => Some(Reason::Manual),
             (_, true) => Some(Reason::LostData),
@@ -124,7 +124,7 @@ impl Node {
         let cause = self.cause();
         let wants_outcome = cause.is_some() && self.awaits_outcome();
         if std::mem::replace(&mut self.transit.wants_outcome, wants_outcome) != wants_outcome {
-            self.reroute = true;
+            self.request_reroute();
         }
         let reason = cause?;
         let excuse = if wants_outcome { OUTCOME_UNKNOWN } else { self.excuse(reason) };
@@ -146,26 +146,26 @@ impl Node {
         if reason == Reason::Manual {
             return "";
         }
-        if self.config.replica_no_failover {
+        if self.config().replica_no_failover {
             return "cluster-replica-no-failover is set";
         }
         if self.is_member() {
             return if self.has_shorter_log() { "another in-sync copy is ahead" } else { "" };
         }
         if self.copy().is_none() {
-            let stands = self.config.is(Mutant::StandsWithoutCopy);
+            let stands = self.config().is(Mutant::StandsWithoutCopy);
             return if stands { "" } else { "this replica has no complete copy of the data" };
         }
-        let factor = self.config.replica_validity_factor;
+        let factor = self.config().replica_validity_factor;
         if reason == Reason::LostData || factor == 0 {
             return "";
         }
-        let timeout = self.config.node_timeout_ms;
+        let timeout = self.config().node_timeout_ms;
         let Some(from) = self.copy_is_from() else {
             return "the primary has not been reachable since this node started";
         };
-        let age = self.now.since(from).saturating_sub(timeout);
-        if age > self.config.repl_ping_period_ms + timeout * factor {
+        let age = self.now().since(from).saturating_sub(timeout);
+        if age > self.config().repl_ping_period_ms + timeout * factor {
             "this replica's data is too old (cluster-replica-validity-factor)"
         } else {
             ""
@@ -183,10 +183,10 @@ impl Node {
     fn rank(&self, fast: bool) -> u64 {
         let own = self.own_offset();
         let drawn = |id: NodeId, peer: &Peer| {
-            !fast && peer.offset == own && peer.kind == Kind::Ours && id < self.id
+            !fast && peer.offset == own && peer.kind == Kind::Ours && id < self.id()
         };
         let better = self.peers.iter().filter(|(id, peer)| {
-            peer.primary == self.primary
+            peer.primary == self.primary()
                 && peer.is_replica
                 && !peer.failed()
                 && !peer.no_failover
@@ -231,7 +231,7 @@ impl Node {
                     (_, false) => CLASSIC_MS.0 + self.rng.below(CLASSIC_MS.1),
                 };
                 // Fellow replicas rank themselves by our offset, and we by theirs.
-                let primary = self.primary;
+                let primary = self.primary();
                 self.pong_to(|peer| peer.primary == primary);
                 // A failure known only from nodes.conf may be long over, so it is not broadcast.
                 let is_news = |peer: &Peer| peer.fail_since > self.started();
@@ -244,35 +244,35 @@ impl Node {
                     LogLevel::Notice,
                     format!("Start of election delayed for {delay} milliseconds (rank #{rank})."),
                 );
-                self.now.plus(delay + rank * step)
+                self.now().plus(delay + rank * step)
             }
         };
         self.election.rank = self.election.rank.max(rank);
         self.election.stand_at = Some(stand_at);
-        if self.now >= stand_at {
+        if self.now() >= stand_at {
             self.ask_for_votes(reason);
         }
     }
 
     fn ask_for_votes(&mut self, reason: Reason) {
         self.pass_unheard_epochs();
-        self.current_epoch += 1 + self.elections_ahead();
+        self.epochs.skip(1 + self.elections_ahead());
         // A candidate spends its vote on itself. A winner becomes a voter at once, and its vote for
         // another node in the same epoch could give that epoch two winners.
-        self.ballot.spend(self.current_epoch);
+        self.ballot.spend(self.current_epoch());
         self.counters.elections += 1;
         let after = self.durably();
         self.election.attempts += 1;
         self.election.asked = Some(Asked {
-            epoch: self.current_epoch,
+            epoch: self.current_epoch(),
             ticket: after,
-            sent_at: after.is_none().then_some(self.now),
+            sent_at: after.is_none().then_some(self.now()),
             repeated: false,
             votes: BTreeSet::new(),
         });
         self.log(
             LogLevel::Notice,
-            format!("Starting a failover election for epoch {}.", self.current_epoch),
+            format!("Starting a failover election for epoch {}.", self.current_epoch()),
         );
         let links = self.links_where(|id| self.gets_vote_requests(id));
         self.send_vote_request(reason, &links, after);
@@ -294,15 +294,15 @@ impl Node {
 
     fn count_and_retry(&mut self, reason: Reason) {
         let has_won = self.has_won();
-        let now = self.now;
-        let asks_once = self.config.is(Mutant::NeverAsksAgain);
-        let is_confirmed = self.is_confirmed() || self.config.is(Mutant::WinsOnStaleRecord);
+        let now = self.now();
+        let asks_once = self.config().is(Mutant::NeverAsksAgain);
+        let is_confirmed = self.is_confirmed() || self.config().is(Mutant::WinsOnStaleRecord);
         let retry_ms = if has_won {
             FAST_RETRY_MS_MAX
         } else if self.own_voters() {
             self.election.retry_ms()
         } else {
-            (self.config.node_timeout_ms * 4).max(4000)
+            (self.config().node_timeout_ms * 4).max(4000)
         };
         let Some(asked) = &mut self.election.asked else { return };
         if has_won && is_confirmed {
@@ -343,12 +343,12 @@ impl Node {
         let own_voters = self.own_voters();
         let is_over = |asked: &mut Asked| own_voters || asked.epoch <= claimed_epoch;
         if self.election.asked.take_if(is_over).is_some() {
-            self.election.stand_at = Some(self.now);
+            self.election.stand_at = Some(self.now());
         }
     }
 
     pub(crate) fn has_won(&self) -> bool {
-        let spared = usize::from(self.config.is(Mutant::WinsWithoutMajority));
+        let spared = usize::from(self.config().is(Mutant::WinsWithoutMajority));
         let asked = self.election.asked.as_ref();
         asked.is_some_and(|asked| self.votes_missing(&asked.votes.iter().copied()) <= spared)
     }
@@ -368,8 +368,8 @@ impl Node {
         self.counters.elections_won += 1;
         self.log(LogLevel::Notice, format!("Failover election won: epoch {epoch}."));
         self.close_gate();
-        self.config_epoch = self.config_epoch.max(epoch);
-        if self.record().is_some() && self.own_config_epoch() >= self.config_epoch {
+        self.epochs.raise_config(epoch);
+        if self.record().is_some() && self.own_config_epoch() >= self.config_epoch() {
             // The primary took a new epoch after the votes, but the record names this node.
             self.take_highest_epoch();
         }
@@ -378,14 +378,16 @@ impl Node {
 
     /// Takes over the primary's slots. The caller has set the epoch and closed the gate.
     pub(crate) fn replace_primary(&mut self, elected: bool) {
-        let Some(old) = self.primary.take() else { return };
+        let Some(old) = self.role.stop_following() else { return };
         let slots = self.slots.of(old);
         self.forget_primary();
-        self.slots.assign(&slots, self.id);
+        self.slots.assign(&slots, self.id());
         self.adopt_recorded_slots(true);
         self.begin_own_term();
         self.enter_lease(old, elected);
-        self.migrate_to |= self.peers.values().any(|peer| peer.primary == Some(old));
+        if self.peers.values().any(|peer| peer.primary == Some(old)) {
+            self.role.note_replica();
+        }
         self.election = Election::default();
         self.health.promoted();
         self.end_manual_failover();

@@ -82,15 +82,15 @@ impl Node {
     /// The sets whose majorities an election or a lease needs.
     pub(crate) fn voter_sets(&self) -> &[VoterSet] {
         let sets = self.voters().sets();
-        if self.config.is(Mutant::CountsOnlyNewVoters) {
+        if self.config().is(Mutant::CountsOnlyNewVoters) {
             return &sets[sets.len() - 1..];
         }
-        if self.config.is(Mutant::CountsOnlyOldVoters) { &sets[..1] } else { sets }
+        if self.config().is(Mutant::CountsOnlyOldVoters) { &sets[..1] } else { sets }
     }
 
     /// True if the node with this ID, which may be this one, is an arbiter.
     pub(crate) fn is_arbiter(&self, id: NodeId) -> bool {
-        self.peers.get(&id).map_or(id == self.id && self.config.arbiter, |peer| peer.is_arbiter)
+        self.peers.get(&id).map_or(id == self.id() && self.config().arbiter, |peer| peer.is_arbiter)
     }
 
     /// A primary that owns slots, or an arbiter. Each acts as a voter, whether it counts or not, so
@@ -115,7 +115,7 @@ impl Node {
     pub(crate) fn shares_voters(&self, peer: &Peer) -> bool {
         !self.voters().has_arbiters()
             || peer.voting.voters.covers(self.voters())
-            || self.config.is(Mutant::IgnoresOutdatedVoters)
+            || self.config().is(Mutant::IgnoresOutdatedVoters)
     }
 
     /// `HOLDFAST VOTERS`.
@@ -135,12 +135,13 @@ impl Node {
             return Err(Refusal::TooManyVoterChanges);
         }
         self.adopt_voters(voters);
-        self.save = true;
+        self.request_save();
         Ok(Reply::Ok)
     }
 
     /// Processes the announcement in a Holdfast member's heartbeat.
     pub(crate) fn learn_voters(&mut self, header: &Header, reported: Option<&Announcement>) {
+        let now = self.now();
         let Some(peer) = self.peers.get_mut(&header.sender) else { return };
         let known = &mut peer.voting;
         known.is_too_old = reported.is_none();
@@ -148,7 +149,7 @@ impl Node {
         // Heartbeats on two links may overtake each other, so nothing here goes back.
         let newest = voters.newest();
         if *is_stored && known.stored.is_none_or(|(set, _)| set < newest) {
-            known.stored = Some((newest, self.now));
+            known.stored = Some((newest, now));
         }
         let owns = header.replica_of.is_none() && !header.slots.is_empty();
         known.confirmed = known.confirmed.max(is_confirmed.then_some((newest, owns)));
@@ -169,11 +170,11 @@ impl Node {
         }
         if before.newest() != self.voters().newest() {
             let own = Announcement { voters: self.voters().clone(), ..Announcement::default() };
-            let (since, saved_by) = (self.now, self.next_ticket());
+            let (since, saved_by) = (self.now(), self.next_ticket());
             self.electorate = Electorate { own, since, saved_by, is_news: true };
         }
         if before.oldest() != self.voters().oldest()
-            && !self.config.is(Mutant::KeepsVotesOfRetiredEpoch)
+            && !self.config().is(Mutant::KeepsVotesOfRetiredEpoch)
         {
             // The retired voters may have elected another node in the same epoch.
             self.ask_again(u64::MAX);
@@ -192,7 +193,7 @@ impl Node {
     pub(crate) fn step_voters(&mut self) {
         let is_stored = self.conf.is_durable(self.electorate.saved_by);
         let is_changing = self.voters().is_changing();
-        let owns = self.votes(self.id) || self.reported.is_some();
+        let owns = self.votes(self.id()) || self.reported().is_some();
         let own = &self.electorate.own;
         let is_confirmed =
             is_changing && is_stored && (!owns || self.is_fenced() && self.has_caught_up());
@@ -233,7 +234,7 @@ impl Node {
         };
         self.data_peers().all(has_it)
             || self.voters().sets().iter().rev().skip(1).all(is_closed)
-            || self.config.is(Mutant::RetiresUnfencedVoters)
+            || self.config().is(Mutant::RetiresUnfencedVoters)
     }
 
     /// True if the newest set would give no lease to an earlier owner of this node's slots.
@@ -241,15 +242,16 @@ impl Node {
         let knows = |id: &NodeId| self.is_known_to(*id, self.electorate.since);
         let has = match self.voters().newest().arbiters {
             Some(all) => all.into_iter().filter(knows).count() >= ARBITER_MAJORITY,
-            None => self.slots.owners().all(|id| id == self.id || knows(&id)),
+            None => self.slots.owners().all(|id| id == self.id() || knows(&id)),
         };
-        has && self.reported.is_none() || self.config.is(Mutant::TrustsNewVoters)
+        has && self.reported().is_none() || self.config().is(Mutant::TrustsNewVoters)
     }
 
     fn is_confirmed_by_others(&self) -> bool {
         let newest = self.voters().newest();
         let may_be_absent = |id: NodeId| {
-            let is_enough = newest.arbiters.is_some() || self.config.is(Mutant::ForgetsAbsentNodes);
+            let is_enough =
+                newest.arbiters.is_some() || self.config().is(Mutant::ForgetsAbsentNodes);
             is_enough && self.slots.is_complete() && !self.slots.has_slots(id)
         };
         let agrees = |(id, peer): (NodeId, &PeerVoters)| {
@@ -257,6 +259,6 @@ impl Node {
                 || peer.is_too_old && newest.arbiters.is_none()
                 || may_be_absent(id)
         };
-        self.data_peers().all(agrees) || self.config.is(Mutant::RetiresVotersAlone)
+        self.data_peers().all(agrees) || self.config().is(Mutant::RetiresVotersAlone)
     }
 }

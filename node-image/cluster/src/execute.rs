@@ -10,6 +10,7 @@ use crate::command::{ClusterCommand, Reply, SlotChange};
 use crate::config::ClientListener;
 use crate::election::Election;
 use crate::electorate::Electorate;
+use crate::epochs::Epochs;
 use crate::event::{CommandFacts, Ticket, Token};
 use crate::health::Health;
 use crate::node::Node;
@@ -40,11 +41,8 @@ impl Node {
             }
             _ => {}
         }
-        let saved_before = self.save;
-        self.save = false;
-        let result = self.execute(command, facts);
-        let after = (self.save && result.is_ok()).then(|| self.next_ticket());
-        self.save |= saved_before;
+        let (result, saves) = self.watch_save(|node| node.execute(command, facts));
+        let after = (saves && result.is_ok()).then(|| self.next_ticket());
         self.answer_after(token, result, after);
     }
 
@@ -60,7 +58,7 @@ impl Node {
             | ClusterCommand::SetSlots { .. }
             | ClusterCommand::ClaimSlots { .. }
             | ClusterCommand::Replicate(_)
-                if self.config.arbiter =>
+                if self.config().arbiter =>
             {
                 Err(Refusal::Arbiter)
             }
@@ -94,11 +92,11 @@ impl Node {
                 self.close_gate();
                 Ok(Reply::Status(match self.bump_epoch() {
                     Some(epoch) => format!("BUMPED {epoch}"),
-                    None => format!("STILL {}", self.config_epoch),
+                    None => format!("STILL {}", self.config_epoch()),
                 }))
             }
             ClusterCommand::SaveConfig => {
-                self.save = true;
+                self.request_save();
                 self.conf.require_whole();
                 Ok(Reply::Ok)
             }
@@ -112,8 +110,8 @@ impl Node {
             ClusterCommand::Slots => Reply::Slots(self.slot_ranges(listener)),
             ClusterCommand::Shards => Reply::Shards(self.shards(listener)),
             ClusterCommand::Info => Reply::Text(self.info_text()),
-            ClusterCommand::MyId => Reply::Text(self.id.to_string()),
-            ClusterCommand::MyShardId => Reply::Text(self.shard.to_string()),
+            ClusterCommand::MyId => Reply::Text(self.id().to_string()),
+            ClusterCommand::MyShardId => Reply::Text(self.shard().to_string()),
             ClusterCommand::Links => Reply::Links(self.link_lines()),
             ClusterCommand::CountFailureReports(id) => {
                 self.known(id)?;
@@ -125,7 +123,7 @@ impl Node {
                     return Err(Refusal::NotPrimary);
                 }
                 let line = |id| {
-                    if id == self.id {
+                    if id == self.id() {
                         self.own_line(listener)
                     } else {
                         self.peer_line(id, listener)
@@ -139,7 +137,7 @@ impl Node {
     }
 
     pub(crate) fn known(&self, id: NodeId) -> Result<(), Refusal> {
-        if id == self.id || self.peers.contains_key(&id) {
+        if id == self.id() || self.peers.contains_key(&id) {
             Ok(())
         } else {
             Err(Refusal::UnknownNode(id))
@@ -147,8 +145,8 @@ impl Node {
     }
 
     fn is_replica_node(&self, id: NodeId) -> bool {
-        if id == self.id {
-            self.primary.is_some()
+        if id == self.id() {
+            self.primary().is_some()
         } else {
             self.peers.get(&id).is_some_and(|peer| peer.is_replica)
         }
@@ -158,8 +156,7 @@ impl Node {
         self.drop_link_of(id);
         self.peers.remove(&id);
         self.slots.clear(id);
-        self.migrating.retain(|_, to| *to != id);
-        self.importing.retain(|_, from| *from != id);
+        self.open_slots.end_with(id);
         for peer in self.peers.values_mut() {
             peer.reports.remove(&id);
             peer.primary = peer.primary.filter(|primary| *primary != id);
@@ -173,8 +170,8 @@ impl Node {
             return Err(Refusal::SlotBusy(slot));
         }
         self.close_gate();
-        self.slots.assign(slots, self.id);
-        self.importing.retain(|slot, _| !slots.contains(*slot));
+        self.slots.assign(slots, self.id());
+        self.open_slots.end_importing(slots);
         Ok(Reply::Ok)
     }
 
@@ -188,7 +185,7 @@ impl Node {
 
     fn release(&mut self, slots: &SlotSet) {
         self.slots.release(slots);
-        self.migrating.retain(|slot, _| !slots.contains(*slot));
+        self.open_slots.end_migrating(slots);
         self.transit.settle(slots);
         self.changed();
     }
@@ -197,7 +194,7 @@ impl Node {
         if facts.keys > 0 {
             return Err(Refusal::FlushWithKeys);
         }
-        self.release(&self.slots.of(self.id));
+        self.release(&self.slots.of(self.id()));
         Ok(Reply::Ok)
     }
 
@@ -213,18 +210,18 @@ impl Node {
                     return Err(Refusal::NotOwner(slot));
                 }
                 self.check_partner(to)?;
-                self.migrating.extend(slots.iter().map(|slot| (slot, to)));
+                self.open_slots.begin_migrating(slots, to);
             }
             SlotChange::Importing(from) => {
                 if let Some(slot) = slots.intersection(&own).iter().next() {
                     return Err(Refusal::AlreadyOwner(slot));
                 }
                 self.check_partner(from)?;
-                self.importing.extend(slots.iter().map(|slot| (slot, from)));
+                self.open_slots.begin_importing(slots, from);
             }
             SlotChange::Stable => {
-                self.migrating.retain(|slot, _| !slots.contains(*slot));
-                self.importing.retain(|slot, _| !slots.contains(*slot));
+                self.open_slots.end_migrating(slots);
+                self.open_slots.end_importing(slots);
             }
             SlotChange::Node(to) => return self.set_slots_node(slots, to, facts),
         }
@@ -248,26 +245,27 @@ impl Node {
         if self.is_replica_node(to) || self.is_arbiter(to) {
             return Err(Refusal::TargetNotPrimary);
         }
-        let own = self.slots.of(self.id);
+        let own = self.slots.of(self.id());
         let leaving = own.intersection(slots);
-        if to != self.id && facts.keys_in_slots > 0 && !leaving.is_empty() {
+        if to != self.id() && facts.keys_in_slots > 0 && !leaving.is_empty() {
             let slot = leaving.iter().next().unwrap_or_default();
             return Err(Refusal::SlotHasKeys(slot));
         }
-        let takes_epoch = to == self.id && self.importing.keys().any(|slot| slots.contains(*slot));
+        let takes_epoch =
+            to == self.id() && self.open_slots.importing().keys().any(|slot| slots.contains(*slot));
         if takes_epoch {
             self.may_take_epoch()?;
         }
         self.close_gate();
-        self.migrating.retain(|slot, _| !slots.contains(*slot));
+        self.open_slots.end_migrating(slots);
         self.transit.settle(slots);
-        self.importing.retain(|slot, _| !slots.contains(*slot));
+        self.open_slots.end_importing(slots);
         self.slots.assign(slots, to);
         if takes_epoch {
             self.bump_and_log();
         }
-        let emptied = !leaving.is_empty() && !self.slots.has_slots(self.id);
-        if emptied && to != self.id && self.config.allow_replica_migration {
+        let emptied = !leaving.is_empty() && !self.slots.has_slots(self.id());
+        if emptied && to != self.id() && self.config().allow_replica_migration {
             self.log(
                 LogLevel::Notice,
                 format!("Lost the last slot to {to}. Reconfiguring myself as its replica."),
@@ -288,10 +286,10 @@ impl Node {
         if !self.is_primary() {
             return Err(Refusal::ClaimOnReplica);
         }
-        let missing = slots.difference(&self.slots.of(self.id));
+        let missing = slots.difference(&self.slots.of(self.id()));
         if missing.is_empty() {
             // A repeated request. The reply still waits until the claim is durable.
-            self.save = true;
+            self.request_save();
             return Ok(Reply::Ok);
         }
         if let Some(slot) = missing.difference(&self.slots.of(from)).iter().next() {
@@ -312,10 +310,9 @@ impl Node {
             return Err(Refusal::EpochTooHigh(epoch));
         }
         self.close_gate();
-        self.current_epoch = epoch;
-        self.config_epoch = epoch;
-        self.slots.assign(&missing, self.id);
-        self.importing.retain(|slot, _| !slots.contains(*slot));
+        self.epochs.claim(epoch);
+        self.slots.assign(&missing, self.id());
+        self.open_slots.end_importing(slots);
         self.transit.strays = self.transit.strays.difference(slots);
         self.log(LogLevel::Notice, format!("Taking over {} slots from {from}.", missing.len()));
         Ok(Reply::Ok)
@@ -323,17 +320,17 @@ impl Node {
 
     fn replicate(&mut self, id: NodeId, facts: CommandFacts) -> Outcome {
         self.known(id)?;
-        if id == self.id {
+        if id == self.id() {
             return Err(Refusal::ReplicateSelf);
         }
         if self.is_replica_node(id) || self.is_arbiter(id) {
             return Err(Refusal::ReplicateReplica);
         }
         let has_own_keys = facts.keys > 0 && !self.terms.has_orphaned_data;
-        if self.is_primary() && (self.slots.has_slots(self.id) || has_own_keys) {
+        if self.is_primary() && (self.slots.has_slots(self.id()) || has_own_keys) {
             return Err(Refusal::NotEmpty);
         }
-        if self.primary != Some(id) {
+        if self.primary() != Some(id) {
             self.follow(id, false);
         }
         Ok(Reply::Ok)
@@ -341,13 +338,12 @@ impl Node {
 
     /// As in Valkey 9, the data is deleted: it belongs to the shard that this node leaves.
     fn replicate_no_one(&mut self) -> Reply {
-        if self.primary.take().is_some() {
+        if self.role.stop_following().is_some() {
             // The former primary's slot migrations no longer apply.
-            self.migrating.clear();
-            self.importing.clear();
+            self.open_slots.clear();
             self.end_manual_failover();
             self.election = Election::default();
-            self.shard = ShardId(self.rng.bytes());
+            self.role.enter_shard(ShardId(self.rng.bytes()));
             self.terms.moved();
             self.out.flush_all = true;
             self.changed();
@@ -360,12 +356,12 @@ impl Node {
         if !self.peers.is_empty() {
             return Err(Refusal::HasPeers);
         }
-        if self.config_epoch != 0 {
+        if self.config_epoch() != 0 {
             return Err(Refusal::HasEpoch);
         }
         self.close_gate();
-        self.config_epoch = epoch;
-        self.current_epoch = self.current_epoch.max(epoch);
+        self.epochs.raise_config(epoch);
+        self.epochs.observe(epoch);
         Ok(Reply::Ok)
     }
 
@@ -375,34 +371,27 @@ impl Node {
         }
         self.out.flush_all = !self.is_primary();
         self.end_manual_failover();
-        self.reported = None;
-        self.primary = None;
+        self.conf.discard_claim();
+        self.role.stop_following();
         self.terms.moved();
-        let addresses: Vec<_> = self.handshakes.keys().copied().collect();
-        for address in addresses {
-            let handshake = self.handshakes.remove(&address);
-            if let Some(link) = handshake.and_then(|handshake| handshake.link) {
-                self.close(link);
-            }
-        }
+        self.abort_handshakes();
         let ids: Vec<_> = self.peers.keys().copied().collect();
         for id in ids {
             self.remove_peer(id);
         }
         self.release(&SlotSet::full());
-        self.importing.clear();
+        self.open_slots.clear();
         self.transit = Transit::default();
         self.health = Health::default();
         self.electorate = Electorate::default();
-        self.lost_data = false;
-        self.shard = ShardId(self.rng.bytes());
+        self.role.end_data_loss();
+        self.role.enter_shard(ShardId(self.rng.bytes()));
         if hard {
-            self.id = NodeId(self.rng.bytes());
+            self.renew_id();
             self.conf.require_whole();
-            self.current_epoch = 0;
-            self.config_epoch = 0;
+            self.epochs = Epochs::default();
             self.ballot = Ballot::after(0);
-            self.log(LogLevel::Notice, format!("Node hard reset, now I'm {}.", self.id));
+            self.log(LogLevel::Notice, format!("Node hard reset, now I'm {}.", self.id()));
         }
         Ok(Reply::Ok)
     }

@@ -60,8 +60,8 @@ impl Node {
 
     /// Marks silent peers PFAIL, and reopens links that receive nothing.
     pub(crate) fn suspect_the_silent(&mut self) {
-        let timeout = self.config.node_timeout_ms;
-        let now = self.now;
+        let timeout = self.config().node_timeout_ms;
+        let now = self.now();
         let mut stuck = Vec::new();
         let mut silent = Vec::new();
         for (id, peer) in self.peers.iter() {
@@ -124,29 +124,30 @@ impl Node {
     /// but rate-limited in a large cluster. On an overloaded host every node suspects every other,
     /// and reporting each change would keep the host overloaded.
     pub(crate) fn report_suspicions(&mut self) {
-        if !self.suspicions.unreported || self.now < self.suspicions.next {
+        if !self.suspicions.unreported || self.now() < self.suspicions.next {
             return;
         }
         let voters = self.other_voters();
         let pace_ms = if self.asks_in_turns() { NEWS_MS_A_VOTER * voters.len() as u64 } else { 0 };
-        self.suspicions = Suspicions { unreported: false, next: self.now.plus(pace_ms) };
+        self.suspicions = Suspicions { unreported: false, next: self.now().plus(pace_ms) };
         self.ping_all(&voters);
     }
 
     fn suspect(&mut self, id: NodeId) {
+        let now = self.now();
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.pfail = true;
-        peer.ping_sent = peer.ping_sent.or(Some(self.now));
+        peer.ping_sent = peer.ping_sent.or(Some(now));
         self.log(LogLevel::Debug, format!("Node {id} is possibly failing."));
         // PFAIL is transient, so nodes.conf is not written.
-        self.reroute = true;
+        self.request_reroute();
         self.look_up(id);
         self.judge(id);
     }
 
     /// Records a primary's report that a node is failing.
     pub(crate) fn report_failure(&mut self, id: NodeId, reporter: NodeId) {
-        let now = self.now;
+        let now = self.now();
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.reports.insert(reporter, now);
         }
@@ -162,8 +163,8 @@ impl Node {
 
     /// The other voters that report that a node is failing.
     pub(crate) fn reporters(&mut self, id: NodeId) -> Vec<NodeId> {
-        let limit = self.config.node_timeout_ms * REPORT_TIMEOUTS;
-        let now = self.now;
+        let limit = self.config().node_timeout_ms * REPORT_TIMEOUTS;
+        let now = self.now();
         let Some(peer) = self.peers.get_mut(&id) else { return Vec::new() };
         peer.reports.retain(|_, at| now.since(*at) <= limit);
         let mut reporters: Vec<_> = peer.reports.keys().copied().collect();
@@ -178,8 +179,8 @@ impl Node {
         }
         let mut agreeing = self.reporters(id);
         agreeing.extend(self.witnesses(id));
-        agreeing.extend((self.is_primary() && self.may_vote(self.id)).then_some(self.id));
-        let is_alone_enough = self.config.is(Mutant::AccusesAlone) && !agreeing.is_empty();
+        agreeing.extend((self.is_primary() && self.may_vote(self.id())).then_some(self.id()));
+        let is_alone_enough = self.config().is(Mutant::AccusesAlone) && !agreeing.is_empty();
         if self.votes_missing(&agreeing.into_iter()) > 0 && !is_alone_enough {
             return;
         }
@@ -202,7 +203,7 @@ impl Node {
     }
 
     fn mark_failed(&mut self, id: NodeId) {
-        let (now, delegates) = (self.now, self.delegates());
+        let (now, delegates) = (self.now(), self.delegates());
         let Some(peer) = self.peers.get_mut(&id) else { return };
         if peer.failed() {
             return;
@@ -222,11 +223,11 @@ impl Node {
     /// ignored for a Holdfast node that was just heard from, because FAIL would end its lease.
     pub(crate) fn reported_failed(&mut self, header: &Header, id: NodeId) {
         let is_outdated = |peer: &Peer| {
-            header.current_epoch < self.current_epoch
+            header.current_epoch < self.current_epoch()
                 && peer.kind == Kind::Ours
                 && peer.well()
-                && self.may_vote(self.id)
-                && self.now.since(peer.heard) < self.config.silence_ms / 2
+                && self.may_vote(self.id())
+                && self.now().since(peer.heard) < self.config().silence_ms / 2
         };
         if self.peers.get(&id).is_some_and(|peer| !peer.failed() && !is_outdated(peer)) {
             let sender = header.sender;
@@ -244,18 +245,19 @@ impl Node {
 
     /// Clears FAIL, when it is safe to, for a node that answers again.
     pub(crate) fn forgive(&mut self, id: NodeId) {
+        let now = self.now();
         let Some(peer) = self.peers.get(&id) else { return };
         let Some(since) = peer.fail_since else { return };
         let timeout = match peer.kind {
-            Kind::Ours => FORGIVE_OURS_MS.min(self.config.node_timeout_ms * FORGIVE_TIMEOUTS),
-            Kind::Foreign | Kind::Unknown => self.config.node_timeout_ms * FORGIVE_TIMEOUTS,
+            Kind::Ours => FORGIVE_OURS_MS.min(self.config().node_timeout_ms * FORGIVE_TIMEOUTS),
+            Kind::Foreign | Kind::Unknown => self.config().node_timeout_ms * FORGIVE_TIMEOUTS,
         };
         let replaceable =
             self.peers.values().any(|other| other.primary == Some(id) && other.well())
-                || self.primary == Some(id);
+                || self.primary() == Some(id);
         let harmless = peer.is_replica || !self.slots.has_slots(id);
         let alone = peer.kind == Kind::Ours && !replaceable;
-        if !(harmless || alone || self.now.since(since) > timeout) {
+        if !(harmless || alone || now.since(since) > timeout) {
             return;
         }
         let teaches = !harmless && self.asks_in_turns();
@@ -263,7 +265,7 @@ impl Node {
             peer.fail_since = None;
             peer.pfail = false;
             // Withdraw our report, or it would add up with one later suspicion to a majority.
-            peer.cleared = Some(self.now);
+            peer.cleared = Some(now);
             if teaches {
                 peer.timing.was_late();
             }

@@ -156,12 +156,10 @@ impl PeerTiming {
 }
 
 impl Node {
-    /// Advances the clock. Packets that arrived during a stall of this node are still unread, so
-    /// the stall does not count toward the node timeout either.
-    pub(crate) fn begin_turn(&mut self, now: Millis) {
-        let gap_ms = now.since(self.now);
-        self.now = self.now.max(now);
-        if self.config.is(Mutant::BlamesItsOwnNap) {
+    /// Starts a turn `gap_ms` after the last. Packets that arrived during a stall of this node are
+    /// still unread, so the stall does not count toward the node timeout either.
+    pub(crate) fn begin_turn(&mut self, now: Millis, gap_ms: u64) {
+        if self.config().is(Mutant::BlamesItsOwnNap) {
             self.detector.awake_ms += gap_ms;
             return;
         }
@@ -178,19 +176,19 @@ impl Node {
 
     /// True if this node probes the primaries.
     fn probes(&self) -> bool {
-        self.config.arbiter || self.owns_as_reported() && !self.delegates()
+        self.config().arbiter || self.owns_as_reported() && !self.delegates()
     }
 
     /// Probes the other voters, unless a lease request has just done so.
     pub(crate) fn step_beats(&mut self) {
-        if self.config.silence_ms == 0 || self.now < self.detector.next_beat || !self.probes() {
+        if self.config().silence_ms == 0 || self.now() < self.detector.next_beat || !self.probes() {
             return;
         }
         let voters = self.whom_to_ask(true);
         let ours = |id: &NodeId| self.peers.get(id).is_some_and(|peer| peer.kind == Kind::Ours);
         let voters = voters.into_iter().filter(ours);
         let links: Vec<_> = voters.filter_map(|id| self.link_of(id)).collect();
-        let beat = self.lease_packet_of(Step::Ask, self.now.0, self.config_epoch, 0);
+        let beat = self.lease_packet_of(Step::Ask, self.now().0, self.config_epoch(), 0);
         for link in links {
             self.send_lease(link, &beat);
         }
@@ -199,25 +197,25 @@ impl Node {
     /// The probe interval in a small cluster: a sixth of `silence_ms`, so that five probes may be
     /// lost or late.
     fn pace_ms(&self) -> u64 {
-        (self.config.silence_ms / 6).max(CRON_MS)
+        (self.config().silence_ms / 6).max(CRON_MS)
     }
 
     /// True if there are so many voters that they are probed in rotation.
     pub(crate) fn asks_in_turns(&self) -> bool {
-        if self.is_delegated() { self.config.arbiter } else { self.slots.size() > FEW + 1 }
+        if self.is_delegated() { self.config().arbiter } else { self.slots.size() > FEW + 1 }
     }
 
     /// Counts a new member.
     pub(crate) fn note_growth(&mut self) {
-        if self.now.since(self.detector.growth.since) > SETTLES_WITHIN_MS {
-            self.detector.growth = MembershipGrowth { since: self.now, members: 0 };
+        if self.now().since(self.detector.growth.since) > SETTLES_WITHIN_MS {
+            self.detector.growth = MembershipGrowth { since: self.now(), members: 0 };
         }
         self.detector.growth.members += 1;
     }
 
     /// True if a member has joined recently.
     pub(crate) fn is_growing(&self) -> bool {
-        self.now.since(self.detector.growth.since) <= SETTLES_WITHIN_MS
+        self.now().since(self.detector.growth.since) <= SETTLES_WITHIN_MS
     }
 
     pub(crate) fn is_being_made(&self) -> bool {
@@ -231,20 +229,20 @@ impl Node {
     pub(crate) fn whom_to_ask(&mut self, in_turns: bool) -> Vec<NodeId> {
         let pace_ms = self.pace_ms();
         // The extra delay lets the lease request, which has the same interval, go first.
-        self.detector.next_beat = self.now.plus(pace_ms + NAP_MS - CRON_MS);
-        let is_monitor = self.config.arbiter && self.is_delegated();
+        self.detector.next_beat = self.now().plus(pace_ms + NAP_MS - CRON_MS);
+        let is_monitor = self.config().arbiter && self.is_delegated();
         let mut voters =
             if is_monitor { self.slots.owners().collect() } else { self.other_voters() };
         if self.asks_in_turns() && in_turns {
             // Start after our own id, so that the nodes do not all probe the same voters.
-            let behind = voters.partition_point(|id| *id < self.id);
+            let behind = voters.partition_point(|id| *id < self.id());
             voters.rotate_left(behind);
             voters.sort_by_cached_key(|id| self.peers.get(id).map(|peer| peer.timing.asked_at));
             voters.truncate(voters.len().div_ceil(TURNS));
         } else if self.asks_in_turns() {
             voters.retain(|id| !self.is_being_asked(*id));
         }
-        let (now, awake_ms) = (self.now, self.detector.awake_ms);
+        let (now, awake_ms) = (self.now(), self.detector.awake_ms);
         for id in &voters {
             if let Some(peer) = self.peers.get_mut(id) {
                 peer.timing.excuse(awake_ms, pace_ms);
@@ -261,12 +259,12 @@ impl Node {
         let link = peer.link.and_then(|link| self.links.get(&link));
         let PeerTiming { asked_at, owes, .. } = peer.timing;
         let stands = link.is_some_and(|link| link.connected && link.created <= asked_at);
-        owes && stands && self.now.since(asked_at) < self.lease_ms() / 2
+        owes && stands && self.now().since(asked_at) < self.lease_ms() / 2
     }
 
     /// Records a peer's reply to a probe or ping.
     pub(crate) fn has_answered(&mut self, id: NodeId, light: bool) {
-        let (now, awake_ms, pace_ms) = (self.now, self.detector.awake_ms, self.pace_ms());
+        let (now, awake_ms, pace_ms) = (self.now(), self.detector.awake_ms, self.pace_ms());
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.heard = now;
         if light || peer.timing.answered.is_some() {
@@ -277,7 +275,7 @@ impl Node {
         }
         if std::mem::take(&mut peer.pfail) {
             peer.cleared = Some(now);
-            self.reroute = true;
+            self.request_reroute();
             self.suspicions.note_change();
         }
         self.forgive(id);
@@ -290,8 +288,8 @@ impl Node {
 
     /// Suspects Holdfast voters that have been silent for too long, and notifies the voters.
     pub(crate) fn suspect_unresponsive(&mut self) {
-        let (least_ms, now) = (self.config.silence_ms, self.now);
-        let most_ms = self.config.node_timeout_ms;
+        let (least_ms, now) = (self.config().silence_ms, self.now());
+        let most_ms = self.config().node_timeout_ms;
         let asks = least_ms > 0 && self.probes() && !self.is_being_made();
         let mut silent = Vec::new();
         let mut lost = Vec::new();

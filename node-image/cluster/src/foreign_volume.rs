@@ -19,8 +19,8 @@ use crate::refusal::Refusal;
 impl Node {
     /// The cluster that the volume belongs to, if that is not the configured one.
     pub fn foreign_volume(&self) -> Option<ClusterId> {
-        let ours = self.config.cluster_id?;
-        self.cluster.filter(|volume| *volume != ours)
+        let ours = self.config().cluster_id?;
+        self.cluster().filter(|volume| *volume != ours)
     }
 
     /// Handles an event while the node is isolated. `None` means that the event is processed
@@ -33,29 +33,28 @@ impl Node {
             }
             // The operator uses MYID to verify that it reached the right node.
             Event::Command { token, command: ClusterCommand::MyId, .. } => {
-                self.answer(*token, Ok(Reply::Text(self.id.to_string())));
+                self.answer(*token, Ok(Reply::Text(self.id().to_string())));
             }
             Event::Command { token, .. } | Event::Dead { token, .. } => {
                 self.answer(*token, Err(Refusal::ForeignVolume(volume)));
             }
             Event::Accepted { link, .. } => self.out.close.push(*link),
-            Event::Reconfigured(config) => self.config = (**config).clone(),
             _ => {}
         }
         let mut ready = std::mem::take(&mut self.out);
-        ready.wake_at = self.now.plus(CRON_MS);
+        ready.wake_at = self.now().plus(CRON_MS);
         Some(ready)
     }
 
     /// `HOLDFAST ADOPT`. It is idempotent, and the reply waits until the change is durable.
     pub(crate) fn adopt(&mut self, former: ClusterId) -> Result<Reply, Refusal> {
-        let Some(ours) = self.config.cluster_id.filter(|ours| *ours != former) else {
+        let Some(ours) = self.config().cluster_id.filter(|ours| *ours != former) else {
             return Err(Refusal::WrongFormerCluster(former));
         };
-        if self.cluster.replace(ours) != Some(ours) {
+        if self.join_cluster(ours) {
             self.forget_commit_points();
         }
-        self.save = true;
+        self.request_save();
         Ok(Reply::Ok)
     }
 }

@@ -50,10 +50,10 @@ impl Node {
             return Ok(Reply::Ok);
         }
         self.known(id)?;
-        if id == self.id {
+        if id == self.id() {
             return Err(Refusal::ForgetSelf);
         }
-        if self.primary == Some(id) {
+        if self.primary() == Some(id) {
             return Err(Refusal::ForgetPrimary);
         }
         self.forget_for(id, FORGET_MS);
@@ -65,18 +65,17 @@ impl Node {
     /// knowledge. With a higher epoch, it would erase all later writes whenever it returned.
     /// The caller forgets it after the reply, when the new epoch is durable.
     pub(crate) fn supersede(&mut self, id: NodeId) -> Result<Reply, Refusal> {
-        if !self.is_primary() || self.lost_data || self.slots.has_slots(id) {
+        if !self.is_primary() || self.lost_data() || self.slots.has_slots(id) {
             return Err(Refusal::CannotSupersede);
         }
         self.may_take_epoch()?;
         self.close_gate();
-        self.current_epoch = self.highest_epoch().saturating_add(UNHEARD_EPOCHS);
-        self.config_epoch = self.current_epoch;
+        self.epochs.claim(self.highest_epoch().saturating_add(UNHEARD_EPOCHS));
         Ok(Reply::Ok)
     }
 
     fn forget_for(&mut self, id: NodeId, ms: u64) {
-        self.forgotten.0.insert(id, self.now.plus(ms));
+        self.forgotten.0.insert(id, self.now().plus(ms));
         self.remove_peer(id);
     }
 
@@ -84,11 +83,11 @@ impl Node {
     pub(crate) fn learn_forgotten(&mut self, sender: NodeId, forgotten: &[(NodeId, u64)]) {
         for (id, seconds) in forgotten {
             let ms = seconds.saturating_mul(1000).min(FORGET_MS_MAX);
-            let reported_at = Millis(self.now.0.saturating_sub(FORGET_MS.saturating_sub(ms)));
+            let reported_at = Millis(self.now().0.saturating_sub(FORGET_MS.saturating_sub(ms)));
             // A MEET after the FORGET takes precedence.
             let is_older = |joined: Millis| joined <= reported_at;
             if ms == 0
-                || self.primary == Some(*id)
+                || self.primary() == Some(*id)
                 || !self.peers.get(id).is_some_and(|peer| is_older(peer.joined))
             {
                 continue;
@@ -103,7 +102,7 @@ impl Node {
 
     /// The forgotten nodes, each with its remaining seconds.
     pub(crate) fn forgotten_reported(&self) -> Vec<(NodeId, u64)> {
-        let left_s = |until: &Millis| until.since(self.now) / 1000;
+        let left_s = |until: &Millis| until.since(self.now()) / 1000;
         let all = self.forgotten.0.iter().map(|(id, until)| (*id, left_s(until)));
         all.filter(|(_, seconds)| *seconds > 0).collect()
     }

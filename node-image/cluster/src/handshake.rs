@@ -21,16 +21,17 @@
 //! A Redis or Valkey node counts as "none". Refused packets are dropped and counted, even those
 //! from members, so that two clusters stay apart when IP addresses are reused.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use holdfast_wire::bus::{Body, Header, Heartbeat, Packet, flags};
 use holdfast_wire::id::NodeId;
 
-use crate::event::LinkId;
+use crate::event::{LinkId, Millis};
 use crate::incarnations::introduction;
 use crate::lease::promise_ms;
 use crate::node::Node;
-use crate::peer::{Handshake, Kind, LinkPeer, Peer};
+use crate::peer::{Kind, LinkPeer, Peer};
 use crate::ready::LogLevel;
 
 /// The limit on concurrent handshakes that peers initiated. Anyone who reaches the bus port could
@@ -39,7 +40,51 @@ const UNASKED_MAX: usize = 256;
 /// An unanswered handshake expires after the node timeout, but no sooner than this.
 const HANDSHAKE_MS_MIN: u64 = 1000;
 
+/// A node whose id is not known yet.
+#[derive(Debug, Clone)]
+pub(crate) struct Handshake {
+    /// Its placeholder id in CLUSTER NODES.
+    pub(crate) id: NodeId,
+    pub(crate) port: u16,
+    pub(crate) started: Millis,
+    /// We were told to MEET it; otherwise it sent us a MEET.
+    meet: bool,
+    link: Option<LinkId>,
+    next_connect: Millis,
+    ours: bool,
+}
+
+/// The handshakes in progress, by bus address.
+#[derive(Debug, Default)]
+pub(crate) struct Handshakes(BTreeMap<SocketAddr, Handshake>);
+
+impl Handshakes {
+    /// The addresses that have no link and are due for a connection attempt.
+    pub(crate) fn due(&self, now: Millis) -> Vec<SocketAddr> {
+        let is_due = |one: &Handshake| one.link.is_none() && one.next_connect <= now;
+        self.0.iter().filter(|(_, one)| is_due(one)).map(|(address, _)| *address).collect()
+    }
+
+    /// Records a connection attempt, and the earliest time of the next one.
+    pub(crate) fn linked(&mut self, address: SocketAddr, link: LinkId, next_connect: Millis) {
+        if let Some(handshake) = self.0.get_mut(&address) {
+            handshake.link = Some(link);
+            handshake.next_connect = next_connect;
+        }
+    }
+
+    pub(crate) fn unlinked(&mut self, address: SocketAddr, link: LinkId) {
+        if let Some(handshake) = self.0.get_mut(&address) {
+            handshake.link = handshake.link.filter(|current| *current != link);
+        }
+    }
+}
+
 impl Node {
+    pub(crate) fn handshakes(&self) -> &BTreeMap<SocketAddr, Handshake> {
+        &self.handshakes.0
+    }
+
     /// Applies the admission table above, and counts refusals.
     pub(crate) fn admits(&mut self, packet: &Packet) -> bool {
         let extension = introduction(&packet.body);
@@ -48,12 +93,12 @@ impl Node {
             return true;
         }
         let theirs = extension.and_then(|ours| ours.cluster);
-        match (self.config.cluster_id, theirs) {
+        match (self.config().cluster_id, theirs) {
             (Some(ours), Some(theirs)) if ours != theirs => {
                 self.counters.other_cluster += 1;
                 false
             }
-            (ours, theirs) if ours != theirs && !self.config.allow_foreign_nodes => {
+            (ours, theirs) if ours != theirs && !self.config().allow_foreign_nodes => {
                 self.counters.foreign += 1;
                 false
             }
@@ -78,7 +123,7 @@ impl Node {
                 "Refused the node at {address}: its holdfast-cluster-id differs from this node's."
             ),
         );
-        self.handshakes.remove(&address);
+        self.handshakes.0.remove(&address);
         self.close(link);
     }
 
@@ -92,26 +137,26 @@ impl Node {
         ours: bool,
     ) {
         let address = SocketAddr::new(ip, bus_port);
-        let unasked = self.handshakes.values().filter(|handshake| !handshake.meet).count();
-        if self.handshakes.contains_key(&address) || (!meet && unasked >= UNASKED_MAX) {
+        let unasked = self.handshakes.0.values().filter(|handshake| !handshake.meet).count();
+        if self.handshakes.0.contains_key(&address) || (!meet && unasked >= UNASKED_MAX) {
             return;
         }
         let handshake = Handshake {
             id: NodeId(self.rng.bytes()),
             port,
-            started: self.now,
+            started: self.now(),
             meet,
             link: None,
-            next_connect: self.now,
+            next_connect: self.now(),
             ours,
         };
-        self.handshakes.insert(address, handshake);
+        self.handshakes.0.insert(address, handshake);
         self.connect_members();
     }
 
     /// The first packet on a handshake's link.
     pub(crate) fn greet(&mut self, link: LinkId, address: SocketAddr) {
-        let Some(handshake) = self.handshakes.get(&address) else { return };
+        let Some(handshake) = self.handshakes.0.get(&address) else { return };
         let (meet, ours) = (handshake.meet, handshake.ours);
         let beat = self.build_heartbeat(None, if ours { Kind::Ours } else { Kind::Unknown });
         let body = if meet { Body::Meet(beat) } else { Body::Ping(beat) };
@@ -121,8 +166,8 @@ impl Node {
 
     /// Handles a MEET from a node that is not a member.
     pub(crate) fn asked_to_meet(&mut self, link: LinkId, header: &Header) {
-        let foreign = !header.ours && self.config.cluster_id.is_some();
-        if header.sender == self.id || (foreign && !self.config.allow_foreign_nodes) {
+        let foreign = !header.ours && self.config().cluster_id.is_some();
+        if header.sender == self.id() || (foreign && !self.config().allow_foreign_nodes) {
             return;
         }
         let Some(entry) = self.links.get(&link) else { return };
@@ -142,14 +187,14 @@ impl Node {
         if header.ours && heartbeat.extensions.holdfast.is_none() {
             return false;
         }
-        let Some(handshake) = self.handshakes.remove(&address) else {
+        let Some(handshake) = self.handshakes.0.remove(&address) else {
             self.close(link);
             return false;
         };
         let id = header.sender;
-        if id == self.id || self.peers.contains_key(&id) {
+        if id == self.id() || self.peers.contains_key(&id) {
             self.close(link);
-            if id != self.id {
+            if id != self.id() {
                 let (ip, bus_port) = (address.ip(), address.port());
                 self.move_peer(id, ip, handshake.port, bus_port, header.second_port);
             }
@@ -164,16 +209,16 @@ impl Node {
             is_arbiter: header.ours && header.flags & flags::ARBITER != 0,
             extensions: header.extensions,
             link: Some(link),
-            pong_received: self.now,
-            heard: self.now,
-            joined: self.now,
-            lease_after: self.now.plus(promise_ms(self.lease_ms())),
+            pong_received: self.now(),
+            heard: self.now(),
+            joined: self.now(),
+            lease_after: self.now().plus(promise_ms(self.lease_ms())),
             config_epoch: header.config_epoch,
             offset: header.offset,
             cluster_ok: header.cluster_ok,
             ..Peer::default()
         };
-        self.current_epoch = self.current_epoch.max(header.current_epoch);
+        self.epochs.observe(header.current_epoch);
         self.forgotten.readmit(id);
         // A node with no peers need not announce the one it met: the others already know that one.
         if !self.peers.is_empty() {
@@ -189,16 +234,26 @@ impl Node {
         true
     }
 
+    /// Ends all handshakes and closes their links.
+    pub(crate) fn abort_handshakes(&mut self) {
+        while let Some((_, handshake)) = self.handshakes.0.pop_first() {
+            if let Some(link) = handshake.link {
+                self.close(link);
+            }
+        }
+    }
+
     pub(crate) fn expire_handshakes(&mut self) {
-        let limit = self.config.node_timeout_ms.max(HANDSHAKE_MS_MIN);
+        let limit = self.config().node_timeout_ms.max(HANDSHAKE_MS_MIN);
         let late: Vec<_> = self
             .handshakes
+            .0
             .iter()
-            .filter(|(_, handshake)| self.now.since(handshake.started) > limit)
+            .filter(|(_, handshake)| self.now().since(handshake.started) > limit)
             .map(|(address, handshake)| (*address, handshake.link))
             .collect();
         for (address, link) in late {
-            self.handshakes.remove(&address);
+            self.handshakes.0.remove(&address);
             if let Some(link) = link {
                 self.close(link);
             }

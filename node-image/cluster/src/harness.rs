@@ -325,7 +325,7 @@ impl Net {
         if let Some(RoleChange::ReplicaOf { id: primary, .. }) = self.hosts[at].role {
             let source = (0..self.hosts.len()).find(|other| {
                 self.hosts[*other].node.as_ref().is_some_and(|node| {
-                    node.id() == primary && node.is_primary() && !node.lost_data
+                    node.id() == primary && node.is_primary() && !node.lost_data()
                 }) && !self.is_cut(at, *other)
                     && !self.hosts[at].syncs_for_ever
             });
@@ -337,7 +337,7 @@ impl Net {
             }
         } else {
             let replicas = self.hosts.iter().filter(|host| {
-                host.node.as_ref().is_some_and(|node| node.facts.link_up)
+                host.node.as_ref().is_some_and(|node| node.facts().link_up)
                     && matches!(host.role, Some(RoleChange::ReplicaOf { id: of, .. }) if of == id)
             });
             facts.synced_replicas =

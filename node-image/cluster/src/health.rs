@@ -44,26 +44,29 @@ impl Node {
     /// A short silence is enough for a failover, but not to report the cluster as down: the peer
     /// usually has a replica or returns. It counts as present until the node timeout or a refusal.
     fn is_gone(&self, peer: &Peer) -> bool {
-        !peer.well() && (peer.refused || self.now.since(peer.heard) > self.config.node_timeout_ms)
+        !peer.well()
+            && (peer.refused || self.now().since(peer.heard) > self.config().node_timeout_ms)
     }
 
     pub(crate) fn judge_health(&mut self) {
-        let now = self.now;
-        let primary = self.primary.and_then(|id| self.peers.get(&id));
+        let now = self.now();
+        let primary = self.primary().and_then(|id| self.peers.get(&id));
         let is_gone = primary.is_some_and(|peer| self.is_gone(peer));
-        self.reroute |= std::mem::replace(&mut self.health.is_primary_gone, is_gone) != is_gone;
+        if std::mem::replace(&mut self.health.is_primary_gone, is_gone) != is_gone {
+            self.request_reroute();
+        }
         let gone = self.peers.iter().filter(|(_, peer)| self.is_gone(peer));
         let owners_gone = gone.filter(|(id, _)| self.slots.has_slots(**id)).count();
         let mut voters = self.other_voters();
         voters.retain(|id| !self.peers.get(id).is_some_and(|peer| self.is_gone(peer)));
-        voters.extend(self.may_vote(self.id).then_some(self.id));
+        voters.extend(self.may_vote(self.id()).then_some(self.id()));
         let majority = self.votes_missing(&voters.iter().copied()) == 0;
         let is_covered = self.slots.is_complete() && owners_gone == 0;
         // Only a node that served, in this incarnation or the last, has clients with an old view.
         if !majority && (self.health.served || self.health.had_slots_at_start) {
             self.health.minority_at = Some(now);
         }
-        let ok = majority && (is_covered || !self.config.require_full_coverage);
+        let ok = majority && (is_covered || !self.config().require_full_coverage);
         if ok == self.health.ok {
             return;
         }
@@ -75,7 +78,7 @@ impl Node {
             // leases, no write is acknowledged until a majority confirms the slots' owner.
             let leases = self.leases.shown != Lease::Off;
             let most = if leases || self.slots.size() < 3 { least } else { most };
-            let rejoin_ms = self.config.node_timeout_ms.clamp(least, most);
+            let rejoin_ms = self.config().node_timeout_ms.clamp(least, most);
             let rejoining = self.health.minority_at.is_some_and(|at| now.since(at) < rejoin_ms);
             let starting = self.health.had_slots_at_start
                 && self.started().is_some_and(|at| now.since(at) < START_DELAY_MS);
@@ -85,7 +88,7 @@ impl Node {
         }
         self.health.ok = ok;
         self.health.served |= ok;
-        self.reroute = true;
+        self.request_reroute();
         let state = if ok { "ok" } else { "fail" };
         self.log(LogLevel::Notice, format!("Cluster state changed: {state}"));
     }

@@ -50,12 +50,13 @@ impl News {
 impl Node {
     /// Pings a member if its link is connected.
     pub(crate) fn ping(&mut self, id: NodeId) {
+        let now = self.now();
         let Some(link) = self.link_of(id) else { return };
         let beat = self.build_heartbeat(Some(id), Kind::Unknown);
         let packet = self.packet_of(Body::Ping(beat));
         self.send(link, &packet, None);
         if let Some(peer) = self.peers.get_mut(&id) {
-            peer.ping_sent = peer.ping_sent.or(Some(self.now));
+            peer.ping_sent = peer.ping_sent.or(Some(now));
         }
     }
 
@@ -93,11 +94,12 @@ impl Node {
 
     /// Pings many members at once.
     pub(crate) fn ping_all(&mut self, ids: &[NodeId]) {
+        let now = self.now();
         self.beat_all(ids, Body::Ping);
         for id in ids {
             let stands = self.link_of(*id).is_some();
             if let Some(peer) = self.peers.get_mut(id).filter(|_| stands) {
-                peer.ping_sent = peer.ping_sent.or(Some(self.now));
+                peer.ping_sent = peer.ping_sent.or(Some(now));
             }
         }
     }
@@ -139,12 +141,12 @@ impl Node {
         let named = kind != Kind::Foreign || peer.is_some_and(|peer| peer.extensions);
         let name = |name: &str, fits: bool| (fits && !name.is_empty()).then(|| name.to_owned());
         let extensions = Extensions {
-            hostname: name(&self.config.hostname, named),
-            human_name: name(&self.config.human_name, modern),
-            shard: (modern && !ours).then_some(self.shard),
+            hostname: name(&self.config().hostname, named),
+            human_name: name(&self.config().human_name, modern),
+            shard: (modern && !ours).then_some(self.shard()),
             forgotten: if modern { self.forgotten_reported() } else { Vec::new() },
             holdfast: ours.then(|| self.own_introduction()),
-            external: name(&self.config.external, ours),
+            external: name(&self.config().external, ours),
             voters: ours.then(|| self.electorate.announcement()),
             unknown: 0,
         };
@@ -154,12 +156,12 @@ impl Node {
     /// The Holdfast extension that describes this process.
     pub(crate) fn own_introduction(&self) -> Holdfast {
         Holdfast {
-            cluster: self.config.cluster_id,
-            boot: self.config.boot_id,
-            shard: self.shard,
-            lame: self.lost_data,
+            cluster: self.config().cluster_id,
+            boot: self.config().boot_id,
+            shard: self.shard(),
+            lame: self.lost_data(),
             take_over: false,
-            leases: self.config.lease_ms > 0,
+            leases: self.config().lease_ms > 0,
         }
     }
 
@@ -167,7 +169,7 @@ impl Node {
     pub(crate) fn announce_news(&mut self) {
         if self.news.is_pending {
             self.broadcast_pong();
-            (self.news.is_pending, self.news.announced) = (false, self.now);
+            (self.news.is_pending, self.news.announced) = (false, self.now());
         }
     }
 
@@ -185,13 +187,13 @@ impl Node {
             }
             // Gossip a withdrawn suspicion too, so that it does not add up with later ones.
             let cleared =
-                |at: Millis| now_s(self.now) <= now_s(at.plus(self.config.node_timeout_ms));
+                |at: Millis| now_s(self.now()) <= now_s(at.plus(self.config().node_timeout_ms));
             if !peer.well()
                 || peer.cleared.is_some_and(cleared)
                 || announces && peer.joined >= self.news.announced
             {
                 chosen.push(*id);
-            } else if peer.is_newcomer(self.now, NEWS_MS) {
+            } else if peer.is_newcomer(self.now(), NEWS_MS) {
                 news.push(*id);
             } else if peer.link.is_some() || self.slots.has_slots(*id) {
                 by_lot.push(*id);
@@ -223,14 +225,14 @@ impl Node {
     }
 
     pub(crate) fn send_periodic_pings(&mut self) {
-        let silence = self.config.node_timeout_ms / 2;
+        let silence = self.config().node_timeout_ms / 2;
         let waiting = |peer: &Peer| peer.ping_sent.is_none() && peer.link.is_some();
         let mut late: Vec<NodeId> = self
             .peers
             .iter()
             .filter(|(id, peer)| {
                 let silent =
-                    self.now.since(peer.pong_received) > silence && self.monitors(**id, peer);
+                    self.now().since(peer.pong_received) > silence && self.monitors(**id, peer);
                 waiting(peer) && (silent || self.manual.replica == Some(**id))
             })
             .map(|(id, _)| *id)
@@ -251,7 +253,7 @@ impl Node {
     pub(crate) fn learn_gossip(&mut self, sender: NodeId, gossip: &[Gossip]) {
         let known = self.peers.len();
         for entry in gossip {
-            if entry.node == self.id {
+            if entry.node == self.id() {
                 continue;
             }
             if self.peers.contains_key(&entry.node) {
@@ -266,7 +268,7 @@ impl Node {
     }
 
     fn learn_of_member(&mut self, sender: NodeId, entry: &Gossip) {
-        let now = self.now;
+        let now = self.now();
         let failing = entry.flags & (flags::FAIL | flags::PFAIL) != 0;
         if self.may_vote(sender) {
             if failing {
@@ -306,9 +308,9 @@ impl Node {
             second_port: entry.second_port,
             is_replica: entry.flags & flags::REPLICA != 0,
             is_arbiter: entry.flags & flags::ARBITER != 0,
-            pong_received: self.now,
-            heard: self.now,
-            lease_after: self.now.plus(promise_ms(self.lease_ms())),
+            pong_received: self.now(),
+            heard: self.now(),
+            lease_after: self.now().plus(promise_ms(self.lease_ms())),
             ..Peer::default()
         };
         self.peers.insert(entry.node, peer);
@@ -354,20 +356,21 @@ impl Node {
     /// Adopts our primary's shard id, unless it has become a replica itself. It may then be in
     /// another shard, which its replicas have not joined.
     pub(crate) fn learn_shard(&mut self, header: &Header) {
-        if self.primary == Some(header.sender)
+        if self.primary() == Some(header.sender)
             && header.replica_of.is_none()
             && let Some(shard) = self.peers.get(&header.sender).and_then(|peer| peer.shard)
-            && self.shard != shard
+            && self.shard() != shard
         {
-            self.shard = shard;
+            self.role.enter_shard(shard);
             self.changed();
         }
     }
 
     /// A member answered on our link.
     pub(crate) fn answered(&mut self, id: NodeId) {
+        let now = self.now();
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.pong_received = self.now;
+        peer.pong_received = now;
         peer.ping_sent = None;
         self.has_answered(id, false);
     }

@@ -108,11 +108,11 @@ impl Node {
 
     /// The record of this node's shard, while durable mode is on.
     pub(crate) fn record(&self) -> Option<&Record> {
-        self.active_record(self.shard)
+        self.active_record(self.shard())
     }
 
     fn shard_of(&self, id: NodeId) -> Option<ShardId> {
-        if id == self.id { Some(self.shard) } else { self.peers.get(&id)?.shard }
+        if id == self.id() { Some(self.shard()) } else { self.peers.get(&id)?.shard }
     }
 
     /// True unless durable mode is on and no record confirms this node as the primary yet.
@@ -121,7 +121,7 @@ impl Node {
     }
 
     pub(crate) fn step_in_sync(&mut self) {
-        if !self.config.is_durable && self.records().next().is_none() {
+        if !self.config().is_durable && self.records().next().is_none() {
             return;
         }
         self.follow_recorded_primary();
@@ -129,7 +129,7 @@ impl Node {
         self.in_sync.is_confirmed &= self.is_primary() && self.is_member();
         self.maintain_copy();
         if self.record().is_none() && self.may_begin_records() && !self.reports_obstacle() {
-            let (slots, slots_epoch) = (self.slots.of(self.id), self.config_epoch);
+            let (slots, slots_epoch) = (self.slots.of(self.id()), self.config_epoch());
             self.begin_records(Record { slots, slots_epoch, ..Record::default() });
         }
         self.choose_joiners();
@@ -141,26 +141,27 @@ impl Node {
 
     fn may_begin_records(&self) -> bool {
         let is_used = || {
-            self.slots.has_slots(self.id)
+            self.slots.has_slots(self.id())
                 || !self.transit.strays.is_empty()
-                || self.peers.values().any(|peer| peer.primary == Some(self.id))
+                || self.peers.values().any(|peer| peer.primary == Some(self.id()))
         };
-        let is_rival = |id: NodeId| id != self.id && self.shard_of(id) == Some(self.shard);
-        self.config.is_durable
+        let is_rival = |id: NodeId| id != self.id() && self.shard_of(id) == Some(self.shard());
+        self.config().is_durable
             && self.is_primary()
             && self.in_sync.is_loaded
-            && self.facts.commit.has_file
-            && !self.lost_data
-            && self.reported.is_none()
+            && self.facts().commit.has_file
+            && !self.lost_data()
+            && self.reported().is_none()
             && self.may_take_epoch().is_ok()
-            && self.leases.shown.allows(self.now)
+            && self.leases.shown.allows(self.now())
             && is_used()
             && !self.slots.owners().any(is_rival)
     }
 
     /// True while something that a user must remove keeps durable mode off. Logs it once.
     fn reports_obstacle(&mut self) -> bool {
-        let is_open = !self.migrating.is_empty() || !self.importing.is_empty();
+        let is_open =
+            !self.open_slots.migrating().is_empty() || !self.open_slots.importing().is_empty();
         let has_obstacle = is_open || self.peers.values().any(|peer| peer.kind == Kind::Foreign);
         if !std::mem::replace(&mut self.in_sync.has_obstacle, has_obstacle) && has_obstacle {
             let what = if is_open { "no slot is open" } else { "no node runs Redis or Valkey" };
@@ -171,18 +172,18 @@ impl Node {
 
     /// Starts a series of records with these slots, and this node as the only member.
     fn begin_records(&mut self, slots: Record) {
-        let before = self.in_sync.agreement.record(self.shard);
+        let before = self.in_sync.agreement.record(self.shard());
         let (epoch, position) = before.map_or((0, 0), |record| record.version);
         let record = Record {
-            version: (epoch.max(self.config_epoch), position + 1),
+            version: (epoch.max(self.config_epoch()), position + 1),
             is_active: true,
-            primary: self.id,
-            members: vec![Member { node: self.id, copy: self.new_copy() }],
+            primary: self.id(),
+            members: vec![Member { node: self.id(), copy: self.new_copy() }],
             witnesses: self.desired_witnesses(&[]),
             ..slots
         };
-        self.learn_commit_point(self.shard, (record.version, 0));
-        self.learn_record(self.shard, record);
+        self.learn_commit_point(self.shard(), (record.version, 0));
+        self.learn_record(self.shard(), record);
         self.confirm();
     }
 
@@ -192,23 +193,23 @@ impl Node {
         if !self.in_sync.is_confirmed {
             let may = if self.is_primary() { self.may_take_record(record) } else { self.has_won() };
             return (may && self.may_trust_own_log())
-                .then(|| Record { primary: self.id, ..record.clone() });
+                .then(|| Record { primary: self.id(), ..record.clone() });
         }
         let mut next = self.with_own_slots(record);
         next.members = self.desired_members(record);
         next.witnesses = self.desired_witnesses(&record.witnesses);
-        next.is_active = self.config.is_durable || !self.are_slots_settled(record);
+        next.is_active = self.config().is_durable || !self.are_slots_settled(record);
         Some(next)
     }
 
     /// Safety does not depend on this. It keeps a replaced primary from disturbing its successor.
     fn may_take_record(&self, record: &Record) -> bool {
-        let has_lease = self.owns_as_reported() && self.leases.shown.allows(self.now);
+        let has_lease = self.owns_as_reported() && self.leases.shown.allows(self.now());
         let holder = self.peers.get(&record.primary).filter(|peer| !peer.failed());
         let is_vacant =
-            holder.map_or(!self.owns_as_reported(), |peer| peer.primary == Some(self.id));
-        record.primary == self.id
-            || self.now.since(self.in_sync.changed_at) >= SUCCESSOR_MS
+            holder.map_or(!self.owns_as_reported(), |peer| peer.primary == Some(self.id()));
+        record.primary == self.id()
+            || self.now().since(self.in_sync.changed_at) >= SUCCESSOR_MS
                 && self.manual.ends.is_none()
                 && (has_lease || is_vacant)
     }
@@ -226,8 +227,8 @@ impl Node {
     fn on_own_record(&mut self, before: Option<&Record>, record: &Record) {
         let is_next =
             before.is_some_and(|old| record.version == (old.version.0, old.version.1 + 1));
-        self.in_sync.is_confirmed &= is_next && record.is_active && record.primary == self.id;
-        (self.in_sync.changed_at, self.in_sync.saved_by) = (self.now, self.next_ticket());
+        self.in_sync.is_confirmed &= is_next && record.is_active && record.primary == self.id();
+        (self.in_sync.changed_at, self.in_sync.saved_by) = (self.now(), self.next_ticket());
         self.in_sync.membership.on_record(record);
         if before.is_some_and(|old| old.witnesses != record.witnesses && self.lacks_witnesses(old))
         {
@@ -244,7 +245,7 @@ impl Node {
     /// A successor normally shows itself by claiming the same slots. This covers the other cases,
     /// such as a new shard whose primary failed during its first import.
     fn follow_recorded_primary(&mut self) {
-        let current = self.primary.unwrap_or(self.id);
+        let current = self.primary().unwrap_or(self.id());
         let Some(id) = self.record().map(|record| record.primary).filter(|id| *id != current)
         else {
             return;
@@ -253,7 +254,7 @@ impl Node {
         // A replica's record may be older than its view of the slots.
         let rank = |id: NodeId| (self.slots.has_slots(id), self.config_epoch_of(id));
         let replaces = self.is_primary() || rank(id) > rank(current);
-        if replaces && peer.shard == Some(self.shard) && peer.boot.is_some() {
+        if replaces && peer.shard == Some(self.shard()) && peer.boot.is_some() {
             self.follow(id, true);
         }
     }
@@ -264,7 +265,7 @@ impl Node {
         if self.record().is_none() || lease == Lease::Off || self.manual.paused_offset.is_some() {
             return lease;
         }
-        if !before.allows(self.now) && lease.allows(self.now) {
+        if !before.allows(self.now()) && lease.allows(self.now()) {
             self.in_sync.lease_needs = self.request_confirmation();
         }
         let is_fresh = self.has_confirmation(self.in_sync.lease_needs);
@@ -279,10 +280,10 @@ impl Node {
         }
         let term = self.terms.present;
         // The routing with the recorded slots must come first.
-        let is_routed = self.reported.is_none() || old.is_confirmed && old.term == term;
+        let is_routed = self.reported().is_none() || old.is_confirmed && old.term == term;
         let confirmed = record.filter(|_| self.in_sync.is_confirmed && is_routed);
-        let follows_record = record.is_some_and(|record| self.primary == Some(record.primary))
-            || self.config.is(Mutant::AcknowledgesAnyPrimary);
+        let follows_record = record.is_some_and(|record| self.primary() == Some(record.primary))
+            || self.config().is(Mutant::AcknowledgesAnyPrimary);
         let mut rules = CommitRules {
             serial: old.serial,
             term,
@@ -293,7 +294,7 @@ impl Node {
             is_confirmed: confirmed.is_some(),
             has_enough_copies: confirmed.is_some_and(|record| self.has_enough_copies(record)),
             awaited: confirmed.map(|record| self.awaited(record)).unwrap_or_default(),
-            mutant: Mutant::OF_DURABLE_MODE.into_iter().find(|mutant| self.config.is(*mutant)),
+            mutant: Mutant::OF_DURABLE_MODE.into_iter().find(|mutant| self.config().is(*mutant)),
         };
         if rules != *old {
             rules.serial += 1;
@@ -311,10 +312,10 @@ impl Node {
         let record = self.record();
         let members = record.iter().flat_map(|record| &record.members);
         DurabilityState {
-            is_configured: self.config.is_durable,
-            min_copies: self.config.min_copies as u32,
+            is_configured: self.config().is_durable,
+            min_copies: self.config().min_copies as u32,
             is_active: record.is_some(),
-            version: self.in_sync.agreement.record(self.shard).map_or((0, 0), |one| one.version),
+            version: self.in_sync.agreement.record(self.shard()).map_or((0, 0), |one| one.version),
             members: members.map(|member| member.node.to_string()).collect(),
             witnesses: record
                 .iter()

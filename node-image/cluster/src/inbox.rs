@@ -106,10 +106,10 @@ impl Node {
 
     /// Processes the header of a member's packet of any type.
     fn hear(&mut self, header: &Header, is_its_link: bool) {
-        let (now, ticket) = (self.now, self.next_ticket());
-        if header.current_epoch > self.current_epoch {
-            self.current_epoch = header.current_epoch;
-            self.save = true;
+        let (now, ticket) = (self.now(), self.next_ticket());
+        if header.current_epoch > self.current_epoch() {
+            self.epochs.observe(header.current_epoch);
+            self.request_save();
         }
         let Some(peer) = self.peers.get_mut(&header.sender) else { return };
         peer.heard = now;
@@ -124,9 +124,7 @@ impl Node {
         peer.no_failover = header.flags & flags::NO_FAILOVER != 0;
         peer.reported_epoch = peer.reported_epoch.max(header.current_epoch);
         let is_arbiter = header.ours && header.flags & flags::ARBITER != 0;
-        if std::mem::replace(&mut peer.is_arbiter, is_arbiter) != is_arbiter {
-            (self.save, self.reroute) = (true, true);
-        }
+        let is_arbiter_changed = std::mem::replace(&mut peer.is_arbiter, is_arbiter) != is_arbiter;
         if header.config_epoch > peer.config_epoch {
             peer.config_epoch = header.config_epoch;
             peer.epoch_since = now;
@@ -136,7 +134,10 @@ impl Node {
             }
             self.changed();
         }
-        if header.paused && self.primary == Some(header.sender) {
+        if is_arbiter_changed {
+            self.changed();
+        }
+        if header.paused && self.primary() == Some(header.sender) {
             self.primary_paused(header.offset);
         }
     }
@@ -191,7 +192,7 @@ impl Node {
         self.resolve_epoch_collision(header);
         self.learn_gossip(header.sender, &heartbeat.gossip);
         let asked = heartbeat.extensions.holdfast.is_some_and(|ours| ours.take_over);
-        if asked && self.primary == Some(header.sender) {
+        if asked && self.primary() == Some(header.sender) {
             self.primary_asks_to_take_over();
         }
     }
@@ -199,6 +200,7 @@ impl Node {
     /// A different node answered at a member's address. Clears that address. The other node
     /// inherits none of the member's state.
     pub(crate) fn unknown_peer_answers(&mut self, id: NodeId) {
+        let now = self.now();
         self.log(
             LogLevel::Notice,
             format!("The address of node {id} now belongs to a different node."),
@@ -206,19 +208,19 @@ impl Node {
         self.drop_link_of(id);
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.ip = None;
-            peer.ping_sent = peer.ping_sent.or(Some(self.now));
+            peer.ping_sent = peer.ping_sent.or(Some(now));
         }
         self.changed();
     }
 
     fn learn_own_address(&mut self, link: LinkId, beat: HeartbeatKind) {
-        if self.config.announce_ip.is_some() || (self.ip.is_some() && beat != HeartbeatKind::Meet) {
+        if self.config().announce_ip.is_some()
+            || (self.ip().is_some() && beat != HeartbeatKind::Meet)
+        {
             return;
         }
-        let local = self.links.get(&link).and_then(|link| link.local_ip);
-        if local.is_some() && local != self.ip {
-            self.ip = local;
-            self.changed();
+        if let Some(local) = self.links.get(&link).and_then(|link| link.local_ip) {
+            self.learn_ip(local);
         }
     }
 
@@ -240,6 +242,7 @@ impl Node {
         bus_port: u16,
         second_port: u16,
     ) {
+        let now = self.now();
         let Some(peer) = self.peers.get_mut(&id) else { return };
         // Nodes that do not support a second port send 0.
         let second_port = if second_port == 0 { peer.second_port } else { second_port };
@@ -254,7 +257,7 @@ impl Node {
         peer.ports_left = None;
         peer.port = port;
         peer.bus_port = bus_port;
-        peer.next_connect = self.now;
+        peer.next_connect = now;
         if !link_stays {
             self.drop_link_of(id);
             self.log(LogLevel::Notice, format!("Node {id} moved to {ip}:{port}."));
@@ -272,7 +275,7 @@ impl Node {
             && self.peers.get(&header.sender).is_some_and(|peer| {
                 header.current_epoch < peer.reported_epoch
                     || (header.config_epoch < peer.config_epoch
-                        && self.now.since(peer.epoch_since) < OVERTAKEN_MS)
+                        && self.now().since(peer.epoch_since) < OVERTAKEN_MS)
             })
     }
 
@@ -294,8 +297,8 @@ impl Node {
                 // then the slots would have no owner, and the cluster would be down.
                 self.reported_update(primary, header.config_epoch, &header.slots);
             }
-            if primary == self.id {
-                self.migrate_to = true;
+            if primary == self.id() {
+                self.role.note_replica();
             } else if let Some(primary) = self.peers.get_mut(&primary) {
                 primary.migrate_to = true;
             }

@@ -81,7 +81,7 @@ impl Node {
         };
         let Some(boot) = entry.boot else { return true };
         let Some(first) = self.peers.get(&id).map(|peer| peer.boot) else { return true };
-        if first == Some(boot) || self.config.is(Mutant::HearsEveryLife) {
+        if first == Some(boot) || self.config().is(Mutant::HearsEveryLife) {
             return true;
         }
         self.incarnations.has_unheard = true;
@@ -109,7 +109,7 @@ impl Node {
             return true;
         };
         // Our link may be half-open while it still asks for leases on its own.
-        self.now.since(asked.max(peer.heard).max(peer.lease_heard)) < SILENT_MS
+        self.now().since(asked.max(peer.heard).max(peer.lease_heard)) < SILENT_MS
     }
 
     /// Closes the links of ignored incarnations once the earlier incarnation has ended. They then

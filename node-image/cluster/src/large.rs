@@ -26,21 +26,21 @@ const GOSSIP_MAX: usize = 10;
 
 impl Node {
     pub(crate) fn is_delegated(&self) -> bool {
-        self.slots.size() >= self.config.large_shards && !self.voters().has_primaries()
+        self.slots.size() >= self.config().large_shards && !self.voters().has_primaries()
     }
 
     pub(crate) fn has_many_peers(&self) -> bool {
-        self.peers.len() >= self.config.large_shards
+        self.peers.len() >= self.config().large_shards
     }
 
     /// True on a data node that leaves the monitoring of other shards to the arbiters.
     pub(crate) fn delegates(&self) -> bool {
-        self.is_delegated() && !self.config.arbiter
+        self.is_delegated() && !self.config().arbiter
     }
 
     pub(crate) fn is_in_own_shard(&self, id: NodeId) -> bool {
         let primary = self.peers.get(&id).and_then(|peer| peer.primary);
-        primary.unwrap_or(id) == self.primary.unwrap_or(self.id)
+        primary.unwrap_or(id) == self.primary().unwrap_or(self.id())
     }
 
     fn is_candidate(&self, peer: &Peer) -> bool {
@@ -54,7 +54,7 @@ impl Node {
             || !self.health.ok
             || peer.is_arbiter
             || !peer.well()
-            || peer.primary.unwrap_or(id) == self.primary.unwrap_or(self.id)
+            || peer.primary.unwrap_or(id) == self.primary().unwrap_or(self.id())
             || self.is_nth_cron(10) && self.is_candidate(peer)
     }
 
@@ -67,8 +67,10 @@ impl Node {
     /// How many shards hold their elections before this one. An epoch has one winner, and the loss
     /// of a zone starts hundreds of elections. So each shard takes its own epoch and moment.
     pub(crate) fn elections_ahead(&self) -> u64 {
-        let earlier =
-            self.slots.owners().take_while(|id| self.has_many_peers() && Some(*id) < self.primary);
+        let earlier = self
+            .slots
+            .owners()
+            .take_while(|id| self.has_many_peers() && Some(*id) < self.primary());
         earlier.filter(|id| self.peers.get(id).is_some_and(Peer::failed)).count() as u64
     }
 
@@ -86,7 +88,7 @@ impl Node {
             && match event {
                 Event::Accepted { .. } | Event::Connected { .. } => true,
                 Event::Packet { frame, .. } if in_sync::is_in_sync(frame) => {
-                    in_sync::decode(frame).is_ok_and(|packet| packet.shard != self.shard)
+                    in_sync::decode(frame).is_ok_and(|packet| packet.shard != self.shard())
                 }
                 Event::Packet { frame, .. } => {
                     frame_type(frame).is_some_and(|kind| HEARTBEATS.contains(&kind))

@@ -131,9 +131,9 @@ impl Node {
     /// The lease period in milliseconds; 0 for no leases. At most two thirds of the silence that
     /// causes a suspicion, so that the lease expires before any election starts.
     pub(crate) fn lease_ms(&self) -> u64 {
-        let silence_ms = Some(self.config.silence_ms).filter(|ms| *ms > 0);
-        let silence_ms = silence_ms.unwrap_or(u64::MAX).min(self.config.node_timeout_ms);
-        self.config.lease_ms.min(silence_ms * 2 / 3)
+        let silence_ms = Some(self.config().silence_ms).filter(|ms| *ms > 0);
+        let silence_ms = silence_ms.unwrap_or(u64::MAX).min(self.config().node_timeout_ms);
+        self.config().lease_ms.min(silence_ms * 2 / 3)
     }
 
     /// True if the primaries can grant leases: there are enough, and none is known to lack support.
@@ -151,8 +151,8 @@ impl Node {
     /// True if this node is a primary with slots according to what it has announced. A claim that
     /// is not yet durable affects neither its vote nor its lease.
     pub(crate) fn owns_as_reported(&self) -> bool {
-        match &self.reported {
-            None => self.is_primary() && self.slots.has_slots(self.id),
+        match self.reported() {
+            None => self.is_primary() && self.slots.has_slots(self.id()),
             Some(reported) => reported.primary.is_none() && !reported.slots.is_empty(),
         }
     }
@@ -163,20 +163,20 @@ impl Node {
         if self.is_delegated() {
             return arbiters.collect();
         }
-        self.slots.owners().filter(|id| *id != self.id).chain(arbiters).collect()
+        self.slots.owners().filter(|id| *id != self.id()).chain(arbiters).collect()
     }
 
     /// Requests a lease when one is due, and publishes the current lease.
     pub(crate) fn step_lease(&mut self) {
-        let now = self.now;
+        let now = self.now();
         self.count_voters();
         let owns = self.owns_as_reported();
-        let votes = self.config.arbiter || owns && !self.leases.entering;
+        let votes = self.config().arbiter || owns && !self.leases.entering;
         self.leases.voter_since = votes.then(|| self.leases.voter_since.unwrap_or(now));
         self.leases.given.retain(|_, until| *until > now);
-        let claims = self.is_primary() && self.slots.has_slots(self.id);
+        let claims = self.is_primary() && self.slots.has_slots(self.id());
         if !claims || !(self.voters().has_arbiters() || self.primaries_grant()) {
-            if self.reported.is_none() {
+            if self.reported().is_none() {
                 self.leases.entering = false;
             }
             self.forget_answers();
@@ -201,15 +201,15 @@ impl Node {
     /// True if a reply should be applied to the lease now. In a large cluster replies are so
     /// frequent that a lease with enough time left is recomputed only at the next request.
     pub(crate) fn needs_lease(&self) -> bool {
-        !self.asks_in_turns() || !self.leases.shown.allows(self.now.plus(self.lease_ms() / 2))
+        !self.asks_in_turns() || !self.leases.shown.allows(self.now().plus(self.lease_ms() / 2))
     }
 
     fn count_voters(&mut self) {
         let size = self.slots.size();
-        let stale = self.now.since(self.leases.size_at) > 2 * self.config.node_timeout_ms;
+        let stale = self.now().since(self.leases.size_at) > 2 * self.config().node_timeout_ms;
         if self.slots.is_complete() || size >= self.leases.size || stale {
             self.leases.size = size;
-            self.leases.size_at = self.now;
+            self.leases.size_at = self.now();
         }
     }
 
@@ -234,7 +234,7 @@ impl Node {
                 last.map_or(Millis(0), |sent| sent.plus(self.lease_ms()))
             }
             None if self.primaries_grant() => self.granted_by_primaries(),
-            None => self.now.plus(self.lease_ms()),
+            None => self.now().plus(self.lease_ms()),
         };
         self.voter_sets().iter().map(until).min().unwrap_or_default()
     }
@@ -264,18 +264,18 @@ impl Node {
 
     /// When a primary without a lease requests one again. Clients are waiting, so it gets a timer.
     pub(crate) fn next_ask(&self) -> Option<Millis> {
-        (!self.leases.shown.allows(self.now)).then_some(self.leases.next_ask)
+        (!self.leases.shown.allows(self.now())).then_some(self.leases.next_ask)
     }
 
     fn ask_for_lease(&mut self) {
-        let hurries = !self.leases.shown.allows(self.now) && !self.asks_in_turns();
+        let hurries = !self.leases.shown.allows(self.now()) && !self.asks_in_turns();
         let asks = if hurries { ASKS_WHILE_MISSING } else { ASKS_A_LEASE };
         let round_ms = (self.lease_ms() / asks).max(10);
-        self.leases.next_ask = self.now.plus(round_ms);
+        self.leases.next_ask = self.now().plus(round_ms);
         let needed = self.lease_majority() - 1;
         let spare = needed / SPARE_PART;
         let lasts_until = self.holds_until(&self.leases.grants, needed + spare);
-        let voters = self.whom_to_ask(lasts_until > self.now.plus(round_ms));
+        let voters = self.whom_to_ask(lasts_until > self.now().plus(round_ms));
         self.notify_voters(Step::Ask, &voters);
     }
 
@@ -283,9 +283,8 @@ impl Node {
         let knows = |id: &&NodeId| self.peers.get(id).is_some_and(|peer| peer.leases == Some(true));
         let voters = voters.iter().filter(knows);
         let links: Vec<_> = voters.filter_map(|id| self.link_of(*id)).collect();
-        let epoch =
-            self.reported.as_ref().map_or(self.config_epoch, |reported| reported.config_epoch);
-        let asked = self.lease_packet_of(step, self.now.0, epoch, self.lease_ms());
+        let epoch = self.reported().map_or(self.config_epoch(), |reported| reported.config_epoch);
+        let asked = self.lease_packet_of(step, self.now().0, epoch, self.lease_ms());
         for link in links {
             self.send_lease(link, &asked);
         }
@@ -299,7 +298,7 @@ impl Node {
         lease_ms: u64,
     ) -> lease::Lease {
         let lease_ms = u32::try_from(lease_ms).unwrap_or(u32::MAX);
-        lease::Lease { sender: self.id, step, asked_at_ms, config_epoch, lease_ms }
+        lease::Lease { sender: self.id(), step, asked_at_ms, config_epoch, lease_ms }
     }
 
     pub(crate) fn send_lease(&mut self, link: LinkId, packet: &lease::Lease) {
@@ -311,6 +310,7 @@ impl Node {
     /// Handles a lease packet. Its sender field is trusted only on a link on which that member has
     /// sent its cluster id, and only from its accepted incarnation.
     pub(crate) fn lease_packet(&mut self, link: LinkId, frame: &[u8]) {
+        let now = self.now();
         let Ok(packet) = lease::decode(frame) else {
             self.counters.malformed += 1;
             return;
@@ -320,7 +320,7 @@ impl Node {
             return;
         }
         if let Some(peer) = self.peers.get_mut(&packet.sender) {
-            peer.lease_heard = self.now;
+            peer.lease_heard = now;
         }
         let Some(entry) = self.links.get(&link) else { return };
         match packet.step {
@@ -347,7 +347,7 @@ impl Node {
             Step::Know
         };
         if step == Step::Grant {
-            self.leases.given.raise(asked.sender, self.now.plus(promise_ms(lease_ms)));
+            self.leases.given.raise(asked.sender, self.now().plus(promise_ms(lease_ms)));
         }
         let answer = self.lease_packet_of(step, asked.asked_at_ms, asked.config_epoch, lease_ms);
         self.send_lease(link, &answer);
@@ -356,12 +356,12 @@ impl Node {
     /// True if this node is a voter and considers the requester the owner of its slots.
     fn knows_as_owner(&self, asked: &lease::Lease) -> bool {
         let Some(peer) = self.peers.get(&asked.sender) else { return false };
-        let voted = |(_, at): (NodeId, Millis)| self.now.since(at) < HOLD_OURS_MS;
+        let voted = |(_, at): (NodeId, Millis)| self.now().since(at) < HOLD_OURS_MS;
         // Otherwise a restart could make this node recognize the predecessor again. An arbiter's
         // grant counts as soon as the owner adds its set, which may be before it hears of that.
         let is_stored = self.conf.is_stored(peer.owner_by)
-            || !(self.config.arbiter || self.voters().has_arbiters())
-            || self.config.is(Mutant::GrantsBeforePersist);
+            || !(self.config().arbiter || self.voters().has_arbiters())
+            || self.config().is(Mutant::GrantsBeforePersist);
         self.leases.voter_since.is_some()
             && is_stored
             && self.shares_voters(peer)
@@ -374,16 +374,19 @@ impl Node {
     }
 
     fn may_grant(&self, asker: NodeId) -> bool {
-        if self.config.is(Mutant::GrantsToEverybody) {
+        if self.config().is(Mutant::GrantsToEverybody) {
             return true;
         }
-        let wait_ms =
-            if self.config.is(Mutant::GrantsAtOnce) { 0 } else { 2 * promise_ms(self.lease_ms()) };
-        let waited = |since: Millis| self.now.since(since) >= wait_ms;
+        let wait_ms = if self.config().is(Mutant::GrantsAtOnce) {
+            0
+        } else {
+            2 * promise_ms(self.lease_ms())
+        };
+        let waited = |since: Millis| self.now().since(since) >= wait_ms;
         let after = self.peers.get(&asker).map(|peer| peer.lease_after);
         self.leases.voter_since.is_some_and(waited)
-            && (self.config.arbiter || self.leases.standing > self.now)
-            && after.is_some_and(|after| self.now >= after)
+            && (self.config().arbiter || self.leases.standing > self.now())
+            && after.is_some_and(|after| self.now() >= after)
             // A node that never replies is not receiving. A grant would only delay its successor.
             && self.silence_of(asker) <= self.lease_ms()
     }
@@ -392,7 +395,7 @@ impl Node {
         let asked_at = Millis(answer.asked_at_ms);
         if answer.step == Step::Here
             || asked_at < self.leases.asked_from
-            || asked_at > self.now
+            || asked_at > self.now()
             || !self.may_vote(answer.sender)
         {
             return;
@@ -450,7 +453,7 @@ impl Node {
     /// successor, it now holds the shard's vote.
     pub(crate) fn lease_passed_on(&mut self, id: NodeId, follows: NodeId) {
         self.lease_is_over(id);
-        if follows == self.id && self.leases.predecessor == Some(id) && self.leases.entering {
+        if follows == self.id() && self.leases.predecessor == Some(id) && self.leases.entering {
             self.begin_to_vote();
         }
     }
@@ -459,8 +462,8 @@ impl Node {
     /// node must not vote in those epochs.
     fn begin_to_vote(&mut self) {
         self.leases.entering = false;
-        self.ballot.spend(self.last_vote_epoch().max(self.current_epoch));
-        self.save = true;
+        self.ballot.spend(self.last_vote_epoch().max(self.current_epoch()));
+        self.request_save();
     }
 
     fn forget_answers(&mut self) {
@@ -472,7 +475,7 @@ impl Node {
     fn forget_grants(&mut self) {
         self.forget_answers();
         // Requests sent in the same millisecond cannot be ordered, so skip this one.
-        self.leases.asked_from = self.now.plus(1);
+        self.leases.asked_from = self.now().plus(1);
         self.leases.next_ask = self.leases.asked_from;
     }
 }

@@ -22,13 +22,24 @@ const RECONNECT_MS: u64 = 100;
 /// The minimum interval between lookups of a hostname.
 const RESOLVE_AGAIN_MS: u64 = 1000;
 
+/// How many outbound links were opened. It numbers them, so that no id is reused.
+#[derive(Debug, Default)]
+pub(crate) struct LinksOpened(u64);
+
+#[cfg(test)]
+impl LinksOpened {
+    pub(crate) fn count(&self) -> u64 {
+        self.0
+    }
+}
+
 impl Node {
     pub(crate) fn accepted(&mut self, link: LinkId, peer_ip: IpAddr, local_ip: IpAddr) {
         let entry = Link {
             far: LinkPeer::Inbound(None),
             peer_ip,
             local_ip: Some(local_ip),
-            created: self.now,
+            created: self.now(),
             connected: true,
             spoke: None,
             boot: None,
@@ -61,7 +72,7 @@ impl Node {
 
     /// Connects to all members and handshake peers that have no link and are due for an attempt.
     pub(crate) fn connect_members(&mut self) {
-        let now = self.now;
+        let now = self.now();
         let members: Vec<_> = self
             .peers
             .iter()
@@ -75,29 +86,20 @@ impl Node {
                 peer.next_connect = now.plus(RECONNECT_MS);
             }
         }
-        let handshakes: Vec<_> = self
-            .handshakes
-            .iter()
-            .filter(|(_, handshake)| handshake.link.is_none() && handshake.next_connect <= now)
-            .map(|(address, _)| *address)
-            .collect();
-        for address in handshakes {
+        for address in self.handshakes.due(now) {
             let link = self.open(LinkPeer::Handshake(address), address);
-            if let Some(handshake) = self.handshakes.get_mut(&address) {
-                handshake.link = Some(link);
-                handshake.next_connect = now.plus(RECONNECT_MS);
-            }
+            self.handshakes.linked(address, link, now.plus(RECONNECT_MS));
         }
     }
 
     pub(crate) fn open(&mut self, far: LinkPeer, address: SocketAddr) -> LinkId {
-        self.links_opened += 1;
-        let link = LinkId::outbound(self.links_opened);
+        self.links_opened.0 += 1;
+        let link = LinkId::outbound(self.links_opened.0);
         let entry = Link {
             far,
             peer_ip: address.ip(),
             local_ip: None,
-            created: self.now,
+            created: self.now(),
             connected: false,
             spoke: None,
             boot: None,
@@ -114,7 +116,7 @@ impl Node {
     }
 
     pub(crate) fn connected(&mut self, link: LinkId, local_ip: IpAddr) {
-        let now = self.now;
+        let now = self.now();
         let Some(entry) = self.links.get_mut(&link) else { return };
         entry.connected = true;
         entry.created = now;
@@ -159,6 +161,7 @@ impl Node {
     }
 
     pub(crate) fn closed(&mut self, link: LinkId, reset: bool) {
+        let now = self.now();
         let Some(entry) = self.links.remove(&link) else { return };
         self.unlinked(link, entry.far);
         if let LinkPeer::Inbound(Some(id)) = entry.far {
@@ -167,7 +170,7 @@ impl Node {
         if let (LinkPeer::Member(id), true) = (entry.far, reset) {
             // The peer's host closed it. Reconnect at once: a refusal shows that the peer is dead.
             if let Some(peer) = self.peers.get_mut(&id) {
-                peer.next_connect = self.now;
+                peer.next_connect = now;
             }
             self.connect_members();
         }
@@ -175,14 +178,10 @@ impl Node {
 
     /// A member or a handshake lost its link; its ping stays unanswered.
     fn unlinked(&mut self, link: LinkId, far: LinkPeer) {
-        let now = self.now;
+        let now = self.now();
         match far {
             LinkPeer::Inbound(_) | LinkPeer::Knock(_) => {}
-            LinkPeer::Handshake(address) => {
-                if let Some(handshake) = self.handshakes.get_mut(&address) {
-                    handshake.link = handshake.link.filter(|current| *current != link);
-                }
-            }
+            LinkPeer::Handshake(address) => self.handshakes.unlinked(address, link),
             LinkPeer::Member(id) => {
                 let Some(peer) = self.peers.get_mut(&id) else { return };
                 if peer.link == Some(link) {
@@ -196,7 +195,7 @@ impl Node {
 
     /// Requests a lookup of a member's announced hostname.
     pub(crate) fn look_up(&mut self, id: NodeId) {
-        let now = self.now;
+        let now = self.now();
         let Some(peer) = self.peers.get_mut(&id) else { return };
         if peer.hostname.is_empty() || peer.resolve_after > now {
             return;
@@ -207,6 +206,7 @@ impl Node {
     }
 
     pub(crate) fn resolved(&mut self, id: NodeId, ip: Option<IpAddr>) {
+        let now = self.now();
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let connected =
             peer.link.and_then(|link| self.links.get(&link)).is_some_and(|link| link.connected);
@@ -216,7 +216,7 @@ impl Node {
         {
             peer.ip = Some(ip);
             peer.ports_left = None;
-            peer.next_connect = self.now;
+            peer.next_connect = now;
             self.drop_link_of(id);
             self.changed();
             self.connect_members();
@@ -241,28 +241,28 @@ impl Node {
 
     /// The header of our packets. See `durability_gate.rs` for claims that are not yet durable.
     pub(crate) fn header(&self) -> Header {
-        let reported = self.reported.as_ref();
-        let primary = reported.map_or(self.primary, |reported| reported.primary);
+        let reported = self.reported();
+        let primary = reported.map_or(self.primary(), |reported| reported.primary);
         let mut bits = flags::MYSELF | flags::LIGHT;
         bits |= if primary.is_some() { flags::REPLICA } else { flags::PRIMARY };
-        bits |= if self.config.replica_no_failover { flags::NO_FAILOVER } else { 0 };
-        bits |= if self.migrate_to { flags::MIGRATE_TO } else { 0 };
-        bits |= if self.config.arbiter { flags::ARBITER } else { 0 };
+        bits |= if self.config().replica_no_failover { flags::NO_FAILOVER } else { 0 };
+        bits |= if self.migrate_to() { flags::MIGRATE_TO } else { 0 };
+        bits |= if self.config().arbiter { flags::ARBITER } else { 0 };
         let paused = self.manual.paused_offset.filter(|_| primary.is_none());
-        let (port, second_port) = self.config.ports.for_bus(self.config.tls_cluster);
+        let (port, second_port) = self.config().ports.for_bus(self.config().tls_cluster);
         Header {
-            sender: self.id,
-            current_epoch: self.current_epoch,
+            sender: self.id(),
+            current_epoch: self.current_epoch(),
             config_epoch: reported
                 .map_or_else(|| self.own_config_epoch(), |reported| reported.config_epoch),
             offset: paused.unwrap_or_else(|| self.own_offset()),
             slots: reported.map_or_else(|| self.own_slots(), |reported| reported.slots.clone()),
             replica_of: primary,
-            ip: self.config.announce_ip,
+            ip: self.config().announce_ip,
             port,
             second_port,
-            tls_port_first: Some(self.config.tls_cluster),
-            bus_port: self.config.bus_port,
+            tls_port_first: Some(self.config().tls_cluster),
+            bus_port: self.config().bus_port,
             flags: bits,
             cluster_ok: self.health.ok,
             paused: paused.is_some(),

@@ -45,11 +45,18 @@ pub(crate) struct ManualFailover {
     pub(crate) can_start: bool,
 }
 
-/// The state of a node that is shutting down.
+/// The switchover of a node that is shutting down.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Shutdown {
-    pub(crate) deadline: Millis,
+    deadline: Option<Millis>,
     asked: Option<(NodeId, Millis)>,
+}
+
+impl Shutdown {
+    /// When the switchover is given up. `None` unless one is in progress.
+    pub(crate) fn deadline(&self) -> Option<Millis> {
+        self.deadline
+    }
 }
 
 impl Node {
@@ -60,7 +67,7 @@ impl Node {
     }
 
     fn start_failover(&mut self, kind: FailoverKind) -> Result<(), Refusal> {
-        let Some(id) = self.primary else {
+        let Some(id) = self.primary() else {
             return Err(Refusal::FailoverOnPrimary);
         };
         let Some(primary) = self.peers.get(&id) else {
@@ -87,7 +94,7 @@ impl Node {
             _ => {}
         }
         self.end_manual_failover();
-        self.manual.ends = Some(self.now.plus(TIMEOUT_MS));
+        self.manual.ends = Some(self.now().plus(TIMEOUT_MS));
         match kind {
             FailoverKind::Takeover => {
                 self.log(LogLevel::Notice, "Taking over the master (user request).".to_owned());
@@ -121,9 +128,9 @@ impl Node {
         if self.manual.ends.is_some() {
             return;
         }
-        if self.config.replica_no_failover {
+        if self.config().replica_no_failover {
             // The primary may not know that yet. It then picks another replica or gives up.
-            if let Some(primary) = self.primary {
+            if let Some(primary) = self.primary() {
                 self.ping(primary);
             }
             return;
@@ -139,20 +146,20 @@ impl Node {
 
     /// MFSTART from a replica.
     pub(crate) fn manual_failover_asked(&mut self, replica: NodeId) {
-        let follows = self.peers.get(&replica).is_some_and(|peer| peer.primary == Some(self.id));
+        let follows = self.peers.get(&replica).is_some_and(|peer| peer.primary == Some(self.id()));
         // A successor's epoch would beat the claim of a migration target that may claim now.
         if !self.is_primary() || !follows || self.must_keep_epoch() || self.is_outside_set(replica)
         {
             return;
         }
         self.manual = ManualFailover {
-            ends: Some(self.now.plus(TIMEOUT_MS)),
+            ends: Some(self.now().plus(TIMEOUT_MS)),
             replica: Some(replica),
             // A pause from an earlier request continues, with the same offset.
             paused_offset: self.manual.paused_offset.filter(|_| self.manual.ends.is_some()),
             ..ManualFailover::default()
         };
-        self.out.pause = Some(Pause::Writes { until: self.now.plus(TIMEOUT_MS * 2) });
+        self.out.pause = Some(Pause::Writes { until: self.now().plus(TIMEOUT_MS * 2) });
         self.log(LogLevel::Warning, format!("Manual failover requested by replica {replica}."));
         if self.manual.paused_offset.is_some() {
             self.ping(replica);
@@ -162,7 +169,7 @@ impl Node {
     /// The command thread has paused writes.
     pub(crate) fn writes_paused(&mut self, offset: u64) {
         let Some(replica) = self.manual.replica else { return };
-        self.facts.offset = self.facts.offset.max(offset);
+        self.replication.reach(offset);
         self.manual.paused_offset = Some(offset);
         self.release_lease();
         self.ping(replica);
@@ -183,12 +190,13 @@ impl Node {
 
     pub(crate) fn step_manual_failover(&mut self) {
         let Some(ends) = self.manual.ends else { return };
-        if self.now >= ends {
+        if self.now() >= ends {
             self.log(LogLevel::Warning, "Manual failover timed out.".to_owned());
             self.end_manual_failover();
             return;
         }
-        let reached = self.manual.primary_offset.is_some_and(|offset| self.facts.offset >= offset);
+        let reached =
+            self.manual.primary_offset.is_some_and(|offset| self.facts().offset >= offset);
         if reached && self.is_in_sync() && !self.manual.can_start {
             self.manual.can_start = true;
             self.log(
@@ -208,21 +216,21 @@ impl Node {
 
     /// SIGTERM.
     pub(crate) fn leave(&mut self, deadline_ms: u64) {
-        self.leaving = Some(Shutdown { deadline: self.now.plus(deadline_ms), asked: None });
+        self.leaving = Shutdown { deadline: Some(self.now().plus(deadline_ms)), asked: None };
     }
 
     pub(crate) fn step_leaving(&mut self) {
-        let Some(leaving) = &self.leaving else { return };
-        if self.reported.is_some() {
+        let Some(deadline) = self.leaving.deadline else { return };
+        if self.reported().is_some() {
             return;
         }
-        if !self.is_primary() || !self.slots.has_slots(self.id) {
+        if !self.is_primary() || !self.slots.has_slots(self.id()) {
             self.finish_leaving(SwitchoverResult::Done);
             return;
         }
-        let waiting = leaving.asked.is_some_and(|(_, at)| self.now.since(at) < ASK_AGAIN_MS);
+        let waiting = self.leaving.asked.is_some_and(|(_, at)| self.now().since(at) < ASK_AGAIN_MS);
         let hopeless = self.possible_successors().next().is_none();
-        if self.now >= leaving.deadline || hopeless || self.lost_data {
+        if self.now() >= deadline || hopeless || self.lost_data() {
             self.finish_leaving(SwitchoverResult::Failed);
         } else if !waiting && self.manual.ends.is_none() && !self.must_keep_epoch() {
             self.ask_successor();
@@ -235,7 +243,7 @@ impl Node {
             SwitchoverResult::Failed => "Switchover failed: no replica could take over.",
         };
         self.log(LogLevel::Notice, text.to_owned());
-        self.leaving = None;
+        self.leaving = Shutdown::default();
         self.out.hand_over = Some(end);
     }
 
@@ -244,7 +252,7 @@ impl Node {
         self.peers
             .iter()
             .filter(|(_, peer)| {
-                peer.primary == Some(self.id)
+                peer.primary == Some(self.id())
                     && peer.kind == Kind::Ours
                     && peer.well()
                     && !peer.no_failover
@@ -253,9 +261,9 @@ impl Node {
     }
 
     fn ask_successor(&mut self) {
-        let before = self.leaving.as_ref().and_then(|leaving| leaving.asked);
+        let before = self.leaving.asked;
         let successor = self
-            .facts
+            .facts()
             .synced_replicas
             .iter()
             .filter(|(id, _)| self.possible_successors().any(|successor| successor == *id))
@@ -264,10 +272,7 @@ impl Node {
             .max_by_key(|(id, offset)| (Some(*id) != before.map(|(id, _)| id), *offset))
             .map(|(id, _)| *id);
         let Some(successor) = successor else { return };
-        let now = self.now;
-        if let Some(leaving) = &mut self.leaving {
-            leaving.asked = Some((successor, now));
-        }
+        self.leaving.asked = Some((successor, self.now()));
         self.log(LogLevel::Notice, format!("Switchover: asking replica {successor} to take over."));
         self.ping_to_take_over(successor);
     }

@@ -75,8 +75,8 @@ impl Node {
         };
         self.outcomes.count += 1;
         let number = self.outcomes.count;
-        self.outcomes.asked.insert(number, (token, self.now.plus(TIMEOUT_MS)));
-        let question = Outcome { sender: self.id, step: Step::Ask, number, owner, slots };
+        self.outcomes.asked.insert(number, (token, self.now().plus(TIMEOUT_MS)));
+        let question = Outcome { sender: self.id(), step: Step::Ask, number, owner, slots };
         self.send_outcome(link, &question);
     }
 
@@ -101,7 +101,7 @@ impl Node {
                 } else {
                     Step::Open
                 };
-                self.send_outcome(link, &Outcome { sender: self.id, step, ..packet });
+                self.send_outcome(link, &Outcome { sender: self.id(), step, ..packet });
                 return;
             }
             Step::Void => Ok(Reply::Ok),
@@ -115,16 +115,16 @@ impl Node {
     /// True if this node has not claimed these slots. It then never will, based on any TAKE that
     /// their owner has sent so far.
     fn gives_up(&mut self, owner: NodeId, slots: &SlotSet) -> bool {
-        let is_theirs = owner != self.id && slots.is_subset(&self.slots.of(owner));
+        let is_theirs = owner != self.id() && slots.is_subset(&self.slots.of(owner));
         if is_theirs {
             self.outcomes.renounce(slots);
         }
-        is_theirs || self.config.is(Mutant::DeniesItsClaim)
+        is_theirs || self.config().is(Mutant::DeniesItsClaim)
     }
 
     /// Fails the queries that have timed out.
     pub(crate) fn expire_questions(&mut self) {
-        let now = self.now;
+        let now = self.now();
         let late = self.outcomes.asked.extract_if(.., |_, (_, until)| *until <= now);
         let late: Vec<Token> = late.map(|(_, (token, _))| token).collect();
         for token in late {

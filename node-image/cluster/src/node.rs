@@ -7,38 +7,41 @@
 //!   event -> dispatch -> follow_up -> seal (persist, routing, role) -> Ready
 //! ```
 
-use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use holdfast_wire::bus::lease;
 use holdfast_wire::id::{ClusterId, NodeId, ShardId};
-use holdfast_wire::slot::{Slot, SlotSet};
 
 use crate::config::{ClientListener, Config};
 use crate::counters::Counters;
-use crate::durability_gate::{Announced, ConfWrites};
+use crate::durability_gate::ConfWrites;
 use crate::election::Election;
 use crate::electorate::Electorate;
-use crate::event::{Event, LinkId, Millis, ReplicationFacts, Ticket};
+use crate::epochs::Epochs;
+use crate::event::{Event, LinkId, Millis, Ticket};
 use crate::failure::Suspicions;
 use crate::failure_detector::FailureDetector;
 use crate::forget::Forgotten;
+use crate::handshake::Handshakes;
 use crate::health::Health;
 use crate::heartbeat::News;
 use crate::in_sync::InSync;
 use crate::incarnations::Incarnations;
 use crate::lease::Leases;
+use crate::links::LinksOpened;
 use crate::manual_failover::{ManualFailover, Shutdown};
 use crate::migration_outcome::Outcomes;
 use crate::mutant::Mutant;
 use crate::nodes_conf::{self, Saved};
+use crate::open_slots::OpenSlots;
 use crate::ownership::Ownership;
-use crate::peer::{Handshake, Link, Peer};
+use crate::peer::{Link, Peer};
 use crate::ready::{LogLevel, LogLine, Ready, RoleChange};
-use crate::replica_data::Terms;
+use crate::replica_data::{Replication, Terms};
 use crate::retention::Retained;
 use crate::rng::Rng;
+use crate::role::Role;
 use crate::route::SlotMap;
 use crate::sorted_map::SortedMap;
 use crate::transit::Transit;
@@ -49,64 +52,56 @@ pub(crate) const CRON_MS: u64 = 100;
 
 /// One member of a cluster.
 ///
-/// The protocol's modules all implement `Node`, and share its identity, its view and its epochs.
-/// State that only one of them may change has a type of that module, with private fields.
+/// The protocol's modules all implement `Node`, and share its peers, links, counters and output.
+/// Other state is private to this module, or has a type of the module that owns it.
 #[derive(Debug)]
 pub struct Node {
-    pub(crate) config: Config,
-    pub(crate) id: NodeId,
-    /// The cluster that its volume belongs to; see `foreign_volume.rs`.
-    pub(crate) cluster: Option<ClusterId>,
-    pub(crate) shard: ShardId,
+    config: Config,
+    id: NodeId,
+    cluster: Option<ClusterId>,
     pub(crate) rng: Rng,
-    pub(crate) now: Millis,
+    now: Millis,
     pub(crate) detector: FailureDetector,
     started: Option<Millis>,
     next_cron: Millis,
     cron_runs: u64,
     pub(crate) out: Ready,
 
-    /// Our own address, if configured or learned from a connection.
-    pub(crate) ip: Option<IpAddr>,
+    ip: Option<IpAddr>,
     pub(crate) peers: SortedMap<NodeId, Peer>,
-    pub(crate) handshakes: BTreeMap<SocketAddr, Handshake>,
+    pub(crate) handshakes: Handshakes,
     pub(crate) links: SortedMap<LinkId, Link>,
-    pub(crate) links_opened: u64,
+    pub(crate) links_opened: LinksOpened,
     pub(crate) news: News,
     pub(crate) incarnations: Incarnations,
     pub(crate) suspicions: Suspicions,
     pub(crate) forgotten: Forgotten,
 
     pub(crate) slots: Ownership,
-    pub(crate) migrating: BTreeMap<Slot, NodeId>,
-    pub(crate) importing: BTreeMap<Slot, NodeId>,
+    pub(crate) open_slots: OpenSlots,
     pub(crate) retained: Retained,
     pub(crate) transit: Transit,
     pub(crate) outcomes: Outcomes,
-    pub(crate) primary: Option<NodeId>,
-    pub(crate) current_epoch: u64,
-    pub(crate) config_epoch: u64,
+    pub(crate) role: Role,
+    pub(crate) epochs: Epochs,
     pub(crate) ballot: Ballot,
-    pub(crate) migrate_to: bool,
 
-    pub(crate) facts: ReplicationFacts,
+    pub(crate) replication: Replication,
     pub(crate) terms: Terms,
-    pub(crate) lost_data: bool,
     pub(crate) health: Health,
     pub(crate) leases: Leases,
     pub(crate) electorate: Electorate,
     pub(crate) in_sync: InSync,
     pub(crate) election: Election,
     pub(crate) manual: ManualFailover,
-    pub(crate) leaving: Option<Shutdown>,
+    pub(crate) leaving: Shutdown,
     pub(crate) counters: Counters,
 
-    pub(crate) save: bool,
-    pub(crate) reroute: bool,
+    save: bool,
+    reroute: bool,
     pub(crate) conf: ConfWrites,
-    pub(crate) reported: Option<Announced>,
     routing: Arc<SlotMap>,
-    role: Option<RoleChange>,
+    published_role: Option<RoleChange>,
     /// No timer is due before this time, so lease packets can skip the follow-up work.
     due: Millis,
 }
@@ -133,7 +128,7 @@ impl Node {
             cluster: saved.cluster.or(config.cluster_id),
             config,
             id: saved.id,
-            shard: saved.shard.unwrap_or_else(|| ShardId(rng.bytes())),
+            role: Role::of(saved.shard.unwrap_or_else(|| ShardId(rng.bytes())), saved.primary),
             rng,
             now: Millis::default(),
             detector: FailureDetector::default(),
@@ -142,40 +137,34 @@ impl Node {
             cron_runs: 0,
             out: Ready::default(),
             peers: saved.peers,
-            handshakes: BTreeMap::new(),
+            handshakes: Handshakes::default(),
             links: SortedMap::default(),
-            links_opened: 0,
+            links_opened: LinksOpened::default(),
             news: News::default(),
             incarnations: Incarnations::default(),
             suspicions: Suspicions::default(),
             forgotten: Forgotten::default(),
             slots: saved.slots,
-            migrating: saved.migrating,
-            importing: saved.importing,
+            open_slots: OpenSlots::of(saved.migrating, saved.importing),
             retained: Retained::default(),
             transit: saved.transit,
             outcomes: Outcomes::default(),
-            primary: saved.primary,
-            current_epoch: saved.current_epoch,
-            config_epoch: saved.config_epoch,
+            epochs: Epochs::of(saved.current_epoch, saved.config_epoch),
             ballot: Ballot::after(saved.last_vote_epoch),
-            migrate_to: false,
-            facts: ReplicationFacts::default(),
+            replication: Replication::default(),
             terms: Terms::of(saved.has_foreign_data, saved.has_orphaned_data),
-            lost_data: false,
             leases: Leases::of(saved.entering, saved.predecessor),
             electorate: Electorate::of(saved.voters),
             in_sync: saved.in_sync,
             election: Election::default(),
             manual: ManualFailover::default(),
-            leaving: None,
+            leaving: Shutdown::default(),
             counters: Counters::default(),
             save: true,
             reroute: true,
             conf: ConfWrites::after(Ticket(saved.edition)),
-            reported: None,
             routing: Arc::new(SlotMap::empty(saved.id)),
-            role: None,
+            published_role: None,
             due: Millis::default(),
         })
     }
@@ -200,11 +189,6 @@ impl Node {
         &self.routing
     }
 
-    /// The highest epoch that it saw.
-    pub fn current_epoch(&self) -> u64 {
-        self.current_epoch
-    }
-
     /// Processes an event and returns what the caller must do.
     pub fn handle(&mut self, now: Millis, event: Event) -> Ready {
         self.handle_batch(now, event, [])
@@ -218,8 +202,13 @@ impl Node {
         event: Event,
         more: impl IntoIterator<Item = Event>,
     ) -> Ready {
-        self.begin_turn(now);
+        let gap_ms = now.since(self.now);
+        self.now = self.now.max(now);
+        self.begin_turn(now, gap_ms);
         if let Some(ready) = self.stay_out(&event) {
+            if let Event::Reconfigured(config) = event {
+                self.config = *config;
+            }
             return ready;
         }
         if self.started.is_none() {
@@ -309,6 +298,38 @@ impl Node {
         self.cron_runs.is_multiple_of(n)
     }
 
+    /// The time of this turn.
+    pub(crate) fn now(&self) -> Millis {
+        self.now
+    }
+
+    /// Our own address, if configured or learned from a connection.
+    pub(crate) fn ip(&self) -> Option<IpAddr> {
+        self.ip
+    }
+
+    /// Takes the local address of a connection as our own.
+    pub(crate) fn learn_ip(&mut self, ip: IpAddr) {
+        if self.ip.replace(ip) != Some(ip) {
+            self.changed();
+        }
+    }
+
+    /// The cluster that its volume belongs to; see `foreign_volume.rs`.
+    pub(crate) fn cluster(&self) -> Option<ClusterId> {
+        self.cluster
+    }
+
+    /// Assigns the volume to a cluster. Returns false if it already belonged to it.
+    pub(crate) fn join_cluster(&mut self, cluster: ClusterId) -> bool {
+        self.cluster.replace(cluster) != Some(cluster)
+    }
+
+    /// Draws a new id, for a hard reset.
+    pub(crate) fn renew_id(&mut self) {
+        self.id = NodeId(self.rng.bytes());
+    }
+
     /// The time of the first event.
     pub(crate) fn started(&self) -> Option<Millis> {
         self.started
@@ -317,9 +338,9 @@ impl Node {
     /// The work that depends only on the state, not on the event.
     fn follow_up(&mut self) {
         self.follow_successor();
-        if self.lost_data && !(self.is_primary() && self.slots.has_slots(self.id)) {
+        if self.lost_data() && !(self.is_primary() && self.slots.has_slots(self.id)) {
             // An operator took the slots away, so the missing data no longer matters.
-            self.lost_data = false;
+            self.role.end_data_loss();
             self.reroute = true;
         }
         self.step_orphaned_data();
@@ -339,7 +360,7 @@ impl Node {
             self.save = false;
             self.persist();
         }
-        if self.reported.is_none() {
+        if self.reported().is_none() {
             self.publish_role();
             if std::mem::take(&mut self.reroute) {
                 self.publish_routing();
@@ -351,7 +372,7 @@ impl Node {
 
     fn publish_role(&mut self) {
         let term = self.terms.present;
-        let role = match self.primary {
+        let role = match self.primary() {
             None => RoleChange::Primary { reign: term },
             Some(id) => {
                 let peer = self.peers.get(&id);
@@ -366,8 +387,8 @@ impl Node {
                 }
             }
         };
-        if self.role.as_ref() != Some(&role) {
-            self.role = Some(role.clone());
+        if self.published_role.as_ref() != Some(&role) {
+            self.published_role = Some(role.clone());
             self.out.role = Some(role);
         }
     }
@@ -381,7 +402,7 @@ impl Node {
     }
 
     fn wake_at(&self) -> Millis {
-        let leaving = self.leaving.as_ref().map(|leaving| leaving.deadline);
+        let leaving = self.leaving.deadline();
         let proposal = Some(self.in_sync.wake_at());
         [self.election.wake_at(), self.manual.ends, leaving, proposal, self.next_ask()]
             .into_iter()
@@ -394,6 +415,25 @@ impl Node {
     pub(crate) fn changed(&mut self) {
         self.save = true;
         self.reroute = true;
+    }
+
+    /// Records a change that affects only nodes.conf.
+    pub(crate) fn request_save(&mut self) {
+        self.save = true;
+    }
+
+    /// Records a change that affects only routing.
+    pub(crate) fn request_reroute(&mut self) {
+        self.reroute = true;
+    }
+
+    /// Runs `work`, and also returns whether it requested a save.
+    pub(crate) fn watch_save<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> (T, bool) {
+        let before = std::mem::take(&mut self.save);
+        let result = work(self);
+        let saves = self.save;
+        self.save |= before;
+        (result, saves)
     }
 
     /// Emits a log line.
@@ -409,40 +449,14 @@ impl Node {
         }
     }
 
-    /// True when this node is a primary.
-    pub fn is_primary(&self) -> bool {
-        self.primary.is_none()
-    }
-
-    /// The slots that packets of this node claim: its own, or its primary's.
-    pub(crate) fn own_slots(&self) -> SlotSet {
-        self.slots.of(self.primary.unwrap_or(self.id))
-    }
-
-    /// The configuration epoch that packets of this node announce: its own, or its primary's.
-    pub fn own_config_epoch(&self) -> u64 {
-        match self.primary {
-            None => self.config_epoch,
-            Some(primary) => self.peers.get(&primary).map_or(0, |peer| peer.config_epoch),
-        }
-    }
-
-    /// The configuration epoch of any node, as we know it.
-    pub(crate) fn config_epoch_of(&self, node: NodeId) -> u64 {
-        if node == self.id {
-            return self.config_epoch;
-        }
-        self.peers.get(&node).map_or(0, |peer| peer.config_epoch)
-    }
-
     fn booted(&mut self, has_data_mark: bool, keys: u64) {
-        self.on_data_loaded(has_data_mark || self.facts.commit.is_damaged);
+        self.on_data_loaded(has_data_mark || self.facts().commit.is_damaged);
         if keys == 0 && std::mem::take(&mut self.terms.has_orphaned_data) {
             self.save = true;
         }
         let owns = self.is_primary() && self.slots.has_slots(self.id);
         if owns && has_data_mark && keys == 0 && !self.config.is(Mutant::NeverLame) {
-            self.lost_data = true;
+            self.role.lose_data();
             self.reroute = true;
             self.log(
                 LogLevel::Warning,

@@ -84,14 +84,14 @@ pub(crate) fn print(node: &Node) -> String {
     let role = if node.is_primary() { "master" } else { "slave" };
     text += &format!(
         "{} {}:{}@{}{} myself,{role} {} 0 0 {} connected{}",
-        node.id,
-        node.ip.map(|ip| ip.to_string()).unwrap_or_default(),
+        node.id(),
+        node.ip().map(|ip| ip.to_string()).unwrap_or_default(),
         node.own_port(),
-        node.config.bus_port,
-        aux(&node.config.hostname, Some(node.shard)),
-        node.primary.map_or_else(|| "-".to_owned(), |id| id.to_string()),
-        node.own_config_epoch().max(node.config_epoch),
-        slot_tokens(&node.slots.of(node.id)),
+        node.config().bus_port,
+        aux(&node.config().hostname, Some(node.shard())),
+        node.primary().map_or_else(|| "-".to_owned(), |id| id.to_string()),
+        node.own_config_epoch().max(node.config_epoch()),
+        slot_tokens(&node.slots.of(node.id())),
     );
     text += &motion_tokens(node);
     text += "\n";
@@ -115,8 +115,8 @@ pub(crate) fn print(node: &Node) -> String {
             slot_tokens(&node.slots.of(*id)),
         );
     }
-    let voted = if node.config.is(Mutant::ForgetsItsVote) { 0 } else { node.last_vote_epoch() };
-    text += &format!("vars currentEpoch {} lastVoteEpoch {voted}", node.current_epoch);
+    let voted = if node.config().is(Mutant::ForgetsItsVote) { 0 } else { node.last_vote_epoch() };
+    text += &format!("vars currentEpoch {} lastVoteEpoch {voted}", node.current_epoch());
     text += if node.leases.entering { " leaseEntry 1" } else { "" };
     if let Some(id) = node.leases.predecessor.filter(|_| node.leases.entering) {
         text += &format!(" predecessor {id}");
@@ -124,11 +124,11 @@ pub(crate) fn print(node: &Node) -> String {
     text += if node.terms.has_foreign_data { " foreignData 1" } else { "" };
     text += if node.terms.has_orphaned_data { " orphanedData 1" } else { "" };
     text += &node.transit.tokens();
-    if *node.voters() != Voters::default() && !node.config.is(Mutant::ForgetsItsVoters) {
+    if *node.voters() != Voters::default() && !node.config().is(Mutant::ForgetsItsVoters) {
         text += &format!(" voters {}", node.voters());
     }
     node.in_sync.print(&mut text);
-    text += &node.cluster.map(|id| format!(" clusterId {id}")).unwrap_or_default();
+    text += &node.cluster().map(|id| format!(" clusterId {id}")).unwrap_or_default();
     text
 }
 
@@ -175,8 +175,8 @@ pub(crate) fn slot_tokens(slots: &SlotSet) -> String {
 
 /// The MIGRATING and IMPORTING marks, for our own line.
 pub(crate) fn motion_tokens(node: &Node) -> String {
-    let out = node.migrating.iter().map(|(slot, to)| format!(" [{slot}->-{to}]"));
-    let into = node.importing.iter().map(|(slot, from)| format!(" [{slot}-<-{from}]"));
+    let out = node.open_slots.migrating().iter().map(|(slot, to)| format!(" [{slot}->-{to}]"));
+    let into = node.open_slots.importing().iter().map(|(slot, from)| format!(" [{slot}-<-{from}]"));
     out.chain(into).collect()
 }
 

@@ -1,4 +1,4 @@
-//! The records that a node keeps for each peer, link and handshake.
+//! The records that a node keeps for each peer and link.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -163,18 +163,4 @@ impl Link {
     pub(crate) fn is_of(&self, id: NodeId, boot: BootId) -> bool {
         self.connected && (self.spoke, self.boot) == (Some(id), Some(boot))
     }
-}
-
-/// A node whose id is not known yet.
-#[derive(Debug, Clone)]
-pub(crate) struct Handshake {
-    /// Its placeholder id in CLUSTER NODES.
-    pub(crate) id: NodeId,
-    pub(crate) port: u16,
-    pub(crate) started: Millis,
-    /// We were told to MEET it; otherwise it sent us a MEET.
-    pub(crate) meet: bool,
-    pub(crate) link: Option<LinkId>,
-    pub(crate) next_connect: Millis,
-    pub(crate) ours: bool,
 }

@@ -16,7 +16,7 @@ use crate::ready::{Published, Send};
 
 impl Node {
     pub(crate) fn publish(&mut self, channel: Vec<u8>, message: Vec<u8>, sharded: bool) {
-        let shard = self.primary.unwrap_or(self.id);
+        let shard = self.primary().unwrap_or(self.id());
         let peer = |id: NodeId| self.peers.get(&id);
         let hears = |id: NodeId| {
             let is_near = id == shard || peer(id).is_some_and(|peer| peer.primary == Some(shard));
@@ -40,6 +40,7 @@ impl Node {
 
     /// A packet without a header.
     pub(crate) fn light_packet(&mut self, link: LinkId, frame: &[u8]) {
+        let now = self.now();
         let Ok(body) = light::decode(frame) else {
             self.counters.malformed += 1;
             return;
@@ -48,7 +49,7 @@ impl Node {
         let sender = self.links.get(&link).and_then(|link| link.spoke);
         let Some(sender) = sender.and_then(|id| self.peers.get_mut(&id)) else { return };
         // Count this as a sign of life: the member's heartbeats may be queued behind messages.
-        sender.heard = self.now;
+        sender.heard = now;
         if let Body::Publish { channel, message, sharded } = body {
             self.out.published.push(Published { channel, message, sharded });
         }

@@ -143,7 +143,22 @@ impl Terms {
     }
 }
 
+/// The replication facts that the caller reported last.
+#[derive(Debug, Default)]
+pub(crate) struct Replication(ReplicationFacts);
+
+impl Replication {
+    /// Raises the offset to one that is known ahead of the next report.
+    pub(crate) fn reach(&mut self, offset: u64) {
+        self.0.offset = self.0.offset.max(offset);
+    }
+}
+
 impl Node {
+    pub(crate) fn facts(&self) -> &ReplicationFacts {
+        &self.replication.0
+    }
+
     /// Declares that the data on disk belongs to a node whose nodes.conf is lost. This node may
     /// then become a replica although it has keys. Call it before the first event.
     pub fn note_orphaned_data(&mut self) {
@@ -151,8 +166,9 @@ impl Node {
     }
 
     pub(crate) fn step_orphaned_data(&mut self) {
-        if self.terms.has_orphaned_data && (!self.is_primary() || self.slots.has_slots(self.id)) {
-            (self.terms.has_orphaned_data, self.save) = (false, true);
+        if self.terms.has_orphaned_data && (!self.is_primary() || self.slots.has_slots(self.id())) {
+            self.terms.has_orphaned_data = false;
+            self.request_save();
         }
     }
 
@@ -173,8 +189,8 @@ impl Node {
         } else {
             let has_data = self.terms.has_foreign_data
                 || self.terms.has_orphaned_data
-                || self.facts.copy.is_some()
-                || self.facts.offset > 0;
+                || self.facts().copy.is_some()
+                || self.facts().offset > 0;
             self.terms.moved();
             self.terms.has_foreign_data = has_data;
         }
@@ -184,9 +200,9 @@ impl Node {
     /// has none, so there only a node that took exactly our primary's slots is its successor.
     pub(crate) fn is_in_our_shard(&self, primary: NodeId, replaced: bool) -> bool {
         let shard_of = |id: NodeId| self.peers.get(&id).and_then(|peer| peer.shard);
-        let is_ours_known = self.primary.is_none_or(|before| shard_of(before).is_some());
+        let is_ours_known = self.primary().is_none_or(|before| shard_of(before).is_some());
         match shard_of(primary).filter(|_| is_ours_known) {
-            Some(shard) => shard == self.shard,
+            Some(shard) => shard == self.shard(),
             None => replaced,
         }
     }
@@ -194,7 +210,7 @@ impl Node {
     /// Handles new replication facts.
     pub(crate) fn replication_reported(&mut self, facts: ReplicationFacts) {
         let was_loading = self.own_offset() == 0;
-        self.facts = facts;
+        self.replication.0 = facts;
         // CLUSTER SHARDS on other nodes shows a replica with offset 0 as loading.
         if self.delegates() && !self.is_primary() && was_loading != (self.own_offset() == 0) {
             self.news.note();
@@ -209,8 +225,8 @@ impl Node {
 
     /// The copy of its shard's data that this replica has, however old it is.
     pub(crate) fn copy(&self) -> Option<DataCopy> {
-        let takes_all = self.config.is(Mutant::TakesOldDataAlong);
-        self.facts.copy.filter(|copy| copy.reign >= self.terms.first_here || takes_all)
+        let takes_all = self.config().is(Mutant::TakesOldDataAlong);
+        self.facts().copy.filter(|copy| copy.reign >= self.terms.first_here || takes_all)
     }
 
     /// True if the data is part of the current primary's history.
@@ -220,7 +236,7 @@ impl Node {
 
     /// True if this replica is applying its primary's live stream.
     pub(crate) fn is_in_sync(&self) -> bool {
-        self.facts.link_up && self.goes_on_with_primary()
+        self.facts().link_up && self.goes_on_with_primary()
     }
 
     /// When the copy was last known to be current, if that is known.
@@ -233,15 +249,15 @@ impl Node {
     /// writes beyond the point where that primary took over.
     pub(crate) fn own_offset(&self) -> u64 {
         if self.is_primary() || self.goes_on_with_primary() {
-            return self.facts.offset;
+            return self.facts().offset;
         }
-        self.copy().map_or(0, |_| self.facts.offset.min(self.terms.shared_max))
+        self.copy().map_or(0, |_| self.facts().offset.min(self.terms.shared_max))
     }
 
     /// Records that this primary's data is current, if its write lease is still valid.
     pub(crate) fn note_lease(&mut self, until: Millis) {
-        if until > self.now {
-            self.terms.current_at = Some(self.now);
+        if until > self.now() {
+            self.terms.current_at = Some(self.now());
         }
     }
 }

@@ -15,7 +15,7 @@ const CHECK_EVERY_RUNS: u64 = 10;
 impl Node {
     fn replicas_that_live(&self, primary: NodeId) -> u64 {
         let live = |peer: &&crate::peer::Peer| peer.primary == Some(primary) && !peer.failed();
-        let me = u64::from(self.primary == Some(primary));
+        let me = u64::from(self.primary() == Some(primary));
         self.peers.values().filter(live).count() as u64 + me
     }
 
@@ -45,7 +45,7 @@ impl Node {
         if !self.is_nth_cron(CHECK_EVERY_RUNS) {
             return;
         }
-        let now = self.now;
+        let now = self.now();
         let ids: Vec<_> = self.peers.keys().copied().collect();
         for id in ids {
             let orphan = self.is_orphan(id);
@@ -53,12 +53,12 @@ impl Node {
                 peer.orphan_since = orphan.then(|| peer.orphan_since.unwrap_or(now));
             }
         }
-        let Some(primary) = self.primary else { return };
+        let Some(primary) = self.primary() else { return };
         let blocked = !self.health.ok
-            || !self.config.allow_replica_migration
+            || !self.config().allow_replica_migration
             || self.record().is_some()
             || self.manual.ends.is_some()
-            || self.replicas_that_live(primary) <= self.config.migration_barrier;
+            || self.replicas_that_live(primary) <= self.config().migration_barrier;
         if blocked || self.most_replicas() != self.replicas_that_live(primary) {
             return;
         }
@@ -77,7 +77,7 @@ impl Node {
             })
             .map(|(id, _)| *id)
             .min();
-        if smallest.is_none_or(|other| self.id < other) {
+        if smallest.is_none_or(|other| self.id() < other) {
             self.log(LogLevel::Notice, format!("Migrating to orphaned master {target}."));
             self.follow(target, false);
         }

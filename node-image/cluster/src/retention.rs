@@ -18,12 +18,12 @@ impl Node {
     /// The slots whose keys this primary deletes now that `claimer` has won `lost`. Called after
     /// the slots are reassigned, and before their MIGRATING marks and transit records are cleared.
     pub(crate) fn slots_to_drop(&mut self, claimer: NodeId, lost: &SlotSet) -> SlotSet {
-        if !self.config.retains_unmoved_keys || !self.is_primary() || lost.is_empty() {
+        if !self.config().retains_unmoved_keys || !self.is_primary() || lost.is_empty() {
             return lost.clone();
         }
         let shard_of = |id: NodeId| self.peers.get(&id).and_then(|peer| peer.shard);
         let claimer_shard = shard_of(claimer);
-        let own = self.slots.of(self.id);
+        let own = self.slots.of(self.id());
         // CLUSTER MIGRATESLOTS has copied these to the claimer, or to the primary that it replaced.
         let mut copied = SlotSet::new();
         for (to, leaving) in &self.transit.leaving {
@@ -31,11 +31,11 @@ impl Node {
                 copied = copied.union(&leaving.slots.intersection(lost));
             }
         }
-        let marked = self.migrating.iter().filter(|(_, to)| **to == claimer);
+        let marked = self.open_slots.migrating().iter().filter(|(_, to)| **to == claimer);
         let marked = marked.map(|(slot, _)| *slot).collect::<SlotSet>().intersection(lost);
         // A failover also takes the last slot, but its winner is not known to be in another shard.
         let may_be_successor = claimer_shard.is_none() || !self.health.ok;
-        let is_replaced = claimer_shard == Some(self.shard)
+        let is_replaced = claimer_shard == Some(self.shard())
             || may_be_successor && own.is_empty() && *lost != copied.union(&marked);
         if is_replaced {
             // The keys retained earlier are as stale as the rest.
@@ -114,7 +114,7 @@ mod tests {
     fn a_primary_that_is_replaced_deletes_what_it_had_retained() {
         let mut net = managed(1);
         take_by_hand(&mut net);
-        let is_replica = |at: &usize| net.node(*at).primary == Some(net.id(0));
+        let is_replica = |at: &usize| net.node(*at).primary() == Some(net.id(0));
         let replica = (3..6).find(is_replica).unwrap();
         net.run(500);
         // The successor will claim a slot more than its primary has, so that one does not follow.

@@ -161,7 +161,7 @@ impl Node {
         slots: &SlotSet,
         change: TransitChange,
     ) -> Result<Reply, Refusal> {
-        let mine = self.slots.of(self.id);
+        let mine = self.slots.of(self.id());
         match change {
             TransitChange::Leave(to) => return self.let_leave(slots, to),
             TransitChange::Stay => self.transit.settle(slots),
@@ -186,7 +186,7 @@ impl Node {
         if !self.is_primary() {
             return Err(Refusal::ExportOnReplica);
         }
-        if let Some(slot) = slots.difference(&self.slots.of(self.id)).iter().next() {
+        if let Some(slot) = slots.difference(&self.slots.of(self.id())).iter().next() {
             return Err(Refusal::NotOwner(slot));
         }
         self.check_partner(to)?;
@@ -204,7 +204,7 @@ impl Node {
     }
 
     fn keep(&mut self, slots: &SlotSet) -> Result<Reply, Refusal> {
-        if let Some(slot) = slots.difference(&self.slots.of(self.id)).iter().next() {
+        if let Some(slot) = slots.difference(&self.slots.of(self.id())).iter().next() {
             return Err(Refusal::NotOwner(slot));
         }
         let allowed = self.transit.leaving.values().map(|leaving| leaving.epoch_max);
@@ -218,14 +218,13 @@ impl Node {
         }
         self.close_gate();
         self.transit.settle(slots);
-        self.current_epoch = above + 1;
-        self.config_epoch = self.current_epoch;
+        self.epochs.claim(above + 1);
         self.log(
             LogLevel::Warning,
             format!(
                 "The migration target is gone. Keeping {} slots with configEpoch {}.",
                 slots.len(),
-                self.config_epoch
+                self.config_epoch()
             ),
         );
         Ok(Reply::Ok)
@@ -233,8 +232,8 @@ impl Node {
 
     /// True if a node has been marked FAIL for so long that any claim by it would be known.
     fn is_long_gone(&self, id: NodeId) -> bool {
-        let long_ms = HEARD_WITHIN_MS + self.config.node_timeout_ms / 2;
-        let is_long = |since| self.now.since(since) >= long_ms;
+        let long_ms = HEARD_WITHIN_MS + self.config().node_timeout_ms / 2;
+        let is_long = |since| self.now().since(since) >= long_ms;
         self.peers.get(&id).is_none_or(|peer| peer.fail_since.is_some_and(is_long))
     }
 
@@ -245,10 +244,10 @@ impl Node {
 
     /// On a replica, records which slots its primary has allowed others to claim.
     pub(crate) fn hear_primary(&mut self, promised: BTreeMap<NodeId, Leaving>, is_taking: bool) {
-        if !self.is_primary() && !self.config.is(Mutant::IgnoresPromises) {
+        if !self.is_primary() && !self.config().is(Mutant::IgnoresPromises) {
             self.transit.promised = promised;
             self.transit.is_primary_taking = is_taking;
-            self.reroute = true;
+            self.request_reroute();
         }
     }
 
@@ -261,7 +260,9 @@ impl Node {
     /// True while it is unknown whether slots that our primary promised were claimed.
     pub(crate) fn awaits_outcome(&self) -> bool {
         // In durable mode the successor inherits the open handoffs instead.
-        let Some(primary) = self.primary.filter(|_| self.record().is_none()) else { return false };
+        let Some(primary) = self.primary().filter(|_| self.record().is_none()) else {
+            return false;
+        };
         let slots = self.slots.of(primary);
         let is_open = |(to, leaving): (&NodeId, &Leaving)| {
             leaving.slots.intersects(&slots) && !self.is_long_gone(*to)
@@ -273,10 +274,10 @@ impl Node {
     /// cannot beat our primary's successor.
     pub(crate) fn pass_unheard_epochs(&mut self) {
         if std::mem::take(&mut self.transit.is_primary_taking) {
-            self.current_epoch += EPOCHS_AHEAD;
+            self.epochs.skip(EPOCHS_AHEAD);
         }
         let allowed = self.transit.promised.values().map(|leaving| leaving.epoch_max);
-        self.current_epoch = allowed.fold(self.current_epoch, u64::max);
+        allowed.for_each(|epoch| self.epochs.observe(epoch));
     }
 
     /// Fails while this node must not take a new epoch. One could beat a claim that it has allowed,
@@ -288,12 +289,6 @@ impl Node {
             (None, true) => Err(Refusal::Transferring),
             (None, false) => Ok(()),
         }
-    }
-
-    /// The highest epoch that this node has heard of.
-    pub(crate) fn highest_epoch(&self) -> u64 {
-        let peers = self.peers.values().map(|peer| peer.config_epoch);
-        peers.fold(self.current_epoch.max(self.config_epoch), u64::max)
     }
 }
 

@@ -25,9 +25,9 @@ struct NodeView<'a> {
 
 impl Node {
     fn shown(&self, id: NodeId) -> Option<NodeView<'_>> {
-        if id == self.id {
-            let ip = self.ip.map(|ip| ip.to_string()).unwrap_or_default();
-            let Config { hostname, ports, external, .. } = &self.config;
+        if id == self.id() {
+            let ip = self.ip().map(|ip| ip.to_string()).unwrap_or_default();
+            let Config { hostname, ports, external, .. } = self.config();
             return Some(NodeView { id, ip, hostname, ports: *ports, external, peer: None });
         }
         let peer = self.peers.get(&id)?;
@@ -48,17 +48,17 @@ impl Node {
 
     /// The client ports of a peer.
     pub(crate) fn ports_of(&self, peer: &Peer) -> Ports {
-        Ports::from_bus(peer.port, peer.second_port, self.config.tls_cluster)
+        Ports::from_bus(peer.port, peer.second_port, self.config().tls_cluster)
     }
 
     /// Our own port that the bus and nodes.conf name.
     pub(crate) fn own_port(&self) -> u16 {
-        self.config.ports.for_bus(self.config.tls_cluster).0
+        self.config().ports.for_bus(self.config().tls_cluster).0
     }
 
     /// The host given to clients. `None` means that they keep the host that they used.
     fn endpoint(&self, shown: &NodeView<'_>) -> Option<String> {
-        match self.config.endpoint_type {
+        match self.config().endpoint_type {
             EndpointType::Ip => Some(shown.ip.clone()),
             EndpointType::Hostname if shown.hostname.is_empty() => Some("?".to_owned()),
             EndpointType::Hostname => Some(shown.hostname.to_owned()),
@@ -67,8 +67,8 @@ impl Node {
     }
 
     pub(crate) fn build_routing(&self) -> SlotMap {
-        let mut map = SlotMap::empty(self.id);
-        let mut ids: Vec<_> = self.visible_peers().map(|(id, _)| id).chain([self.id]).collect();
+        let mut map = SlotMap::empty(self.id());
+        let mut ids: Vec<_> = self.visible_peers().map(|(id, _)| id).chain([self.id()]).collect();
         ids.sort_unstable();
         map.nodes = ids
             .into_iter()
@@ -78,7 +78,7 @@ impl Node {
                 host: self.endpoint(&shown).unwrap_or_default(),
                 ports: shown.ports,
                 external: shown.external.to_owned(),
-                primary: shown.peer.map_or(self.primary, |peer| peer.primary),
+                primary: shown.peer.map_or(self.primary(), |peer| peer.primary),
                 failed: shown.peer.is_some_and(Peer::failed),
             })
             .collect();
@@ -91,19 +91,19 @@ impl Node {
                 }
             }
         }
-        map.my_primary = self.primary;
-        map.lame = self.lost_data;
+        map.my_primary = self.primary();
+        map.lame = self.lost_data();
         map.primary_lame =
-            self.primary.and_then(|id| self.peers.get(&id)).is_some_and(|peer| peer.lost_data);
+            self.primary().and_then(|id| self.peers.get(&id)).is_some_and(|peer| peer.lost_data);
         map.is_primary_unreachable = self.health.is_primary_gone;
         map.ok = self.health.ok;
         if self.is_primary() {
-            map.migrating.clone_from(&self.migrating);
-            map.importing.clone_from(&self.importing);
+            map.migrating.clone_from(self.open_slots.migrating());
+            map.importing.clone_from(self.open_slots.importing());
         }
         map.transit.clone_from(&self.transit);
-        map.allow_reads_when_down = self.config.allow_reads_when_down;
-        map.allow_pubsubshard_when_down = self.config.allow_pubsubshard_when_down;
+        map.allow_reads_when_down = self.config().allow_reads_when_down;
+        map.allow_pubsubshard_when_down = self.config().allow_pubsubshard_when_down;
         map
     }
 
@@ -113,7 +113,7 @@ impl Node {
         for (id, _) in self.visible_peers() {
             text += &self.peer_line(id, listener);
         }
-        for (address, handshake) in &self.handshakes {
+        for (address, handshake) in self.handshakes() {
             text += &format!(
                 "{} {}:{}@{} handshake - {} 0 0 disconnected\n",
                 handshake.id,
@@ -140,15 +140,15 @@ impl Node {
     /// Our own line, with a line end.
     pub(crate) fn own_line(&self, listener: ClientListener) -> String {
         let role = if self.is_primary() { "master" } else { "slave" };
-        let no_failover = if self.config.replica_no_failover { ",nofailover" } else { "" };
+        let no_failover = if self.config().replica_no_failover { ",nofailover" } else { "" };
         format!(
             "{} {} myself,{role}{no_failover} {} 0 {} {} connected{}{}\n",
-            self.id,
-            self.address_token(self.id, self.config.bus_port, listener),
-            self.primary.map_or_else(|| "-".to_owned(), |id| id.to_string()),
-            self.now,
+            self.id(),
+            self.address_token(self.id(), self.config().bus_port, listener),
+            self.primary().map_or_else(|| "-".to_owned(), |id| id.to_string()),
+            self.now(),
             self.own_config_epoch(),
-            slot_tokens(&self.slots.of(self.id)),
+            slot_tokens(&self.slots.of(self.id())),
             motion_tokens(self),
         )
     }
@@ -204,10 +204,10 @@ impl Node {
         if let Some((host, port)) = listener.outer(shown.external) {
             return Endpoint { host: Some(host.to_owned()), port, id: shown.id, metadata };
         }
-        if self.config.endpoint_type != EndpointType::Ip && !shown.ip.is_empty() {
+        if self.config().endpoint_type != EndpointType::Ip && !shown.ip.is_empty() {
             metadata.push(("ip", shown.ip.clone()));
         }
-        if self.config.endpoint_type != EndpointType::Hostname && !shown.hostname.is_empty() {
+        if self.config().endpoint_type != EndpointType::Hostname && !shown.hostname.is_empty() {
             metadata.push(("hostname", shown.hostname.to_owned()));
         }
         Endpoint {
@@ -221,7 +221,7 @@ impl Node {
     /// Replicas of a primary, ourselves included, by id.
     pub(crate) fn replicas_of(&self, primary: NodeId) -> Vec<NodeId> {
         let peers = self.peers.iter().filter(|(_, peer)| peer.primary == Some(primary));
-        let me = (self.primary == Some(primary)).then_some(self.id);
+        let me = (self.primary() == Some(primary)).then_some(self.id());
         let mut ids: Vec<_> = peers.map(|(id, _)| *id).chain(me).collect();
         ids.sort_unstable();
         ids
@@ -231,7 +231,7 @@ impl Node {
     pub(crate) fn shards(&self, listener: ClientListener) -> Vec<Shard> {
         let mut primaries: Vec<_> =
             self.visible_peers().filter(|(_, peer)| !peer.is_replica).map(|(id, _)| id).collect();
-        primaries.extend(self.is_primary().then_some(self.id));
+        primaries.extend(self.is_primary().then_some(self.id()));
         primaries.sort_unstable();
         let shard = |primary: NodeId| Shard {
             slots: self.slots.of(primary).ranges(),
@@ -246,7 +246,7 @@ impl Node {
     }
 
     fn shard_node(&self, shown: &NodeView<'_>, listener: ClientListener) -> ShardNode {
-        let replica = shown.peer.map_or(self.primary.is_some(), |peer| peer.is_replica);
+        let replica = shown.peer.map_or(self.primary().is_some(), |peer| peer.is_replica);
         let offset = shown.peer.map_or_else(|| self.own_offset(), |peer| peer.offset);
         let health = match shown.peer {
             Some(peer) if peer.failed() => "fail",
@@ -310,7 +310,7 @@ impl Node {
         let fail = owners_where(&Peer::failed);
         let lease = match self.leases.shown {
             Lease::Off => "off",
-            held if held.allows(self.now) => "held",
+            held if held.allows(self.now()) => "held",
             Lease::Until(_) => "missing",
         };
         let mut text = String::new();
@@ -318,15 +318,15 @@ impl Node {
             text += &format!("{name}:{value}\r\n");
         };
         // A primary that restarted without data serves nothing, even in a healthy cluster.
-        let serves = self.health.ok && !self.lost_data;
+        let serves = self.health.ok && !self.lost_data();
         line("cluster_state", &if serves { "ok" } else { "fail" });
         line("cluster_slots_assigned", &assigned);
         line("cluster_slots_ok", &(assigned - pfail - fail));
         line("cluster_slots_pfail", &pfail);
         line("cluster_slots_fail", &fail);
-        line("cluster_known_nodes", &(self.visible_peers().count() + self.handshakes.len() + 1));
+        line("cluster_known_nodes", &(self.visible_peers().count() + self.handshakes().len() + 1));
         line("cluster_size", &size);
-        line("cluster_current_epoch", &self.current_epoch);
+        line("cluster_current_epoch", &self.current_epoch());
         line("cluster_my_epoch", &self.own_config_epoch());
         for (direction, counters) in
             [("sent", &self.counters.sent), ("received", &self.counters.received)]
@@ -342,7 +342,7 @@ impl Node {
         line("holdfast_packets_malformed", &self.counters.malformed);
         line("holdfast_packets_other_cluster", &self.counters.other_cluster);
         line("holdfast_packets_foreign", &self.counters.foreign);
-        line("holdfast_lame", &u8::from(self.lost_data));
+        line("holdfast_lame", &u8::from(self.lost_data()));
         line("holdfast_lease", &lease);
         let voters = match (self.voters().is_changing(), self.voters().has_arbiters()) {
             (true, _) => "changing",
@@ -360,49 +360,49 @@ impl Node {
     pub fn state(&self) -> NodeState {
         let id_or_empty = |id: Option<NodeId>| id.map(|id| id.to_string()).unwrap_or_default();
         let primary_offset =
-            self.primary.and_then(|id| self.peers.get(&id)).map_or(0, |peer| peer.offset);
-        let lag = match self.primary {
+            self.primary().and_then(|id| self.peers.get(&id)).map_or(0, |peer| peer.offset);
+        let lag = match self.primary() {
             Some(_) => primary_offset.saturating_sub(self.own_offset()),
             None => 0,
         };
-        let synced = self.facts.synced_replicas.iter().map(|(id, _)| id.to_string()).collect();
+        let synced = self.facts().synced_replicas.iter().map(|(id, _)| id.to_string()).collect();
         let arbiters = self.peers.iter().filter(|(_, peer)| peer.is_arbiter);
         NodeState {
-            node_id: self.id.to_string(),
-            boot_id: self.config.boot_id.to_string(),
-            cluster_id: self.cluster.map(|id| id.to_string()).unwrap_or_default(),
+            node_id: self.id().to_string(),
+            boot_id: self.config().boot_id.to_string(),
+            cluster_id: self.cluster().map(|id| id.to_string()).unwrap_or_default(),
             stays_out: self.foreign_volume().is_some(),
-            boot: match (self.lost_data, self.leaving.is_some()) {
+            boot: match (self.lost_data(), self.leaving.deadline().is_some()) {
                 _ if self.foreign_volume().is_some() => BootState::Loading,
                 (true, _) => BootState::Lame,
                 (false, true) => BootState::Leaving,
                 (false, false) => BootState::Ready,
             },
             role: if self.is_primary() { NodeRole::Primary } else { NodeRole::Replica },
-            primary_id: id_or_empty(self.primary),
-            link_up: self.facts.link_up,
+            primary_id: id_or_empty(self.primary()),
+            link_up: self.facts().link_up,
             has_copy: self
-                .primary
+                .primary()
                 .map(|_| self.copy().is_some())
                 .or(self.terms.has_orphaned_data.then_some(true)),
             copy_is_of_this_life: self.copy().map(|_| self.copy_is_from().is_some()),
             offset: self.own_offset(),
             lag_bytes: lag,
-            current_epoch: self.current_epoch,
+            current_epoch: self.current_epoch(),
             config_epoch: self.own_config_epoch(),
             cluster_ok: self.health.ok,
-            slots: self.slots.of(self.id).ranges(),
+            slots: self.slots.of(self.id()).ranges(),
             slots_assigned: self.slots.assigned().min(SLOTS),
             synced_replicas: if self.is_primary() { synced } else { Vec::new() },
-            address: self.ip.map(|ip| ip.to_string()).unwrap_or_default(),
+            address: self.ip().map(|ip| ip.to_string()).unwrap_or_default(),
             port: self.own_port(),
-            bus_port: self.config.bus_port,
-            hostname: self.config.hostname.clone(),
-            external: Some(self.config.external.clone()),
+            bus_port: self.config().bus_port,
+            hostname: self.config().hostname.clone(),
+            external: Some(self.config().external.clone()),
             durability: Some(self.durability_state()),
             voting: Some(VotingState {
                 voters: self.voters().clone(),
-                is_arbiter: self.config.arbiter,
+                is_arbiter: self.config().arbiter,
                 arbiters: arbiters.map(|(id, peer)| self.peer_state(*id, peer)).collect(),
             }),
             peers: self.visible_peers().map(|(id, peer)| self.peer_state(id, peer)).collect(),

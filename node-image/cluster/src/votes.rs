@@ -56,7 +56,7 @@ impl Node {
 
     pub(crate) fn vote_requested(&mut self, link: LinkId, header: &Header) {
         let candidate = header.sender;
-        if !(self.config.arbiter || self.is_primary() && self.slots.has_slots(self.id)) {
+        if !(self.config().arbiter || self.is_primary() && self.slots.has_slots(self.id())) {
             return;
         }
         if let Some(vote) = self.ballot.last
@@ -75,7 +75,7 @@ impl Node {
         let ticket = self.durably();
         let vote = LastVote { epoch: header.current_epoch, candidate, ticket };
         self.ballot.last = Some(vote);
-        let now = self.now;
+        let now = self.now();
         let primary = self.peers.get(&candidate).and_then(|peer| peer.primary);
         if let Some(peer) = primary.and_then(|id| self.peers.get_mut(&id)) {
             peer.voted = Some((candidate, now));
@@ -106,13 +106,14 @@ impl Node {
             return Some("it has missed a change of the voters".to_owned());
         }
         // The header was already processed, so our epoch is at least the request's.
-        if header.current_epoch < self.current_epoch {
+        if header.current_epoch < self.current_epoch() {
             return Some(format!(
                 "its epoch {} is older than ours {}",
-                header.current_epoch, self.current_epoch
+                header.current_epoch,
+                self.current_epoch()
             ));
         }
-        if self.ballot.epoch >= header.current_epoch && !self.config.is(Mutant::VotesTwice) {
+        if self.ballot.epoch >= header.current_epoch && !self.config().is(Mutant::VotesTwice) {
             return Some(format!("already voted for epoch {}", self.ballot.epoch));
         }
         let Some(primary) = self.peers.get(&header.sender).and_then(|peer| peer.primary) else {
@@ -131,7 +132,7 @@ impl Node {
     }
 
     fn deny_for_primary(&self, header: &Header, primary: NodeId) -> Option<String> {
-        if primary == self.id {
+        if primary == self.id() {
             return (!header.force_vote).then(|| "its primary, this node, is up".to_owned());
         }
         let Some(peer) = self.peers.get(&primary) else {
@@ -143,12 +144,12 @@ impl Node {
         let ours = self.peers.get(&header.sender).is_some_and(|peer| peer.kind == Kind::Ours);
         let (voted_for, at) = peer.voted?;
         let held = if ours {
-            voted_for != header.sender && self.now.since(at) < HOLD_OURS_MS
+            voted_for != header.sender && self.now().since(at) < HOLD_OURS_MS
         } else {
-            self.now.since(at) < self.config.node_timeout_ms * 2
+            self.now().since(at) < self.config().node_timeout_ms * 2
         };
         held.then(|| {
-            format!("already voted for a replica of its primary {} ms ago", self.now.since(at))
+            format!("already voted for a replica of its primary {} ms ago", self.now().since(at))
         })
     }
 }

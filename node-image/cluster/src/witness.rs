@@ -39,17 +39,17 @@ pub(crate) struct Unanswered {
 impl Node {
     /// Pings the primary, and the Redis and Valkey voters while the primary is silent.
     pub(crate) fn ask_witnesses(&mut self) {
-        let Some(primary) = self.primary else { return };
+        let Some(primary) = self.primary() else { return };
         let foreign = self.peers.iter().filter(|(_, peer)| peer.kind == Kind::Foreign);
         let mut voters: Vec<NodeId> =
             foreign.map(|(id, _)| *id).filter(|id| *id != primary && self.votes(*id)).collect();
-        if voters.is_empty() || self.config.silence_ms == 0 {
+        if voters.is_empty() || self.config().silence_ms == 0 {
             return;
         }
         let Some(peer) = self.peers.get(&primary).filter(|peer| !peer.failed()) else { return };
         match peer.ping_sent {
             None => self.ping(primary),
-            Some(sent) if self.now.since(sent) > 2 * CRON_MS => {
+            Some(sent) if self.now().since(sent) > 2 * CRON_MS => {
                 voters.retain(|id| self.peers.get(id).is_some_and(|peer| peer.ping_sent.is_none()));
                 self.ping_all(&voters);
             }
@@ -59,12 +59,13 @@ impl Node {
 
     /// Records an unanswered ping to our primary from a voter's gossip.
     pub(crate) fn hear_witness(&mut self, voter: NodeId, entry: &Gossip) {
+        let last = self.now();
         let is_stock = || self.peers.get(&voter).is_some_and(|peer| peer.kind == Kind::Foreign);
-        if self.primary != Some(entry.node) || !is_stock() {
+        if self.primary() != Some(entry.node) || !is_stock() {
             return;
         }
         let Some(peer) = self.peers.get_mut(&entry.node) else { return };
-        let (sent_s, last) = (entry.ping_sent_s, self.now);
+        let sent_s = entry.ping_sent_s;
         let before = peer.unanswered.remove(&voter).filter(|before| before.sent_s == sent_s);
         if sent_s != 0 {
             let first = before.map_or(last, |before| before.first);
@@ -76,10 +77,10 @@ impl Node {
     /// The voters that have a long-unanswered ping to a node, but have not reported it yet.
     pub(crate) fn witnesses(&self, id: NodeId) -> Vec<NodeId> {
         let Some(peer) = self.peers.get(&id) else { return Vec::new() };
-        let long_ms = (self.config.node_timeout_ms / TIMEOUT_PART).max(SAME_NUMBER_MS);
+        let long_ms = (self.config().node_timeout_ms / TIMEOUT_PART).max(SAME_NUMBER_MS);
         let counts = |(voter, ping): &(&NodeId, &Unanswered)| {
             ping.last.since(ping.first.max(peer.heard)) >= long_ms
-                && self.now.since(ping.last) <= SAME_NUMBER_MS
+                && self.now().since(ping.last) <= SAME_NUMBER_MS
                 && self.votes(**voter)
                 && !peer.reports.contains_key(voter)
         };

@@ -131,8 +131,9 @@ impl Node {
     /// Asks for a new record, even an equal one, as proof that this node is still the primary.
     /// Returns the number for [`Node::has_confirmation`].
     pub(super) fn request_confirmation(&mut self) -> u64 {
+        let now = self.now();
         let agreement = &mut self.in_sync.agreement;
-        agreement.propose_at = agreement.propose_at.max(self.now.plus(1));
+        agreement.propose_at = agreement.propose_at.max(now.plus(1));
         agreement.requested += 1;
         agreement.requested
     }
@@ -144,15 +145,16 @@ impl Node {
     fn store_register(&mut self, shard: ShardId, register: Register) {
         self.in_sync.agreement.store(shard, register);
         self.in_sync.agreement.saved_by = self.next_ticket();
-        self.save = true;
+        self.request_save();
     }
 
     /// Stores an agreed record that is newer than the known one.
     pub(super) fn learn_record(&mut self, shard: ShardId, record: Record) {
-        self.current_epoch = self.current_epoch.max(record.slots_epoch).max(record.version.0);
-        if shard == self.shard {
+        let now = self.now();
+        self.epochs.observe(record.slots_epoch.max(record.version.0));
+        if shard == self.shard() {
             let agreement = &mut self.in_sync.agreement;
-            (agreement.proposal, agreement.send_at) = (None, self.now);
+            (agreement.proposal, agreement.send_at) = (None, now);
             let before = agreement.record(shard).cloned();
             let mut informed = std::mem::take(&mut agreement.informed);
             if self.has_many_peers() && before.as_ref().is_some_and(|old| is_renewal(old, &record))
@@ -160,10 +162,10 @@ impl Node {
                 informed.retain(|id| self.is_outsider(*id, &record));
                 self.in_sync.agreement.informed = informed;
             } else if !self.is_being_made() {
-                self.in_sync.agreement.announce_at = self.now;
+                self.in_sync.agreement.announce_at = now;
             }
             self.on_own_record(before.as_ref(), &record);
-        } else if record.firm_slots().intersects(&self.slots.of(self.id)) {
+        } else if record.firm_slots().intersects(&self.slots.of(self.id())) {
             // Its claim may have arrived first, and been ignored.
             self.ping(record.primary);
         }
@@ -185,7 +187,7 @@ impl Node {
         }
         if known <= Some(theirs.record.version) {
             self.merge_votes(*shard, theirs);
-            if *shard == self.shard {
+            if *shard == self.shard() {
                 self.count_vote(*sender, theirs);
                 self.in_sync.membership.on_packet(&packet);
             }
@@ -203,9 +205,9 @@ impl Node {
         let accepted = offered.or(ours.accepted.as_ref());
         if (promised, accepted) != (ours.promised, ours.accepted.as_ref()) {
             let (record, accepted) = (ours.record.clone(), accepted.cloned());
-            if shard == self.shard && self.is_primary() {
+            if shard == self.shard() && self.is_primary() {
                 // Competing with the winner of an election would only delay it.
-                self.in_sync.agreement.propose_at = self.now.plus(REPEAT_MS);
+                self.in_sync.agreement.propose_at = self.now().plus(REPEAT_MS);
             }
             self.store_register(shard, Register { record, promised, accepted });
         }
@@ -230,31 +232,31 @@ impl Node {
         let proposal = self.in_sync.agreement.proposal.take();
         let Some(desired) = self.desired_record() else { return };
         let agreement = &self.in_sync.agreement;
-        let Some(register) = agreement.register(self.shard) else { return };
-        let Some(mut proposal) = proposal.filter(|proposal| proposal.shard == self.shard) else {
+        let Some(register) = agreement.register(self.shard()) else { return };
+        let Some(mut proposal) = proposal.filter(|proposal| proposal.shard == self.shard()) else {
             let is_needed = !self.in_sync.is_confirmed
                 || agreement.confirmed < agreement.requested
                 || register.accepted.is_some()
                 || desired != register.record
                 || self.has_lagging_joiner();
-            if is_needed && self.now >= agreement.propose_at {
+            if is_needed && self.now() >= agreement.propose_at {
                 self.prepare(register.clone());
             }
             return;
         };
         if register.promised != proposal.ballot {
-            self.in_sync.agreement.propose_at = self.now.plus(1 + self.rng.below(BACKOFF_MS_MAX));
+            self.in_sync.agreement.propose_at = self.now().plus(1 + self.rng.below(BACKOFF_MS_MAX));
         } else if !self.has_quorum(&proposal, &register.record) {
             self.in_sync.agreement.proposal = Some(proposal);
         } else if !proposal.is_accepting {
-            proposal.earlier.take_if(|_| self.config.is(Mutant::IgnoresEarlierProposal));
+            proposal.earlier.take_if(|_| self.config().is(Mutant::IgnoresEarlierProposal));
             let version = (desired.version.0, desired.version.1 + 1);
             let next = proposal.earlier.clone().map_or(Record { version, ..desired }, |old| old.1);
             let register = Register { accepted: Some((proposal.ballot, next)), ..register.clone() };
             self.begin_phase(register, Proposal { is_accepting: true, ..proposal });
         } else if let Some((_, record)) = register.accepted.clone() {
-            self.learn_record(self.shard, record);
-            self.in_sync.agreement.propose_at = self.now.plus(1);
+            self.learn_record(self.shard(), record);
+            self.in_sync.agreement.propose_at = self.now().plus(1);
             // A completed earlier proposal may be old, so it confirms nothing.
             if proposal.earlier.is_none() {
                 self.in_sync.agreement.confirmed = proposal.confirms;
@@ -264,13 +266,13 @@ impl Node {
     }
 
     fn prepare(&mut self, register: Register) {
-        let ballot = (register.promised.0 + 1, self.id);
+        let ballot = (register.promised.0 + 1, self.id());
         let proposal = Proposal {
-            shard: self.shard,
+            shard: self.shard(),
             ballot,
             confirms: self.in_sync.agreement.requested,
             is_accepting: false,
-            since: self.now,
+            since: self.now(),
             saved_by: Ticket::default(),
             votes: BTreeSet::new(),
             earlier: register.accepted.clone(),
@@ -279,46 +281,46 @@ impl Node {
     }
 
     fn begin_phase(&mut self, register: Register, proposal: Proposal) {
-        self.store_register(self.shard, register);
-        let (votes, saved_by) = (BTreeSet::from([self.id]), self.next_ticket());
+        self.store_register(self.shard(), register);
+        let (votes, saved_by) = (BTreeSet::from([self.id()]), self.next_ticket());
         self.in_sync.agreement.proposal = Some(Proposal { saved_by, votes, ..proposal });
-        self.in_sync.agreement.send_at = self.now;
+        self.in_sync.agreement.send_at = self.now();
     }
 
     fn has_quorum(&self, proposal: &Proposal, record: &Record) -> bool {
         let witnesses = record.witnesses.iter().filter(|id| proposal.votes.contains(id)).count();
-        let spared = usize::from(self.config.is(Mutant::AgreesWithoutMajority));
+        let spared = usize::from(self.config().is(Mutant::AgreesWithoutMajority));
         let is_unanimous = record.members.iter().all(|one| proposal.votes.contains(&one.node))
-            && !self.config.is(Mutant::NeedsLostWitnesses);
+            && !self.config().is(Mutant::NeedsLostWitnesses);
         self.conf.is_stored(proposal.saved_by)
             && (is_unanimous || witnesses + spared > record.witnesses.len() / 2)
     }
 
     /// Sends the own shard's register to the nodes that need it, or that may have a newer one.
     pub(super) fn spread_record(&mut self) {
-        if self.now < self.in_sync.agreement.send_at {
+        if self.now() < self.in_sync.agreement.send_at {
             return;
         }
-        self.in_sync.agreement.send_at = self.now.plus(REPEAT_MS);
+        self.in_sync.agreement.send_at = self.now().plus(REPEAT_MS);
         self.forget_old_registers();
         let agreement = &self.in_sync.agreement;
-        let Some(record) = agreement.record(self.shard) else { return };
-        let announces = self.is_primary() || record.primary == self.id;
+        let Some(record) = agreement.record(self.shard()) else { return };
+        let announces = self.is_primary() || record.primary == self.id();
         // Two members can follow each other, if one has missed the record that names it.
         let lacks_primary = record.is_active
-            && self.primary.map_or(!self.is_member(), |id| {
+            && self.primary().map_or(!self.is_member(), |id| {
                 self.peers
                     .get(&id)
                     .is_none_or(|peer| peer.failed() || peer.lost_data || peer.is_replica)
             });
         let (resigns, asked_about_log) = (self.resigns(), self.asked_about_log());
         let is_large = self.has_many_peers();
-        let is_new = |one: &Proposal| self.now.since(one.since) < REPEAT_MS;
+        let is_new = |one: &Proposal| self.now().since(one.since) < REPEAT_MS;
         let spares_witnesses = is_large
             && agreement.proposal.as_ref().is_some_and(is_new)
             && self.in_sync.is_confirmed
             && !self.has_lagging_member(record);
-        let announces_widely = !is_large || self.now >= agreement.announce_at;
+        let announces_widely = !is_large || self.now() >= agreement.announce_at;
         // A migration's source keeps its slots closed until it has this record.
         let sources: Vec<_> =
             self.other_records_with(&record.slots).map(|(_, one)| one.primary).collect();
@@ -335,19 +337,19 @@ impl Node {
             is_due && self.peers.get(&id).is_some_and(|peer| peer.kind == Kind::Ours)
         });
         if announces && announces_widely {
-            self.in_sync.agreement.announce_at = self.now.plus(ANNOUNCE_MS);
+            self.in_sync.agreement.announce_at = self.now().plus(ANNOUNCE_MS);
         }
-        self.send_register(self.shard, &links, false);
+        self.send_register(self.shard(), &links, false);
     }
 
     fn send_register(&mut self, shard: ShardId, links: &[LinkId], is_reply: bool) {
         let agreement = &self.in_sync.agreement;
         let is_due = !links.is_empty() && !self.conf.is_failing();
         let Some(register) = agreement.register(shard).filter(|_| is_due).cloned() else { return };
-        let resigns = shard == self.shard && self.resigns();
-        let packet = Packet { sender: self.id, shard, is_reply, resigns, register };
+        let resigns = shard == self.shard() && self.resigns();
+        let packet = Packet { sender: self.id(), shard, is_reply, resigns, register };
         let frame: Arc<[u8]> = in_sync::encode_with_extent(&packet, self.log_extent(shard)).into();
-        let waits = !(is_reply && self.config.is(Mutant::AcceptsBeforePersist));
+        let waits = !(is_reply && self.config().is(Mutant::AcceptsBeforePersist));
         let after =
             Some(agreement.saved_by).filter(|ticket| !self.conf.is_durable(*ticket) && waits);
         let sends = links.iter().map(|link| Send { link: *link, frame: Arc::clone(&frame), after });
@@ -356,7 +358,7 @@ impl Node {
 
     /// True if this node knows a node that belongs to the shard, or may belong to it.
     pub(super) fn knows_shard(&self, shard: ShardId, record: &Record) -> bool {
-        shard == self.shard
+        shard == self.shard()
             || self.peers.iter().any(|(id, peer)| {
                 peer.shard.map_or_else(|| record.member(*id).is_some(), |its| its == shard)
             })
@@ -364,7 +366,7 @@ impl Node {
 
     fn forget_old_registers(&mut self) {
         let unknown = self.records().filter(|(shard, record)| !self.knows_shard(*shard, record));
-        let (unknown, now): (Vec<_>, _) = (unknown.map(|(shard, _)| shard).collect(), self.now);
+        let (unknown, now): (Vec<_>, _) = (unknown.map(|(shard, _)| shard).collect(), self.now());
         self.in_sync.agreement.registers.retain(|shard, stored| {
             let since = unknown.contains(shard).then(|| stored.unknown_since.unwrap_or(now));
             stored.unknown_since = since;

@@ -40,7 +40,7 @@ impl Node {
         let result = match command {
             _ if !self.in_sync.is_confirmed => Err(Refusal::Unconfirmed),
             ClusterCommand::AddSlots(_) => self.may_take_epoch().and_then(|()| {
-                self.current_epoch = self.highest_epoch() + 1;
+                self.pass_highest_epoch();
                 self.execute(command, facts)
             }),
             _ => self.execute(command, facts),
@@ -76,13 +76,13 @@ impl Node {
                 };
                 self.other_records_with(slots).any(has_member).then_some(Refusal::RecordedElsewhere)
             }
-            ClusterCommand::Replicate(id) if self.share_record(*id, self.id) => None,
+            ClusterCommand::Replicate(id) if self.share_record(*id, self.id()) => None,
             ClusterCommand::Replicate(_)
             | ClusterCommand::ReplicateNoOne
             | ClusterCommand::Reset { .. }
                 if !self.is_primary() && self.holds_recorded_slots() =>
             {
-                self.in_sync.membership.leaves_until = self.now.plus(LEAVE_MS);
+                self.in_sync.membership.leaves_until = self.now().plus(LEAVE_MS);
                 Some(Refusal::StillMember)
             }
             _ => None,
@@ -98,13 +98,13 @@ impl Node {
             Some(record) => record.is_active && self.knows_shard(shard, record),
             None => self.known(*target).is_ok() || self.knows_shard(shard, &Record::default()),
         };
-        let (target, owner, slots) = (*target, self.id, slots.clone());
+        let (target, owner, slots) = (*target, self.id(), slots.clone());
         may_answer.then_some(ClusterCommand::AskOutcome { target, owner, slots })
     }
 
     /// `HOLDFAST ACCEPT-LOSS`: this node's data becomes the shard's, whatever it lacks.
     pub(crate) fn accept_loss(&mut self) -> Result<Reply, Refusal> {
-        let serves = match self.primary {
+        let serves = match self.primary() {
             Some(id) => {
                 let is_well =
                     self.peers.get(&id).is_some_and(|peer| peer.well() && !peer.lost_data);
@@ -112,18 +112,20 @@ impl Node {
             }
             None => self
                 .record()
-                .map_or(!self.lost_data, |one| self.in_sync_copies() >= one.members.len()),
+                .map_or(!self.lost_data(), |one| self.in_sync_copies() >= one.members.len()),
         };
-        if serves || !self.in_sync.is_loaded || self.record().is_none() && !self.config.is_durable {
+        if serves || !self.in_sync.is_loaded || self.record().is_none() && !self.config().is_durable
+        {
             return Err(Refusal::NoLoss);
         }
         let text = "Accepting the loss of any writes that this node lacks (user request).";
         self.log(LogLevel::Warning, text.to_owned());
-        self.current_epoch += crate::forget::UNHEARD_EPOCHS;
+        self.epochs.skip(crate::forget::UNHEARD_EPOCHS);
         self.take_highest_epoch();
         self.replace_primary(false);
-        (self.lost_data, self.in_sync.is_confirmed) = (false, false);
-        let (slots, slots_epoch) = (self.slots.of(self.id), self.config_epoch);
+        self.role.end_data_loss();
+        self.in_sync.is_confirmed = false;
+        let (slots, slots_epoch) = (self.slots.of(self.id()), self.config_epoch());
         let unrecorded = Record { slots, slots_epoch, ..Record::default() };
         self.begin_records(self.record().cloned().unwrap_or(unrecorded));
         Ok(Reply::Ok)

@@ -56,8 +56,8 @@ impl Membership {
 impl Node {
     /// True if the newest record that this node knows lists its present copy.
     pub(crate) fn is_member(&self) -> bool {
-        let listed = self.record().and_then(|record| record.member(self.id));
-        let is_ours = |member: Member| self.in_sync.copy == Some((self.shard, member.copy));
+        let listed = self.record().and_then(|record| record.member(self.id()));
+        let is_ours = |member: Member| self.in_sync.copy == Some((self.shard(), member.copy));
         self.in_sync.is_loaded && listed.is_some_and(is_ours) && !self.is_rolled_back()
     }
 
@@ -65,30 +65,32 @@ impl Node {
     pub(crate) fn on_data_loaded(&mut self, is_damaged: bool) {
         self.in_sync.is_loaded = true;
         self.begin_rollback_check();
-        if is_damaged && !self.config.is(Mutant::StaysMemberWithoutData) {
+        if is_damaged && !self.config().is(Mutant::StaysMemberWithoutData) {
             self.discard_copy();
         }
     }
 
     fn discard_copy(&mut self) {
         if self.in_sync.copy.take().is_some() {
-            (self.save, self.in_sync.saved_by) = (true, self.next_ticket());
+            self.request_save();
+            self.in_sync.saved_by = self.next_ticket();
         }
     }
 
     pub(super) fn new_copy(&mut self) -> u64 {
         let copy = u64::from_le_bytes(self.rng.bytes()) >> 1;
-        self.in_sync.copy = Some((self.shard, copy));
-        (self.save, self.in_sync.saved_by) = (true, self.next_ticket());
+        self.in_sync.copy = Some((self.shard(), copy));
+        self.request_save();
+        self.in_sync.saved_by = self.next_ticket();
         copy
     }
 
     /// Gives a replica's copy an ID while it streams, and discards the ID before a full sync.
     pub(super) fn maintain_copy(&mut self) {
-        let needs_full_sync = self.facts.commit.needs_full_sync;
-        let is_needed = self.is_member() && !self.config.is(Mutant::LeavesUnasked);
+        let needs_full_sync = self.facts().commit.needs_full_sync;
+        let is_needed = self.is_member() && !self.config().is(Mutant::LeavesUnasked);
         if self.record().is_none()
-            || self.in_sync.copy.is_some_and(|(shard, _)| shard != self.shard)
+            || self.in_sync.copy.is_some_and(|(shard, _)| shard != self.shard())
             || needs_full_sync && self.in_sync.is_loaded && !is_needed
         {
             self.discard_copy();
@@ -98,14 +100,14 @@ impl Node {
     }
 
     pub(super) fn wants_to_leave(&self) -> bool {
-        self.facts.commit.needs_full_sync || self.now < self.in_sync.membership.leaves_until
+        self.facts().commit.needs_full_sync || self.now() < self.in_sync.membership.leaves_until
     }
 
     pub(super) fn resigns(&self) -> bool {
         let Some(record) = self.record().filter(|_| self.in_sync.is_loaded) else { return false };
-        let is_asked = self.wants_to_leave() && self.primary == Some(record.primary);
+        let is_asked = self.wants_to_leave() && self.primary() == Some(record.primary);
         let yields = self.is_primary() && self.has_shorter_log();
-        record.member(self.id).is_some() && (is_asked || yields || !self.is_member())
+        record.member(self.id()).is_some() && (is_asked || yields || !self.is_member())
     }
 
     /// True if durable mode is on and that node cannot serve as this shard's primary.
@@ -118,15 +120,15 @@ impl Node {
     /// the first one, unless its primary takes part in the switchover.
     pub(crate) fn reason_not_to_promote(&self, is_switchover: bool) -> Option<&'static str> {
         let may = match self.record() {
-            Some(_) => self.is_member() && self.facts.commit.has_file,
-            None => !self.config.is_durable || is_switchover,
+            Some(_) => self.is_member() && self.facts().commit.has_file,
+            None => !self.config().is_durable || is_switchover,
         };
         (!may).then_some("this replica is not in the in-sync set and may lack acknowledged writes")
     }
 
     fn progress(&self, member: Member) -> Progress {
         let is_alive = self.peers.get(&member.node).is_some_and(|one| one.well() && !one.refused);
-        let reported = self.facts.commit.replicas.iter().find(|(one, _)| *one == member);
+        let reported = self.facts().commit.replicas.iter().find(|(one, _)| *one == member);
         if is_alive { reported.map_or(Progress::Unknown, |one| one.1) } else { Progress::Lagging }
     }
 
@@ -135,15 +137,15 @@ impl Node {
         let may_join = |member: &Member| {
             !record.members.contains(member)
                 && self.progress(*member) >= Progress::Close
-                && self.peers.get(&member.node).is_some_and(|peer| peer.primary == Some(self.id))
+                && self.peers.get(&member.node).is_some_and(|peer| peer.primary == Some(self.id()))
         };
-        let replicas = self.facts.commit.replicas.iter().map(|(member, _)| *member);
+        let replicas = self.facts().commit.replicas.iter().map(|(member, _)| *member);
         let joiners: Vec<_> = replicas.filter(may_join).collect();
         self.in_sync.membership.joiners.extend(joiners);
     }
 
     pub(super) fn has_lagging_member(&self, record: &Record) -> bool {
-        let lags = |one: &Member| one.node != self.id && self.progress(*one) == Progress::Lagging;
+        let lags = |one: &Member| one.node != self.id() && self.progress(*one) == Progress::Lagging;
         record.members.iter().any(lags)
     }
 
@@ -154,31 +156,31 @@ impl Node {
     /// The replicas whose fsync a commit needs.
     pub(super) fn awaited(&self, record: &Record) -> Vec<Member> {
         let mut awaited = record.members.clone();
-        if self.config.is(Mutant::DropsBeforeAgreement) {
+        if self.config().is(Mutant::DropsBeforeAgreement) {
             awaited = self.desired_members(record);
         }
-        if !self.config.is(Mutant::JoinsWithoutWaiting) {
+        if !self.config().is(Mutant::JoinsWithoutWaiting) {
             awaited.extend(&self.in_sync.membership.joiners);
         }
-        awaited.retain(|member| member.node != self.id);
+        awaited.retain(|member| member.node != self.id());
         awaited.sort_unstable();
         awaited
     }
 
     pub(super) fn desired_members(&self, record: &Record) -> Vec<Member> {
         // A primary without a lease may be about to be replaced, and must leave a successor.
-        if !self.leases.shown.allows(self.now) && self.owns_as_reported() {
+        if !self.leases.shown.allows(self.now()) && self.owns_as_reported() {
             return record.members.clone();
         }
         let Membership { joiners, resigned, .. } = &self.in_sync.membership;
-        let is_current = self.facts.commit.serial == self.in_sync.rules.serial;
+        let is_current = self.facts().commit.serial == self.in_sync.rules.serial;
         let has_caught_up = |member: &&Member| {
             is_current && self.progress(**member) == Progress::Complete
-                || self.config.is(Mutant::JoinsWithoutWaiting)
+                || self.config().is(Mutant::JoinsWithoutWaiting)
         };
         let remains = |one: &&Member| !resigned.contains(one) && self.known(one.node).is_ok();
         let keeps_up =
-            |one: &&Member| one.node == self.id || self.progress(**one) > Progress::Lagging;
+            |one: &&Member| one.node == self.id() || self.progress(**one) > Progress::Lagging;
         let (good, lagging): (Vec<_>, Vec<_>) =
             record.members.iter().filter(remains).partition(keeps_up);
         let good = joiners.iter().filter(has_caught_up).chain(good).map(|one| (one, usize::MAX));
@@ -197,7 +199,9 @@ impl Node {
     /// The current voters. Any set is safe, and this one is available whenever elections are.
     pub(super) fn desired_witnesses(&self, before: &[NodeId]) -> Vec<NodeId> {
         match self.voters().oldest().arbiters {
-            _ if self.config.is(Mutant::KeepsOldWitnesses) && !before.is_empty() => before.to_vec(),
+            _ if self.config().is(Mutant::KeepsOldWitnesses) && !before.is_empty() => {
+                before.to_vec()
+            }
             Some(arbiters) => arbiters.to_vec(),
             None if !self.slots.is_complete() && self.slots.size() < before.len() => {
                 before.to_vec()
@@ -207,7 +211,8 @@ impl Node {
     }
 
     pub(super) fn lacks_witnesses(&self, record: &Record) -> bool {
-        let responds = |id: &&NodeId| **id == self.id || self.peers.get(id).is_some_and(Peer::well);
+        let responds =
+            |id: &&NodeId| **id == self.id() || self.peers.get(id).is_some_and(Peer::well);
         record.witnesses.iter().filter(responds).count() * 2 <= record.witnesses.len()
     }
 
@@ -217,7 +222,7 @@ impl Node {
     }
 
     fn min_copies(&self) -> usize {
-        if self.config.is(Mutant::IgnoresMinCopies) { 1 } else { self.config.min_copies }
+        if self.config().is(Mutant::IgnoresMinCopies) { 1 } else { self.config().min_copies }
     }
 
     fn aware_replicas(&self, record: &Record) -> impl Iterator<Item = Member> {
@@ -232,7 +237,7 @@ impl Node {
     pub fn in_sync_copies(&self) -> usize {
         let serves = self.in_sync.is_confirmed
             && self.in_sync.rules.is_confirmed
-            && self.leases.usable.allows(self.now);
+            && self.leases.usable.allows(self.now());
         let Some(record) = self.record().filter(|_| serves) else { return 0 };
         if self.lacks_witnesses(record)
             && record.witnesses != self.desired_witnesses(&record.witnesses)
@@ -242,7 +247,7 @@ impl Node {
         }
         let keeps_up = |member: &Member| self.progress(*member) == Progress::Complete;
         // A member that is being dropped may never be elected, even if it has caught up since.
-        let next = self.in_sync.agreement.proposed(self.shard).unwrap_or(record);
+        let next = self.in_sync.agreement.proposed(self.shard()).unwrap_or(record);
         let stays = |one: &Member| next.members.contains(one) && !self.is_outside_set(one.node);
         1 + self.aware_replicas(record).filter(keeps_up).filter(stays).count()
     }

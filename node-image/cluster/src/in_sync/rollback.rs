@@ -69,8 +69,8 @@ impl Rollback {
 
 impl Node {
     pub(super) fn begin_rollback_check(&mut self) {
-        let (log_end, waits_until) = (self.facts.commit.loaded_end, self.now.plus(SILENCE_MS));
-        let applies = !self.config.is(Mutant::StaysMemberWithoutData);
+        let (log_end, waits_until) = (self.facts().commit.loaded_end, self.now().plus(SILENCE_MS));
+        let applies = !self.config().is(Mutant::StaysMemberWithoutData);
         self.in_sync.rollback.check =
             applies.then(|| Check { log_end, waits_until, ..Check::default() });
     }
@@ -83,8 +83,8 @@ impl Node {
     /// The shard goes on from this node's log, whatever earlier commit points say.
     pub(super) fn end_rollback_check(&mut self) {
         self.in_sync.rollback.check = None;
-        if let Some(record) = self.record().filter(|_| self.committed() > self.facts.offset) {
-            self.learn_commit_point(self.shard, (record.version, 0));
+        if let Some(record) = self.record().filter(|_| self.committed() > self.facts().offset) {
+            self.learn_commit_point(self.shard(), (record.version, 0));
         }
     }
 
@@ -98,7 +98,7 @@ impl Node {
 
     /// The offset that every member must have. An accepted loss begins a new series of records.
     fn committed(&self) -> u64 {
-        match (self.in_sync.rollback.points.get(&self.shard), self.record()) {
+        match (self.in_sync.rollback.points.get(&self.shard()), self.record()) {
             (Some((version, offset)), Some(record)) if version.0 == record.version.0 => *offset,
             _ => 0,
         }
@@ -108,31 +108,32 @@ impl Node {
         let (state, mut extent) = (&self.in_sync.rollback, LogExtent::default());
         extent.committed = state.points.get(&shard).copied().unwrap_or_default();
         extent.is_pending = !self.in_sync.is_loaded;
-        if shard == self.shard && self.is_member() && !self.wants_to_leave() {
+        if shard == self.shard() && self.is_member() && !self.wants_to_leave() {
             let loaded = state.check.as_ref().map(|check| check.log_end.unwrap_or(0));
-            extent.log_end = loaded.unwrap_or(self.facts.offset);
+            extent.log_end = loaded.unwrap_or(self.facts().offset);
             extent.is_pending = extent.log_end > 0
-                && (!self.facts.commit.has_file
-                    || self.config.replica_no_failover && !self.is_primary());
+                && (!self.facts().commit.has_file
+                    || self.config().replica_no_failover && !self.is_primary());
         }
         extent
     }
 
     pub(super) fn on_log_extent(&mut self, packet: &Packet, extent: LogExtent) {
+        let (now, shard) = (self.now(), self.shard());
         self.learn_commit_point(packet.shard, extent.committed);
         let is_listed = self.record().is_some_and(|record| record.member(packet.sender).is_some());
         let check = self.in_sync.rollback.check.as_mut();
-        let Some(check) = check.filter(|_| packet.shard == self.shard) else { return };
+        let Some(check) = check.filter(|_| packet.shard == shard) else { return };
         check.answered.insert(packet.sender);
         if !extent.is_pending {
             let end = check.others.entry(packet.sender).or_insert(u64::MAX);
             *end = extent.log_end.min(*end);
             if *end > check.log_end.unwrap_or(0) {
-                check.waits_until = self.now.plus(SILENCE_MS);
+                check.waits_until = now.plus(SILENCE_MS);
             }
         } else if is_listed && extent.log_end == 0 {
             // It is still loading its files.
-            check.waits_until = self.now.plus(SILENCE_MS);
+            check.waits_until = now.plus(SILENCE_MS);
         }
     }
 
@@ -145,7 +146,7 @@ impl Node {
     /// True while another member responds and should take over instead of this node.
     pub(crate) fn has_shorter_log(&self) -> bool {
         self.in_sync.rollback.check.as_ref().is_some_and(|check| {
-            self.now < check.waits_until
+            self.now() < check.waits_until
                 && self.other_log_ends(check).any(|end| end > check.log_end.unwrap_or(0))
         })
     }
@@ -157,7 +158,7 @@ impl Node {
     /// True if this node lacks committed writes, and is not receiving them.
     pub(super) fn is_rolled_back(&self) -> bool {
         self.in_sync.rollback.check.as_ref().is_some_and(|check| self.lacks_commits(check))
-            && self.primary.is_none_or(|id| !self.is_in_sync() || self.is_outside_set(id))
+            && self.primary().is_none_or(|id| !self.is_in_sync() || self.is_outside_set(id))
     }
 
     /// The record's witnesses, and the voters that may have replaced them.
@@ -167,7 +168,7 @@ impl Node {
     }
 
     fn has_heard_voters(&self, check: &Check) -> bool {
-        let is_heard = |id: &&NodeId| **id == self.id || check.answered.contains(id);
+        let is_heard = |id: &&NodeId| **id == self.id() || check.answered.contains(id);
         let is_majority = |set: &Vec<NodeId>| set.iter().filter(is_heard).count() * 2 > set.len();
         self.witness_sets().iter().any(is_majority)
     }
@@ -175,7 +176,7 @@ impl Node {
     /// True unless this node's files may still turn out to be outdated.
     pub(super) fn may_trust_own_log(&self) -> bool {
         let Some(check) = &self.in_sync.rollback.check else { return true };
-        let is_overdue = self.now >= check.waits_until;
+        let is_overdue = self.now() >= check.waits_until;
         // One other copy has every committed write. A member that has lost its data reports 0.
         let members = self.record().map_or(0, |record| record.members.len());
         let is_compared = self.other_log_ends(check).any(|end| end > 0)
@@ -183,12 +184,12 @@ impl Node {
         !self.lacks_commits(check)
             && !self.has_shorter_log()
             && (is_overdue || is_compared)
-            && (self.has_heard_voters(check) || is_overdue && self.leases.shown.allows(self.now))
+            && (self.has_heard_voters(check) || is_overdue && self.leases.shown.allows(self.now()))
     }
 
     /// The nodes whose answer the check needs.
     pub(super) fn asked_about_log(&self) -> BTreeSet<NodeId> {
-        let record = self.record().filter(|record| record.member(self.id).is_some());
+        let record = self.record().filter(|record| record.member(self.id()).is_some());
         let Some((check, record)) = self.in_sync.rollback.check.as_ref().zip(record) else {
             return BTreeSet::new();
         };
@@ -199,14 +200,14 @@ impl Node {
 
     pub(super) fn step_rollback_check(&mut self) {
         let (is_streaming, is_rolled_back) = (self.is_in_sync(), self.is_rolled_back());
-        let is_listed = self.record().is_some_and(|record| record.member(self.id).is_some());
+        let is_listed = self.record().is_some_and(|record| record.member(self.id()).is_some());
         let check = self.in_sync.rollback.check.take();
         let Some(mut check) = check.filter(|_| self.in_sync.copy.is_some()) else { return };
         if is_streaming {
-            check.log_end = Some(self.facts.offset);
-            let goal = self.primary.and_then(|id| check.others.get(&id));
+            check.log_end = Some(self.facts().offset);
+            let goal = self.primary().and_then(|id| check.others.get(&id));
             let goal = goal.map(|end| self.committed().max(*end));
-            if goal.is_some_and(|end| self.facts.offset >= end) && self.has_heard_voters(&check) {
+            if goal.is_some_and(|end| self.facts().offset >= end) && self.has_heard_voters(&check) {
                 return;
             }
         }
@@ -220,21 +221,23 @@ impl Node {
 
     /// Spreads this primary's commit point, and saves those of all shards.
     pub(super) fn step_commit_points(&mut self) {
-        let offset = self.facts.commit.last_write;
+        let now = self.now();
+        let offset = self.facts().commit.last_write;
         if let Some(record) = self.record().filter(|_| self.in_sync.is_confirmed)
-            && self.facts.commit.serial == self.in_sync.rules.serial
-            && self.now >= self.in_sync.rollback.spread_at
+            && self.facts().commit.serial == self.in_sync.rules.serial
+            && now >= self.in_sync.rollback.spread_at
             && offset > self.committed()
         {
-            self.learn_commit_point(self.shard, (record.version, offset));
+            self.learn_commit_point(self.shard(), (record.version, offset));
             self.in_sync.rollback.spread_at =
-                self.now.plus(SPREAD_MS[usize::from(self.has_many_peers())]);
-            self.in_sync.agreement.inform_acceptors(self.shard);
+                now.plus(SPREAD_MS[usize::from(self.has_many_peers())]);
+            self.in_sync.agreement.inform_acceptors(self.shard());
         }
         let (state, agreement) = (&mut self.in_sync.rollback, &self.in_sync.agreement);
-        if self.now >= state.save_at && std::mem::take(&mut state.is_unsaved) {
+        if now >= state.save_at && std::mem::take(&mut state.is_unsaved) {
             state.points.retain(|shard, _| agreement.record(*shard).is_some());
-            (state.save_at, self.save) = (self.now.plus(SAVE_MS), true);
+            state.save_at = now.plus(SAVE_MS);
+            self.request_save();
         }
     }
 }

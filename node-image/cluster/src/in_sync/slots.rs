@@ -54,7 +54,7 @@ impl Node {
         slots: &SlotSet,
     ) -> impl Iterator<Item = (ShardId, &Record)> {
         self.records().filter(|(shard, record)| {
-            *shard != self.shard
+            *shard != self.shard()
                 && record.slots.intersects(slots)
                 && self.knows_shard(*shard, record)
         })
@@ -63,7 +63,9 @@ impl Node {
     /// The slots of this shard's record that another shard has gained since.
     fn superseded_slots(&self, ours: &Record) -> SlotSet {
         self.other_records_with(&ours.slots)
-            .filter(|(shard, record)| (record.slots_epoch, *shard) > (ours.slots_epoch, self.shard))
+            .filter(|(shard, record)| {
+                (record.slots_epoch, *shard) > (ours.slots_epoch, self.shard())
+            })
             .fold(SlotSet::new(), |all, (_, record)| all.union(&record.firm_slots()))
             .intersection(&ours.slots)
     }
@@ -88,12 +90,12 @@ impl Node {
         claimed: &SlotSet,
     ) -> SlotSet {
         let applies = self.is_primary()
-            && !self.share_record(claimer, self.id)
-            && !self.config.is(Mutant::YieldsToAnyClaim);
+            && !self.share_record(claimer, self.id())
+            && !self.config().is(Mutant::YieldsToAnyClaim);
         let Some(record) = self.record().filter(|_| applies) else { return SlotSet::new() };
-        let ours = self.slots.of(self.id).intersection(claimed);
+        let ours = self.slots.of(self.id()).intersection(claimed);
         let defended = ours.difference(&self.superseded_slots(record));
-        if epoch >= self.config_epoch
+        if epoch >= self.config_epoch()
             && defended.intersects(&record.firm_slots())
             && self.in_sync.slots.contested.is_none()
         {
@@ -105,22 +107,22 @@ impl Node {
     /// Makes the record's slots and handoffs this primary's own.
     pub(crate) fn adopt_recorded_slots(&mut self, has_new_epoch: bool) {
         let Some(record) = self.record().cloned() else { return };
-        let own = self.slots.of(self.id);
+        let own = self.slots.of(self.id());
         let slots = record.slots.difference(&self.superseded_slots(&record));
         let others = own.union(&record.slots).difference(&slots);
-        if own != slots && !self.config.is(Mutant::IgnoresRecordedSlots) {
+        if own != slots && !self.config().is(Mutant::IgnoresRecordedSlots) {
             if !has_new_epoch {
                 self.take_highest_epoch();
             }
-            self.slots.clear(self.id);
-            self.slots.assign(&slots, self.id);
+            self.slots.clear(self.id());
+            self.slots.assign(&slots, self.id());
         }
         self.transit.settle(&others);
         self.transit.strays = self.transit.strays.union(&others).difference(&slots);
         let open = slots.difference(&self.transit.leaving_slots());
         for handoff in record.handoffs {
             let slots = handoff.slots.intersection(&open);
-            if slots.is_empty() || self.config.is(Mutant::ForgetsHandoffs) {
+            if slots.is_empty() || self.config().is(Mutant::ForgetsHandoffs) {
                 continue;
             }
             for all in [&mut self.transit.leaving, &mut self.in_sync.slots.inherited] {
@@ -137,13 +139,12 @@ impl Node {
 
     pub(crate) fn take_highest_epoch(&mut self) {
         self.close_gate();
-        self.current_epoch = self.highest_epoch() + 1;
-        self.config_epoch = self.current_epoch;
+        self.epochs.claim(self.highest_epoch() + 1);
     }
 
     /// The record, with this primary's present slots and handoffs.
     pub(super) fn with_own_slots(&self, record: &Record) -> Record {
-        let slots = self.slots.of(self.id);
+        let slots = self.slots.of(self.id());
         let has_gained = !slots.is_subset(&record.slots);
         let slots_epoch = if has_gained { self.highest_epoch() } else { record.slots_epoch };
         let handoffs = self.transit.leaving.iter().map(|(target, leaving)| Handoff {
@@ -157,7 +158,7 @@ impl Node {
     pub(super) fn are_slots_settled(&self, record: &Record) -> bool {
         self.transit.leaving.is_empty()
             && self.in_sync.slots.replies.is_empty()
-            && self.slots.are_of(&record.slots, self.id)
+            && self.slots.are_of(&record.slots, self.id())
     }
 
     pub(super) fn target_shard(&self, target: NodeId) -> Option<ShardId> {
@@ -180,12 +181,12 @@ impl Node {
             let confirmation = self.request_confirmation();
             self.in_sync.slots.queries.push((confirmation, link, query));
         } else {
-            self.send_outcome(link, &Outcome { sender: self.id, step: Step::Open, ..query });
+            self.send_outcome(link, &Outcome { sender: self.id(), step: Step::Open, ..query });
         }
     }
 
     fn may_have_claimed(&self, slots: &SlotSet) -> bool {
-        self.slots.of(self.id).intersects(slots)
+        self.slots.of(self.id()).intersects(slots)
             || self.record().is_some_and(|record| record.slots.intersects(slots))
     }
 
@@ -197,14 +198,16 @@ impl Node {
     /// True while this node must not announce or serve its newest slots.
     pub(crate) fn has_unrecorded_slots(&self) -> bool {
         !self.in_sync.slots.replies.is_empty()
-            && !self.config.is(Mutant::ServesUnrecordedSlots)
-            && self.record().is_some_and(|record| !self.slots.of(self.id).is_subset(&record.slots))
+            && !self.config().is(Mutant::ServesUnrecordedSlots)
+            && self
+                .record()
+                .is_some_and(|record| !self.slots.of(self.id()).is_subset(&record.slots))
     }
 
     pub(super) fn step_recorded_slots(&mut self) {
         let mut state = std::mem::take(&mut self.in_sync.slots);
         let is_over = !self.is_primary() || self.record().is_none();
-        let is_settled = self.in_sync.is_confirmed && self.in_sync.agreement.is_idle(self.shard);
+        let is_settled = self.in_sync.is_confirmed && self.in_sync.agreement.is_idle(self.shard());
         let is_due = |number: u64| is_over || is_settled && self.has_confirmation(number);
         let replies: Vec<_> =
             state.replies.extract_if(.., |one| is_due(one.confirmation)).collect();
@@ -213,7 +216,7 @@ impl Node {
         state.inherited.retain(|_, _| !is_over);
         self.in_sync.slots = state;
         for Deferred { token, reply, slots, .. } in replies {
-            let holds = self.is_primary() && slots.is_subset(&self.slots.of(self.id));
+            let holds = self.is_primary() && slots.is_subset(&self.slots.of(self.id()));
             // The routing with the change is published when this save completes.
             let after = self.durably().filter(|_| holds);
             self.answer_after(
@@ -228,7 +231,7 @@ impl Node {
                 self.outcomes.renounce(&query.slots);
             }
             let step = if is_void { Step::Void } else { Step::Open };
-            self.send_outcome(link, &Outcome { sender: self.id, step, ..query });
+            self.send_outcome(link, &Outcome { sender: self.id(), step, ..query });
         }
         if is_contested && !is_over && self.manual.ends.is_none() {
             self.take_highest_epoch();

@@ -12,14 +12,15 @@ impl Node {
     /// Revokes our grant to a node that can no longer use it: its process has exited, or it has
     /// announced that it has no slots.
     pub(crate) fn lease_is_over(&mut self, id: NodeId) {
+        let now = self.now();
         if self.leases.given.remove(&id).is_none() {
             return;
         }
         // Successors that are waiting for this grant can stop waiting.
-        let successors = self.peers.values_mut().filter(|peer| peer.lease_after > self.now);
+        let successors = self.peers.values_mut().filter(|peer| peer.lease_after > now);
         for peer in successors {
             if peer.lease_waits_for == Some(id) {
-                peer.lease_after = self.now;
+                peer.lease_after = now;
             }
         }
         self.log(LogLevel::Debug, format!("Node {id} has exited. Its write lease is revoked."));

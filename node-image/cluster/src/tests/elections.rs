@@ -236,7 +236,7 @@ fn a_replaced_primary_names_the_new_owner_of_its_slots() {
         net.run(1);
         assert!(net.node(2).slots.is_complete() && net.node(2).health.ok);
     }
-    assert_eq!(net.node(0).primary, Some(net.id(3)));
+    assert_eq!(net.node(0).primary(), Some(net.id(3)));
 }
 
 /// The same risk: a successor's last packet as a replica arrives late, on the slower link.
@@ -277,10 +277,10 @@ fn a_restarted_replica_that_takes_over_keeps_the_slots_when_its_primary_returns(
         net.kill(new);
         net.start(new);
         net.run(3000);
-        let epoch = net.node(old).config_epoch;
+        let epoch = net.node(old).config_epoch();
         net.kill(old);
         net.ok(new, ClusterCommand::Failover(FailoverKind::Takeover));
-        assert!(net.node(new).config_epoch > epoch);
+        assert!(net.node(new).config_epoch() > epoch);
         net.start(old);
         net.run(3000);
         assert!(net.node(new).is_primary() && !net.node(old).is_primary());
@@ -305,7 +305,7 @@ fn a_dataless_primary_is_replaced_also_when_it_is_the_only_voter() {
         });
         assert!(took < 3000, "{took} ms with {primaries} primaries");
         net.run_until("ok", |net| net.nodes().all(|node| node.health.ok));
-        assert!(!net.node(0).lost_data && !net.node(0).is_primary());
+        assert!(!net.node(0).lost_data() && !net.node(0).is_primary());
     }
 }
 
@@ -408,7 +408,7 @@ fn who_stands_never_votes_for_another_in_that_epoch() {
     net.kill(0);
     net.run_until("won", |net| net.nodes().any(|node| node.counters().elections_won == 1));
     let winner = net.nodes().find(|node| node.counters().elections_won == 1).unwrap();
-    assert_eq!(winner.last_vote_epoch(), winner.config_epoch);
+    assert_eq!(winner.last_vote_epoch(), winner.config_epoch());
 }
 
 /// A partitioned primary that does not know it was replaced may vote for another shard's replica.
@@ -422,7 +422,7 @@ fn a_new_primary_gives_no_vote_in_an_epoch_that_its_predecessor_may_have_voted_i
         let successor = net.node(3);
         successor.is_primary() && !successor.leases.entering
     });
-    assert_eq!(net.node(3).last_vote_epoch(), net.node(3).current_epoch);
+    assert_eq!(net.node(3).last_vote_epoch(), net.node(3).current_epoch());
 }
 
 /// After a partition heals, TCP may deliver what a successor sent as a replica later than its
@@ -436,10 +436,10 @@ fn what_a_new_primary_said_as_a_replica_is_no_news_however_late_it_comes() {
     };
     let late = net.sent.iter().rfind(said_before).unwrap().2.clone();
     net.ok(3, ClusterCommand::Failover(FailoverKind::Graceful));
-    net.run_until("the replica leads", |net| net.node(0).primary == Some(net.id(3)));
+    net.run_until("the replica leads", |net| net.node(0).primary() == Some(net.id(3)));
     net.run(5000);
     let link = net.introduced(3, 0);
     net.feed(0, Event::Packet { link, frame: encode(&late) });
     assert_eq!(net.node(0).owner(Slot(0)), Some(net.id(3)));
-    assert_eq!(net.node(0).primary, Some(net.id(3)));
+    assert_eq!(net.node(0).primary(), Some(net.id(3)));
 }

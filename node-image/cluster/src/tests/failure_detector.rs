@@ -40,7 +40,7 @@ fn a_primary_that_is_cut_off_is_replaced_within_a_second() {
     });
     assert!((600..1000).contains(&took), "{took} ms, with a node timeout of 15 s");
     net.set_cut(0, false);
-    net.run_until("the old one follows", |net| net.node(0).primary == Some(new));
+    net.run_until("the old one follows", |net| net.node(0).primary() == Some(new));
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn a_stopped_process_is_replaced_within_a_second_and_follows_when_it_goes_on() {
     net.run(10_000);
     let seen = net.failures_seen();
     net.thaw(0);
-    let took = net.run_until("it follows", |net| net.node(0).primary == Some(new));
+    let took = net.run_until("it follows", |net| net.node(0).primary() == Some(new));
     assert!(took < 200, "{took} ms");
     assert_eq!(net.failures_seen(), seen, "who slept accuses nobody");
 }

@@ -63,7 +63,7 @@ fn a_primary_without_replicas_that_comes_back_is_forgiven_at_once() {
 fn dead_by_the_operators_report_counts_for_that_incarnation_only() {
     let mut net = Net::cluster(3, 0);
     let id = net.id(2);
-    let (boot, epoch) = (net.node(2).config().boot_id, net.node(2).config_epoch);
+    let (boot, epoch) = (net.node(2).config().boot_id, net.node(2).config_epoch());
     let ask = |net: &mut Net, boot_id, config_epoch| {
         net.hosts[0].answers.clear();
         net.feed(0, Event::Dead { token: Token(5), node: id, boot_id, config_epoch });

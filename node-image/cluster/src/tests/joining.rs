@@ -36,7 +36,7 @@ fn nodes_of_different_cluster_ids_never_join_and_it_is_counted() {
         let mut net = pair(ids);
         net.ok(0, meet(1));
         net.run(30_000);
-        assert!(net.nodes().all(|node| node.peers.is_empty() && node.handshakes.is_empty()));
+        assert!(net.nodes().all(|node| node.peers.is_empty() && node.handshakes().is_empty()));
         let refused = |node: &Node| node.counters().other_cluster + node.counters().foreign;
         assert!(net.nodes().map(refused).sum::<u64>() > 0, "{ids:?}");
     }
@@ -142,10 +142,10 @@ fn copies_of_a_clusters_volumes_that_start_in_another_one_change_nothing_in_it()
 #[test]
 fn a_restarted_node_finds_its_cluster_from_its_file() {
     let mut net = Net::cluster(3, 0);
-    let (id, epoch) = (net.id(1), net.node(1).config_epoch);
+    let (id, epoch) = (net.id(1), net.node(1).config_epoch());
     net.kill(1);
     net.start(1);
-    assert_eq!((net.id(1), net.node(1).config_epoch), (id, epoch));
+    assert_eq!((net.id(1), net.node(1).config_epoch()), (id, epoch));
     net.run_until("ok again", |net| net.nodes().all(|node| node.health.ok));
 }
 
@@ -307,7 +307,7 @@ fn what_many_nodes_say_while_they_meet_is_bounded() {
     net.run_until("all know all", |net| net.nodes().all(|n| n.peers.len() == ALL - 1));
     net.run(1000);
     let pairs = (ALL * (ALL - 1)) as u64;
-    assert_eq!(net.nodes().map(|node| node.links_opened).sum::<u64>(), pairs);
+    assert_eq!(net.nodes().map(|node| node.links_opened.count()).sum::<u64>(), pairs);
     let pongs: u64 = net.nodes().map(|node| node.counters().sent.pong).sum();
     assert!(pongs < 5 * pairs, "{pongs} for {pairs} pairs");
 }

@@ -9,7 +9,8 @@ impl Net {
     /// Owns slots and may acknowledge writes at this moment.
     fn acknowledges(&self, at: usize) -> bool {
         let Some(node) = self.hosts[at].node.as_ref() else { return false };
-        let owns = node.is_primary() && node.slots.has_slots(node.id) && node.reported.is_none();
+        let owns =
+            node.is_primary() && node.slots.has_slots(node.id()) && node.reported().is_none();
         owns && !self.hosts[at].paused && self.hosts[at].lease.allows(self.now)
     }
 

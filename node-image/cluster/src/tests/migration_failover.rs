@@ -102,7 +102,7 @@ fn a_claim_on_the_disk_of_a_dead_target_is_worth_nothing_once_the_successor_is_p
     net.run_until("both have successors", |net| {
         net.node(SUCCESSOR).is_primary() && net.node(TARGETS_SUCCESSOR).is_primary()
     });
-    assert!(net.node(SUCCESSOR).config_epoch > epoch_max);
+    assert!(net.node(SUCCESSOR).config_epoch() > epoch_max);
     net.start(TARGET);
     net.run(3000);
     assert_eq!(net.owner_of(0), net.id(SUCCESSOR));
@@ -122,7 +122,7 @@ fn a_claim_that_nobody_has_heard_yields_to_a_successor_that_knew_nothing_of_it()
     begin_claim(&mut net, epoch_max);
     net.kill(SOURCE);
     net.run_until("a successor leads", |net| net.node(SUCCESSOR).is_primary());
-    assert_eq!(net.node(SUCCESSOR).config_epoch, net.node(TARGET).config_epoch);
+    assert_eq!(net.node(SUCCESSOR).config_epoch(), net.node(TARGET).config_epoch());
     net.cut.clear();
     run_with_one_owner(&mut net, 9000);
     assert_eq!(net.owner_of(0), net.id(SUCCESSOR));
@@ -147,7 +147,7 @@ fn a_replica_that_missed_the_last_epoch_of_its_dead_primary_hears_of_it_from_the
     let old = net.id(0);
     net.cut.insert((0, 3));
     net.ok(0, ClusterCommand::BumpEpoch);
-    let epoch = net.node(0).config_epoch;
+    let epoch = net.node(0).config_epoch();
     net.run_until("the voters know", |net| {
         [1, 2].iter().all(|at| net.node(*at).config_epoch_of(old) == epoch)
     });

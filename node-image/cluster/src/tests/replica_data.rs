@@ -164,7 +164,7 @@ fn who_follows_its_slots_into_another_shard_has_no_copy_of_it() {
     let slots = net.node(0).slots.of(from);
     let epoch_max = 1000;
     net.ok(1, ClusterCommand::ClaimSlots { slots, from, epoch_max });
-    net.run_until("all follow", |net| [0, 3].iter().all(|at| net.node(*at).primary == Some(to)));
+    net.run_until("all follow", |net| [0, 3].iter().all(|at| net.node(*at).primary() == Some(to)));
     net.run(100);
     for at in [0, 3] {
         assert_eq!((net.node(at).copy(), net.node(at).own_offset()), (None, 0), "host {at}");

@@ -20,12 +20,12 @@ fn two_primaries_with_one_epoch_draw_apart() {
     net.ok(0, meet(1));
     net.run_until("different", |net| {
         net.nodes().all(|node| node.peers.len() == 1)
-            && net.node(0).config_epoch != net.node(1).config_epoch
+            && net.node(0).config_epoch() != net.node(1).config_epoch()
     });
     net.run(500);
     let smaller = usize::from(net.id(1) < net.id(0));
-    assert_eq!(net.node(smaller).config_epoch, 5);
-    assert_eq!(net.node(1 - smaller).config_epoch, 4);
+    assert_eq!(net.node(smaller).config_epoch(), 5);
+    assert_eq!(net.node(1 - smaller).config_epoch(), 4);
 }
 
 #[test]
@@ -41,9 +41,9 @@ fn the_newer_epoch_wins_a_slot_and_the_loser_drops_its_keys() {
     assert_eq!(net.hosts[0].dropped, slots);
     assert!(net.node(0).is_primary());
     // Asked again, it changes nothing.
-    let epoch = net.node(1).config_epoch;
+    let epoch = net.node(1).config_epoch();
     net.ok(1, ClusterCommand::ClaimSlots { slots, from, epoch_max: 1000 });
-    assert_eq!(net.node(1).config_epoch, epoch);
+    assert_eq!(net.node(1).config_epoch(), epoch);
 }
 
 #[test]
@@ -200,12 +200,12 @@ fn views_show_the_cluster() {
 #[test]
 fn a_replica_of_no_one_is_an_empty_primary_of_its_own_shard() {
     let mut net = Net::cluster(3, 1);
-    let shard = net.node(3).shard;
+    let shard = net.node(3).shard();
     net.ok(3, ClusterCommand::ReplicateNoOne);
     net.run(200);
     let id = net.id(3);
     assert!(net.nodes().all(|node| node.peers.get(&id).is_none_or(|peer| !peer.is_replica)));
-    assert!(net.node(3).is_primary() && net.node(3).shard != shard);
+    assert!(net.node(3).is_primary() && net.node(3).shard() != shard);
     assert!(net.hosts[3].flushed, "its data belongs to the shard that it left");
     assert!(!net.hosts[0].flushed);
     net.ok(0, ClusterCommand::ReplicateNoOne);
@@ -232,7 +232,7 @@ fn an_orphan_gets_a_replica_from_where_there_are_two() {
     net.kill(3);
     net.kill(6);
     let orphan = net.id(0);
-    net.run_until("adopted", |net| net.nodes().any(|node| node.primary == Some(orphan)));
+    net.run_until("adopted", |net| net.nodes().any(|node| node.primary() == Some(orphan)));
 }
 
 /// The last replica of a shard takes over, and must then get a replica of its own.
@@ -242,7 +242,7 @@ fn a_successor_without_replicas_is_an_orphan_too() {
     net.kill(3);
     net.kill(0);
     let orphan = net.id(6);
-    net.run_until("adopted", |net| net.nodes().any(|node| node.primary == Some(orphan)));
+    net.run_until("adopted", |net| net.nodes().any(|node| node.primary() == Some(orphan)));
 }
 
 /// Allows node 1 to claim slots of node 0. Returns the highest epoch for the claim.
@@ -287,7 +287,7 @@ fn a_primary_takes_no_epoch_while_it_switches_over() {
     net.run_until("it has stopped", |net| net.hosts[at].paused);
     // Make the switchover last until its timeout.
     net.cut.extend((0..6).map(|one| (one.min(successor), one.max(successor))));
-    let epoch = net.node(at).config_epoch;
+    let epoch = net.node(at).config_epoch();
     for command in [ClusterCommand::BumpEpoch, set(SlotChange::Node(id))] {
         let refused = net.command(at, command, CommandFacts::default()).unwrap_err();
         assert!(refused.contains("a manual failover is in progress"), "{refused}");
@@ -297,7 +297,7 @@ fn a_primary_takes_no_epoch_while_it_switches_over() {
         let header = Header { config_epoch: epoch, ..net.node(other).header() };
         let packet = Packet { header, body: Body::Pong(Heartbeat::default()) };
         net.feed(at, Event::Packet { link, frame: encode(&packet) });
-        net.node(at).config_epoch
+        net.node(at).config_epoch()
     };
     assert_eq!(collide(&mut net), epoch);
     net.run_until("it goes on", |net| !net.hosts[at].paused);
@@ -317,7 +317,7 @@ fn slots_that_were_kept_beat_the_claim_of_a_node_that_made_it_and_died_before_it
     net.ok(0, ClusterCommand::Transit { slots, change: TransitChange::Keep });
     net.cut.clear();
     net.run_until("one owner", |net| net.nodes().all(|node| node.owner(Slot(0)) == Some(from)));
-    assert!(net.node(0).config_epoch > epoch_max);
+    assert!(net.node(0).config_epoch() > epoch_max);
 }
 
 #[test]
@@ -336,7 +336,7 @@ fn slots_that_were_going_to_a_node_that_is_gone_do_not_hold_each_other_up() {
     let id = net.id(1);
     net.kill(1);
     net.run_until("it has failed", |net| net.node(0).peers[&id].failed());
-    net.run(1000 + net.node(0).config.node_timeout_ms);
+    net.run(1000 + net.node(0).config().node_timeout_ms);
     net.ok(0, keep(&some));
     net.ok(0, keep(&others));
     assert!(net.node(0).transit.leaving.is_empty());
