@@ -16,6 +16,7 @@
 
 pub mod api;
 pub mod bootstrap;
+mod claims;
 pub mod http;
 pub mod kubeconfig;
 pub mod kubelet;

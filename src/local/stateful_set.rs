@@ -3,7 +3,7 @@
 //! It supports `Parallel` and `OrderedReady`, `OnDelete`, volume claim templates, scaling in both
 //! directions, adoption of orphans, replacement of terminated pods, and the revision label. It does
 //! not support `RollingUpdate`, which the operator never uses, or retention policies other than
-//! Retain. It also binds claims and updates the status of PodDisruptionBudgets.
+//! Retain. It also runs the controllers of claims, and updates the status of PodDisruptionBudgets.
 
 use std::sync::Arc;
 
@@ -14,6 +14,7 @@ use holdfast_api_store::{ApiStore, Context, DeleteOptions, Failure, Target, Type
 use serde_json::{Value, json};
 
 use super::api::Api;
+use super::claims::{bind, protect};
 
 const CONTROLLER: &str = "kube-controller-manager";
 const REVISION_LABEL: &str = "controller-revision-hash";
@@ -43,6 +44,7 @@ pub fn step(store: &mut ApiStore, now_ms: i64) {
         }
     }
     for claim in all(store, &TypeId::new("", "persistentvolumeclaims")) {
+        report_failure(&claim, protect(store, &claim, &context));
         report_failure(&claim, bind(store, &claim, &context));
     }
     for budget in all(store, &TypeId::new("policy", "poddisruptionbudgets")) {
@@ -71,9 +73,10 @@ fn reconcile(store: &mut ApiStore, set: &Value, context: &Context<'_>) -> Result
         let target = Target::new(&pods(), namespace, &pod_name);
         match store.get(&target) {
             Err(_) => {
-                claims(store, set, &pod_name, context)?;
-                let home = Target::new(&pods(), namespace, "");
-                store.create(&home, pod(set, ordinal, &revision), context)?;
+                if ensure_claims(store, set, &pod_name, context)? {
+                    let home = Target::new(&pods(), namespace, "");
+                    store.create(&home, pod(set, ordinal, &revision), context)?;
+                }
                 if ordered {
                     break;
                 }
@@ -189,19 +192,22 @@ fn copy_subdomain(stateful_set: &Value, pod: &mut Value) {
     }
 }
 
-/// Creates the claims of a pod that are not there; a retained one is used again.
-fn claims(
+/// Creates the claims of a pod that are not there; a retained one is used again. Returns false
+/// while one is being deleted, because a new pod would keep it forever.
+fn ensure_claims(
     store: &mut ApiStore,
     stateful_set: &Value,
     pod_name: &str,
     context: &Context<'_>,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     let of = TypeId::new("", "persistentvolumeclaims");
     let namespace = object::namespace(stateful_set);
     for template in items(stateful_set, &["spec", "volumeClaimTemplates"]) {
         let name = format!("{}-{pod_name}", object::name(template));
-        if store.get(&Target::new(&of, namespace, &name)).is_ok() {
-            continue;
+        match store.get(&Target::new(&of, namespace, &name)) {
+            Ok(claim) if object::is_terminating(&claim) => return Ok(false),
+            Ok(_) => continue,
+            Err(_) => {}
         }
         let mut claim = json!({"metadata": template["metadata"], "spec": template["spec"]});
         set(&mut claim, &["metadata", "name"], name.into());
@@ -211,7 +217,7 @@ fn claims(
         }
         store.create(&Target::new(&of, namespace, ""), claim, context)?;
     }
-    Ok(())
+    Ok(true)
 }
 
 fn write_status(
@@ -237,25 +243,6 @@ fn write_status(
     let of = TypeId::new("apps", "statefulsets");
     let target = Target::new(&of, object::namespace(set), object::name(set)).through("status");
     store.patch(&target, &Patch::Merge(status), context).map(|_| ())
-}
-
-/// A claim of the one class is bound at once: its volume is a folder that the kubelet makes.
-fn bind(store: &mut ApiStore, claim: &Value, context: &Context<'_>) -> Result<(), Failure> {
-    let class = text(claim, &["spec", "storageClassName"]);
-    let bound = text(claim, &["status", "phase"]) == "Bound";
-    let size = object::at(claim, &["spec", "resources", "requests", "storage"]);
-    let fits = object::at(claim, &["status", "capacity", "storage"]) == size;
-    if object::is_terminating(claim) || (bound && fits) || !matches!(class, "" | STORAGE_CLASS) {
-        return Ok(());
-    }
-    let of = TypeId::new("", "persistentvolumeclaims");
-    let target = Target::new(&of, object::namespace(claim), object::name(claim));
-    let volume = format!("pvc-{}", object::uid(claim));
-    let spec = json!({"spec": {"volumeName": volume, "storageClassName": STORAGE_CLASS}});
-    store.patch(&target, &Patch::Merge(spec), context)?;
-    let status = json!({"status": {"phase": "Bound", "capacity": {"storage": size},
-        "accessModes": claim["spec"]["accessModes"]}});
-    store.patch(&target.through("status"), &Patch::Merge(status), context).map(|_| ())
 }
 
 /// Counts the pods of a budget; only whole numbers are understood, as the operator writes them.

@@ -110,6 +110,23 @@ fn deleting_the_set_takes_its_pods_and_leaves_the_volumes() {
 }
 
 #[test]
+fn a_deleted_claim_stays_until_its_pod_is_gone_and_the_next_pod_gets_a_new_one() {
+    let mut store = store(1);
+    let claim = Target::new(&TypeId::new("", "persistentvolumeclaims"), "default", "data-s-0");
+    let before = store.get(&claim).unwrap();
+    for (target, is_kept) in
+        [(claim.clone(), true), (Target::new(&pods(), "default", "s-0"), false)]
+    {
+        store.delete(&target, &DeleteOptions::default(), &Context::new(0, "test")).unwrap();
+        settle(&mut store);
+        let after = store.get(&claim).unwrap();
+        assert_eq!(object::uid(&after) == object::uid(&before), is_kept);
+        assert_eq!(object::is_terminating(&after), is_kept);
+        assert_eq!(names(&store, "pods"), ["s-0"]);
+    }
+}
+
+#[test]
 fn a_claim_of_an_unknown_class_stays_pending() {
     let mut store = store(0);
     let claims = TypeId::new("", "persistentvolumeclaims");

@@ -103,6 +103,27 @@ async fn a_durable_cluster_that_wakes_without_its_first_volume_is_stalled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn hibernation_spares_a_pod_whose_claim_is_deleted() {
+    let home = tempfile::tempdir().unwrap();
+    let (folder, kubernetes) = kubernetes(&home).await;
+    let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
+    let _operator = Operator::start(client, &Arc::default(), home.path()).await;
+    let spec = json!({"shards": 1, "replicasPerShard": 0, "storage": {"size": "1Gi"}});
+    set_spec(api, "cache", spec.clone());
+    until_ready(api, || ()).await;
+    let () = connect(api)[0].set("key", "kept").unwrap();
+    delete(api, &TypeId::new("", "persistentvolumeclaims"), "data-cache-0-0");
+    until("the warning", || reason(api, "DataLossRisk") == "ClaimTerminating").await;
+    set_spec(api, "cache", hibernating(&spec));
+    let status = || all(api, &clusters())[0]["status"].to_string();
+    until("the refusal", || status().contains("hibernation would destroy its volume")).await;
+    set_spec(api, "cache", spec);
+    until_ready(api, || ()).await;
+    assert_eq!(connect(api)[0].get("key"), Ok("kept".to_owned()));
+    kubernetes.stop(&folder).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_standalone_manifest_merges_the_shards_on_retained_volumes() {
     let home = tempfile::tempdir().unwrap();
     let (folder, kubernetes) = kubernetes(&home).await;
