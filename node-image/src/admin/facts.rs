@@ -5,7 +5,7 @@ use holdfast_wire::state::{BootState, ClientMode, NodeRole, NodeState};
 
 use super::{Facts, Health};
 use crate::base::clock::unix_ms;
-use crate::base::proc_file::kernel_bytes;
+use crate::base::proc_file::{kernel_bytes, system_bytes};
 use crate::base::stats::Gauge;
 use crate::config::Name;
 use crate::messages::shared::Shared;
@@ -54,7 +54,7 @@ pub(super) fn of(shared: &Shared) -> Facts {
         volume: stats.disk.volume(),
         max_clients: shared.config.load().size(Name::Maxclients) as u64,
         resident_bytes: kernel_bytes("/proc/self/status", "VmRSS:"),
-        system_bytes: kernel_bytes("/proc/meminfo", "MemTotal:"),
+        system_bytes: system_bytes(),
         report: shared.report.load_full(),
         // Each migration is counted only on its source.
         migrations_running: state

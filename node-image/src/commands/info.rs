@@ -7,6 +7,7 @@ use std::fmt::Write as _;
 
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::base::clock;
+use crate::base::proc_file;
 use crate::config::Name;
 use crate::engine::core::Core;
 use crate::engine::{dispatch, persistence, replication};
@@ -184,7 +185,7 @@ pub(super) fn human(bytes: u64) -> String {
 /// User and system CPU time of the process and of its children, in seconds. The kernel counts them
 /// in ticks of 10 ms.
 fn processor_times(file: &str) -> [f64; 4] {
-    let stat = std::fs::read_to_string(file).unwrap_or_default();
+    let stat = proc_file::read(file);
     let behind_name = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
     let ticks = behind_name.split_whitespace().skip(11).filter_map(|arg| arg.parse::<f64>().ok());
     let mut seconds = [0.0; 4];

@@ -6,6 +6,7 @@
 use std::fmt::Write as _;
 
 use super::human;
+use crate::base::proc_file;
 use crate::config::Name;
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory::{Usage, kernel_bytes};
@@ -21,7 +22,7 @@ pub(super) fn write(core: &mut Core, out: &mut String) {
     let used = usage.total();
     let peak = core.shared.stats.used_bytes_peak.get().max(used as i64) as usize;
     let resident = kernel_bytes("/proc/self/status", "VmRSS:");
-    let system = kernel_bytes("/proc/meminfo", "MemTotal:");
+    let system = proc_file::system_bytes();
     let mut number = |name: &str, bytes: usize| {
         let _ = write!(out, "{name}:{bytes}\r\n{name}_human:{}\r\n", human(bytes as u64));
     };
