@@ -232,9 +232,9 @@ fn awaits_files(context: &Context<'_>, down: &FailedPrimary<'_, '_>, replica: &M
         && replica.for_ms < FILES_MS
 }
 
-/// After the whole shard was down, as in a hibernation: the proof that the primary's files will not
-/// return, because its pod runs another node on a new volume. Other replicas may have newer files,
-/// so they first get the time that the primary would have had.
+/// After the whole shard was down, as in a hibernation: the proof that the primary will not return,
+/// because its pod runs another node. Other replicas may have newer files, so they first get the
+/// time that the primary would have had.
 fn lost_volume(
     context: &Context<'_>,
     down: &FailedPrimary<'_, '_>,
