@@ -22,7 +22,7 @@ pub(super) fn bind(
     if object::is_terminating(claim) || (bound && fits) || !matches!(class, "" | STORAGE_CLASS) {
         return Ok(());
     }
-    let target = target(claim);
+    let target = target(object::namespace(claim), object::name(claim));
     let volume = format!("pvc-{}", object::uid(claim));
     let spec = json!({"spec": {"volumeName": volume, "storageClassName": STORAGE_CLASS}});
     store.patch(&target, &Patch::Merge(spec), context)?;
@@ -45,18 +45,31 @@ pub(super) fn protect(
         _ => return Ok(()),
     }
     let patch = json!({"metadata": {"finalizers": finalizers}});
-    store.patch(&target(claim), &Patch::Merge(patch), context).map(|_| ())
+    let target = target(object::namespace(claim), object::name(claim));
+    store.patch(&target, &Patch::Merge(patch), context).map(|_| ())
 }
 
+/// Such a pod must not be created yet, or it would keep the claim forever.
+pub(super) fn uses_deleted_claim(store: &ApiStore, namespace: &str, pod: &Value) -> bool {
+    let mut claims = claims_of(pod).filter_map(|name| store.get(&target(namespace, name)).ok());
+    claims.any(|claim| object::is_terminating(&claim))
+}
+
+/// No pod runs on a claim that is not bound.
 fn is_in_use(store: &ApiStore, claim: &Value) -> bool {
-    store
-        .all(&TypeId::new("", "pods"))
-        .filter(|pod| object::namespace(pod) == object::namespace(claim))
-        .flat_map(|pod| items(pod, &["spec", "volumes"]))
-        .any(|volume| text(volume, &["persistentVolumeClaim", "claimName"]) == object::name(claim))
+    let uses = |pod: &Value| {
+        object::namespace(pod) == object::namespace(claim)
+            && claims_of(pod).any(|name| name == object::name(claim))
+    };
+    !text(claim, &["spec", "volumeName"]).is_empty()
+        && store.all(&TypeId::new("", "pods")).any(|pod| uses(pod))
 }
 
-fn target(claim: &Value) -> Target {
-    let of = TypeId::new("", "persistentvolumeclaims");
-    Target::new(&of, object::namespace(claim), object::name(claim))
+fn claims_of(pod: &Value) -> impl Iterator<Item = &str> {
+    let volumes = items(pod, &["spec", "volumes"]).iter();
+    volumes.filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str())
+}
+
+fn target(namespace: &str, name: &str) -> Target {
+    Target::new(&TypeId::new("", "persistentvolumeclaims"), namespace, name)
 }

@@ -14,7 +14,7 @@ use holdfast_api_store::{ApiStore, Context, DeleteOptions, Failure, Target, Type
 use serde_json::{Value, json};
 
 use super::api::Api;
-use super::claims::{bind, protect};
+use super::claims::{bind, protect, uses_deleted_claim};
 
 const CONTROLLER: &str = "kube-controller-manager";
 const REVISION_LABEL: &str = "controller-revision-hash";
@@ -73,9 +73,10 @@ fn reconcile(store: &mut ApiStore, set: &Value, context: &Context<'_>) -> Result
         let target = Target::new(&pods(), namespace, &pod_name);
         match store.get(&target) {
             Err(_) => {
-                if ensure_claims(store, set, &pod_name, context)? {
-                    let home = Target::new(&pods(), namespace, "");
-                    store.create(&home, pod(set, ordinal, &revision), context)?;
+                claims(store, set, &pod_name, context)?;
+                let pod = pod(set, ordinal, &revision);
+                if !uses_deleted_claim(store, namespace, &pod) {
+                    store.create(&Target::new(&pods(), namespace, ""), pod, context)?;
                 }
                 if ordered {
                     break;
@@ -192,22 +193,19 @@ fn copy_subdomain(stateful_set: &Value, pod: &mut Value) {
     }
 }
 
-/// Creates the claims of a pod that are not there; a retained one is used again. Returns false
-/// while one is being deleted, because a new pod would keep it forever.
-fn ensure_claims(
+/// Creates the claims of a pod that are not there; a retained one is used again.
+fn claims(
     store: &mut ApiStore,
     stateful_set: &Value,
     pod_name: &str,
     context: &Context<'_>,
-) -> Result<bool, Failure> {
+) -> Result<(), Failure> {
     let of = TypeId::new("", "persistentvolumeclaims");
     let namespace = object::namespace(stateful_set);
     for template in items(stateful_set, &["spec", "volumeClaimTemplates"]) {
         let name = format!("{}-{pod_name}", object::name(template));
-        match store.get(&Target::new(&of, namespace, &name)) {
-            Ok(claim) if object::is_terminating(&claim) => return Ok(false),
-            Ok(_) => continue,
-            Err(_) => {}
+        if store.get(&Target::new(&of, namespace, &name)).is_ok() {
+            continue;
         }
         let mut claim = json!({"metadata": template["metadata"], "spec": template["spec"]});
         set(&mut claim, &["metadata", "name"], name.into());
@@ -217,7 +215,7 @@ fn ensure_claims(
         }
         store.create(&Target::new(&of, namespace, ""), claim, context)?;
     }
-    Ok(true)
+    Ok(())
 }
 
 fn write_status(

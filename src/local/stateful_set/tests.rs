@@ -127,6 +127,26 @@ fn a_deleted_claim_stays_until_its_pod_is_gone_and_the_next_pod_gets_a_new_one()
 }
 
 #[test]
+fn neither_a_new_pod_nor_one_that_cannot_start_keeps_a_deleted_claim() {
+    for (class, is_kept) in [(STORAGE_CLASS, true), ("typo", false)] {
+        let (mut store, context) = (store(0), Context::new(0, "test"));
+        let claims = TypeId::new("", "persistentvolumeclaims");
+        let claim = json!({"metadata": {"name": "c"}, "spec": {"storageClassName": class}});
+        store.create(&Target::new(&claims, "default", ""), claim, &context).unwrap();
+        let pod = json!({"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]});
+        patch(&mut store, json!({"spec": {"replicas": 1, "template": {"spec": pod}}}));
+        let claim = Target::new(&claims, "default", "c");
+        for (target, is_kept) in
+            [(&claim, is_kept), (&Target::new(&pods(), "default", "s-0"), false)]
+        {
+            store.delete(target, &DeleteOptions::default(), &context).unwrap();
+            settle(&mut store);
+            assert_eq!(store.get(&claim).is_ok(), is_kept, "{class}");
+        }
+    }
+}
+
+#[test]
 fn a_claim_of_an_unknown_class_stays_pending() {
     let mut store = store(0);
     let claims = TypeId::new("", "persistentvolumeclaims");
