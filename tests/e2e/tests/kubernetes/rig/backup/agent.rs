@@ -5,7 +5,7 @@ use holdfast_e2e::World;
 use holdfast_e2e::rig::do_to_node;
 use holdfast_e2e::s3::{S3, location};
 use holdfast_e2e::secrets::secret;
-use holdfast_e2e::world::WAIT_MAX;
+use holdfast_e2e::world::{OPERATORS, WAIT_MAX};
 use serde_json::json;
 
 use super::{delete, fill, primaries};
@@ -43,8 +43,11 @@ fn the_agent_of_a_lost_kubernetes_node_is_replaced() {
     let s3 = S3::start(&world);
     let (store, field) = (location(s3.port), "--output=jsonpath={..nodeName}");
     world.create("cache", "shards: 1\nreplicasPerShard: 0\narbiters: {enabled: false}");
-    // The agent gets a Kubernetes node without the operator and the data.
-    let operator = world.kubectl(&["get", "pods", "--namespace=holdfast-system", field]);
+    // The agent gets a Kubernetes node without the leading operator and the data.
+    let operators = World { namespace: OPERATORS.to_owned() };
+    let leader =
+        operators.wait("an operator leads", WAIT_MAX, || operators.lease_holder("holdfast"));
+    let operator = operators.kubectl(&["get", "pod", &leader, field]);
     let busy = format!("{operator} {}", world.pods("cache")[0].node);
     busy.split_whitespace().for_each(|kube_node| drop(world.kubectl(&["cordon", kube_node])));
     let destination: serde_json::Value = serde_norway::from_str(&store).unwrap();
