@@ -32,6 +32,14 @@ pub fn do_to_node(tool: &str, kube_node: &str) {
     run(&fault_tool(tool), &["node", kube_node], None);
 }
 
+/// Undoes a failed test's faults, which would fail all later tests. It runs during a panic.
+pub(crate) fn repair() {
+    if std::env::var("HOLDFAST_E2E_CONTEXT").is_ok_and(|name| name == CONTEXT) {
+        let outcome = std::process::Command::new(fault_tool("repair")).status();
+        println!("repair of the rig after the failure: {outcome:?}");
+    }
+}
+
 /// The files below `/var` that match `pattern`, on all Kubernetes nodes.
 pub fn on_nodes(pattern: &str) -> Vec<PathBuf> {
     require();

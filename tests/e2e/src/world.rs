@@ -334,6 +334,14 @@ impl World {
     }
 }
 
+impl Drop for World {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            rig::repair();
+        }
+    }
+}
+
 /// Runs helm in the operator's namespace.
 pub fn helm(args: &[&str]) -> String {
     run("helm", &[args, &["--namespace", OPERATORS]].concat(), None)

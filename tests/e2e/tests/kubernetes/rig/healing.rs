@@ -10,15 +10,6 @@ use holdfast_e2e::{Load, World};
 
 const HEALING: Duration = Duration::from_secs(180);
 
-/// Restarts the Kubernetes node even if the test fails.
-struct Crashed<'a>(&'a str);
-
-impl Drop for Crashed<'_> {
-    fn drop(&mut self) {
-        do_to_node("restart", self.0);
-    }
-}
-
 #[test]
 #[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
 fn primaries_spread_again_after_a_drain() {
@@ -61,7 +52,6 @@ fn pods_and_local_volumes_of_a_lost_node_are_replaced() {
 
     let began = Instant::now();
     do_to_node("crash", lost);
-    let crashed = Crashed(lost);
     world.wait_for_condition("cache", "PodsStranded", "True ReplacementScheduled");
     let stranded = world.condition("cache", "PodsStranded");
     assert!(stranded.contains(&format!("Kubernetes node {lost} is not ready")), "{stranded}");
@@ -76,7 +66,7 @@ fn pods_and_local_volumes_of_a_lost_node_are_replaced() {
     let replaced = claims().split(' ').filter(|uid| !claims_before.contains(uid)).count();
     assert_eq!(replaced, before.iter().filter(|pod| pod.node == *lost).count());
 
-    drop(crashed);
+    do_to_node("restart", lost);
     world.kubectl(&["wait", "node", lost, "--for=condition=Ready", "--timeout=120s"]);
     world.wait_whole("cache", &password);
     load.finish(&world, "cache", &[]).assert_kept();
