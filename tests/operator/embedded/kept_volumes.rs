@@ -108,7 +108,10 @@ async fn hibernation_spares_a_pod_whose_claim_is_deleted() {
     let (folder, kubernetes) = kubernetes(&home).await;
     let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
     let _operator = Operator::start(client, &Arc::default(), home.path()).await;
-    let spec = json!({"shards": 1, "replicasPerShard": 0, "storage": {"size": "1Gi"}});
+    let spec = json!({
+        "shards": 1, "replicasPerShard": 0,
+        "storage": {"size": "1Gi"}, "persistence": {"mode": "aof"},
+    });
     set_spec(api, "cache", spec.clone());
     until_ready(api, || ()).await;
     let () = connect(api)[0].set("key", "kept").unwrap();
