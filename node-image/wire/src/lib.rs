@@ -9,6 +9,8 @@ mod compat;
 pub mod crc16;
 pub mod durability;
 #[deny(clippy::indexing_slicing)]
+pub mod gateway;
+#[deny(clippy::indexing_slicing)]
 pub mod id;
 pub mod log_mark;
 pub mod passwords;
