@@ -14,6 +14,11 @@ pub fn peer_password(config: &Config, now_ms: i64) -> Option<String> {
     Some(hex(hmac::sign(&key, format!("peer {}", now_ms / PEER_PERIOD_MS).as_bytes()).as_ref()))
 }
 
+/// What a gateway presents to a node. It does not open the control port.
+pub(crate) fn gateway_secret(control_password: &str) -> String {
+    hash(&[b"holdfast gateway\0", control_password.as_bytes()].concat())
+}
+
 /// The hash of a password, in hexadecimal.
 pub fn hash(password: &[u8]) -> String {
     hex(digest(&SHA256, password).as_ref())
