@@ -1408,6 +1408,16 @@ spec:
                     enum:
                     - none (set spec.persistence.mode instead)
                     x-kubernetes-preserve-unknown-fields: true
+                  sentinel-master-name:
+                    description: Not allowed.
+                    enum:
+                    - none (set spec.sentinel instead)
+                    x-kubernetes-preserve-unknown-fields: true
+                  sentinel-port:
+                    description: Not allowed.
+                    enum:
+                    - none (set spec.sentinel instead)
+                    x-kubernetes-preserve-unknown-fields: true
                   server_cpulist:
                     description: CPUs for the command and I/O threads, such as `0-7:2,9`; empty means any.
                     x-kubernetes-preserve-unknown-fields: true

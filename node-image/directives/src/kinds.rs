@@ -341,6 +341,17 @@ pub(super) fn cluster_id(args: &[&str], _: &str) -> Result<String, String> {
     }
 }
 
+/// `sentinel-master-name`. Clients split Sentinel's events at spaces, and its INFO at commas.
+pub(super) fn master_name(args: &[&str], _: &str) -> Result<String, String> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    match args {
+        [name] if (1..=128).contains(&name.len()) && name.bytes().all(is_plain) => {
+            Ok((*name).to_owned())
+        }
+        _ => Err("argument must be 1 to 128 letters, digits, dots, underscores or hyphens".into()),
+    }
+}
+
 /// `shutdown-on-sigterm` and `shutdown-on-sigint`: SHUTDOWN options, in canonical order.
 pub(super) fn shutdown_options(args: &[&str], _: &str) -> Result<String, String> {
     const CHOICES: &[&str] = &["default", "save", "nosave", "now", "force"];

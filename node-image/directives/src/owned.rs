@@ -74,6 +74,7 @@ const OWNED: &[(&str, &[Name])] = {
         ("the nodes of a cluster share a seed already", &[N::HashSeed]),
         ("set spec.databases instead", &[N::Databases]),
         ("set spec.mode instead", &[N::HoldfastMode, N::ReadPort, N::TlsReadPort]),
+        ("set spec.sentinel instead", &[N::SentinelPort, N::SentinelMasterName]),
         ("set spec.arbiters instead", &[N::HoldfastArbiter]),
         ("set spec.durability instead", &[N::HoldfastDurability, N::HoldfastMinCopies]),
         ("set spec.backup instead", &[N::HoldfastLogMarks]),

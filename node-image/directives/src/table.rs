@@ -92,6 +92,10 @@ directives! {
         "With `holdfast-mode standalone`, a port that serves reads locally and refuses writes. It is open only while `port` is; 0 disables it.";
     TlsReadPort "tls-read-port" "" PORT, "0", Live,
         "The same as `read-port` with TLS. It is open only while `tls-port` is; 0 disables it.";
+    SentinelPort "sentinel-port" "" PORT, "0", Live,
+        "With `holdfast-mode standalone`, a port that serves the Sentinel protocol, in plaintext while `port` is open and with TLS while `tls-port` is; 0 disables it.";
+    SentinelMasterName "sentinel-master-name" "" K::Checked(kinds::master_name), "mymaster", Live,
+        "The name under which `sentinel-port` reports the primary.";
     HoldfastLogMarks "holdfast-log-marks" "" K::YesNo, "no", Live,
         "In cluster mode, add the time and the shard's slots to the replication stream once a second. Backups need this.";
     HoldfastBootstrap "holdfast-bootstrap" "" K::YesNo, "no", Live,
