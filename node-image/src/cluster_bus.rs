@@ -20,6 +20,7 @@ mod actions;
 pub mod control;
 mod control_commands;
 mod event_loop;
+mod gateways;
 mod links;
 pub(crate) mod migration;
 mod persist;

@@ -16,6 +16,7 @@
 //! | [`migration`] | Exports and imports the keys of migrating slots |
 //! | [`scripting`] | EVAL and functions |
 //! | `standalone` | Presents one shard as a plain server |
+//! | `gateway` | Serves the clients of gateways |
 //! | [`stats`] | Latency, slow log, and statistics per command and slot |
 
 pub mod acl;
@@ -25,6 +26,7 @@ pub(crate) mod config_reload;
 pub mod core;
 pub mod dispatch;
 pub(crate) mod durability;
+pub(crate) mod gateway;
 pub mod keyspace;
 pub mod migration;
 pub mod oom_score;

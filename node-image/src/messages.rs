@@ -6,6 +6,7 @@
 pub mod bus;
 pub mod cluster_reply;
 pub mod disk;
+pub(crate) mod gateway;
 pub mod migration;
 pub mod mounted;
 pub(crate) mod pubsub;

@@ -16,6 +16,7 @@
 pub(crate) mod accept;
 pub(crate) mod busy_script;
 mod cron;
+mod gateway_links;
 mod send_budget;
 pub(crate) mod socket;
 
@@ -33,10 +34,10 @@ use crate::engine::dispatch::{self, write_lease};
 use crate::engine::keyspace::{defrag, eviction};
 use crate::engine::persistence::{self, disk_events, snapshot};
 use crate::engine::stats::latency::Stopwatch;
-use crate::engine::{cluster, durability, migration, replication, shutdown, time_budget};
+use crate::engine::{cluster, durability, gateway, migration, replication, shutdown, time_budget};
 use crate::messages::ToCore;
 use crate::net::io_threads::{Connection, Ready};
-use crate::net::tokens::{CLIENT_TOKENS, LISTENERS, REPLICATION_TOKENS};
+use crate::net::tokens::{CLIENT_TOKENS, GATEWAY_TOKENS, LISTENERS, REPLICATION_TOKENS};
 
 /// Bytes that one read asks for.
 const READ_BYTES: usize = 64 * 1024;
@@ -95,6 +96,7 @@ impl EventLoop {
                 // Do not accept connections that would never be served.
                 core.listeners.clear();
                 self.flush_before_exit(core);
+                gateway_links::finish(core);
                 core.standalone.finish();
                 return code;
             }
@@ -178,6 +180,7 @@ impl EventLoop {
             if snapshot::waits_for_time(core) { now_ms + time_budget::RETRY_MS } else { i64::MAX };
         let due_ms = due_ms.min(retry_ms);
         let left = u64::try_from(due_ms.saturating_sub(now_ms)).unwrap_or(0);
+        let left = left.min(gateway::link::wait_ms(core));
         Duration::from_millis(left.min(wait_ms.unwrap_or(u64::MAX)).min(1000))
     }
 
@@ -205,8 +208,13 @@ impl EventLoop {
         ready.extend(self.reported.drain(..).filter_map(|one| one.take_event()));
         self.events.clear();
         for id in core.take_unread() {
-            self.read_client(core, id, true);
+            if gateway::input::take_deferred(core, id) {
+                gateway_links::run(core, id);
+            } else {
+                self.read_client(core, id, true);
+            }
         }
+        gateway_links::read_unread(core);
         if std::mem::take(&mut self.to_accept) {
             self.accept_all(core);
         }
@@ -221,6 +229,11 @@ impl EventLoop {
                         replication::read_some(core);
                     }
                     core.end_unit();
+                }
+                at if GATEWAY_TOKENS.contains(&at) => {
+                    if readable {
+                        gateway_links::read(core, at - GATEWAY_TOKENS.start, ends);
+                    }
                 }
                 at => {
                     let index = at - CLIENT_TOKENS.min(at);
@@ -266,11 +279,13 @@ impl EventLoop {
         core.log.end_turn();
         core.broadcast_changes();
         persistence::held_output::end_turn(core);
+        gateway::view::announce(core);
         // Close connections before sending a reply that says they are closed.
         Self::drop_closed(core);
         Self::send_replies(core);
         core.evict_clients();
         Self::drop_closed(core);
+        gateway::output::send(core);
         core.io_threads.wake();
     }
 
@@ -303,6 +318,7 @@ impl EventLoop {
         // The disk thread's last answers release replies.
         self.read_mailbox(core, None);
         write_lease::give_up(core);
+        gateway::view::announce(core);
         let waiting: Vec<ClientId> = core.clients.iter().map(|client| client.id).collect();
         for id in waiting {
             if write_lease::lets_out(core, id) {

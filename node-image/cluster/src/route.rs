@@ -12,6 +12,7 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_wire::gateway::Peer;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 
@@ -146,6 +147,8 @@ pub struct SlotMap {
     pub transit: Transit,
     pub(crate) allow_reads_when_down: bool,
     pub(crate) allow_pubsubshard_when_down: bool,
+    pub(crate) config_epoch: u64,
+    pub(crate) peers: Vec<Peer>,
 }
 
 impl SlotMap {
@@ -165,7 +168,19 @@ impl SlotMap {
             transit: Transit::default(),
             allow_reads_when_down: false,
             allow_pubsubshard_when_down: true,
+            config_epoch: 0,
+            peers: Vec::new(),
         }
+    }
+
+    /// The epoch with which this node claims its slots.
+    pub fn config_epoch(&self) -> u64 {
+        self.config_epoch
+    }
+
+    /// The other nodes of [`SlotMap::nodes`], as a gateway reaches them.
+    pub fn peers(&self) -> &[Peer] {
+        &self.peers
     }
 
     /// The node with that id.

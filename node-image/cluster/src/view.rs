@@ -1,5 +1,6 @@
 //! Read-only views of the cluster state, in the forms that clients and the operator request.
 
+use holdfast_wire::gateway;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, Slot};
 use holdfast_wire::state::{BootState, NodeRole, NodeState, PeerState};
@@ -104,6 +105,13 @@ impl Node {
         map.transit.clone_from(&self.transit);
         map.allow_reads_when_down = self.config().allow_reads_when_down;
         map.allow_pubsubshard_when_down = self.config().allow_pubsubshard_when_down;
+        map.config_epoch = self.own_config_epoch();
+        for (id, peer) in self.visible_peers() {
+            let mut shown = gateway::Peer::default();
+            (shown.node_id, shown.hostname) = (id.to_string(), peer.hostname.clone());
+            shown.address = peer.ip.map(|ip| (ip, peer.bus_port).into());
+            map.peers.push(shown);
+        }
         map
     }
 

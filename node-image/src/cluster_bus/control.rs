@@ -20,6 +20,7 @@ use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Registry, Token};
 
 use crate::config::file::read_secret;
+use crate::config::secrets::gateway_secret;
 use crate::messages::WriteReply;
 use crate::messages::reply::CommandError;
 use crate::net::buffered::{ReadStatus, Stream};
@@ -268,21 +269,29 @@ impl ControlConnections {
         }
     }
 
+    /// Whether a gateway's secret derives from the control password.
+    pub(super) fn accepts_gateway(&mut self, secret: &str) -> bool {
+        self.accepts(|password| same(secret.as_bytes(), gateway_secret(password).as_bytes()))
+    }
+
+    fn accepts(&mut self, matches: impl Fn(&str) -> bool) -> bool {
+        // The Secret may have been rotated. The mounted file is on tmpfs, so reading is fast.
+        if !matches(&self.password)
+            && !self.password_file.as_os_str().is_empty()
+            && let Ok(newest) = read_secret(&self.password_file)
+        {
+            self.password = newest;
+        }
+        matches(&self.password) && !self.password.is_empty()
+    }
+
     fn authenticate(
         &mut self,
         number: u64,
         user: &[u8],
         password: &[u8],
     ) -> Result<Option<ControlCommand>, CommandError> {
-        let mut right = same(password, self.password.as_bytes());
-        if !right && !self.password_file.as_os_str().is_empty() {
-            // The Secret may have been rotated. The mounted file is on tmpfs, so reading is fast.
-            if let Ok(newest) = read_secret(&self.password_file) {
-                self.password = newest;
-                right = same(password, self.password.as_bytes());
-            }
-        }
-        if !right || user != b"holdfast" || self.password.is_empty() {
+        if !self.accepts(|right| same(password, right.as_bytes())) || user != b"holdfast" {
             return Err(CommandError::new(
                 "WRONGPASS invalid username-password pair or user is disabled.",
             ));

@@ -103,6 +103,7 @@ impl Bus {
             self.on_socket(event.token(), event.is_readable(), event.is_writable());
         }
         self.links.read_unfinished(&mut self.events);
+        self.admit_gateways();
         self.links.follow_tls_stage(self.now_ms, &mut self.events);
         self.on_time();
         self.work_off();

@@ -5,6 +5,7 @@
 //! heartbeats. Every buffer is bounded, and a link that exceeds a bound is closed.
 
 mod encryption;
+mod greeting;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::io;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use holdfast_cluster::command::LinkLine;
 use holdfast_cluster::{Connect, Event, LinkId, Node, Ticket};
 use holdfast_wire::bus;
+use holdfast_wire::gateway::Hello;
 use holdfast_wire::tls_stage::TlsStage;
 use mio::net::TcpListener;
 use mio::{Interest, Registry, Token};
@@ -78,6 +80,8 @@ pub(super) struct Links {
     unfinished: Vec<LinkId>,
     /// Links with published messages that are still to be written.
     unwritten: BTreeSet<LinkId>,
+    /// Connections that have turned out to be from gateways.
+    gateways: Vec<(Stream, Hello)>,
     next_token: usize,
     next_inbound: u64,
     inbound: usize,
@@ -110,6 +114,7 @@ impl Links {
             held: VecDeque::new(),
             unfinished: Vec::new(),
             unwritten: BTreeSet::new(),
+            gateways: Vec::new(),
             next_token: FIRST_TOKEN,
             next_inbound: 0,
             inbound: 0,
@@ -197,14 +202,19 @@ impl Links {
 
     /// Closes a link without an event, as when the state machine requested it.
     pub(super) fn close(&mut self, id: LinkId) {
-        if let Some(mut link) = self.links.remove(&id) {
+        if let Some(mut stream) = self.remove(id) {
             // Try to send the final frames, such as a FAIL.
-            let _ = link.stream.flush();
-            self.by_token.remove(&link.token);
-            self.inbound -= usize::from(id.is_inbound());
-            let _ = self.registry.deregister(&mut link.stream.socket);
-            self.held.retain(|(_, held, _)| *held != id);
+            let _ = stream.flush();
         }
+    }
+
+    fn remove(&mut self, id: LinkId) -> Option<Stream> {
+        let mut link = self.links.remove(&id)?;
+        self.by_token.remove(&link.token);
+        self.inbound -= usize::from(id.is_inbound());
+        let _ = self.registry.deregister(&mut link.stream.socket);
+        self.held.retain(|(_, held, _)| *held != id);
+        Some(link.stream)
     }
 
     fn lose(&mut self, id: LinkId, gone: &Disconnect, events: &mut VecDeque<Event>) {
@@ -360,6 +370,10 @@ impl Links {
         let Some(link) = self.links.get_mut(&id).filter(|link| !link.connecting) else { return };
         let left = link.stream.read();
         let is_of_member = link.is_of_member;
+        if !is_of_member && self.divert_gateway(id, left.is_ok(), events) {
+            return;
+        }
+        let Some(link) = self.links.get_mut(&id) else { return };
         let bytes_max = if is_of_member { FRAME_BYTES_MAX } else { UNKNOWN_PEER_FRAME_BYTES_MAX };
         let cut = cut_frames(&mut link.stream.inbox, bytes_max, |frame| {
             if self.dropped.is_none() || bus::frame_type(frame) != self.dropped {

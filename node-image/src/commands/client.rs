@@ -292,7 +292,8 @@ fn me<'a>(ctx: &'a mut Ctx<'_>) -> Result<&'a mut Client, CommandError> {
 }
 
 fn id(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
-    ctx.reply.integer(ctx.client.serial as i64);
+    let id = me(ctx)?.shown_id();
+    ctx.reply.integer(id as i64);
     Ok(Outcome::Done)
 }
 
@@ -436,15 +437,14 @@ fn unblock(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         }
     };
     let serial = args.get(2).and_then(|arg| parse_i64(arg)).ok_or(CommandError::NOT_AN_INTEGER)?;
-    let target = u64::try_from(serial).ok().and_then(|serial| ctx.core.clients.by_serial(serial));
+    let serial = u64::try_from(serial).unwrap_or(0);
+    let streams = ctx.core.gateways.streams_of(serial).iter().copied();
+    let targets: Vec<_> = streams.chain(ctx.core.clients.by_serial(serial)).collect();
     let error = CommandError::new("UNBLOCKED client unblocked via CLIENT UNBLOCK");
-    let done = match target {
-        Some(target) => {
-            let error = with_error.then_some(&error);
-            dispatch::unblock(ctx.core, target, error) || wait::unblock(ctx.core, target, error)
-        }
-        None => false,
-    };
+    let error = with_error.then_some(&error);
+    let done = targets.into_iter().any(|target| {
+        dispatch::unblock(ctx.core, target, error) || wait::unblock(ctx.core, target, error)
+    });
     ctx.reply.integer(i64::from(done));
     Ok(Outcome::Done)
 }

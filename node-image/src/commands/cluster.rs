@@ -257,7 +257,8 @@ const SUBCOMMANDS: &[Command] = &[
 
 fn must_be_cluster(ctx: &Ctx<'_>) -> Result<(), CommandError> {
     // The primary may be in another mode, and its stream carries SETSLOT.
-    if ctx.core.is_sharded() || ctx.core.is_cluster() && ctx.origin == Origin::Primary {
+    let is_shown = ctx.core.is_sharded() && !ctx.core.is_stream(ctx.client);
+    if is_shown || ctx.core.is_cluster() && ctx.origin == Origin::Primary {
         return Ok(());
     }
     Err(CommandError::new("ERR This instance has cluster support disabled"))

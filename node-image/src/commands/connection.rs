@@ -225,10 +225,11 @@ fn hello(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         ctx.reply.set_protocol(protocol);
     }
     let version = if client.protocol == Protocol::Resp3 { 3 } else { 2 };
-    let mode = if ctx.core.is_sharded() { "cluster" } else { "standalone" };
+    let (shown_id, is_direct) = (client.shown_id(), !client.is_stream());
+    let mode = if ctx.core.is_sharded() && is_direct { "cluster" } else { "standalone" };
     let role = match role(ctx.core) {
-        NodeRole::Primary => "master",
-        NodeRole::Replica => "replica",
+        NodeRole::Replica if is_direct => "replica",
+        _ => "master",
     };
     let reply = &mut *ctx.reply;
     let zone = ctx.core.config.text(crate::config::Name::AvailabilityZone);
@@ -240,7 +241,7 @@ fn hello(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     reply.bulk_str("proto");
     reply.integer(version);
     reply.bulk_str("id");
-    reply.integer(id.serial as i64);
+    reply.integer(shown_id as i64);
     for (key, value) in [("mode", mode), ("role", role)] {
         reply.bulk_str(key);
         reply.bulk_str(value);

@@ -10,10 +10,11 @@ use siphasher::sip::SipHasher13;
 
 use super::CommandError;
 use crate::engine::core::Core;
+use crate::engine::gateway::admission::{CURSOR_TAG_BITS, cursor_slot};
 
 /// Two seeds have the same tag with a chance of 1 in 65,536. More bits would take the cursors of
 /// large slots beyond 2^53, where JavaScript clients round them.
-const TAG_BITS: u32 = 16;
+const TAG_BITS: u32 = CURSOR_TAG_BITS;
 
 /// Identifies the order of this node's hash tables, without revealing the seed.
 pub(super) fn order(core: &Core) -> u32 {
@@ -28,6 +29,11 @@ fn tag(core: &Core) -> u64 {
 pub(super) fn parse(core: &Core, arg: &[u8]) -> Result<u64, CommandError> {
     let cursor = number(arg)?;
     Ok(if cursor % (1 << TAG_BITS) == tag(core) { cursor >> TAG_BITS } else { 0 })
+}
+
+/// The same for a scan of all shards, in which a foreign cursor starts over only in its slot.
+pub(super) fn parse_in_slot(core: &Core, arg: &[u8]) -> Result<u64, CommandError> {
+    Ok(parse(core, arg)?.max(cursor_slot(number(arg)?).0.into()))
 }
 
 /// The cursor for a position. The end is 0.

@@ -4,6 +4,7 @@ mod basic;
 pub(super) mod dump;
 mod object;
 pub(super) mod scan;
+pub(super) mod shard_keys;
 mod sort;
 
 use super::{Categories, Command, Flags, Group, KeySpec};

@@ -107,7 +107,7 @@ pub(super) fn lru_clock(at_ms: i64) -> i64 {
 fn server(core: &mut Core, out: &mut String) {
     let shared = &core.shared;
     let uptime_s = (core.now_ms as u64).saturating_sub(shared.started_ms) / 1000;
-    let mode = if core.is_sharded() { "cluster" } else { "standalone" };
+    let mode = if core.is_sharded() && !core.answers_stream() { "cluster" } else { "standalone" };
     let config_file = core.config.path.as_ref().map(|path| path.display().to_string());
     let executable = std::env::current_exe().map(|path| path.display().to_string());
     let _ = write!(
@@ -154,7 +154,8 @@ fn clients(core: &mut Core, out: &mut String) {
          client_recent_max_input_buffer:{input}\r\nclient_recent_max_output_buffer:{output}\r\n\
          blocked_clients:{}\r\ntracking_clients:{}\r\nclients_in_timeout_table:{}\r\n\
          relayed_clients:{}\r\n",
-        core.clients.len().saturating_sub(core.replication.feed.len()),
+        core.clients.len().saturating_sub(core.replication.feed.len())
+            + core.gateways.client_count(),
         core.shared.bus.links(),
         core.config.int(Name::Maxclients),
         dispatch::count_waiting(core) + core.count_paused() + core.shutdown.asked(),
@@ -218,7 +219,8 @@ fn cpu(_: &mut Core, out: &mut String) {
 }
 
 fn cluster(core: &mut Core, out: &mut String) {
-    let _ = write!(out, "cluster_enabled:{}\r\n", u8::from(core.is_sharded()));
+    let is_enabled = core.is_sharded() && !core.answers_stream();
+    let _ = write!(out, "cluster_enabled:{}\r\n", u8::from(is_enabled));
 }
 
 fn keyspace(core: &mut Core, out: &mut String) {

@@ -8,7 +8,7 @@ use holdfast_store::glob;
 
 use super::client::write_help;
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, Outcome};
-use crate::engine::clients::pubsub::{Kind, write_change};
+use crate::engine::clients::pubsub::{Kind, Publisher, write_change};
 use crate::engine::cluster::pass_on_published;
 use crate::engine::dispatch::spec::KeyUse;
 use crate::engine::keyspace::access::{CommandResult, DONE};
@@ -192,7 +192,7 @@ fn join(ctx: &mut Ctx<'_>, args: &[&[u8]], kind: Kind) -> CommandResult {
         ctx.core.subscribe(ctx.client, kind, name);
         confirm(ctx, kind.joined(), kind, Some(name));
     }
-    DONE
+    conclude(ctx)
 }
 
 fn leave(ctx: &mut Ctx<'_>, args: &[&[u8]], kind: Kind) -> CommandResult {
@@ -211,12 +211,22 @@ fn leave(ctx: &mut Ctx<'_>, args: &[&[u8]], kind: Kind) -> CommandResult {
             end(ctx, &name);
         }
     }
+    conclude(ctx)
+}
+
+/// A gateway's listener gets one reply in place of the confirmations.
+fn conclude(ctx: &mut Ctx<'_>) -> CommandResult {
+    if ctx.core.is_listener(ctx.client) {
+        ctx.reply.ok();
+    }
     DONE
 }
 
 fn confirm(ctx: &mut Ctx<'_>, what: &str, kind: Kind, name: Option<&[u8]>) {
     let count = ctx.core.clients.get(ctx.client).map_or(0, |c| c.subscriptions.count(kind));
-    write_change(ctx.reply, what, name, count);
+    if !ctx.core.is_listener(ctx.client) {
+        write_change(ctx.reply, what, name, count);
+    }
 }
 
 /// `SUBSCRIBE channel...`
@@ -271,16 +281,18 @@ fn carry(ctx: &mut Ctx<'_>, args: &[&[u8]], sharded: bool) -> Result<(), Command
 
 /// `PUBLISH channel message`. Replies with the number of subscribers on this node.
 fn publish(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    carry(ctx, args, false)?;
-    let count = ctx.core.deliver(args[1], args[2]);
-    ctx.reply.integer(count as i64);
-    DONE
+    publish_as(ctx, args, false)
 }
 
 /// `SPUBLISH channel message`. Replies with the number of subscribers on this node.
 fn spublish(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    carry(ctx, args, true)?;
-    let count = ctx.core.deliver_in_shard(args[1], args[2]);
+    publish_as(ctx, args, true)
+}
+
+fn publish_as(ctx: &mut Ctx<'_>, args: &[&[u8]], sharded: bool) -> CommandResult {
+    carry(ctx, args, sharded)?;
+    let from = if ctx.is_replay() { Publisher::OtherNode } else { Publisher::ThisNode };
+    let count = ctx.core.deliver_from(from, sharded, args[1], args[2]);
     ctx.reply.integer(count as i64);
     DONE
 }

@@ -266,7 +266,8 @@ fn replicaof(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError>
 fn role(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     let core = &*ctx.core;
     let offset = core.log.end() as i64;
-    if let Some(following) = &core.replication.following {
+    if let Some(following) = core.replication.following.as_ref().filter(|_| !core.answers_stream())
+    {
         ctx.reply.array(5);
         ctx.reply.bulk(b"slave");
         ctx.reply.bulk(following.address.host.as_bytes());

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use holdfast_store::number::parse_i64;
 
 use super::client::write_help;
+use super::generic::shard_keys;
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::base::clock::unix_us;
 use crate::config::Name;
@@ -172,7 +173,8 @@ const SLOWLOG: &[Command] = &[
 ];
 
 fn dbsize(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
-    ctx.reply.integer(ctx.core.store.visible_len(ctx.db) as i64);
+    let count = ctx.core.store.visible_len(ctx.db) - shard_keys::count_foreign(ctx);
+    ctx.reply.integer(count as i64);
     Ok(Outcome::Done)
 }
 

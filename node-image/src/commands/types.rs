@@ -7,6 +7,7 @@ use holdfast_types::{self as types, Access, Error, KeyArgs, Module, Object, TYPE
 use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::slot::key_slot;
 
+use super::generic::shard_keys;
 use super::{Categories, Command, CommandError, Ctx, Flags, KeySpec, KeyUse, table};
 use crate::engine::acl;
 use crate::engine::durability::dependencies;
@@ -173,14 +174,16 @@ impl types::Keyspace for Keyspace<'_> {
 
     fn find(&mut self, term: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
         let core = &*self.0.core;
-        if core.is_sharded() && !core.routing.has_every_slot() {
+        // A gateway asks every shard, which it cannot do for a transaction or a script.
+        let is_merged = shard_keys::is_partial(&self.0) && !self.0.in_exec;
+        if core.is_sharded() && !core.routing.has_every_slot() && !is_merged {
             return Err(Error::new(
                 "CROSSSLOT A query by labels needs every slot on this shard; query each key by \
                  its name, or use standalone mode",
             ));
         }
         let mut keys = core.store.keys_with_term(self.0.db, term);
-        keys.retain(|key| self.0.keys().contains(key));
+        keys.retain(|key| shard_keys::is_shown(&self.0, key) && self.0.keys().contains(key));
         Ok(keys)
     }
 

@@ -27,6 +27,7 @@ use holdfast_wire::resp::request::Parser;
 use crate::engine::acl::{self, User};
 use crate::engine::dispatch::context::Block;
 use crate::engine::dispatch::spec::{Command, Flags};
+use crate::engine::gateway::Stream;
 use crate::engine::standalone::relayed::Hop;
 use crate::net::transport::Socket;
 use memory::Watching;
@@ -127,8 +128,10 @@ pub struct Client {
     pub id: ClientId,
     /// Its role.
     pub kind: ClientKind,
-    /// Its socket; `None` for the two pseudo-clients.
+    /// Its socket; `None` for the two pseudo-clients and for streams.
     pub socket: Option<Socket>,
+    /// It comes through a gateway.
+    pub(super) stream: Option<Box<Stream>>,
     /// Remote address as text.
     pub address: String,
     /// Local address as text.
@@ -258,6 +261,7 @@ impl Client {
             id,
             kind,
             socket,
+            stream: None,
             address: String::new(),
             local_address: String::new(),
             is_external: false,
@@ -339,7 +343,14 @@ impl Client {
 
     /// The other end of its TCP connection, which is a replica if that relays it.
     pub(crate) fn source_address(&self) -> Option<std::net::SocketAddr> {
+        self.socket.as_ref()?;
         self.hop.map(|hop| hop.source).or_else(|| self.address.parse().ok())
+    }
+
+    /// False for the pseudo-clients.
+    #[inline]
+    pub(crate) fn is_connected(&self) -> bool {
+        self.socket.is_some() || self.stream.is_some()
     }
 
     /// True if the client connected through the Unix socket.
@@ -448,15 +459,15 @@ impl Clients {
         client.socket.is_some().then_some(client.id)
     }
 
-    /// All clients with a socket.
+    /// All clients with a socket or a stream.
     pub fn iter(&self) -> impl Iterator<Item = &Client> {
-        self.entries.iter().filter_map(Option::as_deref).filter(|client| client.socket.is_some())
+        self.entries.iter().filter_map(Option::as_deref).filter(|client| client.is_connected())
     }
 
-    /// All clients with a socket, mutably.
+    /// The same, mutably.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Client> {
         let all = self.entries.iter_mut().filter_map(Option::as_deref_mut);
-        all.filter(|client| client.socket.is_some())
+        all.filter(|client| client.is_connected())
     }
 
     /// Number of clients with a socket.

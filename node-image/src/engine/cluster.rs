@@ -10,10 +10,11 @@ use holdfast_wire::slot::Slot;
 use holdfast_wire::state::BootState;
 
 use crate::config::Name;
+use crate::engine::clients::pubsub::Publisher;
 use crate::engine::core::Core;
 use crate::engine::dispatch::{self, write_lease};
 use crate::engine::{
-    durability, migration, persistence, reconfigure, replication, shutdown, standalone,
+    durability, gateway, migration, persistence, reconfigure, replication, shutdown, standalone,
 };
 use crate::messages::bus::{FromBus, ToBus};
 
@@ -65,11 +66,7 @@ pub(crate) fn deliver_published(core: &mut Core) {
     let began = Instant::now();
     while let Some(message) = core.pubsub.batches.next(&core.shared.bus.incoming, began) {
         let Published { channel, message, sharded } = message;
-        if sharded {
-            core.deliver_in_shard(&channel, &message);
-        } else {
-            core.deliver(&channel, &message);
-        }
+        core.deliver_from(Publisher::OtherNode, sharded, &channel, &message);
     }
 }
 
@@ -99,6 +96,7 @@ fn on_routing(core: &mut Core, map: Arc<SlotMap>) {
         write_lease::give_up(core);
     }
     announce_lost_data(core);
+    gateway::view::on_routing(core, &before);
     standalone::on_routing(core);
     if core.is_sharded() {
         dispatch::redirect_blocked(core);

@@ -15,6 +15,7 @@
 
 mod answers;
 mod replay;
+mod replies;
 mod turn;
 
 use std::collections::{BTreeSet, HashMap};
@@ -47,7 +48,7 @@ use crate::engine::stats::command_log::CommandLog;
 use crate::engine::stats::command_stats::CommandStats;
 use crate::engine::stats::latency::Latency;
 use crate::engine::stats::slot_stats::SlotStats;
-use crate::engine::{acl, config_reload, migration, oom_score, shutdown, standalone};
+use crate::engine::{acl, config_reload, gateway, migration, oom_score, shutdown, standalone};
 use crate::messages::bus::ToBus;
 use crate::messages::reply::AnswerToken;
 use crate::messages::shared::Shared;
@@ -99,6 +100,7 @@ pub struct Core {
     pub shutdown: shutdown::Shutdown,
     /// The mode that clients see, and relayed connections (owner: standalone).
     pub(crate) standalone: standalone::Standalone,
+    pub(crate) gateways: gateway::Gateways,
     pub(crate) io_threads: IoThreads,
     /// The Lua interpreter and its cached scripts (owner: scripts).
     pub scripts: scripting::Scripts,
@@ -227,6 +229,7 @@ impl Core {
             migrations: migration::Migrations::default(),
             shutdown: shutdown::Shutdown::default(),
             standalone: standalone::Standalone::default(),
+            gateways: gateway::Gateways::default(),
             io_threads: IoThreads::default(),
             scripts: scripting::Scripts::default(),
             functions: functions::Functions::default(),
@@ -449,52 +452,6 @@ impl Core {
             || (self.is_cluster() && !self.routing.ok);
         let rule = if hides { ExpiryRule::Hide } else { ExpiryRule::Delete };
         self.store.set_expiry_rule(rule);
-    }
-
-    // ---- replies ---------------------------------------------------------------------------
-
-    /// Queues bytes for a client, after its pending output. A client that is executing a command
-    /// gets them after that command's reply.
-    pub fn push(&mut self, id: ClientId, bytes: &[u8]) {
-        if self.executing == Some(id) {
-            self.pushed_to_executing.extend_from_slice(bytes);
-            return;
-        }
-        let after = self.reply_after();
-        if let Some(client) = self.clients.get_mut(id)
-            && !client.close_now
-        {
-            client.output.push(bytes, after);
-            self.on_pushed(id);
-        }
-    }
-
-    /// Schedules the client's output to be written.
-    pub fn want_flush(&mut self, id: ClientId) {
-        if let Some(client) = self.clients.get_mut(id)
-            && !client.flush_queued
-        {
-            client.flush_queued = true;
-            self.to_flush.push(id);
-        }
-    }
-
-    /// Closes a connection at the end of this turn, without sending its pending output.
-    pub fn close(&mut self, id: ClientId) {
-        if let Some(client) = self.clients.get_mut(id)
-            && !client.close_now
-        {
-            client.close_now = true;
-            self.to_close.push(id);
-        }
-    }
-
-    /// Closes a connection once its output has been sent.
-    pub fn close_after_reply(&mut self, id: ClientId) {
-        if let Some(client) = self.clients.get_mut(id) {
-            client.close_after_reply = true;
-            self.want_flush(id);
-        }
     }
 }
 

@@ -36,6 +36,7 @@ use crate::engine::clients::monitor::Source;
 use crate::engine::clients::{Blocked, ClientId, ClientKind, ReplyMode, tracking, watch};
 use crate::engine::core::Core;
 use crate::engine::durability::dependencies;
+use crate::engine::gateway::{blocking, ending};
 use crate::engine::migration;
 use crate::engine::replication::feed;
 use crate::engine::stats::latency;
@@ -183,6 +184,9 @@ fn admit_and_run(core: &mut Core, id: ClientId, args: &[&[u8]], reply: &mut Repl
         client.commands += u64::from(ran.is_some() && client.blocked.is_none());
         // ASKING before MULTI applies to the whole transaction.
         client.asking |= asking && client.multi.is_some();
+        if let (Some(stream), Some(command)) = (&mut client.stream, ran) {
+            stream.on_ran(command);
+        }
     }
     tracking::forget_caching(core, id);
     Ran::Yes
@@ -220,6 +224,9 @@ fn refuse(
     error: &CommandError,
     reply: &mut ReplyBuf,
 ) {
+    if ending::instead_of(core, id, error) {
+        return;
+    }
     let is_exec = command.is_some_and(|command| command_table::full_name(command) == ("", "exec"));
     // A redirect applies to the whole transaction. Any other refusal of EXEC becomes EXECABORT.
     let redirects = ["MOVED ", "ASK ", "CLUSTERDOWN ", "TRYAGAIN ", "CROSSSLOT ", "REDIRECT "];
@@ -273,18 +280,19 @@ fn finish(
         Outcome::Done => {}
         Outcome::Promised(token) => place_promise(core, id, token, reply),
         Outcome::Block(block) => {
-            let args = args.iter().map(|arg| arg.to_vec()).collect();
-            register_block(core, id, Blocked { block, db, command, args });
+            let owned = args.iter().map(|arg| arg.to_vec()).collect();
+            register_block(core, id, Blocked { block, db, command, args: owned }, args);
         }
-        Outcome::BlockAs(block, args) => {
-            register_block(core, id, Blocked { block, db, command, args });
+        Outcome::BlockAs(block, rewritten) => {
+            register_block(core, id, Blocked { block, db, command, args: rewritten }, args);
         }
     }
     core.end_unit();
     unblock::serve_touched_within(core, id, reply)
 }
 
-fn register_block(core: &mut Core, id: ClientId, blocked: Blocked) {
+fn register_block(core: &mut Core, id: ClientId, mut blocked: Blocked, request: &[&[u8]]) {
+    blocking::on_block(core, id, &mut blocked, request);
     core.blocked.add_command(id, &blocked);
     if let Some(client) = core.clients.get_mut(id) {
         client.blocked = Some(Box::new(blocked));

@@ -333,7 +333,10 @@ pub(crate) fn on_vanished(core: &mut Core) {
     held_output::abandon(core);
     // Replies behind a full socket or a missing lease must not acknowledge a write either.
     let owed = core.clients.iter().filter(|client| client.speaks_of_writes);
-    owed.map(|client| client.id).collect::<Vec<_>>().into_iter().for_each(|id| core.close(id));
+    owed.map(|client| client.id)
+        .collect::<Vec<_>>()
+        .into_iter()
+        .for_each(|id| core.close_as_lost(id));
     snapshot::cancel_where(core, |purpose| matches!(purpose, Purpose::Rewrite { .. }));
     let aof = &mut core.persistence.aof;
     aof.rewrite = None;

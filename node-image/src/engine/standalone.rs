@@ -31,6 +31,7 @@ use crate::config::Config;
 use crate::engine::clients::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
 use crate::engine::dispatch;
+use crate::engine::gateway::ending;
 use crate::engine::persistence::save;
 use crate::messages::reply::CommandError;
 use crate::net::relay::{DRAIN_TIMEOUT, Relay};
@@ -162,7 +163,9 @@ pub(crate) fn refusal(core: &mut Core, id: ClientId, writes: bool) -> Option<Com
         return None;
     }
     // The next connection may reach a node that can serve.
-    core.close_after_reply(id);
+    if !core.is_stream(id) {
+        core.close_after_reply(id);
+    }
     Some(UNAVAILABLE)
 }
 
@@ -268,7 +271,7 @@ pub(crate) fn on_routing(core: &mut Core) {
 /// answer PING, so a connection pool would keep them.
 pub(crate) fn dismiss_stranded(core: &mut Core) {
     if [false, true].into_iter().any(|secured| primary_address(core, secured).is_some()) {
-        dismiss(core, |client| !client.is_reader && !client.is_local());
+        dismiss(core, |client| !client.is_reader && !client.is_local() && !client.is_stream());
     }
 }
 
@@ -277,7 +280,11 @@ fn dismiss(core: &mut Core, goes: impl Fn(&Client) -> bool) {
     let normal = core.clients.iter().filter(|client| client.kind == ClientKind::Normal);
     let ids: Vec<_> = normal.filter(|client| goes(client)).map(|client| client.id).collect();
     for id in ids {
-        dispatch::forget(core, id);
-        core.close_after_reply(id);
+        if !core.is_stream(id) {
+            dispatch::forget(core, id);
+            core.close_after_reply(id);
+        } else if !core.is_listener(id) {
+            ending::retry(core, id, UNAVAILABLE.as_str());
+        }
     }
 }

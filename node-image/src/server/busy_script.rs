@@ -12,11 +12,12 @@
 
 use holdfast_store::ExpiryRule;
 
-use super::{accept, socket};
+use super::{accept, gateway_links, socket};
 use crate::base::clock;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::dispatch::write_lease;
+use crate::engine::gateway;
 use crate::engine::persistence::held_output;
 
 /// Bytes that one read asks for.
@@ -37,6 +38,7 @@ pub(crate) fn serve_others(core: &mut Core, running: ClientId) {
                 socket::flush(core, id);
             }
         }
+        gateway::output::send(core);
         held_output::set_busy(core, false);
         core.store.set_expiry_rule(rule);
     });
@@ -44,11 +46,13 @@ pub(crate) fn serve_others(core: &mut Core, running: ClientId) {
 
 fn read_others(core: &mut Core, running: ClientId) {
     accept::accept_some(core);
+    gateway::link::adopt_new(core);
+    gateway_links::read_all(core);
     let mut scratch = vec![0; READ_BYTES];
     let ids: Vec<ClientId> = core
         .clients
         .iter()
-        .filter(|client| client.id != running && !client.is_waiting())
+        .filter(|client| client.id != running && !client.is_stream() && !client.is_waiting())
         .filter(|client| !client.close_now && !client.close_after_reply)
         .map(|client| client.id)
         .collect();

@@ -106,7 +106,8 @@ fn cut_silent_clients(core: &mut Core) {
     let timeout_ms = core.config.int(Name::Timeout) * 1000;
     let now_ms = core.now_ms;
     let silent = |c: &clients::Client| {
-        let normal = c.kind == clients::ClientKind::Normal;
+        // Only a gateway knows whether its client is idle, or has authenticated on another node.
+        let normal = c.kind == clients::ClientKind::Normal && !c.is_stream();
         let idle = timeout_ms > 0
             && !c.is_peer()
             && !c.is_waiting()
@@ -134,7 +135,7 @@ fn cut_silent_clients(core: &mut Core) {
 fn publish(core: &mut Core) {
     let stats = &core.shared.stats;
     replication::publish_key_counts(core);
-    stats.clients.set(core.clients.len() as i64);
+    stats.clients.set((core.clients.len() + core.gateways.client_count()) as i64);
     stats.blocked_clients.set(dispatch::count_waiting(core) as i64);
     stats.offset.set(core.log.end() as i64);
     let totals = Totals {

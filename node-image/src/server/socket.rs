@@ -12,7 +12,7 @@ use crate::engine::core::Core;
 use crate::engine::dispatch::{self, write_lease};
 use crate::engine::persistence::held_output;
 use crate::engine::standalone::relayed;
-use crate::engine::{migration, replication};
+use crate::engine::{gateway, migration, replication};
 use crate::net::io_threads::BUFFER_BYTES;
 use crate::net::transport::Socket;
 
@@ -59,6 +59,7 @@ impl EventLoop {
 
     /// Removes a client from all state.
     pub(super) fn drop_client(core: &mut Core, id: ClientId) {
+        gateway::ending::on_client_closed(core, id);
         dispatch::forget(core, id);
         core.unsubscribe_all(id);
         core.stop_tracking(id);
@@ -110,8 +111,7 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
         return;
     }
     let Some(socket) = client.socket.as_mut() else {
-        client.output.clear();
-        return;
+        return gateway::output::flush(core, id);
     };
     let is_urgent = is_urgent
         || client.kind != ClientKind::Normal
@@ -309,7 +309,7 @@ fn input_bytes_max(core: &Core, client: &Client) -> usize {
 }
 
 /// Disconnects a client with too much input and frees it now, as many in one turn would add up.
-fn check_input_size(core: &mut Core, id: ClientId) {
+pub(super) fn check_input_size(core: &mut Core, id: ClientId) {
     let Some(client) = core.clients.get(id) else { return };
     let waiting = waiting_bytes(client);
     let (queued, limit) = (client.multi_bytes(), query_buffer_limit(core, client));

@@ -38,6 +38,9 @@ pub const MAGIC: [u8; 4] = *b"HFgw";
 /// Requests and replies are sent in frames of at most this size, so that streams take turns.
 pub const CHUNK_BYTES_MAX: usize = 64 * 1024;
 
+/// The limit on the payload of any frame.
+pub const PAYLOAD_BYTES_MAX: usize = 1024 * 1024;
+
 /// The bytes of replies that a node may send on a new stream before it gets a [`Frame::Credit`].
 pub const WINDOW_BYTES: u32 = 256 * 1024;
 

@@ -10,6 +10,7 @@ use crate::commands::CommandError;
 use crate::engine::clients::description::flags;
 use crate::engine::clients::{Client, ClientKind};
 use crate::engine::core::Core;
+use crate::engine::gateway::listener_of;
 
 /// The flag letters of CLIENT LIST, including Valkey's that are never set here.
 const FLAGS: &[u8] = b"AbcdeiINOPrRStTuUxMB";
@@ -43,17 +44,18 @@ enum Test {
 impl Test {
     fn holds(&self, core: &Core, client: &Client) -> bool {
         let at_least = |since_ms: i64, seconds: i64| (core.now_ms - since_ms) / 1000 >= seconds;
+        let listens = || !listener_of(core, client).subscriptions.is_empty();
         match self {
-            Test::Serial(serials) => serials.contains(&client.id.serial),
+            Test::Serial(serials) => serials.contains(&client.shown_id()),
             Test::Address(address) => client.address.as_bytes() == *address,
             Test::LocalAddress(address) => client.local_address.as_bytes() == *address,
             Test::Ip(ip) => {
                 let host = client.address.rsplit_once(':').map(|(host, _)| host);
                 host.is_some_and(|host| host.trim_matches(['[', ']']).as_bytes() == *ip)
             }
-            Test::Kind(Kind::Listens) => !client.subscriptions.is_empty(),
+            Test::Kind(Kind::Listens) => listens(),
             Test::Kind(Kind::Is(kind)) => {
-                let ordinary = *kind != ClientKind::Normal || client.subscriptions.is_empty();
+                let ordinary = *kind != ClientKind::Normal || !listens();
                 client.kind == *kind && ordinary
             }
             Test::User(user) => client.user.name == *user,

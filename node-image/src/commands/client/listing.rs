@@ -5,6 +5,7 @@ use crate::commands::{CommandError, Ctx, Outcome};
 use crate::engine::clients::description::describe;
 use crate::engine::clients::{Client, ClientId};
 use crate::engine::core::Core;
+use crate::engine::gateway;
 use crate::engine::replication::link;
 
 pub(super) fn kill(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
@@ -32,7 +33,8 @@ fn everybody(core: &Core) -> impl Iterator<Item = &Client> {
     let primary = core.clients.get(core.primary_client).filter(|_| follows);
     // A client that has hung up and is owed nothing is only removed at the end of the turn.
     let has_left = |one: &Client| one.half_closed && one.close_after_reply && one.output.is_empty();
-    primary.into_iter().chain(core.clients.iter().filter(move |client| !has_left(client)))
+    let is_listed = move |client: &&Client| !has_left(client) && gateway::is_listed(core, client);
+    primary.into_iter().chain(core.clients.iter().filter(is_listed))
 }
 
 fn matching(core: &Core, filter: &Filter) -> Vec<ClientId> {
@@ -47,7 +49,9 @@ fn end(ctx: &mut Ctx<'_>, targets: &[ClientId]) {
         } else if *target == ctx.client {
             ctx.core.close_after_reply(*target);
         } else {
-            ctx.core.close(*target);
+            let shown_id = ctx.core.clients.get(*target).map_or(0, Client::shown_id);
+            let streams = ctx.core.gateways.streams_of(shown_id).to_vec();
+            streams.iter().chain([target]).for_each(|id| ctx.core.close(*id));
         }
     }
 }

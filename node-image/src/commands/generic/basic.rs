@@ -1,5 +1,6 @@
 //! Commands that test, delete, rename and copy keys.
 
+use super::shard_keys;
 use crate::commands::parse::{integer_32, integer_or, is_keyword};
 use crate::commands::{CommandError, Ctx, connection, types};
 use crate::engine::keyspace::access::{CommandResult, DONE};
@@ -56,7 +57,15 @@ pub(super) fn type_of(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `RANDOMKEY`
 pub(super) fn randomkey(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
-    match ctx.core.store.random_key(ctx.db, ctx.now_ms) {
+    const ATTEMPTS_MAX: usize = 100;
+    let mut drawn = None;
+    for _ in 0..ATTEMPTS_MAX {
+        drawn = ctx.core.store.random_key(ctx.db, ctx.now_ms);
+        if drawn.take_if(|key| !shard_keys::is_shown(ctx, key)).is_none() {
+            break;
+        }
+    }
+    match drawn {
         Some(key) => ctx.reply.bulk(&key),
         None => ctx.reply.null(),
     }

@@ -6,10 +6,12 @@
 
 use holdfast_store::{KeyView, glob};
 use holdfast_wire::resp::ReplyBuf;
-use holdfast_wire::slot::Slot;
+use holdfast_wire::slot::{SLOTS, Slot, key_slot};
 
+use super::shard_keys;
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx, cursor};
+use crate::engine::gateway::view;
 use crate::engine::keyspace::access::{CommandResult, DONE};
 
 const TYPES: [&str; 6] = ["string", "list", "set", "zset", "hash", "stream"];
@@ -149,21 +151,58 @@ pub(in crate::commands) fn inspect_keys(
     }
 }
 
+/// Like [`inspect_keys`], in a scan of all shards. An error is the position at which the scan
+/// leaves this node.
+fn inspect_shard(
+    ctx: &Ctx<'_>,
+    cursor: u64,
+    options: &ScanOptions<'_>,
+    found: &mut Vec<Vec<u8>>,
+    expired: &mut Vec<Vec<u8>>,
+) -> Result<u64, u64> {
+    let (from, only) = (shard_keys::slot_at(cursor), options.slot());
+    // No bucket is visited, so this only skips empty slots.
+    let filled = |position: u64| ctx.core.store.scan(ctx.db, position, 0, |_| {});
+    let slot = match only {
+        Some(only) if only < from => return Ok(0),
+        Some(only) => only,
+        None => from,
+    };
+    if !view::has_all_of(ctx.core, slot) {
+        return Err(if slot == from { cursor } else { slot.0.into() });
+    }
+    let next = inspect_keys(ctx, (Some(slot), cursor), options, found, expired);
+    if next != 0 || only.is_some() || slot.0 + 1 == SLOTS {
+        return Ok(next);
+    }
+    let next = filled(u64::from(slot.0) + 1);
+    let last = if next == 0 { Slot(SLOTS - 1) } else { shard_keys::slot_at(next) };
+    shard_keys::first_foreign(ctx, slot, last).map_or(Ok(next), |slot| Err(slot.0.into()))
+}
+
 /// `SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]`
 pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let mut cursor = cursor::parse(ctx.core, args[1])?;
+    // A transaction or a script cannot continue on another node.
+    let is_of_all = shard_keys::is_partial(ctx) && !ctx.in_exec;
+    let parse = if is_of_all { cursor::parse_in_slot } else { cursor::parse };
+    let mut cursor = parse(ctx.core, args[1])?;
     let options = ScanOptions::parse(args, 2, true)?;
     let mut expired: Vec<Vec<u8>> = Vec::new();
     let slot = options.slot().filter(|_| ctx.core.is_cluster());
     // One buffer for all names: an allocation for each takes several times the reply's size.
     let (mut bucket, mut names, mut ends) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..options.steps() {
-        cursor = inspect_keys(ctx, (slot, cursor), &options, &mut bucket, &mut expired);
+        let next = if is_of_all {
+            inspect_shard(ctx, cursor, &options, &mut bucket, &mut expired)
+        } else {
+            Ok(inspect_keys(ctx, (slot, cursor), &options, &mut bucket, &mut expired))
+        };
+        cursor = next.unwrap_or_else(|elsewhere| elsewhere);
         for key in bucket.drain(..) {
             names.extend(key);
             ends.push(names.len());
         }
-        if cursor == 0 || ends.len() >= options.count {
+        if cursor == 0 || next.is_err() || ends.len() >= options.count {
             break;
         }
     }
@@ -185,8 +224,10 @@ pub(super) fn keys(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let now_ms = ctx.now_ms;
     let mark = ctx.reply.mark();
     let mut count = 0;
+    let is_partial = shard_keys::is_partial(ctx);
+    let is_shown = |key: &[u8]| !is_partial || view::counts_keys_of(ctx.core, key_slot(key));
     let show = |view: KeyView<'_>| {
-        if glob::matches(args[1], view.key) && !view.is_expired(now_ms) {
+        if glob::matches(args[1], view.key) && !view.is_expired(now_ms) && is_shown(view.key) {
             ctx.reply.bulk(view.key);
             count += 1;
         }

@@ -13,6 +13,7 @@ use holdfast_store::list::{End, List};
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx, KeyUse};
 use crate::engine::acl;
+use crate::engine::gateway::admission::with_remedy;
 use crate::engine::keyspace::access::{CommandResult, DONE, Keyspace};
 use crate::engine::keyspace::notify::EventClass;
 
@@ -244,7 +245,8 @@ fn sort_with(ctx: &mut Ctx<'_>, args: &[&[u8]], read_only: bool) -> CommandResul
     let reads_all = ctx.is_replay() || acl::reads_all_keys(ctx.core, ctx.client, ctx.command, args);
     let patterns = |option: &str| match (cluster, reads_all) {
         (true, _) => {
-            Err(CommandError::text(format!("ERR {option} option of SORT denied in Cluster mode.")))
+            let text = format!("ERR {option} option of SORT denied in Cluster mode.");
+            Err(with_remedy(ctx.core, ctx.client, CommandError::text(text)))
         }
         (_, false) => Err(CommandError::text(format!(
             "ERR {option} option of SORT denied due to insufficient ACL permissions."

@@ -32,11 +32,16 @@ pub fn greet(core: &mut Core, id: ClientId) {
     let Some(certificate) = client.socket.as_mut().and_then(|s| s.take_certificate()) else {
         return;
     };
+    identify(core, id, &certificate);
+}
+
+/// Authenticates a client by a certificate that has been verified, if that names a user.
+pub(crate) fn identify(core: &mut Core, id: ClientId, certificate: &[u8]) {
     let field = core.config.text(Name::TlsAuthClientsUser).to_ascii_lowercase();
     if field == "off" {
         return;
     }
-    let names = names(&certificate, &field);
+    let names = names(certificate, &field);
     let found = names.iter().find_map(|name| {
         core.acl.find(name.as_bytes()).filter(|user| user.enabled).map(std::sync::Arc::clone)
     });

@@ -7,6 +7,7 @@ use holdfast_wire::resp::Protocol;
 use super::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
 use crate::engine::dispatch::command_table;
+use crate::engine::gateway::listener_of;
 
 /// A client as CLIENT LIST shows it; empty when it has gone.
 pub fn described(core: &Core, id: ClientId) -> String {
@@ -25,9 +26,10 @@ pub(crate) fn flags(core: &Core, client: &Client) -> String {
         ClientKind::Primary => flags.push('M'),
         ClientKind::Normal | ClientKind::Loader => {}
     }
+    let listener = listener_of(core, client);
     let marks = [
-        (core.monitors.contains(&client.id), 'O'),
-        (!client.subscriptions.is_empty(), 'P'),
+        (core.monitors.contains(&listener.id), 'O'),
+        (!listener.subscriptions.is_empty(), 'P'),
         (client.multi.is_some(), 'x'),
         (client.blocked.is_some() || core.replication.waits.holds(client.id), 'b'),
         (client.tracking.is_some(), 't'),
@@ -62,6 +64,7 @@ pub(crate) fn describe(text: &mut String, core: &Core, client: &Client) {
     let lossy = String::from_utf8_lossy;
     let (watch, capa) = (client.watching.len(), if client.redirects { "r" } else { "" });
     let waiting = client.query_bytes().saturating_sub(client.running_bytes);
+    let subscriptions = &listener_of(core, client).subscriptions;
     let _ = write!(
         text,
         "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={flags} capa={capa} db={} \
@@ -69,7 +72,7 @@ pub(crate) fn describe(text: &mut String, core: &Core, client: &Client) {
          argv-mem={} multi-mem={} rbs={} rbp={} obl={} oll={} omem={} tot-mem={} events={events} \
          cmd={command} user={} redir={} resp={resp} lib-name={} lib-ver={} tot-net-in={} \
          tot-net-out={} tot-cmds={}",
-        client.id.serial,
+        client.shown_id(),
         client.address,
         client.local_address,
         client.socket.as_ref().map_or(-1, std::os::fd::AsRawFd::as_raw_fd),
@@ -77,9 +80,9 @@ pub(crate) fn describe(text: &mut String, core: &Core, client: &Client) {
         (now_ms - client.created_ms) / 1000,
         (now_ms - client.active_ms) / 1000,
         client.db,
-        client.subscriptions.channels.len(),
-        client.subscriptions.patterns.len(),
-        client.subscriptions.shard.len(),
+        subscriptions.channels.len(),
+        subscriptions.patterns.len(),
+        subscriptions.shard.len(),
         client.query_room(),
         client.parser.held_bytes(),
         client.multi_bytes(),

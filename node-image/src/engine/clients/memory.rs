@@ -185,7 +185,7 @@ impl Client {
     }
 
     fn counts(&self) -> bool {
-        self.kind == ClientKind::Normal && self.socket.is_some() && !self.is_uncounted()
+        self.kind == ClientKind::Normal && self.is_connected() && !self.is_uncounted()
     }
 
     /// True for the backup agent. Its buffers are as large as the key that it reads, and must
@@ -279,7 +279,7 @@ pub(crate) fn tidy_some(core: &mut Core, next: &mut usize) {
         *next = if *next + 1 < capacity { *next + 1 } else { 0 };
         let Some(id) = core.clients.at(*next) else { continue };
         let (now_ms, keeps_all) = (core.now_ms, core.memory.keeps_reply_buffers);
-        if let Some(client) = core.clients.get_mut(id).filter(|client| client.socket.is_some()) {
+        if let Some(client) = core.clients.get_mut(id).filter(|client| client.is_connected()) {
             client.tidy(now_ms, keeps_ms.filter(|_| !keeps_all));
         }
         core.count_client(id);
@@ -365,7 +365,8 @@ impl Core {
                 return;
             }
             sum -= bytes;
-            tracing::warn!("Evicting client {}: it uses {bytes} bytes.", id.serial);
+            let shown_id = self.clients.get(id).map_or(0, Client::shown_id);
+            tracing::warn!("Evicting client {shown_id}: it uses {bytes} bytes.");
             self.shared.stats.evicted_clients.add(1);
             self.cut(id);
         }

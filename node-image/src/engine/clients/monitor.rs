@@ -57,7 +57,13 @@ impl Core {
             push_quoted(&mut line, arg);
         }
         line.push_str("\r\n");
+        // A gateway sees a replicated command on the primary.
+        let is_replay = |id| self.clients.get(id).is_some_and(|client| client.kind.is_own());
+        let is_replay = matches!(source, Source::Client(id) if is_replay(id));
         for id in self.monitors.clone() {
+            if is_replay && self.is_listener(id) {
+                continue;
+            }
             self.push(id, line.as_bytes());
             output_limit::check_output_size(self, id);
         }

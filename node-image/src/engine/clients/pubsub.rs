@@ -57,6 +57,13 @@ impl Kind {
     }
 }
 
+/// Where a message comes from. A gateway listens on every node, and needs each message only once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Publisher {
+    ThisNode,
+    OtherNode,
+}
+
 /// What one client has subscribed to.
 #[derive(Debug, Default)]
 pub struct Subscriptions {
@@ -272,10 +279,32 @@ impl Core {
     /// Delivers a message to a channel's local subscribers, by name and by pattern. Returns the
     /// number of deliveries: a client gets the message once for each matching subscription.
     pub fn deliver(&mut self, channel: &[u8], message: &[u8]) -> usize {
+        self.deliver_from(Publisher::ThisNode, false, channel, message)
+    }
+
+    /// Delivers a message to a shard channel's local subscribers. Returns their number.
+    pub fn deliver_in_shard(&mut self, channel: &[u8], message: &[u8]) -> usize {
+        self.deliver_from(Publisher::ThisNode, true, channel, message)
+    }
+
+    /// [`Core::deliver`] or [`Core::deliver_in_shard`], for a message from any node.
+    pub(crate) fn deliver_from(
+        &mut self,
+        from: Publisher,
+        is_sharded: bool,
+        channel: &[u8],
+        message: &[u8],
+    ) -> usize {
+        if is_sharded {
+            let slot = self.channel_slot(channel);
+            let listeners = self.pubsub.shard.get(&slot).and_then(|of_slot| of_slot.get(channel));
+            let listeners: Vec<ClientId> = listeners.into_iter().flatten().copied().collect();
+            return self.send_message(from, &listeners, &[b"smessage", channel, message]);
+        }
         let mut count = 0;
         if let Some(listeners) = self.pubsub.channels.get(channel) {
             let listeners: Vec<ClientId> = listeners.iter().copied().collect();
-            count += self.send_message(&listeners, &[b"message", channel, message]);
+            count += self.send_message(from, &listeners, &[b"message", channel, message]);
         }
         if self.pubsub.patterns.is_empty() {
             return count;
@@ -288,23 +317,18 @@ impl Core {
             .map(|(pattern, listeners)| (pattern.clone(), listeners.iter().copied().collect()))
             .collect();
         for (pattern, listeners) in matching {
-            count += self.send_message(&listeners, &[b"pmessage", &pattern, channel, message]);
+            count +=
+                self.send_message(from, &listeners, &[b"pmessage", &pattern, channel, message]);
         }
         count
     }
 
-    /// Delivers a message to a shard channel's local subscribers. Returns their number.
-    pub fn deliver_in_shard(&mut self, channel: &[u8], message: &[u8]) -> usize {
-        let slot = self.channel_slot(channel);
-        let listeners = self.pubsub.shard.get(&slot).and_then(|of_slot| of_slot.get(channel));
-        let listeners: Vec<ClientId> = listeners.into_iter().flatten().copied().collect();
-        self.send_message(&listeners, &[b"smessage", channel, message])
-    }
-
-    fn send_message(&mut self, listeners: &[ClientId], args: &[&[u8]]) -> usize {
+    fn send_message(&mut self, from: Publisher, listeners: &[ClientId], args: &[&[u8]]) -> usize {
         let mut encoded = Encoded::new(args);
         for id in listeners {
-            if let Some(protocol) = self.clients.get(*id).map(|client| client.protocol) {
+            let client = self.clients.get(*id);
+            let client = client.filter(|one| from == Publisher::ThisNode || !one.is_listener());
+            if let Some(protocol) = client.map(|client| client.protocol) {
                 self.push(*id, encoded.bytes(protocol));
                 output_limit::check_output_size(self, *id);
             }
@@ -313,7 +337,7 @@ impl Core {
     }
 
     /// Ends subscriptions to shard channels whose slot this shard no longer serves. Each subscriber
-    /// gets `sunsubscribe`, so that it can resubscribe at the new owner.
+    /// gets `sunsubscribe`, so that it can resubscribe at the new owner. A gateway listens there too.
     pub fn end_stray_subscriptions(&mut self) {
         let routing = std::sync::Arc::clone(&self.routing);
         let ours = |slot: &Slot| {
@@ -323,10 +347,13 @@ impl Core {
         };
         let stray: Vec<Slot> = self.pubsub.slots().filter(|slot| !ours(slot)).collect();
         for slot in stray {
-            let Some(channels) = self.pubsub.shard.remove(&slot) else { continue };
+            let Some(channels) = self.pubsub.shard.get(&slot).cloned() else { continue };
             for (channel, listeners) in channels {
                 for id in listeners {
-                    self.end_subscription(id, &channel);
+                    if !self.is_listener(id) {
+                        self.pubsub.remove(id, Kind::Shard, slot, &channel);
+                        self.end_subscription(id, &channel);
+                    }
                 }
             }
         }

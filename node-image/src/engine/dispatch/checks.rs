@@ -15,6 +15,7 @@ use super::spec::{Command, Flags, KeyUse};
 use super::{keys, script_flags};
 use crate::engine::clients::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
+use crate::engine::gateway::admission::with_remedy;
 use crate::engine::standalone;
 use crate::messages::reply::CommandError;
 use list::{Request, Stop};
@@ -181,7 +182,21 @@ fn request<'a>(
         _ => (flags, flags),
     };
     let (kind, db, in_multi) = (client.kind, client.db, client.multi.is_some());
-    Some(Request { id, kind, db, command, args, asking, in_multi, some_have, all_have, slot: None })
+    let (is_stream, is_listener) = (client.is_stream(), client.is_listener());
+    Some(Request {
+        id,
+        kind,
+        is_stream,
+        is_listener,
+        db,
+        command,
+        args,
+        asking,
+        in_multi,
+        some_have,
+        all_have,
+        slot: None,
+    })
 }
 
 /// For the fast path, once per pipeline: true if every check is idle for this client.
@@ -273,10 +288,10 @@ fn route(
         (Some(multi), true) => {
             for (command, args) in &multi.queued {
                 let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-                wanted.add(command, &args)?;
+                wanted.add(command, &args).map_err(|error| with_remedy(core, id, error))?;
             }
         }
-        _ => wanted.add(command, args)?,
+        _ => wanted.add(command, args).map_err(|error| with_remedy(core, id, error))?,
     }
     let Some(slot) = wanted.slot else { return Ok(None) };
     let access = Access {

@@ -262,7 +262,7 @@ pub(super) fn is_log_read(core: &Core) -> bool {
 /// refuse or delay a request do not belong here, but in `checks/list.rs`.
 fn needs_no_extras(core: &Core, client: &Client) -> bool {
     client.kind == ClientKind::Normal
-        && client.socket.is_some()
+        && client.is_connected()
         && client.tracking.is_none()
         && !client.asking
         && client.reply_mode == ReplyMode::On

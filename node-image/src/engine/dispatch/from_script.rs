@@ -12,6 +12,7 @@ use super::spec::{Command, Flags};
 use super::{Call, keys, large_unit, run, write_timeout_reply};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
+use crate::engine::gateway::admission::with_remedy;
 use crate::engine::replication::receive::memory_limit;
 use crate::engine::standalone;
 use crate::engine::{acl, persistence, replication};
@@ -194,7 +195,7 @@ fn slot_for(
         return Ok(Some(slot));
     }
     if crosses {
-        return Err(CROSS_SLOTS);
+        return Err(with_remedy(core, rules.client, CROSS_SLOTS));
     }
     if rules.admitted != Some(slot) {
         let mut all: Vec<&[u8]> = Vec::new();
@@ -202,7 +203,7 @@ fn slot_for(
         check_served(core, rules.client, slot, command, &all)?;
     }
     if !rules.cross_slots && *rules.slot.get_or_insert(slot) != slot {
-        return Err(CROSS_SLOTS);
+        return Err(with_remedy(core, rules.client, CROSS_SLOTS));
     }
     Ok(Some(slot))
 }
@@ -246,6 +247,6 @@ fn check_served(
         Route::Down(_) => Err(CommandError::new(
             "ERR Script attempted to execute a command while the cluster is down",
         )),
-        Route::Moved(_) | Route::Ask(_) | Route::TryAgain => Err(NOT_LOCAL),
+        Route::Moved(_) | Route::Ask(_) | Route::TryAgain => Err(with_remedy(core, id, NOT_LOCAL)),
     }
 }

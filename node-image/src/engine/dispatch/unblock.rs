@@ -14,6 +14,7 @@ use super::{Call, backpressure, close_reply, open_reply, run, write_timeout_repl
 use crate::engine::clients::ClientId;
 use crate::engine::clients::blocked::demand::Demand;
 use crate::engine::core::Core;
+use crate::engine::gateway::{blocking, ending};
 use crate::engine::standalone::relayed;
 use crate::engine::{acl, persistence, replication};
 use crate::messages::reply::CommandError;
@@ -97,14 +98,19 @@ fn serve(core: &mut Core, id: ClientId, lane: &Demand, (db, key): &(usize, Vec<u
         forget(core, id);
         return true;
     }
-    if let Some(blocked) = client.blocked.as_ref().filter(|_| relayed::is_in_doubt(core, client)) {
-        core.blocked.suspend(id, blocked);
-        return true;
+    if relayed::is_in_doubt(core, client) {
+        return suspend(core, id);
     }
     if is_absent && let Some(error) = redirection_of_migrated(core, id, key) {
         return unblock(core, id, Some(&error));
     }
-    run_again(core, id)
+    if blocking::wake(core, id) { run_again(core, id) } else { suspend(core, id) }
+}
+
+/// Takes a client out of its lanes until [`retry_claimers`]. True if it was blocked.
+fn suspend(core: &mut Core, id: ClientId) -> bool {
+    let blocked = core.clients.get(id).and_then(|client| client.blocked.as_ref());
+    blocked.map(|blocked| core.blocked.suspend(id, blocked)).is_some()
 }
 
 /// The redirect for a blocked client whose key has just left a MIGRATING slot.
@@ -208,6 +214,7 @@ fn run_again(core: &mut Core, id: ClientId) -> bool {
     if let Some(client) = core.clients.get_mut(id) {
         client.commands += 1;
     }
+    blocking::on_unblock(core, id);
     core.blocked.remove(id, db, &blocked.block.keys, blocked.block.deadline_ms);
     core.to_resume.push(id);
     true
@@ -229,10 +236,14 @@ pub fn count_waiting(core: &Core) -> usize {
 
 /// Unblocks a client with an error, or as if it had timed out. Returns false if it was not blocked.
 pub fn unblock(core: &mut Core, id: ClientId, error: Option<&CommandError>) -> bool {
+    if error.is_some_and(|error| ending::instead_of(core, id, error)) {
+        return true;
+    }
     let Some(client) = core.clients.get_mut(id) else { return false };
     let Some(blocked) = client.blocked.take() else { return false };
     client.commands += 1;
     core.blocked.remove(id, blocked.db, &blocked.block.keys, blocked.block.deadline_ms);
+    blocking::on_unblock(core, id);
     let mut reply = open_reply(core, id);
     let mark = reply.mark();
     let count = core.observed.of(blocked.command);

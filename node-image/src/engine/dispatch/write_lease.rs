@@ -68,7 +68,8 @@ pub(crate) fn is_writing_turn(core: &Core) -> bool {
 /// again for each client, because the process may have stalled since the previous one.
 pub(crate) fn lets_out(core: &mut Core, id: ClientId) -> bool {
     let speaks = |core: &Core| core.clients.get(id).is_some_and(|client| client.speaks_of_writes);
-    let may = !(is_writing_turn(core) || speaks(core)) || has_lease(core);
+    // A gateway's listener confirms nothing, and outlives every change of role.
+    let may = !(is_writing_turn(core) || speaks(core)) || has_lease(core) || core.is_listener(id);
     if !may {
         speaks_of_writes(core, id);
         core.lease.withheld.push(id);
@@ -87,21 +88,25 @@ pub(crate) fn speaks_of_writes(core: &mut Core, id: ClientId) {
 /// get an acknowledgement, and the disconnect tells them that the outcome is unknown.
 pub(crate) fn give_up(core: &mut Core) {
     for id in std::mem::take(&mut core.lease.withheld) {
-        core.close(id);
+        core.close_as_lost(id);
     }
+}
+
+/// Whether the successor of this node, which is becoming a replica, has all of its writes.
+pub(crate) fn is_switchover(core: &Core) -> bool {
+    core.pauses.is_handing_over()
+        && (!core.lease.is_needed || core.shared.leave.held_at_end.load(Relaxed))
 }
 
 /// This node has become a replica. After a switchover, the successor has all of its writes.
 /// Otherwise that is unknown, so clients with unsent acknowledgements are disconnected too.
 pub(crate) fn on_successor(core: &mut Core) {
-    let switched_over =
-        core.pauses.is_handing_over() && core.shared.leave.held_at_end.load(Relaxed);
-    if !core.lease.is_needed || switched_over {
+    if !core.lease.is_needed || is_switchover(core) {
         return;
     }
     let owed = core.clients.iter().filter(|client| client.speaks_of_writes);
     let owed: Vec<ClientId> = owed.map(|client| client.id).collect();
-    owed.into_iter().for_each(|id| core.close(id));
+    owed.into_iter().for_each(|id| core.close_as_lost(id));
     give_up(core);
 }
 

@@ -14,6 +14,9 @@
 //! A replica notifies its own subscribers when it applies the change. Without
 //! `notify-keyspace-events` the cost is one comparison.
 
+use holdfast_wire::slot::key_slot;
+
+use crate::engine::clients::pubsub::Publisher;
 use crate::engine::core::Core;
 
 /// The family of an event, as a letter of `notify-keyspace-events` selects it.
@@ -105,13 +108,17 @@ impl Core {
     }
 
     fn publish_event(&mut self, db: usize, event: &str, key: &[u8]) {
+        // A replica, and the target of a migration, repeat the changes of another node.
+        let is_repeated = self.gateways.has_links()
+            && (self.replication.is_replica() || self.store.hidden_slots().contains(key_slot(key)));
+        let from = if is_repeated { Publisher::OtherNode } else { Publisher::ThisNode };
         if self.events.0 & KEYSPACE != 0 {
             let channel = [format!("__keyspace@{db}__:").as_bytes(), key].concat();
-            self.deliver(&channel, event.as_bytes());
+            self.deliver_from(from, false, &channel, event.as_bytes());
         }
         if self.events.0 & KEYEVENT != 0 {
             let channel = format!("__keyevent@{db}__:{event}");
-            self.deliver(channel.as_bytes(), key);
+            self.deliver_from(from, false, channel.as_bytes(), key);
         }
     }
 }

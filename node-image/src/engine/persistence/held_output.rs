@@ -226,11 +226,14 @@ pub(crate) fn abandon(core: &mut Core) {
     if core.durability.applies() {
         // Including output behind a full socket or a deferred reply.
         let held = core.clients.iter().filter(|client| client.output.waits_beyond(released));
-        held.map(|client| client.id).collect::<Vec<_>>().into_iter().for_each(|id| core.close(id));
+        held.map(|client| client.id)
+            .collect::<Vec<_>>()
+            .into_iter()
+            .for_each(|id| core.close_as_lost(id));
     }
     for id in take(&mut core.persistence.held.clients) {
         if core.clients.get(id).is_some_and(|client| is_held(client, released)) {
-            core.close(id);
+            core.close_as_lost(id);
         }
     }
     for (turn, messages) in take(&mut core.persistence.held.messages) {

@@ -10,9 +10,12 @@ use crate::engine::core::Core;
 /// INFO's section "replication".
 pub fn append_info(core: &Core, out: &mut String) {
     let replication = &core.replication;
-    let role = if replication.is_replica() { "slave" } else { "master" };
+    let is_replica = replication.is_replica() && !core.answers_stream();
+    let role = if is_replica { "slave" } else { "master" };
     let _ = write!(out, "role:{role}\r\n");
-    append_primary(core, out);
+    if is_replica {
+        append_primary(core, out);
+    }
     let _ = write!(out, "connected_slaves:{}\r\n", replication.feed.len());
     if core.config.size(Name::MinReplicasToWrite) > 0 {
         let lag_ms_max = core.config.int(Name::MinReplicasMaxLag) * 1000;

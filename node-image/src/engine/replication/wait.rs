@@ -7,6 +7,7 @@ use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::Outcome;
 use crate::engine::dispatch::write_lease;
+use crate::engine::gateway::ending;
 use crate::engine::persistence;
 use crate::messages::reply::{AnswerToken, CommandError};
 
@@ -202,7 +203,13 @@ pub(super) const ROLE_CHANGED: CommandError = CommandError::new(
 /// Fails all waits because this node is now a replica and will get no more acknowledgements.
 pub(super) fn fail_all(core: &mut Core) {
     for waiting in std::mem::take(&mut core.replication.waits.waiting) {
-        core.answer(waiting.token, |reply| reply.error(ROLE_CHANGED.as_str()));
+        if core.is_stream(waiting.client) {
+            // The successor has the writes, or the stream has already ended as lost.
+            core.answer(waiting.token, |_| {});
+            ending::retry(core, waiting.client, ending::DEMOTED);
+        } else {
+            core.answer(waiting.token, |reply| reply.error(ROLE_CHANGED.as_str()));
+        }
     }
 }
 

@@ -20,7 +20,7 @@ use crate::engine::dispatch::context::{Ctx, Origin, Outcome};
 use crate::engine::dispatch::from_script::{self, Rules};
 use crate::engine::keyspace::memory;
 use crate::engine::replication::receive::memory_limit;
-use crate::engine::{persistence, replication, shutdown};
+use crate::engine::{gateway, persistence, replication, shutdown};
 use crate::lua::debugger::Debugger;
 use crate::lua::host::Host;
 use crate::lua::runtime::{Arguments, Ended, Engine, LOOK_EVERY, Place};
@@ -387,6 +387,7 @@ impl Host for Session<'_, '_> {
     fn tick(&mut self) -> bool {
         let core = &mut *self.ctx.core;
         core.shared.stats.core_tick_ms.set(clock::unix_ms() as i64);
+        gateway::link::send_heartbeats(core);
         let limit_ms = core.config.int(Name::LuaTimeLimit);
         let ran_ms = i64::try_from(self.began.elapsed().as_millis()).unwrap_or(i64::MAX);
         // A replayed script must not be stopped, and no clients are served during loading.
@@ -411,7 +412,7 @@ impl Host for Session<'_, '_> {
             if !core.unit.is_empty() && shutdown::make_final(core) {
                 core.unit.make_void();
                 // The client must not get an acknowledgement for the discarded writes.
-                core.close(self.rules.client);
+                core.close_as_lost(self.rules.client);
             }
             return true;
         }

@@ -16,6 +16,7 @@ use super::dismiss;
 use crate::config::Name;
 use crate::engine::clients::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
+use crate::engine::gateway;
 
 /// The silence after which a relay is in doubt, plus one tick: an idle replica reports in those.
 const DOUBT_MS: u64 = 3 * super::reports::PERIOD_MS;
@@ -108,8 +109,11 @@ pub(crate) fn on_input(core: &mut Core, id: ClientId) {
     }
 }
 
-/// Whether a reply may never reach this client, because its relay is silent.
+/// Whether a reply may never reach this client, because its relay or its gateway is silent.
 pub(crate) fn is_in_doubt(core: &Core, client: &Client) -> bool {
+    if client.is_stream() {
+        return gateway::link::is_in_doubt(core, client);
+    }
     client.hop.is_some_and(|hop| {
         let doubt_ms = DOUBT_MS + 1000 / core.config.size(Name::Hz).max(1) as u64;
         let relay = core.standalone.relayed.relays.get(&hop.generation);

@@ -10,6 +10,7 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::state::NodeState;
 
 use crate::base::clock::unix_ms;
+use crate::messages::gateway::NewLinks;
 use crate::messages::pubsub::InFlight;
 
 /// What the bus thread last published.
@@ -26,6 +27,7 @@ pub struct BusView {
     pub(crate) outgoing: InFlight,
     /// Pub/Sub messages in flight from other nodes to the command thread.
     pub(crate) incoming: InFlight,
+    pub(crate) gateways: NewLinks,
 }
 
 impl Default for BusView {
@@ -41,6 +43,7 @@ impl Default for BusView {
             packets_refused: AtomicU64::new(0),
             outgoing: InFlight::default(),
             incoming: InFlight::default(),
+            gateways: NewLinks::default(),
         }
     }
 }

@@ -32,7 +32,8 @@ pub enum Frame<'a> {
     Open(u64, Opening),
     /// From the gateway: the node may send that many more bytes of replies.
     Credit(u64, u32),
-    /// From the gateway: if the next request blocks, it times out after that many milliseconds.
+    /// From the gateway: the next blocking command times out after that many milliseconds, or with
+    /// 0 never.
     Timeout(u64, u64),
     /// From the gateway: run nothing more, not even a blocked command. Send the replies so far, and
     /// then [`End::Retry`].
@@ -41,7 +42,8 @@ pub enum Frame<'a> {
     /// blocks, and nothing more is sent.
     Close(u64),
 
-    /// From the node: the link is not accepted, and why.
+    /// From the node: the link is not accepted, or no longer, and why. On a stream that has not
+    /// ended before this, no request has run or will run. The gateway then closes the link.
     Refused(String),
     /// From the node: what it serves, at first and after each change.
     View(View),
@@ -57,8 +59,8 @@ pub enum Frame<'a> {
         /// XREAD with `$` replaced by an ID.
         request: &'a [u8],
     },
-    /// From the node: the blocked request has run. This is written to the socket before the effects
-    /// go to the disk or to a replica.
+    /// From the node: the blocked request may have run. This is written to the socket before the
+    /// effects go to the disk or to a replica. If it waits on, [`Frame::Blocked`] follows again.
     Woken(u64),
     /// From the node: the last frame of a stream, with a message for people.
     Ended(u64, End, String),

@@ -17,6 +17,7 @@ use crate::engine::dispatch::fast_path::PlainRequest;
 use crate::engine::dispatch::spec::{Command, Flags};
 use crate::engine::durability::admission::{self, Verdict};
 use crate::engine::durability::dependencies;
+use crate::engine::gateway;
 use crate::engine::keyspace::eviction;
 use crate::engine::keyspace::memory::retained;
 use crate::engine::persistence;
@@ -48,10 +49,12 @@ pub(super) fn each<E>(mut visit: impl FnMut(Check) -> Result<(), E>) -> Result<(
     visit(AUTHENTICATION)?;
     visit(NO_MULTI)?;
     visit(ACL)?;
+    visit(STREAM_COMMAND)?;
     visit(BUSY_SCRIPT)?;
     visit(BOOTSTRAP)?;
     visit(ROUTING)?;
     visit(LOADING)?;
+    visit(STREAM_SERVED)?;
     visit(MEMORY)?;
     visit(DISK_ERROR)?;
     visit(REPLICATION)?;
@@ -69,6 +72,9 @@ pub(super) fn each<E>(mut visit: impl FnMut(Check) -> Result<(), E>) -> Result<(
 pub(super) struct Request<'a> {
     pub(super) id: ClientId,
     pub(super) kind: ClientKind,
+    /// It comes through a gateway.
+    pub(super) is_stream: bool,
+    pub(super) is_listener: bool,
     pub(super) db: usize,
     pub(super) command: &'static Command,
     pub(super) args: &'a [&'a [u8]],
@@ -92,9 +98,10 @@ impl Request<'_> {
         self.in_multi && !ends_queueing(self.command)
     }
 
-    /// False for the replication stream and the loader, which the node's state never refuses.
+    /// False for the replication stream, the loader and a gateway's listeners, which the node's
+    /// state never refuses.
     fn is_external(&self) -> bool {
-        !self.kind.is_own()
+        !self.kind.is_own() && !self.is_listener
     }
 
     /// While FAILOVER waits for its target, this node's role is undecided. Writes pause instead of
@@ -168,6 +175,36 @@ const ACL: Check = Check {
     }),
 };
 
+const STREAM_COMMAND: Check = Check {
+    decide: |_, request| {
+        if !request.is_stream {
+            return Ok(());
+        }
+        gateway::admission::check_command(request.command, request.is_listener)
+            .map_err(Stop::Refuse)
+    },
+    is_idle: |_, client| !client.is_listener(),
+    passes: None,
+};
+
+/// A gateway's client sees only primaries. [`ROUTING`], [`LOADING`] and [`PAUSE`] close the fast
+/// path on any node that serves no slots.
+const STREAM_SERVED: Check = Check {
+    decide: |core, request| {
+        if !request.is_stream || request.is_listener {
+            return Ok(());
+        }
+        let command = (request.command, request.some_have);
+        gateway::admission::check_served(core, command, request.slot).map_err(Stop::Refuse)?;
+        if request.command.name != "scan" || request.in_multi {
+            return Ok(());
+        }
+        gateway::admission::check_cursor(core, request.args).map_err(Stop::Refuse)
+    },
+    is_idle: |_, _| true,
+    passes: None,
+};
+
 const BUSY_SCRIPT: Check = Check {
     decide: |core, request| {
         let is_allowed = request.command.flags.has(Flags::ALLOW_BUSY);
@@ -197,6 +234,10 @@ const BOOTSTRAP: Check = Check {
 const ROUTING: Check = Check {
     decide: |core, request| {
         let Request { id, command, args, asking, some_have, .. } = *request;
+        // Every node has the subscriptions of a gateway's clients.
+        if request.is_stream && (request.is_listener || command.container == "pubsub") {
+            return Ok(());
+        }
         request.slot = route(core, id, command, args, asking, some_have).map_err(Stop::Refuse)?;
         Ok(())
     },

@@ -1,0 +1,90 @@
+//! The rules for the requests of streams, beyond those for all clients.
+
+use holdfast_wire::slot::{SLOTS, Slot};
+
+use super::{Stream, view};
+use crate::engine::clients::ClientId;
+use crate::engine::core::Core;
+use crate::engine::dispatch::spec::{Command, Flags, Group};
+use crate::messages::reply::CommandError;
+
+const NO_SLOTS: CommandError = CommandError::new("CLUSTERDOWN This node serves no slots");
+
+/// The low bits of a SCAN cursor identify the hash seed. The slot follows.
+pub(crate) const CURSOR_TAG_BITS: u32 = 16;
+
+impl Stream {
+    /// A request has run on the slow path.
+    pub(crate) fn on_ran(&mut self, command: &Command) {
+        self.session.is_stale |= command.group == Group::Connection || command.name == "exec";
+        if command.flags.has(Flags::BLOCKING) {
+            self.wait.forget_timeout();
+        }
+    }
+}
+
+/// Refuses what would break a stream's rule of one reply for each request. Listeners are exempt
+/// from the node's state, so they may run nothing that depends on it.
+pub(crate) fn check_command(command: &Command, is_listener: bool) -> Result<(), CommandError> {
+    let name = (command.container, command.name);
+    let listens = name == ("", "monitor")
+        || command.flags.has(Flags::PUBSUB) && command.name.ends_with("subscribe");
+    let is_allowed = match name {
+        ("", "ping" | "echo") => true,
+        ("", "sync" | "psync" | "replconf") | ("script", "debug") => false,
+        _ => listens == is_listener,
+    };
+    if is_allowed {
+        return Ok(());
+    }
+    let name = format!("{} {}", name.0, name.1).trim().to_uppercase();
+    Err(CommandError::text(format!(
+        "ERR {name} is not available on this connection through a gateway; connect to a node"
+    )))
+}
+
+/// Refuses a request for data that routing has let through: one without keys, or one that a replica
+/// would serve. `slot` is that of its keys.
+pub(crate) fn check_served(
+    core: &Core,
+    (command, flags): (&Command, Flags),
+    slot: Option<Slot>,
+) -> Result<(), CommandError> {
+    let uses_data = flags.0 & (Flags::WRITE | Flags::READONLY | Flags::MAY_REPLICATE).0 != 0
+        || !command.keys.is_empty()
+        || matches!(command.name, "wait" | "waitaof");
+    // A node without slots serves the keys that it imports.
+    let serves = match slot {
+        Some(_) => !core.replication.is_replica() && !core.shutdown.has_closed(),
+        None => !uses_data || view::serves(core),
+    };
+    if serves { Ok(()) } else { Err(NO_SLOTS) }
+}
+
+/// Refuses a SCAN whose cursor is in a slot that this node cannot scan.
+pub(crate) fn check_cursor(core: &Core, args: &[&[u8]]) -> Result<(), CommandError> {
+    let cursor = args.get(1).and_then(|cursor| str::from_utf8(cursor).ok());
+    let cursor = cursor.and_then(|text| if text.is_empty() { Some(0) } else { text.parse().ok() });
+    match cursor.filter(|_| core.is_sharded()).map(cursor_slot) {
+        Some(slot) if !view::has_all_of(core, slot) => Err(CommandError::text(format!(
+            "TRYAGAIN The scan continues in slot {slot}, which is moving or is on another node"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// The slot at which a SCAN continues.
+pub(crate) fn cursor_slot(cursor: u64) -> Slot {
+    Slot(((cursor >> CURSOR_TAG_BITS) % u64::from(SLOTS)) as u16)
+}
+
+/// Adds the remedy to an error about several slots, for a client that does not know of slots.
+pub(crate) fn with_remedy(core: &Core, id: ClientId, error: CommandError) -> CommandError {
+    if !core.is_stream(id) {
+        return error;
+    }
+    CommandError::text(format!(
+        "{}. Use a hash tag such as {{user1}} to keep the keys in one slot, or use standalone mode.",
+        error.as_str().trim_end_matches('.')
+    ))
+}
