@@ -1834,6 +1834,86 @@ spec:
                     - Manual
                     type: string
                 type: object
+              gateway:
+                description: |-
+                  Pods behind the Service `<name>-gateway` that present the cluster as one Redis server, and
+                  keep connections open through failovers, updates and scaling. Adding, changing or removing
+                  it restarts no node. Off by default.
+                properties:
+                  replicas:
+                    default: 2
+                    description: Number of gateway pods, from 1 to 100. Defaults to 2.
+                    format: int32
+                    maximum: 100.0
+                    minimum: 1.0
+                    type: integer
+                  requestTimeoutSeconds:
+                    default: 15
+                    description: |-
+                      Seconds that a request waits for its shard to have a primary, from 1 to 300. It then fails
+                      with CLUSTERDOWN. A change replaces the gateway's pods. Defaults to 15.
+                    format: int32
+                    maximum: 300.0
+                    minimum: 1.0
+                    type: integer
+                  resources:
+                    description: |-
+                      CPU and memory of each gateway pod. Client buffers may use half of the memory limit, or
+                      256Mi without one. A change replaces the gateway's pods. Defaults to requests of 100m and
+                      64Mi, and a memory limit of 512Mi.
+                    properties:
+                      limits:
+                        additionalProperties:
+                          not:
+                            maxLength: 0
+                            maximum: 0.0
+                            minLength: 1
+                            minimum: 1.0
+                          x-kubernetes-preserve-unknown-fields: true
+                        description: 'Resource limits, for example `memory: 4Gi`.'
+                        maxProperties: 16
+                        type: object
+                      requests:
+                        additionalProperties:
+                          not:
+                            maxLength: 0
+                            maximum: 0.0
+                            minLength: 1
+                            minimum: 1.0
+                          x-kubernetes-preserve-unknown-fields: true
+                        description: 'Resource requests, for example `cpu: 0.5` and `memory: 4Gi`.'
+                        maxProperties: 16
+                        type: object
+                    type: object
+                  service:
+                    default:
+                      type: ClusterIP
+                    description: Type, labels and annotations of the Service `<name>-gateway`. Applied without a restart.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Extra annotations. The prefix `holdfast.dev/` is reserved.
+                        maxProperties: 32
+                        type: object
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Extra labels. The operator's own labels are reserved.
+                        maxProperties: 32
+                        type: object
+                      type:
+                        default: ClusterIP
+                        description: |-
+                          `ClusterIP`, `NodePort` or `LoadBalancer`. Clients need no route to the pods. Defaults to
+                          `ClusterIP`.
+                        enum:
+                        - ClusterIP
+                        - NodePort
+                        - LoadBalancer
+                        type: string
+                    type: object
+                type: object
               hibernate:
                 default: false
                 description: |-
@@ -5071,6 +5151,25 @@ spec:
                     maxItems: 8
                     type: array
                 type: object
+              sentinel:
+                description: The Sentinel protocol in `Standalone` mode. Applied without a restart. Off by default.
+                properties:
+                  enabled:
+                    default: false
+                    description: |-
+                      Serves Sentinel clients on port 26379 of the Service `<name>-sentinel`. Requires `mode:
+                      Standalone`. Defaults to false.
+                    type: boolean
+                  masterName:
+                    default: mymaster
+                    description: |-
+                      The name under which clients ask for the primary: up to 128 letters, digits, `.`, `_` and
+                      `-`. Defaults to `mymaster`.
+                    maxLength: 128
+                    minLength: 1
+                    pattern: ^[A-Za-z0-9._-]+$
+                    type: string
+                type: object
               shards:
                 description: |-
                   Number of shards, from 1 to 500. Each shard has one primary. A change migrates slots while
@@ -5341,6 +5440,9 @@ spec:
             - fieldPath: .shards
               message: spec.mode Standalone requires spec.shards to be 1; for more shards, set spec.mode to Cluster
               rule: '!has(self.mode) || self.mode != ''Standalone'' || self.shards == 1'
+            - fieldPath: .sentinel.enabled
+              message: spec.sentinel requires spec.mode Standalone; in Cluster mode, move its clients to spec.gateway and remove spec.sentinel
+              rule: '!has(self.sentinel) || !self.sentinel.enabled || has(self.mode) && self.mode == ''Standalone'''
             - fieldPath: .bootstrap
               message: bootstrap cannot be added to an existing cluster; create a new RedisCluster
               rule: '!has(self.bootstrap) || has(oldSelf.bootstrap)'
@@ -5684,6 +5786,9 @@ spec:
                       type: string
                     maxItems: 3
                     type: array
+                  gateway:
+                    description: Host and port of the gateway's Service. Absent without `spec.gateway`.
+                    type: string
                   passwordKey:
                     default: ''
                     description: Key of the password in that Secret.
@@ -5699,6 +5804,9 @@ spec:
                       Host and port of the Service that serves reads from replicas. Absent unless `spec.mode` is
                       `Standalone`.
                     type: string
+                  sentinel:
+                    description: Host and port of the Sentinel Service. Absent unless `spec.sentinel` is enabled.
+                    type: string
                   service:
                     default: ''
                     description: Host and port of the client Service.
@@ -5713,6 +5821,25 @@ spec:
                   True once all slots have been assigned. From then on, a slot without an owner counts as
                   lost.
                 type: boolean
+              gateway:
+                description: The gateway's pods. Absent without `spec.gateway`.
+                properties:
+                  readyReplicas:
+                    default: 0
+                    description: Number of pods that accept clients.
+                    format: int32
+                    type: integer
+                  replicas:
+                    default: 0
+                    description: Number of pods that are not terminating.
+                    format: int32
+                    type: integer
+                  updatedReplicas:
+                    default: 0
+                    description: Number of pods with the latest template.
+                    format: int32
+                    type: integer
+                type: object
               healingSinceMs:
                 description: |-
                   Since when the operator moves replicas and replaces edited pods, in Unix milliseconds. It

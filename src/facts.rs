@@ -5,6 +5,7 @@
 //! [`NodeView::Silent`], which never implies that the node is gone.
 
 mod backup;
+mod gateway;
 mod irregular;
 mod placement;
 mod set_state;
@@ -26,6 +27,9 @@ pub use set_state::SetState;
 #[doc(hidden)]
 pub use crate::compat::facts::*;
 pub(crate) use backup::too_old;
+#[cfg(feature = "client")]
+pub(crate) use gateway::GATEWAY_PODS;
+pub(crate) use gateway::GatewayFact;
 pub(crate) use irregular::misattributed;
 pub(crate) use placement::LostHost;
 pub(crate) use voters::{Domain, Voters};

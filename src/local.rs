@@ -4,7 +4,7 @@
 //! ```text
 //!   http.rs  <-- kubectl, the operator        stateful_set.rs: pods and claims
 //!      \            |                         kubelet.rs: pods as processes
-//!       '-------- api.rs (the store) --------'
+//!       '-------- api.rs (the store) -------- deployment.rs, services.rs: the gateway
 //! ```
 //!
 //! The store's rules are a crate of their own, `api_store`. All state is in one directory:
@@ -17,12 +17,14 @@
 pub mod api;
 pub mod bootstrap;
 mod claims;
+mod deployment;
 pub mod http;
 pub mod kubeconfig;
 pub mod kubelet;
 pub mod logs;
 pub mod manifest;
 pub mod progress;
+mod services;
 pub mod stateful_set;
 
 use std::fs::{self, File};
@@ -283,6 +285,7 @@ impl Kubernetes {
         let mut tasks = vec![
             tokio::spawn(http::serve(listener, credentials.tls.clone(), Arc::new(server))),
             tokio::spawn(stateful_set::run(api.clone())),
+            tokio::spawn(services::run(api.clone())),
         ];
         if !folder.temporary {
             tasks.push(tokio::spawn(save_often(api.clone(), folder.path.join("api.json"))));

@@ -10,6 +10,7 @@
 mod add_ons;
 mod backup;
 pub(crate) mod connection;
+mod gateway;
 mod history;
 mod kube;
 mod nodes;
@@ -147,6 +148,7 @@ pub async fn observe(
     for pod in pods.filter(|pod| pod.zone.is_empty()) {
         pod.zone = history.zones.get(&pod.machine).cloned().unwrap_or_default();
     }
+    observed.objects.extend(gateway::observe(ctx, key, &object, history, has_time).await);
     observed.objects.extend_from_slice(&history.add_ons.facts);
     observed.objects.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));
     let ended = kube::ended_pods(&ctx.shelves, key);

@@ -18,6 +18,7 @@ mod external;
 mod failover;
 mod fence;
 mod formation;
+pub(crate) mod gateway;
 pub(crate) mod hibernation;
 mod join;
 mod liveness;
@@ -155,6 +156,8 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     presence::label_roles(&context, &mut plan);
     metadata::metadata(&context, &mut plan);
     hibernation::begin(&context, &mut plan);
+    // A gateway that is not ready must not hold up a hibernation.
+    gateway::wait(&context, &mut plan);
     backup::backups(&context, &mut plan);
     plan.waiting_on.sort();
     plan.waiting_on.dedup();

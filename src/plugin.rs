@@ -151,7 +151,7 @@ enum Command {
         #[command(flatten)]
         wait: Wait,
     },
-    /// Print the merged logs of all nodes.
+    /// Print the merged logs of all nodes and gateway pods.
     Logs {
         /// Name of the cluster.
         name: String,

@@ -35,13 +35,16 @@ use k8s_openapi::jiff::Timestamp;
 use crate::api::conditions::ConditionType;
 use crate::api::quantity;
 use crate::api::{
-    Binding, Endpoints, RedisCluster, RedisClusterStatus, ReplicaStatus, SecretKey, ShardStatus,
-    SlotCounts,
+    Binding, Endpoints, GatewayStatus, RedisCluster, RedisClusterStatus, ReplicaStatus, SecretKey,
+    ShardStatus, SlotCounts,
 };
-use crate::facts::Observed;
+use crate::facts::{GatewayFact, Observed};
 use crate::plan::topology::{Leader, Member, Topology};
 use crate::plan::{Plan, Step, memory, slots_text};
-use crate::resources::{CLIENT_PORT, Kind, TLS_PORT, connection_name, replicas_name, revision};
+use crate::resources::{
+    CLIENT_PORT, Kind, SENTINEL_PORT, TLS_PORT, connection_name, gateway_name, replicas_name,
+    revision, sentinel_name,
+};
 use crate::validate::{InvalidSpec, ValidatedCluster, image};
 use conditions::Facts;
 use incidents::IncidentLog;
@@ -104,6 +107,7 @@ pub fn report(
         current_epoch: current_epoch(&topology),
         slots: slot_counts(&topology),
         durability: facts.durability_status(),
+        gateway: gateway_status(cluster, observed),
         endpoints: Some(endpoints(cluster, &topology)),
         volume_size: volume_size(cluster, observed),
         certificate: facts.certificate_status(),
@@ -145,22 +149,31 @@ fn newer_node_image(object: &RedisCluster, cluster: &ValidatedCluster) -> String
 const EXTERNAL_MAX: usize = 3;
 
 fn endpoints(cluster: &ValidatedCluster, topology: &Topology<'_>) -> Endpoints {
-    let at = |port: u16| format!("{}.{}.svc:{port}", cluster.name, cluster.namespace);
+    let of = |service: &str, port: u16| format!("{service}.{}.svc:{port}", cluster.namespace);
+    let at = |port| of(&cluster.name, port);
     let tls = cluster.tls.as_ref();
     let password = cluster.password_sources.in_pods.secret(&cluster.name);
     let password: SecretKey = password.filter(|_| !cluster.is_default_disabled).unwrap_or_default();
     let external = topology.members.values().filter_map(|member| member.state.external.as_ref());
     let external = external.filter(|address| !address.is_empty());
     let port = if tls.is_none_or(|tls| tls.plaintext_port) { CLIENT_PORT } else { TLS_PORT };
-    let replicas = format!("{}.{}.svc:{port}", replicas_name(&cluster.name), cluster.namespace);
+    let replicas = of(&replicas_name(&cluster.name), port);
+    let gateway = cluster.gateway().map(|_| of(&gateway_name(&cluster.name), port));
+    let sentinel = cluster.sentinel().map(|_| of(&sentinel_name(&cluster.name), SENTINEL_PORT));
     Endpoints {
         service: at(port),
         replicas: if cluster.mode == ClientMode::Cluster { String::new() } else { replicas },
+        gateway: gateway.unwrap_or_default(),
+        sentinel: sentinel.unwrap_or_default(),
         tls: tls.map(|_| at(TLS_PORT)).unwrap_or_default(),
         external: external.take(EXTERNAL_MAX).cloned().collect(),
         password_secret: password.name,
         password_key: password.key,
     }
+}
+
+fn gateway_status(cluster: &ValidatedCluster, observed: &Observed) -> Option<GatewayStatus> {
+    cluster.gateway().map(|_| observed.gateway().map(GatewayFact::counts).unwrap_or_default())
 }
 
 fn binding(cluster: &ValidatedCluster, observed: &Observed) -> Option<Binding> {
@@ -230,6 +243,7 @@ pub fn report_invalid(
             status.durability = facts.durability_status();
         }
         status.slots = slot_counts(&topology);
+        status.gateway = observed.gateway().map(GatewayFact::counts);
         autoscaling::write(object, &facts, outcome, &mut status);
         incidents = history.write(&mut status);
     }

@@ -10,6 +10,7 @@ mod certificate;
 mod config_map;
 mod connection;
 mod external;
+mod gateway;
 mod network_policy;
 mod object;
 mod password_source;
@@ -31,12 +32,15 @@ pub(crate) use config_map::{backlog_in, directive_in, revision_in};
 pub use config_map::{configuration, lacks_tls, max_memory_in};
 pub use connection::{Connection, connection, connection_name};
 pub use external::{pod_of as pod_of_external, service_name as external_name};
+#[cfg(feature = "client")]
+pub(crate) use gateway::{GATEWAY, is_gateway_pod};
+pub(crate) use gateway::{gateway_deployment, gateway_name};
 pub use object::{Kind, Object, is_within};
 #[cfg(feature = "client")]
 pub(crate) use password_source::PASSWORD_VOLUME;
 pub use pod::{GRACE_SECONDS, revision};
 pub use secret::secret;
-pub(crate) use service::is_of_a_role;
+pub(crate) use service::{is_optional_service, sentinel_name};
 pub use service::{nodes_name, replicas_name};
 pub use stateful_set::stateful_set;
 #[cfg(feature = "client")]
@@ -70,6 +74,8 @@ pub const EXTERNAL_PORT: u16 = 6381;
 pub const READ_PORT: u16 = 6382;
 /// The same with TLS.
 pub const TLS_READ_PORT: u16 = 6383;
+/// Port for Sentinel clients, with or without TLS.
+pub(crate) const SENTINEL_PORT: u16 = 26379;
 /// Port of the cluster bus.
 pub const BUS_PORT: u16 = 16379;
 /// Port for the operator.
@@ -91,7 +97,7 @@ fn read_port(client_port: u16) -> u16 {
     if client_port == TLS_PORT { TLS_READ_PORT } else { READ_PORT }
 }
 
-/// All objects except Secrets, StatefulSets and the arbiters' own, in the order to apply them:
+/// All objects except Secrets, workloads and the arbiters' own, in the order to apply them:
 /// identity, network, configuration, budgets. `shards` maps each shard to its number of pods.
 pub fn foundations(
     cluster: &ValidatedCluster,
@@ -105,6 +111,8 @@ pub fn foundations(
         config_map::config_map(cluster, cluster_id),
     ];
     objects.extend(service::by_role(cluster));
+    objects.extend(service::sentinel(cluster));
+    objects.extend(gateway::foundations(cluster));
     objects.extend(certificate::certificate(cluster));
     objects.extend(pod_monitor::pod_monitor(cluster));
     objects.extend(network_policy::network_policy(cluster));
@@ -154,7 +162,12 @@ pub fn is_child_name(cluster: &str, kind: Kind, name: &str) -> bool {
             name == cluster
                 || name == nodes_name(cluster)
                 || pod.is_some()
-                || is_of_a_role(cluster, name)
+                || is_optional_service(cluster, name)
+        }
+        Kind::NetworkPolicy | Kind::PodDisruptionBudget | Kind::DEPLOYMENT
+            if name == gateway_name(cluster) =>
+        {
+            true
         }
         Kind::NetworkPolicy | Kind::StatefulSet
             if agent_names(cluster).iter().any(|own| own == name) =>

@@ -21,6 +21,7 @@ use crate::api::{
 mod arbiters;
 mod backup;
 mod durability;
+mod gateway;
 mod metadata;
 mod options;
 mod passwords;

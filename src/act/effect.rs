@@ -180,10 +180,14 @@ impl Effect {
     /// Describes the effect for the log, without any secrets.
     pub fn in_prose(&self) -> String {
         match self {
-            Self::Apply(object) => format!("apply {} {}", object.kind.as_str(), object.name),
+            Self::Apply(object) => {
+                format!("apply {} {}", object.kind.as_str_for(&object.name), object.name)
+            }
             Self::Connection(secret) => format!("apply Secret {}", secret.object.name),
             Self::CreateSecret(purpose) => format!("create the Secret for {purpose:?}"),
-            Self::Owner { kind, name, .. } => format!("set the owner of {} {name}", kind.as_str()),
+            Self::Owner { kind, name, .. } => {
+                format!("set the owner of {} {name}", kind.as_str_for(name))
+            }
             Self::Label { pod, role, .. } => format!("label Pod {pod} as {role}"),
             Self::Metadata(patch) => patch.to_string(),
             Self::Refresh { pod, .. } => format!("annotate Pod {pod} to refresh its files"),
@@ -192,6 +196,9 @@ impl Effect {
             }
             Self::Backup(step) => step.to_string(),
             Self::PatchSet(patch) => patch.to_string(),
+            Self::Delete { what: Deleted::Rendered(kind), name, .. } => {
+                format!("delete {} {name}", kind.as_str_for(name))
+            }
             Self::Delete { what, name, .. } => format!("delete {} {name}", what.kind()),
             Self::Finalizers(names) => format!("set the finalizers to {names:?}"),
             Self::Annotate(name, None) => format!("remove the annotation {name}"),

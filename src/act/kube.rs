@@ -72,7 +72,8 @@ pub(super) async fn perform(
             let owners = is_owned.then(|| owners(&key.name, &cluster.uid().unwrap_or_default()));
             let mut patch = serde_json::json!({"metadata": ownership_patch(owners)});
             patch["metadata"]["uid"] = uid.as_str().into();
-            let api = Api::namespaced_with(ctx.client.clone(), &key.namespace, &kind.resource());
+            let resource = kind.resource_for(name);
+            let api = Api::namespaced_with(ctx.client.clone(), &key.namespace, &resource);
             let patched = within(&what, api.patch(name, &merging(), &Patch::Merge(&patch))).await?;
             update_cache(ctx, key, *kind, patched);
             Ok(())
@@ -149,7 +150,7 @@ async fn apply_rendered(
     object: &Object,
     what: &impl Fn() -> String,
 ) -> Result<(), ActError> {
-    let resource = object.kind.resource();
+    let resource = object.kind.resource_for(&object.name);
     let applied = apply(ctx, key, &resource, &object.name, &object.manifest, None, what).await;
     match (applied, object.kind.comes_with()) {
         (Err(e), Some(add_on)) if code_of(&e) == Some(404) => {
@@ -271,7 +272,10 @@ async fn delete(
 ) -> Result<(), ActError> {
     let version = kind.api_version().parse().unwrap_or_else(|_| GroupVersion::gv("", "v1"));
     let gvk = GroupVersionKind::gvk(&version.group, &version.version, kind.kind());
-    let resource = ApiResource::from_gvk_with_plural(&gvk, kind.plural());
+    let resource = match kind {
+        Deleted::Rendered(kind) => kind.resource_for(name),
+        _ => ApiResource::from_gvk_with_plural(&gvk, kind.plural()),
+    };
     let api: Api<DynamicObject> =
         Api::namespaced_with(ctx.client.clone(), &key.namespace, &resource);
     let preconditions = Preconditions { uid: Some(uid.to_owned()), resource_version: None };
@@ -343,6 +347,7 @@ fn update_cache(ctx: &OperatorContext, key: &ClusterKey, kind: Kind, object: Dyn
         Kind::Service => put(&caches.services, key, object),
         Kind::NetworkPolicy => put(&caches.network_policies, key, object),
         Kind::PodDisruptionBudget => put(&caches.budgets, key, object),
+        _ if kind.is_deployment(&object.name_any()) => put(&caches.deployments, key, object),
         Kind::StatefulSet => put(&caches.stateful_sets, key, object),
         Kind::Secret | Kind::Certificate | Kind::PodMonitor => caches.note_written(key),
     }

@@ -256,6 +256,18 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         scope: Scope::Spec,
+        cel: "!has(self.sentinel) || !self.sentinel.enabled || \
+              has(self.mode) && self.mode == 'Standalone'",
+        message: "spec.sentinel requires spec.mode Standalone; in Cluster mode, move its clients \
+                  to spec.gateway and remove spec.sentinel",
+        field_path: Some(".sentinel.enabled"),
+        path: "spec.sentinel.enabled",
+        holds: |RedisCluster { spec, .. }, _| {
+            spec.mode == Mode::Standalone || spec.sentinel.as_ref().is_none_or(|it| !it.enabled)
+        },
+    },
+    Rule {
+        scope: Scope::Spec,
         cel: "!has(self.bootstrap) || has(oldSelf.bootstrap)",
         message: "bootstrap cannot be added to an existing cluster; create a new RedisCluster",
         field_path: Some(".bootstrap"),

@@ -18,6 +18,8 @@ use super::status::RedisClusterStatus;
 mod access;
 mod autoscaling;
 mod backup;
+mod default;
+mod gateway;
 mod lost_node;
 mod metadata;
 mod mode;
@@ -30,6 +32,7 @@ mod storage;
 pub use access::*;
 pub use autoscaling::*;
 pub use backup::*;
+pub use gateway::*;
 pub use lost_node::*;
 pub use metadata::*;
 pub use mode::*;
@@ -145,6 +148,14 @@ pub struct RedisClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 256))]
     pub databases: Option<u16>,
+    /// Pods behind the Service `<name>-gateway` that present the cluster as one Redis server, and
+    /// keep connections open through failovers, updates and scaling. Adding, changing or removing
+    /// it restarts no node. Off by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<Gateway>,
+    /// The Sentinel protocol in `Standalone` mode. Applied without a restart. Off by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sentinel: Option<SentinelSpec>,
     /// Voters for clusters with very few or very many shards.
     #[serde(default)]
     pub arbiters: Arbiters,

@@ -83,6 +83,9 @@ pub struct RedisClusterStatus {
     /// Status of each shard, up to the first 100.
     #[schemars(length(max = 100))]
     pub shard_status: Vec<ShardStatus>,
+    /// The gateway's pods. Absent without `spec.gateway`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<GatewayStatus>,
     /// The operation in progress, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<Operation>,
@@ -228,6 +231,19 @@ impl LastServed {
     }
 }
 
+/// The gateway's pods.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct GatewayStatus {
+    /// Number of pods that are not terminating.
+    pub replicas: i32,
+    /// Number of pods that accept clients.
+    pub ready_replicas: i32,
+    /// Number of pods with the latest template.
+    pub updated_replicas: i32,
+}
+
 /// Slot counts.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
@@ -333,6 +349,12 @@ pub struct Endpoints {
     /// `Standalone`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub replicas: String,
+    /// Host and port of the gateway's Service. Absent without `spec.gateway`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub gateway: String,
+    /// Host and port of the Sentinel Service. Absent unless `spec.sentinel` is enabled.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub sentinel: String,
     /// Up to three seed addresses for external clients, as `host:port`. Absent without
     /// `spec.networking.external`.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -62,7 +62,7 @@ impl BackupFacts {
     }
 }
 
-/// The message for a feature that the agent of 0.2.0 lacks.
+/// The message for a feature that the image of 0.2.0 lacks.
 pub(crate) fn too_old(feature: &str) -> String {
     format!(
         "the node image is too old for {feature}; update it with spec.image or kubectl holdfast \

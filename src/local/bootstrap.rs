@@ -32,6 +32,7 @@ pub fn empty_store(seed: u64) -> ApiStore {
     }
     let named = [
         ("apps", "statefulsets", schema::<api::apps::v1::StatefulSet>()),
+        ("apps", "deployments", schema::<api::apps::v1::Deployment>()),
         ("policy", "poddisruptionbudgets", schema::<api::policy::v1::PodDisruptionBudget>()),
         ("coordination.k8s.io", "leases", schema::<api::coordination::v1::Lease>()),
         ("networking.k8s.io", "networkpolicies", schema::<api::networking::v1::NetworkPolicy>()),

@@ -9,6 +9,7 @@ use holdfast_api_store::{Target, TypeId};
 use serde_json::Value;
 
 use super::api::Api;
+use crate::resources::{gateway_name, sentinel_name};
 
 #[doc(hidden)]
 pub use crate::compat::progress::*;
@@ -108,9 +109,18 @@ pub fn usage(api: &Api, kubeconfig: &Path) -> String {
         {
             let by_tls = cluster.pointer("/spec/tls").is_some_and(|tls| !tls.is_null());
             // The certificate is for names that only Kubernetes resolves.
-            let way = if by_tls { "-p 6380 --tls --insecure" } else { "-p 6379" };
+            let (port, tls) = if by_tls { (6380, " --tls --insecure") } else { (6379, "") };
+            let way = format!("-p {port}{tls}");
             let follow = if is_sharded { " -c" } else { "" };
             out += &format!("  redis-cli{follow} -h {address} {way}{login}\n");
+            if let Some(address) = service_address(api, namespace, &gateway_name(name)) {
+                out += &format!("  redis-cli -h {address} {way}{login}  # the gateway\n");
+            }
+            if let Some(address) = service_address(api, namespace, &sentinel_name(name)) {
+                let primary = text(&cluster, &["spec", "sentinel", "masterName"]);
+                let query = format!("SENTINEL get-master-addr-by-name {primary}");
+                out += &format!("  redis-cli -h {address} -p 26379{tls} {query}\n");
+            }
         }
     }
     out + "\nCtrl-C stops everything.\n"
@@ -120,6 +130,12 @@ fn address(api: &Api, namespace: &str, cluster: &str) -> Option<String> {
     let first = Target::new(&TypeId::new("", "pods"), namespace, &format!("{cluster}-0-0"));
     let pod = api.read(|store| store.get(&first)).ok()?;
     Some(text(&pod, &["status", "podIP"]).to_owned()).filter(|ip| !ip.is_empty())
+}
+
+fn service_address(api: &Api, namespace: &str, name: &str) -> Option<String> {
+    let target = Target::new(&TypeId::new("", "services"), namespace, name);
+    let service = api.read(|store| store.get(&target)).ok()?;
+    Some(text(&service, &["spec", "clusterIP"]).to_owned()).filter(|ip| !ip.is_empty())
 }
 
 /// The options with which `redis-cli` logs in. Only a generated password is printed.

@@ -3,7 +3,7 @@
 //! It supports `Parallel` and `OrderedReady`, `OnDelete`, volume claim templates, scaling in both
 //! directions, adoption of orphans, replacement of terminated pods, and the revision label. It does
 //! not support `RollingUpdate`, which the operator never uses, or retention policies other than
-//! Retain. It also runs the controllers of claims, and updates the status of PodDisruptionBudgets.
+//! Retain. It also runs the controllers of Deployments, claims and PodDisruptionBudgets.
 
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::api::Api;
 use super::claims::{bind, protect, uses_deleted_claim};
+use super::deployment;
 
 const CONTROLLER: &str = "kube-controller-manager";
 const REVISION_LABEL: &str = "controller-revision-hash";
@@ -34,13 +35,18 @@ pub async fn run(api: Api) {
     }
 }
 
-/// Brings every StatefulSet, claim and budget one step closer to its spec.
+/// Brings every StatefulSet, Deployment, claim and budget one step closer to its spec.
 pub fn step(store: &mut ApiStore, now_ms: i64) {
     let context = Context::new(now_ms, CONTROLLER);
     let all = |store: &ApiStore, of: &TypeId| store.all(of).cloned().collect::<Vec<_>>();
     for set in all(store, &TypeId::new("apps", "statefulsets")) {
         if !object::is_terminating(&set) {
             report_failure(&set, reconcile(store, &set, &context));
+        }
+    }
+    for one in all(store, &deployment::deployments()) {
+        if !object::is_terminating(&one) {
+            report_failure(&one, deployment::reconcile(store, &one, &context));
         }
     }
     for claim in all(store, &TypeId::new("", "persistentvolumeclaims")) {
@@ -59,7 +65,7 @@ fn report_failure(object: &Value, outcome: Result<(), Failure>) {
     }
 }
 
-fn pods() -> TypeId {
+pub(super) fn pods() -> TypeId {
     TypeId::new("", "pods")
 }
 
@@ -116,7 +122,11 @@ fn tend(
     Ok(())
 }
 
-fn delete(store: &mut ApiStore, pod: &Value, context: &Context<'_>) -> Result<(), Failure> {
+pub(super) fn delete(
+    store: &mut ApiStore,
+    pod: &Value,
+    context: &Context<'_>,
+) -> Result<(), Failure> {
     if object::is_terminating(pod) {
         return Ok(());
     }
@@ -125,12 +135,12 @@ fn delete(store: &mut ApiStore, pod: &Value, context: &Context<'_>) -> Result<()
     store.delete(&target, &options, context).map(|_| ())
 }
 
-fn owner_reference(set: &Value) -> Value {
-    json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": object::name(set),
+pub(super) fn owner_reference(set: &Value) -> Value {
+    json!({"apiVersion": "apps/v1", "kind": set["kind"], "name": object::name(set),
         "uid": object::uid(set), "controller": true, "blockOwnerDeletion": true})
 }
 
-fn owned(store: &ApiStore, set: &Value) -> Vec<Arc<Value>> {
+pub(super) fn owned(store: &ApiStore, set: &Value) -> Vec<Arc<Value>> {
     let uid = object::uid(set);
     let is_owner = |reference: &Value| text(reference, &["uid"]) == uid;
     store
@@ -144,14 +154,14 @@ fn ordinal_of(pod: &Value, set: &str) -> Option<i64> {
     object::name(pod).strip_prefix(set)?.strip_prefix('-')?.parse().ok()
 }
 
-fn is_ready(pod: &Value) -> bool {
+pub(super) fn is_ready(pod: &Value) -> bool {
     items(pod, &["status", "conditions"])
         .iter()
         .any(|c| text(c, &["type"]) == "Ready" && text(c, &["status"]) == "True")
 }
 
 /// `<name>-<hash of the template>`; the hash is FNV-1a over the canonical JSON.
-fn revision(set: &Value) -> String {
+pub(super) fn revision(set: &Value) -> String {
     let template = object::at(set, &["spec", "template"]).cloned().unwrap_or_default();
     let hash = template.to_string().bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)

@@ -69,7 +69,9 @@ fn digested(data: &Data) -> BTreeMap<&str, String> {
     let credentials = data.get("password").map_or("://".to_owned(), |one| credentials(&one.0));
     let entry = |key: &str, value: &[u8]| match (key, String::from_utf8_lossy(value)) {
         _ if DIGESTED.contains(&key) => Some(sha256(bare(value))),
-        ("uri", uri) => uri.contains(&credentials).then(|| uri.replacen(&credentials, "://", 1)),
+        ("uri" | "gateway-uri", uri) => {
+            uri.contains(&credentials).then(|| uri.replacen(&credentials, "://", 1))
+        }
         (_, text) => Some(text.into_owned()),
     };
     data.iter().filter_map(|(key, value)| Some((key.as_str(), entry(key, &value.0)?))).collect()
@@ -86,7 +88,7 @@ pub(crate) fn filled(entries: &Value, mut values: Data) -> Option<Data> {
     for (key, entry) in entries.as_object()? {
         let text = entry.as_str()?;
         let value = match key.as_str() {
-            "uri" => ByteString(text.replacen("://", &credentials, 1).into_bytes()),
+            "uri" | "gateway-uri" => ByteString(text.replacen("://", &credentials, 1).into_bytes()),
             key if DIGESTED.contains(&key) => {
                 values.remove(key).filter(|value| sha256(bare(&value.0)) == text)?
             }

@@ -74,6 +74,7 @@ pub struct ClusterHistory {
     pub(super) add_ons: AddOns,
     pub(super) obstacles: Obstacles,
     pub(super) arbiter_obstacles: Obstacles,
+    pub(super) gateway_obstacles: Obstacles,
     pub(super) backups: super::backup::BackupHistory,
     pub(super) placement: PlacementCache,
     /// For each shard the last two processes that owned slots, the newer one last.

@@ -58,6 +58,18 @@ impl Suspect {
         };
         Some(Self { reason, ..Self::new(kind, "Pod", &pod.name, &pod.uid) })
     }
+
+    /// The same for a pod without a node, which is suspect until it is ready.
+    pub(super) fn of_live_pod(pod: &Pod) -> Option<Self> {
+        let mut conditions = pod.status.iter().flat_map(|status| &status.conditions).flatten();
+        let is_ready = conditions.any(|c| c.type_ == "Ready" && c.status == "True");
+        if is_ready || pod.metadata.deletion_timestamp.is_some() {
+            return None;
+        }
+        let (name, uid) = (pod.metadata.name.as_ref()?, pod.metadata.uid.as_ref()?);
+        let reason = unscheduled(pod).or_else(|| not_running(pod));
+        Some(Self { reason, ..Self::new(ObstacleKind::ContainerNotRunning, "Pod", name, uid) })
+    }
 }
 
 struct Stuck {

@@ -112,7 +112,7 @@ async fn find(
 ) -> Result<Option<DynamicObject>, ObserveError> {
     let namespace = cluster.namespace().unwrap_or_default();
     let api: Api<DynamicObject> =
-        Api::namespaced_with(ctx.client.clone(), &namespace, &kind.resource());
+        Api::namespaced_with(ctx.client.clone(), &namespace, &kind.resource_for(name));
     let lookup = async {
         if kind == Kind::Secret || kind.comes_with().is_some() {
             return match api.get(name).await {
@@ -123,7 +123,7 @@ async fn find(
         let named = ListParams::default().fields(&format!("metadata.name={name}"));
         Ok(api.list(&named).await?.items.pop())
     };
-    within(SECRET_DEADLINE, &format!("{} {name}", kind.as_str()), lookup).await
+    within(SECRET_DEADLINE, &format!("{} {name}", kind.as_str_for(name)), lookup).await
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! Keeps the connection Secret current.
 //!
 //! An application may read it at any moment. So a new password or port goes into it only once every
-//! node that responds accepts it. The previous password stays valid for its grace period.
+//! node that responds accepts it, and the gateway too. The previous password stays valid for its
+//! grace period.
 
 use holdfast_wire::state::NodeState;
 
-use super::{Context, Plan, Step};
+use super::{Context, Plan, Step, gateway};
 use crate::resources::{Kind, connection, is_within};
 
 pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
@@ -23,6 +24,8 @@ pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
     let is_due = live.is_none_or(|fact| {
         let is_intact = is_within(entries, &fact.live["stringData"]);
         (fact.applied_hash != desired.object.hash || !is_intact)
+            && (entries["port"] == fact.live["stringData"]["port"]
+                || !gateway::may_lack_tls(context))
             && !context.topology.members.is_empty()
             && context.topology.members.values().all(|member| accepts(member.state))
     });

@@ -8,7 +8,8 @@
 //! A StatefulSet scales by ordinal, so the primaries move to ordinal 0. They stop last and start
 //! first. A replica, whose volume lacks the last writes, thus never runs while its primary is down.
 //!
-//! The backup agent stops after the primaries, so that it archives their last writes.
+//! The gateway stops first, and starts last. The backup agent stops after the primaries, so that it
+//! archives their last writes.
 //!
 //! The mark is an annotation on each StatefulSet. While any has it, this module replaces the
 //! ordinary planner, so that the nodes start with the settings that wrote their files.
@@ -23,7 +24,8 @@ use super::switchover::is_busy;
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
 use super::{
-    Context, Plan, backup, external, failover, join, objects, open_slots, presence, replicas,
+    Context, Plan, backup, external, failover, gateway, join, objects, open_slots, presence,
+    replicas,
 };
 use crate::api::PersistenceMode;
 use crate::facts::{Observed, StatefulSetFact};
@@ -87,6 +89,7 @@ pub(super) fn takes_over(context: &Context<'_>, plan: &mut Plan) -> bool {
         Stage::Stopping | Stage::Down => backup::stop_agent(context, plan),
     }
     if context.cluster.hibernate {
+        gateway::remove(context, plan);
         backup::while_hibernating(context, plan);
     }
     objects::ownership(context, plan);

@@ -15,11 +15,11 @@ use super::replicas::desired_pods;
 use super::step::Step;
 use super::storage::stateful_sets::{as_it_stands, recreate};
 use super::tls::Transition;
-use super::{Context, Plan, arbiters, connection, deletion};
+use super::{Context, Plan, arbiters, connection, deletion, gateway};
 use crate::api::{DeletionPolicy, ExternalKind, RetentionPolicy, SecretPurpose};
 use crate::facts::{CertificateFact, ObjectFact, TakenName};
 use crate::resources::{
-    Kind, Object, agent_name_with_nodes, foundations, is_of_a_role, is_within, lacks_tls,
+    Kind, Object, agent_name_with_nodes, foundations, is_optional_service, is_within, lacks_tls,
     pod_of_external, stateful_set,
 };
 use crate::validate::{PasswordSource, ValidatedCluster};
@@ -88,6 +88,7 @@ pub(super) fn objects(context: &Context<'_>, tls: &Transition, plan: &mut Plan) 
             plan.steps.push(Step::Apply(Box::new(object.clone())));
         }
     }
+    gateway::apply(context, tls, plan);
     apply_users(context, plan);
     connection::apply(context, plan);
     prune(context, &desired, tls, plan);
@@ -151,7 +152,7 @@ fn respect_taken_names(context: &Context<'_>, plan: &mut Plan) {
         _ => true,
     });
     for TakenName { kind, name, why, is_certain } in &observed.taken_names {
-        let about = format!("{} {name}", kind.as_str());
+        let about = format!("{} {name}", kind.as_str_for(name));
         if *is_certain {
             plan.wait(super::WaitingFor::NameConflict, &about, why.clone());
         } else {
@@ -175,9 +176,9 @@ fn waits_for_certificate(context: &Context<'_>, plan: &mut Plan) -> bool {
     is_plain
 }
 
-fn differs(object: &Object, fact: &ObjectFact) -> bool {
+pub(super) fn differs(object: &Object, fact: &ObjectFact) -> bool {
     let is_intact = match object.kind {
-        // The cache keeps only a part of the template.
+        // The cache keeps only a part of a template, and the API server rewrites quantities.
         Kind::StatefulSet => object.manifest["spec"]["replicas"] == fact.live["spec"]["replicas"],
         _ => is_within(&object.manifest, &fact.live),
     };
@@ -191,11 +192,12 @@ fn prune(context: &Context<'_>, desired: &[Object], tls: &Transition, plan: &mut
             desired.iter().any(|object| (object.kind, &object.name) == (fact.kind, &fact.name));
         let may_go = match fact.kind {
             Kind::PodDisruptionBudget | Kind::NetworkPolicy | Kind::PodMonitor => true,
+            _ if fact.kind.is_deployment(&fact.name) => false,
             // Those of the shards are not among the objects. A restore outlasts its RedisBackup.
             Kind::StatefulSet => {
                 agent_name_with_nodes(context.cluster).as_ref() != Some(&fact.name)
             }
-            Kind::Service if is_of_a_role(&context.cluster.name, &fact.name) => true,
+            Kind::Service if is_optional_service(&context.cluster.name, &fact.name) => true,
             // cert-manager can be set to delete the Secret with it.
             Kind::Certificate => !tls.holds_templates,
             // A primary's pod may keep running for a while although it is to be removed.

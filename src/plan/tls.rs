@@ -15,7 +15,7 @@ use std::borrow::Cow;
 use holdfast_wire::state::NodeState;
 use holdfast_wire::tls_stage::TlsStage;
 
-use super::{Context, Plan, WaitingFor};
+use super::{Context, Plan, WaitingFor, gateway};
 use crate::api::{ClientAuth, Tls};
 use crate::facts::{CertificateFact, Observed, PodFact};
 use crate::resources::{CLIENT_PORT, Kind, Object, TLS_PORT, directive_in};
@@ -31,9 +31,16 @@ pub(super) struct Transition {
     pub(super) holds_templates: bool,
     /// Replacing further pods would not help.
     pub(super) stops_rollout: bool,
+    /// The nodes open the kind of links that the spec asks for.
+    has_switched: bool,
 }
 
 impl Transition {
+    /// The nodes' spec, while they still open the former kind of links.
+    pub(super) fn before_switch(&self) -> Option<&ValidatedCluster> {
+        self.specs.as_ref().filter(|_| !self.has_switched).map(|(_, config)| config)
+    }
+
     /// The objects other than Secrets and StatefulSets, as `render` gives them for this stage.
     pub(super) fn objects(
         &self,
@@ -94,6 +101,7 @@ pub(super) fn transition(context: &Context<'_>, plan: &mut Plan) -> Transition {
         None => what_delays_turning_off(observed, current),
         Some(pod) => Some(too_old_message(pod, current)),
     };
+    let obstacle = obstacle.or_else(|| gateway::what_delays_tls(observed, current.towards(target)));
     let stage = if obstacle.is_some() { current } else { current.towards(target) };
     let why = obstacle.unwrap_or_else(|| format!("the nodes will {}", describe(stage)));
     wait(too_old.map_or(WaitingFor::TlsTransition, |_| WaitingFor::TlsUnsupported), &why);
@@ -101,6 +109,7 @@ pub(super) fn transition(context: &Context<'_>, plan: &mut Plan) -> Transition {
         specs: Some(specs(cluster, observed, stage)),
         holds_templates: target == TlsStage::Plaintext,
         stops_rollout: too_old.is_some() && current == TlsStage::Plaintext,
+        has_switched: stage.opens_tls() == target.opens_tls(),
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::process::Command;
 
 use super::{Output, PluginError, Session, api_error};
 use crate::api::RedisCluster;
-use crate::resources::{CLIENT_PORT, READ_PORT};
+use crate::resources::{CLIENT_PORT, READ_PORT, is_gateway_pod};
 
 /// Opens a prompt or runs one command, on the named pod or else on a primary.
 pub(super) async fn open(
@@ -29,13 +29,20 @@ pub(super) async fn open(
     })?;
     let pods: Api<Pod> = Api::namespaced(session.client.clone(), &session.namespace);
     let pod = pods.get(pod_name).await.map_err(api_error(format!("read the Pod {pod_name}")))?;
+    let is_gateway = is_gateway_pod(&pod);
     let ip = pod.status.and_then(|status| status.pod_ip).unwrap_or_default();
     // In standalone mode, a replica's client port leads to the primary.
     let endpoints = cluster.status.as_ref().and_then(|status| status.endpoints.as_ref());
     let relays =
         endpoints.is_some_and(|all| !all.replicas.is_empty()) && primaries != Some(pod_name);
+    let relays = relays && !is_gateway;
     let mut client = if ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
         on_this_host(session, &cluster, &ip, if relays { READ_PORT } else { CLIENT_PORT }).await?
+    } else if is_gateway {
+        return Err(PluginError::Refused(format!(
+            "a gateway pod has no user's password; run kubectl port-forward service/{name}-gateway \
+             6379 (6380 with TLS), and connect to that port with redis-cli"
+        )));
     } else {
         in_the_pod(session, pod_name, relays)
     };

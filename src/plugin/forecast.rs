@@ -16,7 +16,7 @@ use crate::api::{
 };
 use crate::plan::memory::exceeds;
 use crate::plan::{are_too_uneven, balance, even_shares};
-use crate::resources::revision;
+use crate::resources::{gateway_deployment, revision};
 use crate::validate::{Defaults, InvalidSpec, SAFE_PERCENT, ValidatedCluster, validate_partially};
 
 /// A migration between lightly loaded nodes takes time for its bytes, its keys and its slots; see
@@ -117,6 +117,8 @@ pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Foreca
     let pods = |(shards, replicas): (u16, u8)| u32::from(shards) * (u32::from(replicas) + 1);
     let now = (cluster.spec.shards, cluster.spec.replicas_per_shard);
     let voters = [&cluster.spec, spec].map(|spec| arbiters(cluster, spec));
+    let gateways = [&cluster.spec, spec].map(|it| it.gateway.as_ref().map_or(0, |it| it.replicas));
+    let others = [0, 1].map(|at| voters[at] + u32::from(gateways[at]));
     let is_replaced =
         revision_of(cluster) != revision_of(&next) || replaces_volumes(&cluster.spec, spec);
     let moving = migration_seconds(cluster, spec, (slots_to_move, bytes_to_move), sources);
@@ -131,13 +133,14 @@ pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Foreca
         cluster: cluster.name_any(),
         shards: [now.0, then.0],
         replicas_per_shard: [now.1, then.1],
-        pods_to_add: pods(then).saturating_sub(pods(now)) + voters[1].saturating_sub(voters[0]),
-        pods_to_remove: pods(now).saturating_sub(pods(then)) + voters[0].saturating_sub(voters[1]),
+        pods_to_add: pods(then).saturating_sub(pods(now)) + others[1].saturating_sub(others[0]),
+        pods_to_remove: pods(now).saturating_sub(pods(then)) + others[0].saturating_sub(others[1]),
         pods_to_replace,
         slots_to_move,
         bytes_to_move,
         seconds: starting + moving + turns * seconds_a_pod,
-        notes: [refusals(cluster, &next), notes(cluster, spec)].concat(),
+        notes: [refusals(cluster, &next), notes(cluster, spec), gateway_notes(cluster, &next)]
+            .concat(),
     }
 }
 
@@ -249,6 +252,25 @@ fn memory_notes(cluster: &RedisCluster, next: &ValidatedCluster) -> Vec<String> 
     notes
 }
 
+/// What the clients of the gateway and of Sentinel will notice.
+fn gateway_notes(cluster: &RedisCluster, next: &RedisCluster) -> Vec<String> {
+    let [now, then] = [cluster, next].map(|object| partially_validated(object).0);
+    let [old, new] = [&now, &then].map(|it| Some(gateway_deployment(it)?.manifest["spec"].take()));
+    let gateway = match (old, new) {
+        (Some(_), None) => Some("the gateway will be removed, and its clients disconnected"),
+        (Some(old), Some(new)) if old["template"] != new["template"] => {
+            Some("the gateway's pods will be replaced, and their clients must reconnect")
+        }
+        (Some(old), Some(new)) if old["replicas"].as_u64() > new["replicas"].as_u64() => {
+            Some("the clients of the removed gateway pods must reconnect")
+        }
+        _ => None,
+    };
+    let sentinel = now.sentinel().filter(|name| then.sentinel() != Some(name));
+    let sentinel = sentinel.map(|name| format!("Sentinel clients will no longer find {name}"));
+    gateway.map(str::to_owned).into_iter().chain(sentinel).collect()
+}
+
 fn notes(cluster: &RedisCluster, next: &RedisClusterSpec) -> Vec<String> {
     let (spec, shards, replicas) = (&cluster.spec, next.shards, next.replicas_per_shard);
     let mut notes = Vec::new();
@@ -272,7 +294,8 @@ fn notes(cluster: &RedisCluster, next: &RedisClusterSpec) -> Vec<String> {
         );
     }
     if next.mode != spec.mode {
-        notes.push("the change of spec.mode will close all client connections".to_owned());
+        let except = spec.gateway.as_ref().map_or("", |_| ", except those to the gateway");
+        notes.push(format!("the change of spec.mode will close all client connections{except}"));
         if next.mode == crate::api::Mode::Cluster {
             notes.push("it will be blocked while a database other than 0 has keys".to_owned());
         }
@@ -440,6 +463,19 @@ mod tests {
         };
         assert_eq!(moved_with(5461 + 3075), [20, 20]);
         assert_eq!(moved_with(5461 + 375), [0, 2], "within the tolerance, only on request");
+    }
+
+    #[test]
+    fn only_a_change_that_concerns_the_gateway_is_said_to_disconnect_its_clients() {
+        let mut cluster = three_shards();
+        cluster.spec.gateway = Some(crate::api::Gateway::default());
+        let to = |spec| forecast(&cluster, serde_json::from_value(spec).unwrap());
+        let larger = to(json!({"shards": 3, "gateway": {"replicas": 3}, "config": {"hz": 20}}));
+        assert_eq!((larger.pods_to_add, larger.pods_to_replace, larger.notes.len()), (1, 0, 0));
+        let updated = to(json!({"shards": 3, "gateway": {}, "image": {"tag": "2"}}));
+        assert!(updated.notes[0].contains("gateway's pods will be replaced"), "{updated}");
+        let removed = to(json!({"shards": 3}));
+        assert!(removed.pods_to_remove == 2 && removed.notes[0].contains("removed"), "{removed}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `kubectl holdfast logs`: merges the logs of all nodes into one readable stream.
+//! `kubectl holdfast logs`: merges the logs of all nodes and gateways into one readable stream.
 //!
 //! Nodes log one JSON line per event. Without `--follow`, the lines are sorted by time. With it,
 //! they are printed as they arrive.
@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 
 use super::table::{Tone, paint};
 use super::{Output, PluginError, Session, api_error};
+use crate::resources::{GATEWAY, is_gateway_pod};
 
 /// Which log lines to show.
 #[derive(Args, Clone)]
@@ -83,16 +84,15 @@ pub(super) async fn show(
 ) -> Result<(), PluginError> {
     session.cluster(name).await?;
     let pods: Api<Pod> = Api::namespaced(session.client.clone(), &session.namespace);
-    let mut names: Vec<String> =
-        session.pods(name).await?.iter().map(ResourceExt::name_any).collect();
-    names.retain(|pod| options.pod.as_ref().is_none_or(|desired| desired == pod));
-    if names.is_empty() {
+    let mut chosen = session.pods(name).await?;
+    chosen.retain(|pod| options.pod.as_ref().is_none_or(|desired| *desired == pod.name_any()));
+    if chosen.is_empty() {
         let which = options.pod.as_deref().unwrap_or("yet");
         return Err(PluginError::Refused(format!("{name} has no pod {which}")));
     }
     let (sender, mut lines) = mpsc::channel(1024);
     let mut readers = JoinSet::new();
-    for pod in names {
+    for pod in chosen {
         readers.spawn(read(pods.clone(), pod, options.clone(), sender.clone()));
     }
     drop(sender);
@@ -121,12 +121,14 @@ pub(super) async fn show(
 
 async fn read(
     pods: Api<Pod>,
-    pod: String,
+    pod: Pod,
     options: LogOptions,
     sender: mpsc::Sender<Line>,
 ) -> Result<(), PluginError> {
+    let container = if is_gateway_pod(&pod) { GATEWAY } else { "node" };
+    let pod = pod.name_any();
     let which = LogParams {
-        container: Some("node".to_owned()),
+        container: Some(container.to_owned()),
         follow: options.follow,
         previous: options.previous,
         tail_lines: Some(options.tail),

@@ -9,7 +9,7 @@ use kube::ResourceExt;
 use super::figures::{Current, has_figures};
 use super::table::{Cell, Tone, bar, bytes, cell, paint, plain, table};
 use crate::api::conditions::ConditionType;
-use crate::api::{Operation, RedisClusterStatus, ShardStatus};
+use crate::api::{Endpoints, Operation, RedisCluster, RedisClusterStatus, ShardStatus};
 
 /// The tone of `status.phase`.
 fn of_phase(phase: &str) -> Tone {
@@ -139,6 +139,7 @@ pub(super) fn whole(current: &Current, verbose: bool, colours: bool) -> String {
         if !endpoints.replicas.is_empty() {
             let _ = writeln!(text, "Standalone mode; reads from replicas: {}", endpoints.replicas);
         }
+        text += &gateway_and_sentinel(cluster, status, endpoints);
         if let Some(binding) = &status.binding {
             let _ = writeln!(text, "Connection Secret: {}", binding.name);
         }
@@ -163,6 +164,28 @@ pub(super) fn whole(current: &Current, verbose: bool, colours: bool) -> String {
     }
     text.push('\n');
     text + &shards(&status.shard_status, current, verbose, colours)
+}
+
+fn gateway_and_sentinel(
+    cluster: &RedisCluster,
+    status: &RedisClusterStatus,
+    endpoints: &Endpoints,
+) -> String {
+    let mut text = String::new();
+    if let (Some(desired), Some(pods)) = (&cluster.spec.gateway, status.gateway) {
+        let (address, ready) = (&endpoints.gateway, pods.ready_replicas);
+        let _ = writeln!(text, "Gateway: {address}, {ready}/{} pods ready", desired.replicas);
+    }
+    if let Some(sentinel) =
+        cluster.spec.sentinel.as_ref().filter(|_| !endpoints.sentinel.is_empty())
+    {
+        let _ = writeln!(
+            text,
+            "Sentinel: {}, master name {}",
+            endpoints.sentinel, sentinel.master_name
+        );
+    }
+    text
 }
 
 /// The unhealthy conditions, or all of them with `verbose`.
@@ -287,6 +310,20 @@ mod tests {
         let text = whole(&current, false, false);
         assert!(text.contains("Durability: Sync since noon, minCopies 1\n"), "{text}");
         assert!(text.contains("COPIES\n") && text.ends_with(" 2\n"), "{text}");
+    }
+
+    #[test]
+    fn the_gateway_and_sentinel_have_a_line_each() {
+        let mut current = cluster();
+        let spec = json!({"shards": 1, "gateway": {}, "sentinel": {"enabled": true}});
+        let status = json!({
+            "gateway": {"readyReplicas": 1}, "endpoints": {"gateway": "g:6379", "sentinel": "s:26379"},
+        });
+        current.cluster.spec = serde_json::from_value(spec).unwrap();
+        current.cluster.status = serde_json::from_value(status).unwrap();
+        let text = whole(&current, false, false);
+        let expected = "Gateway: g:6379, 1/2 pods ready\nSentinel: s:26379, master name mymaster\n";
+        assert!(text.contains(expected), "{text}");
     }
 
     #[test]

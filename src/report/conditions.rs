@@ -17,7 +17,7 @@ use crate::api::conditions::ConditionType;
 use crate::facts::Observed;
 use crate::plan::memory::Settings;
 use crate::plan::topology::{Leader, Member, Topology};
-use crate::plan::{Plan, Step, Waiting, WaitingFor};
+use crate::plan::{Plan, Step, Waiting, WaitingFor, gateway};
 use crate::resources::{Kind, configuration};
 use crate::validate::ValidatedCluster;
 
@@ -74,6 +74,7 @@ impl<'f, 'a> Facts<'f, 'a> {
         let bootstrap = super::bootstrap::advance(cluster, observed, plan, difference.as_ref());
         let (is_loaded, _, message) = &bootstrap.1;
         let difference = difference.or_else(|| (!is_loaded).then(|| message.clone()));
+        let difference = difference.or_else(|| gateway::what_is_missing(cluster, observed));
         Self {
             cluster,
             observed,

@@ -8,7 +8,7 @@ use k8s_openapi::jiff::Timestamp;
 use super::conditions::{Facts, Judgement, NEEDS_A_PERSON, Verdict, no};
 use crate::api::RedisClusterStatus;
 use crate::api::conditions::ConditionType;
-use crate::plan::WaitingFor;
+use crate::plan::{WaitingFor, gateway};
 
 /// As for a Deployment. Until then, an autoscaler, a reboot or another controller may end a wait.
 const DEADLINE_MS: i64 = 600_000;
@@ -83,6 +83,9 @@ impl Facts<'_, '_> {
         };
         let mut waits = EXTERNAL.into_iter().filter(|(_, kind, status)| has_lasted(*kind, status));
         let wait = waits.find_map(|(reason, ..)| self.waiting(&[reason])).map(ToString::to_string);
+        let gateway = gateway::what_is_missing(self.cluster, self.observed)
+            .filter(|_| self.observed.gateway().is_some_and(|live| live.obstacle().is_some()));
+        let wait = wait.or(gateway.filter(|_| has_lasted(ConditionType::Ready, "False")));
         let obstacle = self.observed.obstacles.first().map(ToString::to_string);
         let obstacle = obstacle.filter(|_| has_lasted(ConditionType::PodsBlocked, "True"));
         obstacle.into_iter().chain(wait).reduce(|obstacle, wait| format!("{obstacle}; {wait}"))

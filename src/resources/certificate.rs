@@ -4,7 +4,7 @@ mod policy;
 
 use serde_json::json;
 
-use super::{Kind, Object, common_labels, metadata, nodes_name, service};
+use super::{Kind, Object, common_labels, gateway_name, metadata, nodes_name, service};
 use crate::validate::ValidatedCluster;
 pub use policy::CertificatePolicy;
 
@@ -13,8 +13,10 @@ fn service_names(cluster: &ValidatedCluster) -> Vec<String> {
     let ValidatedCluster { namespace, cluster_domain, .. } = cluster;
     let mut names =
         vec![format!("*.{}.{namespace}.svc.{cluster_domain}", nodes_name(&cluster.name))];
-    let by_role = service::by_role(cluster).into_iter().map(|service| service.name);
-    for service in [cluster.name.clone()].into_iter().chain(by_role) {
+    let optional = service::by_role(cluster).into_iter().chain(service::sentinel(cluster));
+    let gateway = cluster.gateway().map(|_| gateway_name(&cluster.name));
+    let others = optional.map(|service| service.name).chain(gateway);
+    for service in [cluster.name.clone()].into_iter().chain(others) {
         names.push(format!("{service}.{namespace}.svc.{cluster_domain}"));
         names.extend([format!("{service}.{namespace}.svc"), service]);
     }

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 
 use super::object::hash;
 use super::{
-    ADMIN_PORT, BUS_PORT, CLIENT_PORT, CONTROL_PORT, Kind, Object, READ_PORT, TLS_PORT,
-    TLS_READ_PORT, common_labels, metadata,
+    ADMIN_PORT, BUS_PORT, CLIENT_PORT, CONTROL_PORT, Kind, Object, READ_PORT, SENTINEL_PORT,
+    TLS_PORT, TLS_READ_PORT, common_labels, metadata,
 };
 use crate::api::directives::NEWER;
 use crate::api::{ClientAuth, Fsync, PersistenceMode, quantity};
@@ -26,6 +26,8 @@ pub(super) fn name(cluster: &str) -> String {
 
 /// Its key.
 pub(super) const KEY: &str = "holdfast.conf";
+
+pub(super) const CONTROL_PASSWORD_FILE: &str = "/etc/holdfast-secrets/internal/control-password";
 
 pub(super) fn config_map(cluster: &ValidatedCluster, cluster_id: ClusterId) -> Object {
     let name = name(&cluster.name);
@@ -122,6 +124,7 @@ fn in_use(cluster: &ValidatedCluster) -> String {
         line("read-port", &READ_PORT.to_string());
         line("tls-read-port", &TLS_READ_PORT.to_string());
     }
+    sentinel_directives(cluster, &mut line);
     if cluster.backups.backup.is_some() {
         line(&format!("{}holdfast-log-marks", holdfast_directives::IF_KNOWN), "yes");
     }
@@ -170,31 +173,42 @@ fn in_use(cluster: &ValidatedCluster) -> String {
     text
 }
 
+fn sentinel_directives(cluster: &ValidatedCluster, line: &mut impl FnMut(&str, &str)) {
+    let prefix = holdfast_directives::IF_KNOWN;
+    if let Some(name) = cluster.sentinel() {
+        line(&format!("{prefix}sentinel-port"), &SENTINEL_PORT.to_string());
+        line(&format!("{prefix}sentinel-master-name"), &quoted(name));
+    }
+}
+
+/// The client ports and their certificate, which a gateway has too.
+pub(super) fn client_directives(cluster: &ValidatedCluster, line: &mut impl FnMut(&str, &str)) {
+    let Some(tls) = &cluster.tls else { return line("port", &CLIENT_PORT.to_string()) };
+    line("port", &if tls.plaintext_port { CLIENT_PORT } else { 0 }.to_string());
+    line("tls-port", &TLS_PORT.to_string());
+    line("tls-cert-file", "/etc/holdfast-tls/tls.crt");
+    line("tls-key-file", "/etc/holdfast-tls/tls.key");
+    line("tls-ca-cert-file", "/etc/holdfast-tls/ca.crt");
+    line(
+        "tls-auth-clients",
+        match tls.client_auth {
+            ClientAuth::Required => "yes",
+            ClientAuth::Optional => "optional",
+            ClientAuth::None => "no",
+        },
+    );
+}
+
 /// The settings that take effect only at startup.
 pub(super) fn at_start(cluster: &ValidatedCluster, cluster_id: ClusterId) -> String {
     let mut text = String::new();
     let mut line = |name: &str, value: &str| line(&mut text, name, value);
     line("follow-config-file", "yes");
-    match &cluster.tls {
-        None => line("port", &CLIENT_PORT.to_string()),
-        Some(tls) => {
-            line("port", &if tls.plaintext_port { CLIENT_PORT } else { 0 }.to_string());
-            line("tls-port", &TLS_PORT.to_string());
-            line("tls-cert-file", "/etc/holdfast-tls/tls.crt");
-            line("tls-key-file", "/etc/holdfast-tls/tls.key");
-            line("tls-ca-cert-file", "/etc/holdfast-tls/ca.crt");
-            line(
-                "tls-auth-clients",
-                match tls.client_auth {
-                    ClientAuth::Required => "yes",
-                    ClientAuth::Optional => "optional",
-                    ClientAuth::None => "no",
-                },
-            );
-            let between_nodes = if tls.bus { "yes" } else { "no" };
-            line("tls-cluster", between_nodes);
-            line("tls-replication", between_nodes);
-        }
+    client_directives(cluster, &mut line);
+    if let Some(tls) = &cluster.tls {
+        let between_nodes = if tls.bus { "yes" } else { "no" };
+        line("tls-cluster", between_nodes);
+        line("tls-replication", between_nodes);
     }
     line("cluster-port", &BUS_PORT.to_string());
     line("control-port", &CONTROL_PORT.to_string());
@@ -212,7 +226,7 @@ pub(super) fn at_start(cluster: &ValidatedCluster, cluster_id: ClusterId) -> Str
     line("requirepass-file", "/etc/holdfast-secrets/default-user/password");
     line("masterauth-file", "/etc/holdfast-secrets/default-user/password");
     line("users-file", "/etc/holdfast-secrets/users/users.acl");
-    line("control-password-file", "/etc/holdfast-secrets/internal/control-password");
+    line("control-password-file", CONTROL_PASSWORD_FILE);
     let saves = cluster.persistence.mode == PersistenceMode::Snapshot;
     line("save", if saves { super::persistence::SAVE_POINTS } else { "\"\"" });
     let appends = cluster.persistence.mode == PersistenceMode::Aof;

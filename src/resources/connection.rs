@@ -8,7 +8,10 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::{CLIENT_PORT, Kind, Object, PasswordDigest, TLS_PORT, common_labels, metadata};
+use super::{
+    CLIENT_PORT, Kind, Object, PasswordDigest, SENTINEL_PORT, TLS_PORT, common_labels,
+    gateway_name, metadata, sentinel_name,
+};
 use crate::api::SecretKey;
 use crate::validate::ValidatedCluster;
 
@@ -32,7 +35,8 @@ pub fn connection(
     passwords: &BTreeMap<SecretKey, PasswordDigest>,
     ca_digest: &str,
 ) -> Option<Connection> {
-    let host = format!("{}.{}.svc", cluster.name, cluster.namespace);
+    let host_of = |service: &str| format!("{service}.{}.svc", cluster.namespace);
+    let host = host_of(&cluster.name);
     let (scheme, port) =
         if cluster.tls.is_some() { ("rediss", TLS_PORT) } else { ("redis", CLIENT_PORT) };
     let mut entries = json!({
@@ -46,6 +50,17 @@ pub fn connection(
     if cluster.mode == holdfast_wire::state::ClientMode::Cluster {
         // Spring Cloud Bindings chooses a cluster client by this entry.
         entries["cluster.nodes"] = json!(format!("{host}:{port}"));
+    }
+    if cluster.gateway().is_some() {
+        let host = host_of(&gateway_name(&cluster.name));
+        entries["gateway-uri"] = json!(format!("{scheme}://{host}:{port}"));
+        entries["gateway-host"] = json!(host);
+    }
+    // Spring's own names for these would switch running applications to a Sentinel client.
+    if let Some(master_name) = cluster.sentinel() {
+        entries["sentinel-host"] = json!(host_of(&sentinel_name(&cluster.name)));
+        entries["sentinel-port"] = json!(SENTINEL_PORT.to_string());
+        entries["sentinel-master-name"] = json!(master_name);
     }
     let mut sources = BTreeMap::new();
     let password = cluster.password_sources.in_pods.secret(&cluster.name);

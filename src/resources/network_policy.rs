@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   client ports   spec.networking.networkPolicy.clients, and the cluster's own nodes
-//!   bus            the cluster's own nodes
+//!   bus            the cluster's own nodes and gateways
 //!   control        the operator, by its label from the chart; the port also needs a password
 //!   metrics        any source, for Prometheus and the kubelet's probes
 //!   mesh tunnels   those who may use the client ports, and the operator
@@ -17,8 +17,8 @@ use holdfast_wire::state::ClientMode;
 use serde_json::{Value, json};
 
 use super::{
-    ADMIN_PORT, BUS_PORT, CONTROL_PORT, EXTERNAL_PORT, Kind, Object, client_ports, common_labels,
-    metadata, read_port, selector_labels,
+    ADMIN_PORT, BUS_PORT, CONTROL_PORT, EXTERNAL_PORT, Kind, Object, SENTINEL_PORT, client_ports,
+    common_labels, metadata, read_port, selector_labels,
 };
 use crate::api::{ExternalKind, LABEL_CLUSTER};
 use crate::validate::ValidatedCluster;
@@ -35,6 +35,7 @@ pub(super) fn network_policy(cluster: &ValidatedCluster) -> Option<Object> {
     if cluster.mode != ClientMode::Cluster {
         for_clients.extend(client_ports(cluster).into_iter().map(|(_, port)| read_port(port)));
     }
+    for_clients.extend(cluster.sentinel().map(|_| SENTINEL_PORT));
     for_clients.extend(TUNNEL_PORTS);
     let between_nodes: Vec<u16> = for_clients.iter().copied().chain([BUS_PORT]).collect();
     for_clients.extend((cluster.external.kind != ExternalKind::None).then_some(EXTERNAL_PORT));
@@ -72,6 +73,23 @@ pub(super) fn of_arbiters(cluster: &ValidatedCluster, name: String) -> Option<Ob
     Some(Object::new(Kind::NetworkPolicy, name, manifest))
 }
 
+/// Protects the gateway like a node's client ports, and lets it reach the bus of the nodes.
+pub(super) fn of_gateway(cluster: &ValidatedCluster, name: String) -> Option<Object> {
+    let clients = cluster.clients.as_ref()?;
+    let members = nodes_and(cluster, super::gateway::APP_NAME);
+    let ports = client_ports(cluster).into_iter().map(|(_, port)| port);
+    let ingress = [
+        rule(&ports.chain(TUNNEL_PORTS).collect::<Vec<_>>(), &json!(clients)),
+        rule(&[&[BUS_PORT], &TUNNEL_PORTS[..]].concat(), &json!([{"podSelector": members}])),
+        rule(&[ADMIN_PORT], &json!([])),
+    ];
+    let manifest = json!({
+        "metadata": metadata(cluster, &name, &common_labels(cluster)),
+        "spec": {"podSelector": members, "policyTypes": ["Ingress"], "ingress": ingress},
+    });
+    Some(Object::new(Kind::NetworkPolicy, name, manifest))
+}
+
 /// Protects the backup agent, and lets it reach the nodes whatever `clients` says.
 pub(super) fn of_agent(cluster: &ValidatedCluster, name: String) -> Option<Object> {
     cluster.clients.as_ref()?;
@@ -87,7 +105,7 @@ pub(super) fn of_agent(cluster: &ValidatedCluster, name: String) -> Option<Objec
 }
 
 /// Selects the data pods, and the cluster's pods of another application name.
-fn nodes_and(cluster: &ValidatedCluster, app_name: &str) -> Value {
+pub(super) fn nodes_and(cluster: &ValidatedCluster, app_name: &str) -> Value {
     let names = ["holdfast", app_name];
     json!({
         "matchLabels": {LABEL_CLUSTER: cluster.name},

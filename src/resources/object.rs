@@ -24,7 +24,7 @@ pub enum Kind {
     NetworkPolicy,
     /// `policy/v1` PodDisruptionBudget.
     PodDisruptionBudget,
-    /// `apps/v1` StatefulSet.
+    /// `apps/v1` StatefulSet. Under the name `<cluster>-gateway`, an `apps/v1` Deployment.
     StatefulSet,
     /// `cert-manager.io/v1` Certificate.
     Certificate,
@@ -33,6 +33,29 @@ pub enum Kind {
 }
 
 impl Kind {
+    /// The kind of the gateway's Deployment. This enum is released and cannot grow, so the name
+    /// distinguishes the two kinds of `apps/v1`. No StatefulSet's name ends like the gateway's.
+    pub(crate) const DEPLOYMENT: Self = Self::StatefulSet;
+
+    /// Whether the object of this kind and name is a Deployment.
+    pub(crate) fn is_deployment(self, name: &str) -> bool {
+        self == Self::DEPLOYMENT && name.ends_with("-gateway")
+    }
+
+    /// [`Self::as_str`] for the object of this name.
+    pub(crate) fn as_str_for(self, name: &str) -> &'static str {
+        if self.is_deployment(name) { "Deployment" } else { self.as_str() }
+    }
+
+    /// [`Self::resource`] for the object of this name.
+    #[cfg(feature = "client")]
+    pub(crate) fn resource_for(self, name: &str) -> ApiResource {
+        if self.is_deployment(name) {
+            return ApiResource::erase::<k8s_openapi::api::apps::v1::Deployment>(&());
+        }
+        self.resource()
+    }
+
     /// `apiVersion` of the kind.
     pub fn api_version(self) -> &'static str {
         match self {
@@ -110,7 +133,7 @@ impl Object {
     pub(super) fn new(kind: Kind, name: String, mut manifest: Value) -> Self {
         if let Some(fields) = manifest.as_object_mut() {
             fields.insert("apiVersion".to_owned(), kind.api_version().into());
-            fields.insert("kind".to_owned(), kind.as_str().into());
+            fields.insert("kind".to_owned(), kind.as_str_for(&name).into());
         }
         let hash = hash(&manifest);
         if let Some(metadata) = manifest.get_mut("metadata").and_then(Value::as_object_mut) {

@@ -3,7 +3,9 @@
 
 use serde_json::json;
 
-use super::{Kind, Object, common_labels, metadata, nodes_name, selector_labels};
+use super::{
+    Kind, Object, common_labels, gateway, metadata, network_policy, nodes_name, selector_labels,
+};
 use crate::api::{LABEL_CLUSTER, LABEL_SHARD};
 use crate::validate::ValidatedCluster;
 
@@ -17,8 +19,12 @@ pub(super) fn pod_monitor(cluster: &ValidatedCluster) -> Option<Object> {
     for (label, value) in &cluster.pod_monitor.labels {
         metadata["labels"][label] = json!(value);
     }
+    let selector = match cluster.gateway() {
+        Some(_) => network_policy::nodes_and(cluster, gateway::APP_NAME),
+        None => json!({"matchLabels": selector_labels(cluster)}),
+    };
     let spec = json!({
-        "selector": {"matchLabels": selector_labels(cluster)},
+        "selector": selector,
         "podTargetLabels": [LABEL_CLUSTER, LABEL_SHARD],
         "podMetricsEndpoints": [{"port": "metrics", "path": "/metrics"}],
     });

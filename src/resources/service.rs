@@ -1,12 +1,14 @@
 //! The Services: a headless one for the nodes' DNS names, one for clients, and in standalone mode
-//! one for each role.
+//! one for each role and one for Sentinel.
+
+use std::collections::BTreeMap;
 
 use holdfast_wire::state::ClientMode;
 use serde_json::{Value, json};
 
 use super::{
-    ADMIN_PORT, BUS_PORT, CONTROL_PORT, Kind, Object, client_ports, common_labels, metadata,
-    read_port, selector_labels, with_extra,
+    ADMIN_PORT, BUS_PORT, CONTROL_PORT, Kind, Object, SENTINEL_PORT, client_ports, common_labels,
+    gateway_name, metadata, read_port, selector_labels, with_extra,
 };
 use crate::api::LABEL_ROLE;
 use crate::validate::ValidatedCluster;
@@ -17,7 +19,7 @@ pub fn nodes_name(cluster: &str) -> String {
     format!("{cluster}-nodes")
 }
 
-fn port(name: &str, port: u16) -> Value {
+pub(super) fn port(name: &str, port: u16) -> Value {
     json!({"name": name, "port": port, "targetPort": name, "protocol": "TCP"})
 }
 
@@ -47,17 +49,39 @@ pub(super) fn clients(cluster: &ValidatedCluster) -> Object {
     let ports = client_ports(cluster).into_iter();
     let ports: Vec<Value> = ports.map(|(name, number)| port(name, number)).collect();
     let metadata = metadata(cluster, &cluster.name, &common_labels(cluster));
-    let mut selector = selector_labels(cluster);
-    selector.extend(cluster.service_pod.clone().map(|pod| (super::external::POD_NAME, pod)));
     let manifest = json!({
         "metadata": with_extra(metadata, &cluster.objects.service.metadata),
         "spec": {
             "type": cluster.objects.service.kind,
-            "selector": selector,
+            "selector": serving_pods(cluster),
             "ports": ports,
         },
     });
     of_family(cluster, cluster.name.clone(), manifest)
+}
+
+fn serving_pods(cluster: &ValidatedCluster) -> BTreeMap<&'static str, String> {
+    let mut selector = selector_labels(cluster);
+    selector.extend(cluster.service_pod.clone().map(|pod| (super::external::POD_NAME, pod)));
+    selector
+}
+
+pub(crate) fn sentinel_name(cluster: &str) -> String {
+    format!("{cluster}-sentinel")
+}
+
+/// The Service for Sentinel clients. The pods do not declare its port, which would replace them.
+pub(super) fn sentinel(cluster: &ValidatedCluster) -> Option<Object> {
+    cluster.sentinel()?;
+    let (name, mut labels) = (sentinel_name(&cluster.name), common_labels(cluster));
+    labels.insert("app.kubernetes.io/component", "sentinel".to_owned());
+    let mut port = port("sentinel", SENTINEL_PORT);
+    port["targetPort"] = json!(SENTINEL_PORT);
+    let manifest = json!({
+        "metadata": metadata(cluster, &name, &labels),
+        "spec": {"selector": serving_pods(cluster), "ports": [port]},
+    });
+    Some(of_family(cluster, name, manifest))
 }
 
 /// The name of the Service that serves reads from replicas.
@@ -69,9 +93,9 @@ fn primary_name(cluster: &str) -> String {
     format!("{cluster}-primary")
 }
 
-/// Whether this is the name of one of the Services of [`by_role`].
-pub(crate) fn is_of_a_role(cluster: &str, name: &str) -> bool {
-    name == replicas_name(cluster) || name == primary_name(cluster)
+/// Whether this is the name of a Service of a role, of the gateway or of Sentinel.
+pub(crate) fn is_optional_service(cluster: &str, name: &str) -> bool {
+    [replicas_name, primary_name, gateway_name, sentinel_name].iter().any(|of| of(cluster) == name)
 }
 
 /// The Services that select by the role label. A stale label is harmless: a replica relays to the

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -183,6 +183,8 @@ pub struct Caches {
     pub backups: Cache<RedisBackup>,
     /// StatefulSets of clusters.
     pub stateful_sets: Cache<StatefulSet>,
+    /// Deployments of gateways.
+    pub(crate) deployments: Cache<Deployment>,
     /// Pods of clusters.
     pub pods: Cache<Pod>,
     /// The last that was known of pods that are gone, by cluster and uid.
@@ -315,7 +317,10 @@ pub fn start(
     ];
     // Nothing waits for this list, because its CRD may not be installed.
     drop(watching.objects(tasks, |s| &s.backups));
-    let welcome = vec![watching.objects(tasks, |s| &s.network_policies)];
+    let welcome = vec![
+        watching.objects(tasks, |s| &s.network_policies),
+        watching.objects(tasks, |s| &s.deployments),
+    ];
     FirstLists { namespace: namespace.map(str::to_owned), needed, welcome }
 }
 

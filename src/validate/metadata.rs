@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::Faults;
-use crate::api::{ClientService, Metadata, RedisClusterSpec};
+use crate::api::{ClientService, Gateway, Metadata, RedisClusterSpec};
 
 /// The operator and Kubernetes select on these labels.
 pub(super) const OWN_LABELS: [&str; 4] = [
@@ -23,8 +23,8 @@ const OWN_ANNOTATIONS: [&str; 2] =
 /// Kubernetes' length limit for a label value, and for a key without its prefix.
 const SEGMENT_MAX: usize = 63;
 
-/// The settings of the Services and StatefulSets.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The settings of the Services, the StatefulSets and the gateway's Deployment.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct ObjectSettings {
     /// The Service for clients.
     pub service: ClientService,
@@ -32,7 +32,14 @@ pub struct ObjectSettings {
     pub headless_service: Metadata,
     /// Each shard's StatefulSet.
     pub stateful_set: Metadata,
+    /// `spec.gateway`.
+    pub gateway: Option<Gateway>,
+    /// `spec.sentinel.masterName`, if Sentinel is enabled.
+    pub sentinel_master_name: Option<String>,
 }
+
+/// Its only floating-point numbers are resource amounts from JSON, which has no NaN.
+impl Eq for ObjectSettings {}
 
 pub(super) fn check(spec: &RedisClusterSpec, faults: &mut Faults) -> ObjectSettings {
     let networking = &spec.networking;
@@ -40,11 +47,15 @@ pub(super) fn check(spec: &RedisClusterSpec, faults: &mut Faults) -> ObjectSetti
         service: networking.service.clone().unwrap_or_default(),
         headless_service: networking.headless_service.clone().unwrap_or_default(),
         stateful_set: spec.stateful_set.clone().unwrap_or_default(),
+        gateway: super::gateway::check(spec, faults),
+        sentinel_master_name: super::gateway::master_name(spec, faults),
     };
+    let gateway = spec.gateway.clone().unwrap_or_default();
     for (path, metadata) in [
         ("spec.networking.service", &settings.service.metadata),
         ("spec.networking.headlessService", &settings.headless_service),
         ("spec.statefulSet", &settings.stateful_set),
+        ("spec.gateway.service", &gateway.service.metadata),
     ] {
         check_maps(path, &metadata.labels, &metadata.annotations, faults);
         for key in OWN_ANNOTATIONS.iter().filter(|key| metadata.annotations.contains_key(**key)) {

@@ -147,3 +147,12 @@ fn snapshots_are_for_clusters_that_elect_or_have_no_replica_to_overwrite() {
     };
     assert_eq!([(3, 1), (2, 0), (2, 1)].map(faults), [0, 0, 1]);
 }
+
+#[test]
+fn sentinel_is_enabled_only_in_standalone_mode() {
+    let of = |mode, is_on| json!({"shards": 1, "mode": mode, "sentinel": {"enabled": is_on}});
+    assert!(violated(of("Standalone", true), None).is_empty());
+    let before = || Some(of("Standalone", true));
+    assert_eq!(violated(of("Cluster", true), before()), ["spec.sentinel.enabled"]);
+    assert!(violated(of("Cluster", false), before()).is_empty());
+}

@@ -75,8 +75,19 @@ pub(super) fn command(
     for argument in items(container, &["args"]).iter().filter_map(Value::as_str) {
         arguments.push(remount(&expand(argument, &environment), &mounts));
     }
+    if let Some(file) = hosts_file(settings, pod, container) {
+        let option = ["--hosts-file".to_owned(), file.to_string_lossy().into_owned()];
+        let after_mode = settings.node_program.len().min(arguments.len());
+        arguments.splice(after_mode..after_mode, option);
+    }
     arguments.extend(["--bind".to_owned(), address.to_string()]);
     Ok(Command { program: first, arguments, environment, folder: pod_folder(settings, pod) })
+}
+
+/// The file that replaces DNS, for a gateway.
+fn hosts_file(settings: &Settings, pod: &Value, container: &Value) -> Option<PathBuf> {
+    let is_gateway = container["args"][0] == crate::resources::GATEWAY;
+    is_gateway.then(|| pod_folder(settings, pod).join("hosts"))
 }
 
 fn is_node_image(image: &str) -> bool {
@@ -255,6 +266,10 @@ pub(super) fn files(
             files.extend(secret_files(source, find(store, pod, "secrets", secret), &folder)?);
         }
         folders.push(folder);
+    }
+    if let Some(path) = hosts_file(settings, pod, container) {
+        let content = crate::local::services::hosts(store, object::namespace(pod)).into_bytes();
+        files.push(MountedFile { path, content, secret: false });
     }
     // The password list is the only file of a Secret that has paths in it.
     let suffix = holdfast_wire::passwords::SUFFIX;

@@ -21,14 +21,17 @@ impl fmt::Display for Step {
                 write!(f, "set annotation {name} to {value}")
             }
             Self::RemoveFinalizer => f.write_str("remove finalizer"),
-            Self::Apply(object) => write!(f, "apply {} {}", object.kind.as_str(), object.name),
+            Self::Apply(object) => {
+                write!(f, "apply {} {}", object.kind.as_str_for(&object.name), object.name)
+            }
             Self::ApplyConnection(secret) => write!(f, "apply Secret {}", secret.object.name),
             Self::CreateSecret(purpose) => write!(f, "create secret for {purpose:?}"),
             Self::SetOwner { kind, name, is_owned, .. } => {
-                write!(f, "{} {} {name}", if *is_owned { "own" } else { "disown" }, kind.as_str())
+                let verb = if *is_owned { "own" } else { "disown" };
+                write!(f, "{verb} {} {name}", kind.as_str_for(name))
             }
             Self::DeleteObject { kind, name, .. } => {
-                write!(f, "delete {} {name}", kind.as_str())
+                write!(f, "delete {} {name}", kind.as_str_for(name))
             }
             Self::DeletePod { name, why, .. } => write!(f, "delete pod {name}: {why}"),
             Self::RefreshMounts { pod, .. } => write!(f, "refresh the files of pod {pod}"),

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{
     ConfigMap, Container, PersistentVolumeClaim, Pod, PodSpec, ResourceRequirements, Service,
     ServiceAccount, Volume,
@@ -108,6 +108,7 @@ impl Cacheable for crate::api::RedisBackup {
     }
 }
 
+impl Cacheable for Deployment {}
 impl Cacheable for Service {}
 impl Cacheable for ConfigMap {}
 impl Cacheable for ServiceAccount {}

@@ -122,8 +122,8 @@ fn every_value_is_commented() {
 #[test]
 fn the_operator_may_delete_every_kind_whose_owner_it_changes() {
     let rules = read("templates/_names.tpl");
-    let kinds = "statefulsets services configmaps secrets serviceaccounts networkpolicies \
-                 poddisruptionbudgets certificates podmonitors";
+    let kinds = "statefulsets deployments services configmaps secrets serviceaccounts \
+                 networkpolicies poddisruptionbudgets certificates podmonitors";
     for kind in kinds.split(' ') {
         let allows = |rule: &str| {
             let has =
@@ -154,5 +154,5 @@ fn the_operator_may_not_do_what_it_must_not() {
             count("resources: [") * count("verbs: [")
         })
         .sum();
-    assert!((1..=70).contains(&grants), "{grants} grants");
+    assert!((1..=75).contains(&grants), "{grants} grants");
 }

@@ -15,6 +15,7 @@
 
 mod backups;
 mod durability;
+mod gateway;
 mod healing;
 mod operator;
 mod scenarios;

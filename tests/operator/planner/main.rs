@@ -7,6 +7,7 @@ mod backups;
 mod balance;
 mod crash_points;
 mod durability;
+mod gateway;
 mod hazards;
 mod healing;
 mod integrations;

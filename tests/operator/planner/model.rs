@@ -10,6 +10,7 @@ mod arbiters;
 mod claims;
 mod durability;
 mod effects;
+mod gateway;
 mod interventions;
 mod lifecycle;
 mod mode;
@@ -122,6 +123,7 @@ pub(crate) struct World {
     pub(crate) arbiters: arbiters::Arbiters,
     pub(crate) in_sync: durability::InSync,
     pub(crate) agent: agent::Agent,
+    pub(crate) gateway: gateway::Gateway,
     /// Keys in databases other than 0.
     pub(crate) other_keys: u64,
     pub(crate) kube_nodes_gone: BTreeSet<String>,
@@ -180,6 +182,7 @@ impl World {
             arbiters: arbiters::Arbiters::default(),
             in_sync: durability::InSync::default(),
             agent: agent::Agent::default(),
+            gateway: gateway::Gateway::default(),
             other_keys: 0,
             kube_nodes_gone: BTreeSet::new(),
             memory: Memory::default(),
@@ -268,6 +271,7 @@ impl World {
         self.mode_tick();
         self.arbiters_tick();
         self.agent_tick();
+        self.gateway_tick();
         self.nodes_tick();
         self.durability_tick();
     }

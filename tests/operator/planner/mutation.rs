@@ -51,6 +51,7 @@ const REPEATED: &[&str] = &[
     "/image/digest",
     "/image/pullSecrets",
     "/resources",
+    "/gateway",
     "/config",
     "/auth/defaultUser",
     "/tls/secretName",
@@ -260,6 +261,7 @@ fn assert_as_desired(world: &World, story: &str) {
         let exists = world.objects.keys().any(|key| key.0 == kind);
         assert_eq!(spec.pointer(switch), Some(&json!(exists)), "{story}");
     }
+    assert_eq!(world.gateway.pods.len() as u64, spec["gateway"]["replicas"].as_u64().unwrap_or(0));
     let objects = json!(world.objects.values().collect::<Vec<_>>()).to_string();
     for pod in world.pods.values() {
         for &(field, location) in IN_PODS {

@@ -12,6 +12,10 @@ pub fn fill(kind: &str, object: &mut Value) {
     match kind {
         "Pod" => pod(object, &["spec"]),
         "StatefulSet" => stateful_set(object),
+        "Deployment" => {
+            absent(object, &["spec", "replicas"], json!(1));
+            pod(object, &["spec", "template", "spec"]);
+        }
         "Service" => service(object),
         "PersistentVolumeClaim" => absent(object, &["spec", "volumeMode"], json!("Filesystem")),
         "Namespace" => absent(object, &["spec", "finalizers"], json!(["kubernetes"])),

@@ -217,6 +217,7 @@ const ROWS: &[Row] = &[
     ("", "v1", "Endpoints", "endpoints", &["ep"], true, false, false),
     ("events.k8s.io", "v1", "Event", "events", &["ev"], true, false, false),
     ("apps", "v1", "StatefulSet", "statefulsets", &["sts"], true, true, true),
+    ("apps", "v1", "Deployment", "deployments", &["deploy"], true, true, true),
     ("apps", "v1", "ControllerRevision", "controllerrevisions", &[], true, false, false),
     ("policy", "v1", "PodDisruptionBudget", "poddisruptionbudgets", &["pdb"], true, true, true),
     ("coordination.k8s.io", "v1", "Lease", "leases", &[], true, false, false),
@@ -241,8 +242,8 @@ pub fn builtin() -> Types {
 
 fn builtin_type(row: &Row) -> ResourceType {
     let (group, version, kind, plural, short, namespaced, status, generation) = *row;
-    let in_all = matches!(kind, "Pod" | "Service" | "StatefulSet");
-    let scale = (kind == "StatefulSet").then(|| ScalePaths {
+    let in_all = matches!(kind, "Pod" | "Service" | "StatefulSet" | "Deployment");
+    let scale = matches!(kind, "StatefulSet" | "Deployment").then(|| ScalePaths {
         spec_replicas: ".spec.replicas".into(),
         status_replicas: ".status.replicas".into(),
         selector: String::new(),

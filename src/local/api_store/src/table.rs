@@ -141,7 +141,7 @@ fn builtin(kind: &str) -> &'static [BuiltinColumn] {
     match kind {
         "Pod" => POD,
         "Service" => SERVICE,
-        "StatefulSet" => STATEFUL_SET,
+        "StatefulSet" | "Deployment" => WORKLOAD,
         "ConfigMap" => CONFIG_MAP,
         "Secret" => SECRET,
         "PersistentVolumeClaim" => CLAIM,
@@ -213,7 +213,7 @@ const SERVICE: &[BuiltinColumn] = &[
     AGE,
 ];
 
-const STATEFUL_SET: &[BuiltinColumn] = &[
+const WORKLOAD: &[BuiltinColumn] = &[
     column("Ready", "string", 0, |set, _| {
         let ready = integer(set, &["status", "readyReplicas"]).unwrap_or(0);
         let wanted = integer(set, &["spec", "replicas"]).unwrap_or(1);

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::operator::Operator;
-use super::{backups, durability, healing};
+use super::{backups, durability, gateway, healing};
 use crate::model::World;
 
 /// A change to the world, and the number of the reconcile that it precedes.
@@ -91,6 +91,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         before: nothing,
         then: &[(0, |world| world.spec = json!({"shards": 2}))],
     },
+    Scenario { name: "gateway and Sentinel", before: gateway::standalone, then: gateway::STORY },
+    Scenario { name: "gateway and TLS", before: gateway::standalone, then: gateway::TLS },
     Scenario { name: "restore, and take backups", before: nothing, then: backups::STORY },
     Scenario {
         name: "keep and delete backups",

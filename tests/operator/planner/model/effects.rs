@@ -36,7 +36,9 @@ impl World {
                 self.delete_arbiters(Some(uid), matches!(step, Step::ForceDeletePod { .. }));
             }
             Step::CreateSecret(purpose) => self.create_secret(*purpose),
-            Step::SetOwner { kind: Kind::StatefulSet, name, is_owned, .. } if name != ARBITERS => {
+            Step::SetOwner { kind: Kind::StatefulSet, name, is_owned, .. }
+                if name.ends_with(char::is_numeric) =>
+            {
                 self.sets.get_mut(name).ok_or("no such set")?.has_owner = *is_owned;
             }
             Step::SetOwner { kind, name, is_owned, .. } => {
@@ -161,6 +163,9 @@ impl World {
         if object.kind != Kind::StatefulSet || !object.name.ends_with(char::is_numeric) {
             let mut live = object.manifest.clone();
             live["metadata"]["resourceVersion"] = json!(object.hash);
+            if live["kind"] == "Deployment" {
+                self.keep_deployment_status(&mut live);
+            }
             if live["spec"]["type"] == "NodePort" {
                 live["spec"]["ports"][0]["nodePort"] = json!(30_000 + self.objects.len());
             }

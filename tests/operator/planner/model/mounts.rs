@@ -62,6 +62,7 @@ impl World {
         let revision = |text: &Value| revision_of(text.as_str().unwrap_or_default()).to_owned();
         let list = PasswordRecord::in_secret(users).unwrap_or_default().list;
         NodeState {
+            version: if self.has_old_nodes { "0.1.0" } else { "" }.to_owned(),
             users_revision: revision(&users["stringData"]["users.acl"]),
             config_revision: revision(&config.unwrap_or(&Value::Null)["data"]["holdfast.conf"]),
             passwords_revision: (!self.has_old_nodes).then_some(list.revision),

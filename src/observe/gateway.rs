@@ -1,0 +1,38 @@
+//! Observes the gateway: its Deployment, and what only its pods show.
+
+use serde_json::json;
+
+use super::ClusterHistory;
+use super::kube::fact;
+use super::obstacles::Suspect;
+use super::ownership::is_own;
+use crate::api::RedisCluster;
+use crate::facts::{GATEWAY_PODS, ObjectFact};
+use crate::resources::{Kind, gateway_name, is_gateway_pod};
+use crate::runtime::cache::ClusterKey;
+use crate::runtime::{OperatorContext, now_ms};
+
+/// `None` without a Deployment. Without `may_read`, no request is sent.
+pub(super) async fn observe(
+    ctx: &OperatorContext,
+    key: &ClusterKey,
+    cluster: &RedisCluster,
+    history: &mut ClusterHistory,
+    may_read: bool,
+) -> Option<ObjectFact> {
+    let deployment = ctx.shelves.deployments.get(key, &gateway_name(&key.name))?;
+    if !is_own(Kind::DEPLOYMENT, &*deployment, cluster) {
+        return None;
+    }
+    let mut pods = ctx.shelves.pods.of(key);
+    pods.retain(|pod| is_gateway_pod(&**pod));
+    // The timestamp is the end of the grace period. A pod that outlasts it is on a lost node.
+    let deadlines = pods.iter().filter_map(|pod| pod.metadata.deletion_timestamp.as_ref());
+    let draining = deadlines.filter(|deadline| deadline.0.as_millisecond() > now_ms()).count();
+    let stuck = pods.iter().filter_map(|pod| Suspect::of_live_pod(pod)).collect();
+    let obstacles = history.gateway_obstacles.refresh(ctx, key, stuck, may_read).await;
+    let obstacle = obstacles.first().map(ToString::to_string);
+    let mut fact = fact(Kind::DEPLOYMENT, &*deployment);
+    fact.live[GATEWAY_PODS] = json!({"draining": draining, "obstacle": obstacle});
+    Some(fact)
+}
