@@ -25,6 +25,7 @@ mod links;
 pub(crate) mod migration;
 mod persist;
 mod queries;
+mod sentinel;
 mod setup;
 pub(crate) mod state;
 

@@ -216,6 +216,15 @@ impl Config {
         ClientMode::named(arg)
     }
 
+    /// `sentinel-port`, or 0 unless this is a data node in standalone mode.
+    pub(crate) fn sentinel_port(&self) -> u16 {
+        match self.int(Name::SentinelPort) as u16 {
+            0 => 0,
+            _ if self.client_mode() == ClientMode::Cluster || self.yes(Name::HoldfastArbiter) => 0,
+            port => port,
+        }
+    }
+
     /// The number of databases that the store needs.
     pub(crate) fn databases(&self) -> usize {
         match self.client_mode() {

@@ -13,6 +13,7 @@
 //! | [`commands`] | Command handlers and their table |
 //! | [`engine`] | The state of the command thread: dispatch, clients, persistence, replication |
 //! | [`admin`] | The HTTP thread: metrics and probes |
+//! | [`sentinel`] | The Sentinel port of a standalone cluster |
 //! | [`cluster_bus`] | The bus thread, the control port and slot migration jobs |
 //! | [`disk`] | The disk threads: append-only file, snapshots, nodes.conf |
 //! | [`lua`] | The Lua runtime and its libraries |
@@ -35,6 +36,7 @@ pub mod engine;
 pub mod lua;
 pub mod messages;
 pub mod net;
+pub mod sentinel;
 pub mod server;
 
 pub use cli::start::main_with_args;

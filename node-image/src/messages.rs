@@ -65,8 +65,14 @@ impl<T> Clone for Outbox<T> {
 impl<T> Outbox<T> {
     /// Sends a message. A closed mailbox is ignored: its thread has ended, so the process exits.
     pub fn send(&self, message: T) {
-        if self.sender.send(message).is_ok()
-            && let Some(waker) = &self.waker
+        if self.sender.send(message).is_ok() {
+            self.wake();
+        }
+    }
+
+    /// Makes a thread that blocks in epoll run a turn.
+    pub(crate) fn wake(&self) {
+        if let Some(waker) = &self.waker
             && let Err(error) = waker.wake()
         {
             tracing::warn!("failed to wake a thread: {error}");

@@ -372,6 +372,7 @@ impl Node {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.pong_received = now;
         peer.ping_sent = None;
+        peer.contact.on_answer();
         self.has_answered(id, false);
     }
 

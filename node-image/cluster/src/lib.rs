@@ -68,6 +68,7 @@ mod retention;
 mod rng;
 mod role;
 pub mod route;
+pub mod shard_view;
 pub mod slot_handoff;
 mod sorted_map;
 #[cfg(test)]

@@ -66,6 +66,22 @@ impl Node {
         self.answer(token, result);
     }
 
+    /// Starts a switchover on a replica that is in sync, or on its primary. Returns false if none
+    /// is possible now. The packets leave with the result of the next event.
+    pub fn switch_over(&mut self) -> bool {
+        if self.manual.ends.is_some() {
+            return true;
+        }
+        if !self.is_primary() {
+            return !self.config().replica_no_failover
+                && self.start_failover(FailoverKind::Graceful).is_ok();
+        }
+        self.owns_as_reported()
+            && !self.lost_data()
+            && !self.must_keep_epoch()
+            && self.ask_successor()
+    }
+
     fn start_failover(&mut self, kind: FailoverKind) -> Result<(), Refusal> {
         let Some(id) = self.primary() else {
             return Err(Refusal::FailoverOnPrimary);
@@ -123,7 +139,7 @@ impl Node {
         }
     }
 
-    /// Our primary is shutting down and asks us to take over.
+    /// Our primary asks us to take over.
     pub(crate) fn primary_asks_to_take_over(&mut self) {
         if self.manual.ends.is_some() {
             return;
@@ -138,8 +154,7 @@ impl Node {
         if self.start_failover(FailoverKind::Graceful).is_ok() {
             self.log(
                 LogLevel::Notice,
-                "The primary is shutting down and requested a switchover to this replica."
-                    .to_owned(),
+                "The primary requested a switchover to this replica.".to_owned(),
             );
         }
     }
@@ -260,7 +275,8 @@ impl Node {
             .map(|(id, _)| *id)
     }
 
-    fn ask_successor(&mut self) {
+    /// Returns false if there is none.
+    fn ask_successor(&mut self) -> bool {
         let before = self.leaving.asked;
         let successor = self
             .facts()
@@ -271,9 +287,10 @@ impl Node {
             // A replica that ignored the previous request goes last.
             .max_by_key(|(id, offset)| (Some(*id) != before.map(|(id, _)| id), *offset))
             .map(|(id, _)| *id);
-        let Some(successor) = successor else { return };
+        let Some(successor) = successor else { return false };
         self.leaving.asked = Some((successor, self.now()));
         self.log(LogLevel::Notice, format!("Switchover: asking replica {successor} to take over."));
         self.ping_to_take_over(successor);
+        true
     }
 }

@@ -9,6 +9,7 @@ use holdfast_wire::id::{BootId, NodeId, ShardId};
 use crate::electorate::PeerVoters;
 use crate::event::{LinkId, Millis, Ticket};
 use crate::failure_detector::PeerTiming;
+use crate::shard_view::Contact;
 use crate::witness::Unanswered;
 
 /// Whether a peer is a Holdfast node.
@@ -95,6 +96,7 @@ pub(crate) struct Peer {
     pub(crate) voted: Option<(NodeId, Millis)>,
     pub(crate) orphan_since: Option<Millis>,
     pub(crate) timing: PeerTiming,
+    pub(crate) contact: Contact,
     /// When our last suspicion of it ended.
     pub(crate) cleared: Option<Millis>,
 }

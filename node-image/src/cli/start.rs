@@ -38,7 +38,7 @@ use crate::net::listen::{listen, listen_at, listen_external, listen_secured, rea
 use crate::net::tls;
 use crate::net::tokens::MAILBOX;
 use crate::server::EventLoop;
-use crate::{REDIS_VERSION, VERSION, admin, cluster_bus, disk};
+use crate::{REDIS_VERSION, VERSION, admin, cluster_bus, disk, sentinel};
 
 const HELP: &str = "\
 A server compatible with Redis Cluster.
@@ -220,6 +220,7 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     persistence::boot::begin(&mut core);
     overrides::load_at_start(&mut core);
     mounted::watch(&shared, to_core.clone(), args, core.commands).map_err(system("watch files"))?;
+    sentinel::start(&shared, bus_parts.outbox()).map_err(system("start the Sentinel thread"))?;
     cluster_bus::start(bus_parts, &shared, to_core, to_disk, to_nodes_conf)?;
     admin::start_for(&shared).map_err(system("start the admin port"))?;
     let mut event_loop = EventLoop::new(poll, core_mailbox);

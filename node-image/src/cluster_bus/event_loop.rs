@@ -108,6 +108,7 @@ impl Bus {
         self.on_time();
         self.work_off();
         self.pass_on_published();
+        self.serve_sentinel();
         self.show();
     }
 

@@ -26,6 +26,7 @@ mod password_list;
 mod rule;
 #[deny(clippy::indexing_slicing)]
 mod selector;
+mod sentinel;
 pub(crate) mod user;
 
 use std::collections::BTreeMap;

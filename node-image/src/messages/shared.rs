@@ -6,6 +6,7 @@ pub(crate) mod bus_view;
 pub(crate) mod lease;
 pub mod report;
 pub(crate) mod resharding;
+pub(crate) mod sentinel;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU8;
@@ -56,6 +57,7 @@ pub struct Shared {
     pub migration_held_at: AtomicU8,
     /// Open slots and misplaced keys, as the command thread last reported them.
     pub resharding: resharding::Resharding,
+    pub(crate) sentinel: sentinel::SentinelState,
     boot: AtomicU8,
 }
 
@@ -85,6 +87,7 @@ impl Shared {
             bus: bus_view::BusView::default(),
             migration_held_at: AtomicU8::new(0),
             resharding: resharding::Resharding::default(),
+            sentinel: sentinel::SentinelState::default(),
             boot: AtomicU8::new(0),
         }
     }

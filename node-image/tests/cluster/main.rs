@@ -32,6 +32,7 @@ mod restart;
 mod rolling_restart;
 mod scan;
 mod self_repair;
+mod sentinel;
 mod shutdown;
 mod slow_migration;
 mod stale_clients;

@@ -48,7 +48,7 @@ use crate::messages::{Outbox, ToCore};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state derived from mounted files, including password rotations in progress.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Mounted {
     /// Previous passwords of the default user, each with the time when it was replaced.
     former: Vec<(String, i64)>,
@@ -335,7 +335,7 @@ fn advance_listed(core: &mut Core) {
     core.acl.mounted.listed.advance(core.config.text(Name::Requirepass), core.now_ms, grace_ms);
 }
 
-/// Advances password rotations whose time has come.
+/// Advances password rotations whose time has come, and publishes the users.
 pub fn cron(core: &mut Core) {
     advance_listed(core);
     let (now_ms, grace_ms) = (core.now_ms, core.config.int(Name::PasswordFileGrace) * 1000);
@@ -355,6 +355,7 @@ pub fn cron(core: &mut Core) {
         change_default(core, &over);
         tracing::info!("The default user's previous password is no longer accepted.");
     }
+    super::sentinel::publish(core);
 }
 
 fn configure(core: &mut Core, directive: &str, value: &str) {

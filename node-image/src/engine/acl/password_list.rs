@@ -24,14 +24,14 @@ use crate::messages::mounted::FileChange;
 const PASSWORD_BYTES_MAX: u64 = 16 * 1024;
 
 /// The listed passwords of the default user.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Listed {
     entries: Vec<Entry>,
     /// The digest of the node's own password.
     own: String,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Entry {
     password: ListedPassword,
     /// Other pods use it during a switch, so it has no grace period yet.

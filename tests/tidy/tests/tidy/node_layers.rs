@@ -3,12 +3,13 @@
 use crate::imports::assert_imports_point_down;
 
 /// A layer may import only from those that follow it.
-const LAYERS: [&str; 12] = [
+const LAYERS: [&str; 13] = [
     "cli",
     "server",
     "commands",
     "engine",
     "admin",
+    "sentinel",
     "cluster_bus",
     "disk",
     "lua",
