@@ -227,11 +227,18 @@ impl Config {
 
     /// The number of databases that the store needs.
     pub(crate) fn databases(&self) -> usize {
+        let in_cluster = self.size(Name::ClusterDatabases);
         match self.client_mode() {
             _ if !self.cluster_enabled() => self.size(Name::Databases),
-            ClientMode::Cluster => 1,
-            _ => self.size(Name::Databases).min(STANDALONE_DATABASES_MAX),
+            ClientMode::Cluster => in_cluster,
+            _ => self.size(Name::Databases).min(STANDALONE_DATABASES_MAX).max(in_cluster),
         }
+    }
+
+    /// The number of databases that clients can use, if cluster mode's limit applies.
+    pub(crate) fn cluster_databases(&self) -> Option<usize> {
+        let applies = self.cluster_enabled() && self.client_mode() != ClientMode::Standalone;
+        applies.then(|| self.size(Name::ClusterDatabases))
     }
 
     /// `save` as (seconds, changes) pairs.

@@ -24,6 +24,7 @@ pub mod clients;
 pub(crate) mod cluster;
 pub(crate) mod config_reload;
 pub mod core;
+pub(crate) mod databases;
 pub mod dispatch;
 pub(crate) mod durability;
 pub(crate) mod gateway;

@@ -95,7 +95,6 @@ pub static FOREIGN: &[Foreign] = &[
     only("", "unixsocketgroup", "the socket gets the group of the process"),
     only("no", "import-mode", "a primary always expires and evicts keys; import by REPLICAOF"),
     only("no", "aof-disable-auto-gc", "replaced AOF files are always deleted"),
-    only("1", "cluster-databases", "a cluster has one database; see `holdfast-mode`"),
     only("2", "client-default-resp", "connections start with RESP2; use HELLO"),
     only("", "cluster-announce-client-ipv4 cluster-announce-client-ipv6", EXTERNAL),
     only("0", "cluster-announce-client-port cluster-announce-client-tls-port", EXTERNAL),

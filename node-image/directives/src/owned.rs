@@ -72,7 +72,7 @@ const OWNED: &[(&str, &[Name])] = {
         ("a pod must be able to start after a crash", &[N::AofLoadTruncated]),
         ("the operator sets it to the zone of each pod", &[N::AvailabilityZone]),
         ("the nodes of a cluster share a seed already", &[N::HashSeed]),
-        ("set spec.databases instead", &[N::Databases]),
+        ("set spec.databases instead", &[N::Databases, N::ClusterDatabases]),
         ("set spec.mode instead", &[N::HoldfastMode, N::ReadPort, N::TlsReadPort]),
         ("set spec.sentinel instead", &[N::SentinelPort, N::SentinelMasterName]),
         ("set spec.arbiters instead", &[N::HoldfastArbiter]),

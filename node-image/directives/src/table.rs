@@ -86,8 +86,10 @@ directives! {
         "Cluster id, 40 hexadecimal digits. Nodes with different ids never join each other.";
     HoldfastArbiter "holdfast-arbiter" "" K::YesNo, "no", Start,
         "In cluster mode, only vote in elections and grant write leases. An arbiter holds no data and serves no clients.";
+    ClusterDatabases "cluster-databases" "" K::Number { min: 1, max: 256 }, "1", Live,
+        "Number of databases in cluster mode. It cannot be lowered while a database that it would remove has keys.";
     HoldfastMode "holdfast-mode" "" K::Word(&["cluster", "transition", "standalone"]), "cluster", Live,
-        "How a cluster of one shard appears to clients. With `standalone` it is one plain server, and replicas relay connections to the primary. `transition` is the same, but clients can use only database 0.";
+        "How a cluster of one shard appears to clients. With `standalone` it is one plain server, and replicas relay connections to the primary. `transition` is the same, but clients can use only the databases of cluster mode.";
     ReadPort "read-port" "" PORT, "0", Live,
         "With `holdfast-mode standalone`, a port that serves reads locally and refuses writes. It is open only while `port` is; 0 disables it.";
     TlsReadPort "tls-read-port" "" PORT, "0", Live,
@@ -214,7 +216,8 @@ directives! {
         "Zone that INFO and HELLO report, so that clients can read from a replica in their own zone.";
     HashSeed "hash-seed" "" K::Text, "", Start,
         "Secret text that fixes the order of SCAN, so that nodes can continue each other's cursors. Empty uses `holdfast-cluster-id`, or else a random order.";
-    Databases "databases" "" K::Number { min: 1, max: I32 }, "16", Start, "Number of databases.";
+    Databases "databases" "" K::Number { min: 1, max: I32 }, "16", Start,
+        "Number of databases, except in cluster mode.";
     EnableProtectedConfigs "enable-protected-configs" "" K::Word(&["no", "yes", "local"]), "no",
         Start, "Which connections may change protected directives with CONFIG SET.";
     EnableDebugCommand "enable-debug-command" "" K::Word(&["no", "yes", "local"]), "no", Start,

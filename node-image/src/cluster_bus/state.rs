@@ -50,6 +50,8 @@ impl Bus {
         crate::VERSION.clone_into(&mut state.version);
         state.keys = size(&shared.stats.keys);
         state.keys_in_other_databases = size(&shared.stats.keys_in_other_databases);
+        state.cluster_databases = u16::try_from(config.size(Name::ClusterDatabases)).ok();
+        state.highest_database = u16::try_from(shared.highest_database.get()).unwrap_or(u16::MAX);
         state.zone = Some(config.text(Name::AvailabilityZone).to_owned());
         state.mode = Some(config.client_mode());
         state.used_bytes = size(&shared.stats.used_bytes);

@@ -17,6 +17,7 @@ use super::{
     Categories, Command, CommandError, Ctx, Execute, Flags, Group, KeySpec, Origin, Outcome,
 };
 use crate::engine::cluster::facts;
+use crate::engine::databases;
 use crate::engine::dispatch::spec::KeyUse;
 use crate::engine::keyspace::notify::EventClass;
 use crate::messages::bus::{Asker, ToBus};
@@ -318,10 +319,10 @@ fn slot(number: i64) -> Option<Slot> {
     u64::try_from(number).ok().and_then(Slot::new)
 }
 
-/// Keys that a slot migration hides, inbound or outbound, are not counted.
+/// Counts in the client's database. Keys that a slot migration hides are not counted.
 fn visible_keys_in(ctx: &Ctx<'_>, slot: Slot) -> usize {
     let store = &ctx.core.store;
-    if store.hidden_slots().contains(slot) { 0 } else { store.slot_len(slot) }
+    if store.hidden_slots().contains(slot) { 0 } else { store.slot_len_in(ctx.db, slot) }
 }
 
 fn count_keys_in_slot(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
@@ -337,7 +338,7 @@ fn get_keys_in_slot(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Comman
     let (Some(slot), Ok(count)) = (slot, count) else {
         return Err(CommandError::new("ERR Invalid slot or number of keys"));
     };
-    let keys = ctx.core.store.keys_in_slot(slot, count.min(visible_keys_in(ctx, slot)));
+    let keys = ctx.core.keys_in_slot(ctx.db, slot, count.min(visible_keys_in(ctx, slot)));
     ctx.reply.array(keys.len());
     for key in &keys {
         ctx.reply.bulk(key);
@@ -364,14 +365,19 @@ fn flush_slot(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError
         return Ok(Outcome::Done);
     }
     ctx.core.enter_slot(Some(slot));
-    for key in ctx.core.store.keys_in_slot(slot, usize::MAX) {
-        // An expired key is deleted or stays hidden by the usual expiry rules.
-        if ctx.keys().remove(&key) {
-            ctx.touched(&key);
-            ctx.effect(&[&b"DEL"[..], &key]);
-            ctx.notify(EventClass::Generic, "del", &key);
+    let selected = ctx.db;
+    for db in databases::filled(ctx.core).collect::<Vec<_>>() {
+        ctx.db = db;
+        for key in ctx.core.keys_in_slot(db, slot, usize::MAX) {
+            // An expired key is deleted or stays hidden by the usual expiry rules.
+            if ctx.keys().remove(&key) {
+                ctx.touched(&key);
+                ctx.effect(&[&b"DEL"[..], &key]);
+                ctx.notify(EventClass::Generic, "del", &key);
+            }
         }
     }
+    ctx.db = selected;
     ctx.reply.ok();
     Ok(Outcome::Done)
 }

@@ -10,6 +10,7 @@ use crate::REDIS_VERSION;
 use crate::engine::acl::{self, mounted};
 use crate::engine::clients::{ClientKind, peers, watch};
 use crate::engine::core::Core;
+use crate::engine::replication::features;
 
 const COMMON: Flags = Flags::LOADING.and(Flags::STALE).and(Flags::FAST);
 
@@ -300,7 +301,8 @@ fn select(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 /// The database of that number.
 pub(super) fn database(ctx: &mut Ctx<'_>, number: i64) -> Result<usize, CommandError> {
     let db = usize::try_from(number).ok().filter(|db| ctx.core.open_database(ctx.client, *db));
-    db.ok_or(CommandError::DB_OUT_OF_RANGE)
+    let db = db.ok_or(CommandError::DB_OUT_OF_RANGE)?;
+    features::check_database(ctx, db).map(|()| db)
 }
 
 fn quit(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {

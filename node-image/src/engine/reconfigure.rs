@@ -8,7 +8,7 @@ use crate::config::table::{self, TABLE};
 use crate::config::{Config, Directive, Name, open_files};
 use crate::engine::clients::listeners;
 use crate::engine::core::Core;
-use crate::engine::{oom_score, standalone};
+use crate::engine::{databases, oom_score, standalone};
 use crate::messages::reply::CommandError;
 use crate::net::tls;
 
@@ -82,6 +82,10 @@ fn apply_outside(core: &mut Core, config: &mut Config, seen: &[Name]) -> Result<
     let old = std::sync::Arc::clone(&core.config);
     if seen.contains(&Name::HoldfastMode) {
         standalone::check_mode(core, config).map_err(|why| failed("holdfast-mode", &why))?;
+    }
+    if seen.contains(&Name::ClusterDatabases) {
+        standalone::publish(core);
+        databases::check_change(core, config).map_err(|why| failed("cluster-databases", &why))?;
     }
     let ports = [
         (Name::Port, "port"),

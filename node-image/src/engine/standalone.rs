@@ -24,15 +24,15 @@ use holdfast_store::Value;
 use holdfast_types::Links;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, Slot, key_slot};
-use holdfast_wire::state::{ClientMode, STANDALONE_DATABASES_MAX};
+use holdfast_wire::state::ClientMode;
 use mio::net::TcpStream;
 
 use crate::config::Config;
 use crate::engine::clients::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
-use crate::engine::dispatch;
 use crate::engine::gateway::ending;
 use crate::engine::persistence::save;
+use crate::engine::{databases, dispatch};
 use crate::messages::reply::CommandError;
 use crate::net::relay::{DRAIN_TIMEOUT, Relay};
 
@@ -54,6 +54,8 @@ pub(crate) struct Incoming {
 #[derive(Default)]
 pub(crate) struct Standalone {
     mode: ClientMode,
+    /// [`Config::cluster_databases`], as last applied.
+    databases: Option<usize>,
     /// This node owns every slot and may serve them.
     serves: bool,
     /// The primary that the relayed connections lead to.
@@ -103,27 +105,6 @@ impl Core {
     /// True if clients see a Redis Cluster, with slots and redirects.
     pub fn is_sharded(&self) -> bool {
         self.is_cluster() && !self.standalone.is_on()
-    }
-
-    /// True if a client may use databases other than 0. The stream and the loader always may: what
-    /// they replay can be older than the change to cluster mode.
-    pub(crate) fn allows_databases(&self, id: ClientId) -> bool {
-        !self.is_cluster() || self.standalone.mode == ClientMode::Standalone || self.replays(id)
-    }
-
-    /// True if a database exists for this client. The nodes of a shard may differ in `databases`,
-    /// so a replay adds those that it needs. Clients can use such a database while it has keys.
-    pub(crate) fn open_database(&mut self, id: ClientId, db: usize) -> bool {
-        if self.is_cluster() && self.replays(id) && db < STANDALONE_DATABASES_MAX {
-            self.store.grow(db + 1);
-            return true;
-        }
-        db < self.store.config().databases
-            && (db < self.config.databases() || self.store.len(db) > 0)
-    }
-
-    fn replays(&self, id: ClientId) -> bool {
-        self.clients.get(id).is_some_and(|client| client.kind.is_own())
     }
 }
 
@@ -178,15 +159,13 @@ pub(crate) fn is_unavailable_to(core: &Core, id: ClientId) -> bool {
 /// Checks a change of `holdfast-mode` at run time.
 pub(crate) fn check_mode(core: &Core, new: &Config) -> Result<(), String> {
     publish(core);
+    databases::check_change(core, new)?;
     let owner = |slot| core.routing.owner_number(slot);
     let is_split = || Slot::all().any(|slot| owner(slot) != owner(Slot(0)));
     let is_moving =
         || core.migrations.exports.is_any() || Slot::all().any(|slot| core.routing.in_motion(slot));
     match (core.standalone.mode, new.client_mode()) {
         (ClientMode::Cluster, ClientMode::Cluster) => Ok(()),
-        (_, ClientMode::Cluster) if keys_in_other_databases(core) > 0 => {
-            Err("databases other than 0 have keys; move or delete them first".into())
-        }
         (ClientMode::Cluster, _) if is_split() || is_moving() => {
             Err("one primary must own all slots, and none may be migrating".into())
         }
@@ -199,18 +178,23 @@ pub(crate) fn check_mode(core: &Core, new: &Config) -> Result<(), String> {
 
 /// Describes a compaction rule that a migration would break, and the remedy.
 pub(crate) fn rule_across_slots(core: &Core) -> Option<String> {
-    let source_of = |key: &[u8]| match core.store.peek(0, key, core.now_ms)? {
+    databases::filled(core).find_map(|db| rule_across_slots_in(core, db))
+}
+
+fn rule_across_slots_in(core: &Core, db: usize) -> Option<String> {
+    let source_of = |key: &[u8]| match core.store.peek(db, key, core.now_ms)? {
         Value::Object(object) => Links::of(object.as_ref())?.source,
         _ => None,
     };
-    core.store.objects(0).find_map(|(key, object)| {
+    core.store.objects(db).find_map(|(key, object)| {
         let is_across = |other: &&[u8]| {
             key_slot(other) != key_slot(key) && source_of(other).as_deref() == Some(key)
         };
         let destination = object.linked_keys().into_iter().find(is_across)?;
+        let of_db = if db == 0 { String::new() } else { format!(" of database {db}") };
         Some(format!(
-            "the time series '{}' has a compaction rule into '{}', which is in another slot; \
-             rename the keys so that they have the same hash tag, or delete the rule",
+            "the time series '{}'{of_db} has a compaction rule into '{}', which is in another \
+             slot; rename the keys so that they have the same hash tag, or delete the rule",
             key.escape_ascii(),
             destination.escape_ascii()
         ))
@@ -225,24 +209,29 @@ pub(crate) fn keys_in_other_databases(core: &Core) -> usize {
 pub(crate) fn publish(core: &Core) {
     let stats = &core.shared.stats;
     stats.keys_in_other_databases.set(keys_in_other_databases(core) as i64);
+    core.shared.highest_database.set(databases::highest(core) as i64);
     stats.relayed_clients.set(core.standalone.relayed() as i64);
 }
 
-/// Applies `holdfast-mode`.
+/// Applies `holdfast-mode` and `cluster-databases`.
 pub(crate) fn on_config(core: &mut Core) {
     let mode = core.config.client_mode();
     let before = std::mem::replace(&mut core.standalone.mode, mode);
-    if before == mode {
+    let count = core.config.cluster_databases();
+    let had = std::mem::replace(&mut core.standalone.databases, count);
+    if before == mode && had == count {
         return;
     }
     core.store.grow(core.config.databases());
-    if before == ClientMode::Standalone && !core.config.save_points().is_empty() {
+    let has_fewer = count.zip(had).is_some_and(|(count, had)| count < had);
+    let leaves_standalone = before == ClientMode::Standalone && before != mode;
+    if (has_fewer || leaves_standalone) && !core.config.save_points().is_empty() {
         // The last snapshot may have keys in other databases, and could not be loaded.
         save::soon(core);
     }
     // A client has chosen its protocol for the former mode.
-    let is_other_kind = [before, mode].contains(&ClientMode::Cluster);
-    dismiss(core, |client| is_other_kind || mode == ClientMode::Transition && client.db != 0);
+    let is_other_kind = before != mode && [before, mode].contains(&ClientMode::Cluster);
+    dismiss(core, |client| is_other_kind || count.is_some_and(|count| client.db >= count));
     on_routing(core);
 }
 

@@ -256,6 +256,7 @@ impl Libraries {
 /// Keys that are locked until [`DrainRequest::Finish`].
 pub struct DrainBatch {
     pub(crate) lock: u64,
+    pub(crate) db: usize,
     pub(crate) keys: Vec<PackedKey>,
     /// Keys that a failed batch may have left on the target, and that were since deleted here.
     pub(crate) deleted: Vec<Vec<u8>>,

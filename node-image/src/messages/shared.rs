@@ -18,7 +18,7 @@ use holdfast_wire::state::BootState;
 
 use super::mounted::FileReport;
 use crate::base::clock;
-use crate::base::stats::Stats;
+use crate::base::stats::{Gauge, Stats};
 use crate::config::logging::Log;
 use crate::config::{Config, Name};
 use crate::net::tls::{self, Contexts};
@@ -58,6 +58,8 @@ pub struct Shared {
     /// Open slots and misplaced keys, as the command thread last reported them.
     pub resharding: resharding::Resharding,
     pub(crate) sentinel: sentinel::SentinelState,
+    /// The highest database that has keys.
+    pub(crate) highest_database: Gauge,
     boot: AtomicU8,
 }
 
@@ -88,6 +90,7 @@ impl Shared {
             migration_held_at: AtomicU8::new(0),
             resharding: resharding::Resharding::default(),
             sentinel: sentinel::SentinelState::default(),
+            highest_database: Gauge::default(),
             boot: AtomicU8::new(0),
         }
     }

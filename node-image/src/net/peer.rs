@@ -153,7 +153,7 @@ impl Peer {
 
     /// Selects a database, unless it is selected already.
     pub(crate) fn select(&mut self, db: usize) -> Result<(), PeerError> {
-        // A fresh connection is in database 0, and a cluster knows no other.
+        // A fresh connection is in database 0, and a cluster may refuse SELECT.
         if self.db.unwrap_or(0) != db {
             self.call(&["SELECT", &db.to_string()])?;
         }

@@ -472,6 +472,12 @@ impl Store {
         self.slot_sum(slot, |table| table.table.len())
     }
 
+    /// How many keys a slot has in one database. 0 outside of cluster mode.
+    pub fn slot_len_in(&self, db: usize, slot: Slot) -> usize {
+        let db = self.dbs.get(db).filter(|_| self.config.cluster);
+        db.and_then(|db| db.table(usize::from(slot.0))).map_or(0, |table| table.table.len())
+    }
+
     /// An estimate of the memory of a slot.
     pub fn slot_bytes(&self, slot: Slot) -> usize {
         self.slot_sum(slot, |table| table.bytes + table.own_bytes())

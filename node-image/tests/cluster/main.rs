@@ -8,6 +8,7 @@ mod atomic_migration;
 mod backup_agent;
 mod client;
 mod client_state;
+mod databases;
 mod durable_mode;
 mod external;
 mod failover;

@@ -75,6 +75,11 @@ pub struct NodeState {
     pub keys: u64,
     /// Those of them that are in a database other than 0.
     pub keys_in_other_databases: u64,
+    /// `cluster-databases`; absent from nodes whose cluster mode has only database 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster_databases: Option<u16>,
+    /// The highest database that has keys. 0 from those nodes.
+    pub highest_database: u16,
     /// How it appears to clients; absent from nodes that have no standalone mode.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mode: Option<ClientMode>,
@@ -237,8 +242,8 @@ pub enum ClientMode {
     /// As a Redis Cluster.
     #[default]
     Cluster,
-    /// As one plain server whose clients can use only database 0. The node stores and replicates
-    /// the other databases, so it can be in one shard with nodes of either other mode.
+    /// As one plain server whose clients can use only the databases of cluster mode. The node
+    /// stores and replicates the others, so it can be in one shard with nodes of either other mode.
     Transition,
     /// As one plain server.
     Standalone,
@@ -369,7 +374,7 @@ pub struct MigrationState {
     pub error: String,
 }
 
-/// The most databases of a standalone cluster. Each takes about 140 KiB even when it is empty.
+/// The most databases of a cluster, in either mode. Each takes about 140 KiB once it has had a key.
 pub const STANDALONE_DATABASES_MAX: usize = 256;
 
 #[cfg(test)]

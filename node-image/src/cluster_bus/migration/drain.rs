@@ -20,7 +20,7 @@ use holdfast_wire::slot::SlotSet;
 use super::job::{self, Channels, JobError, OWN_TIMEOUT};
 use crate::messages::migration::{DrainBatch, DrainRequest, KeyRequest};
 use crate::messages::reply::CommandError;
-use crate::net::peer::Peer;
+use crate::net::peer::{Peer, PeerError};
 use crate::net::restore::{self, PackedKey};
 
 /// How long a replica of the target may take to acknowledge a batch.
@@ -52,8 +52,8 @@ fn move_all(road: &Channels, slots: &SlotSet, target: NodeId) -> Result<(), JobE
     peer.set_timeout(OWN_TIMEOUT);
     let take =
         |reply| KeyRequest::Drain(DrainRequest::Take { slots: slots.clone(), target, reply });
-    while let Some(DrainBatch { lock, keys, deleted }) = road.ask_core(take)? {
-        let result = send(road, &mut peer, target, &keys, &deleted);
+    while let Some(DrainBatch { lock, db, keys, deleted }) = road.ask_core(take)? {
+        let result = send(road, &mut peer, target, db, &keys, &deleted);
         let count = keys.len() + deleted.len();
         road.request(KeyRequest::Drain(DrainRequest::Finish {
             lock,
@@ -70,9 +70,17 @@ fn send(
     road: &Channels,
     peer: &mut Peer,
     target: NodeId,
+    db: usize,
     keys: &[PackedKey],
     deleted: &[Vec<u8>],
 ) -> Result<(), JobError> {
+    peer.select(db).map_err(|error| match error {
+        PeerError::Refused(reason) => JobError::Refused {
+            what: "select a database on the target",
+            reason: format!("database {db}: {reason}"),
+        },
+        error => error.into(),
+    })?;
     if let Some(reason) = restore::restore(peer, keys, true, &mut Vec::new())? {
         return Err(JobError::Refused { what: "restore a key on the target", reason });
     }

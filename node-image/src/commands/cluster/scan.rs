@@ -110,7 +110,7 @@ fn step(
     expired: &mut Vec<Vec<u8>>,
 ) -> Option<At> {
     const SLOT_BITS: u32 = SLOTS.trailing_zeros();
-    if ctx.core.store.slot_len(at.slot) == 0 {
+    if ctx.core.store.slot_len_in(ctx.db, at.slot) == 0 {
         return None;
     }
     let cursor = at.position << SLOT_BITS | u64::from(at.slot.0);

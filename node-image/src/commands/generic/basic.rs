@@ -150,7 +150,8 @@ pub(super) fn move_key(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `SWAPDB db db`
 pub(super) fn swapdb(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    if !ctx.core.allows_databases(ctx.client) {
+    // The shards would not swap at the same moment. During an import, no client can see that.
+    if ctx.core.config.cluster_databases().is_some() && !ctx.is_replay() {
         return Err(CommandError::new("ERR SWAPDB is not allowed in cluster mode"));
     }
     let number =

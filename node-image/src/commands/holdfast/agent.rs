@@ -27,7 +27,7 @@ pub(super) fn position(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
         time_ms: ctx.now_ms,
         read_ports: (!core.is_sharded())
             .then(|| (read_port(config, false), read_port(config, true))),
-        databases: if core.allows_databases(ctx.client) { config.databases() } else { 1 },
+        databases: config.cluster_databases().unwrap_or_else(|| config.databases()),
         max_memory_bytes: core.memory.limit as u64,
         keys: core.store.total_len() as u64,
         is_closed: config.yes(Name::HoldfastBootstrap),

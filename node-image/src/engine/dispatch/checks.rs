@@ -12,7 +12,7 @@ use holdfast_wire::slot::{Slot, key_slot};
 use super::command_table::{self, CommandTable};
 use super::fast_path::PlainRequest;
 use super::spec::{Command, Flags, KeyUse};
-use super::{keys, script_flags};
+use super::{keys, open_slot, script_flags};
 use crate::engine::clients::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
 use crate::engine::gateway::admission::with_remedy;
@@ -303,24 +303,23 @@ fn route(
         migrate: command.name == "migrate",
     };
     let routing = std::sync::Arc::clone(&core.routing);
-    let (db, now_ms) = (client.db, core.now_ms);
     let presence = || {
         if command.keys.iter().all(|spec| spec.usage == KeyUse::NotKey) && !is_exec {
             // CLUSTERSCAN: a part of the slot's keys may be at the other node.
             return Presence::Some;
         }
-        let keys = wanted.keys(core, id, command, args, is_exec);
-        let is_here = |key: &&Vec<u8>| {
-            core.store.contains(db, key, now_ms) || core.migrations.locks.is_suspect(key)
-        };
-        let here = keys.iter().filter(is_here).count();
-        match here {
-            0 => Presence::None,
-            _ if here == keys.len() => Presence::All,
-            _ => Presence::Some,
-        }
+        open_slot::presence(core, id, (command, args))
     };
-    match routing.route(slot, access, presence) {
+    let route = match routing.route(slot, access, presence) {
+        Route::Here | Route::Ask(_)
+            if routing.in_motion(slot)
+                && open_slot::needs_whole_slot(core, id, (command, args)) =>
+        {
+            Route::TryAgain
+        }
+        route => route,
+    };
+    match route {
         Route::Here => Ok(Some(slot)),
         other => {
             let listener = core.clients.get(id).map(Client::door).unwrap_or_default();
@@ -360,33 +359,6 @@ impl RequestKeys {
             self.count += 1;
         });
         if crosses { Err(CROSSSLOT) } else { Ok(()) }
-    }
-
-    /// The keys themselves; only needed for a slot that is being migrated.
-    fn keys(
-        &self,
-        core: &Core,
-        id: ClientId,
-        command: &Command,
-        args: &[&[u8]],
-        is_exec: bool,
-    ) -> Vec<Vec<u8>> {
-        let mut all = Vec::with_capacity(self.count);
-        let mut add = |command: &Command, args: &[&[u8]]| {
-            keys::visit(command, args, |at, _| {
-                all.extend(args.get(at).map(|key| key.to_vec()));
-            });
-        };
-        match core.clients.get(id).and_then(|client| client.multi.as_ref()) {
-            Some(multi) if is_exec => {
-                for (command, args) in &multi.queued {
-                    let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-                    add(command, &args);
-                }
-            }
-            _ => add(command, args),
-        }
-        all
     }
 }
 

@@ -9,7 +9,7 @@ use holdfast_wire::slot::{Slot, key_slot};
 
 use super::context::{Origin, Outcome};
 use super::spec::{Command, Flags};
-use super::{Call, keys, large_unit, run, write_timeout_reply};
+use super::{Call, keys, large_unit, open_slot, run, write_timeout_reply};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::gateway::admission::with_remedy;
@@ -183,6 +183,11 @@ fn slot_for(
         let refusal = writes.then(|| standalone::refusal(core, rules.client, true));
         return refusal.flatten().map_or(Ok(None), Err);
     }
+    let db = core.clients.get(rules.client).map_or(0, |client| client.db);
+    if open_slot::selected_by(command, args).is_some_and(|other| other != db) {
+        // The admission has found the declared keys in the former database only.
+        rules.admitted = None;
+    }
     let mut found: Option<Slot> = None;
     let mut crosses = false;
     keys::visit(command, args, |at, _| {
@@ -196,6 +201,9 @@ fn slot_for(
     }
     if crosses {
         return Err(with_remedy(core, rules.client, CROSS_SLOTS));
+    }
+    if core.routing.in_motion(slot) && open_slot::joins_databases(core, db, command, args) {
+        return Err(BEING_TRANSFERRED);
     }
     if rules.admitted != Some(slot) {
         let mut all: Vec<&[u8]> = Vec::new();

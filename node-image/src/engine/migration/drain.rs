@@ -11,6 +11,7 @@ use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
 use super::keys;
 use crate::engine::core::Core;
+use crate::engine::databases;
 use crate::messages::migration::{DrainBatch, DrainRequest};
 
 /// A batch ends at this many keys or bytes. Writers of its keys wait for one round trip.
@@ -41,18 +42,25 @@ pub(crate) fn on_request(core: &mut Core, request: DrainRequest) {
     }
 }
 
+/// The next batch. All its keys are of one database.
 pub(crate) fn take(core: &mut Core, slots: &SlotSet, target: NodeId) -> Option<DrainBatch> {
+    let suspected = core.migrations.locks.suspects().map(|(db, _)| db);
+    let used: BTreeSet<usize> = databases::filled(core).chain(suspected).collect();
+    used.into_iter().find_map(|db| take_in(core, db, slots, target))
+}
+
+fn take_in(core: &mut Core, db: usize, slots: &SlotSet, target: NodeId) -> Option<DrainBatch> {
     let routing = Arc::clone(&core.routing);
     let is_open = |slot: &Slot| routing.migrating_to(*slot) == Some(target);
     let (mut packed, mut taken, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
     'slots: for slot in slots.iter().filter(is_open) {
-        for key in core.store.keys_in_slot(slot, BATCH_KEYS) {
+        for key in core.keys_in_slot(db, slot, BATCH_KEYS) {
             if packed.len() >= BATCH_KEYS || bytes >= BATCH_BYTES {
                 break 'slots;
             }
-            for key in keys::linked(core, 0, &key).into_iter().chain([key.into()]) {
-                if !core.migrations.locks.holds(0, &key)
-                    && let Some(one) = keys::pack(core, 0, &key)
+            for key in keys::linked(core, db, &key).into_iter().chain([key]) {
+                if !core.migrations.locks.holds(db, &key)
+                    && let Some(one) = keys::pack(core, db, &key)
                     && taken.insert(key)
                 {
                     bytes += one.bytes();
@@ -62,18 +70,18 @@ pub(crate) fn take(core: &mut Core, slots: &SlotSet, target: NodeId) -> Option<D
         }
     }
     let (locks, store, now_ms) = (&core.migrations.locks, &mut core.store, core.now_ms);
-    let deleted = locks.suspects().filter(|key| {
+    let deleted = locks.suspects().filter(|(of, _)| *of == db).map(|(_, key)| key).filter(|key| {
         let slot = key_slot(key);
         slots.contains(slot)
             && is_open(&slot)
-            && !locks.holds(0, key)
-            && !store.contains(0, key, now_ms)
+            && !locks.holds(db, key)
+            && !store.contains(db, key, now_ms)
     });
     let deleted: Vec<_> = deleted.take(BATCH_KEYS).map(<[u8]>::to_vec).collect();
     if packed.is_empty() && deleted.is_empty() {
         return None;
     }
     let names = packed.iter().map(|one| &one.key).chain(&deleted).cloned();
-    let lock = core.migrations.locks.lock(0, names);
-    Some(DrainBatch { lock, keys: packed, deleted })
+    let lock = core.migrations.locks.lock(db, names);
+    Some(DrainBatch { lock, db, keys: packed, deleted })
 }

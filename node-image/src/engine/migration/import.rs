@@ -79,6 +79,8 @@ struct Import {
     is_cut_off: bool,
     /// The position reached in the stream; `None` if it cannot be resumed.
     position: Option<StreamPosition>,
+    /// The database that the stream has selected there.
+    db: usize,
     /// Until when it waits for another connection.
     waits_until_ms: Option<i64>,
 }
@@ -181,6 +183,7 @@ pub(crate) fn begin(
         wanted: None,
         is_cut_off: false,
         position: name.map(|_| StreamPosition::default()),
+        db: 0,
         waits_until_ms: None,
     };
     core.migrations.imports.running.push(import);
@@ -206,6 +209,7 @@ pub(crate) fn feed(
     let result = run_all(core, client, &slots, stream);
     core.choose_expiry_rule();
     if let Some(import) = core.migrations.imports.of(client) {
+        import.db = core.clients.get(client).map_or(0, |client| client.db);
         import.position =
             import.position.filter(|_| result.is_ok()).map(|position| position.behind(stream));
     }
@@ -221,13 +225,17 @@ pub(crate) fn resume(
 ) -> Result<StreamPosition, CommandError> {
     let imports = &mut core.migrations.imports;
     let is_free = imports.of(client).is_none();
-    let named =
-        imports.running.iter_mut().find(|import| is_free && import.job.name.as_bytes() == job);
+    // `cluster-databases` may have been lowered meanwhile.
+    let fits = |import: &&mut Import| is_free && import.db < core.config.databases();
+    let named = imports.running.iter_mut().filter(fits).find(|one| one.job.name.as_bytes() == job);
     let Some((position, import)) = named.and_then(|import| Some((import.position?, import))) else {
         return Err(CommandError::new("ERR no such migration to resume"));
     };
     (import.is_cut_off, import.waits_until_ms) = (false, None);
     let former = std::mem::replace(&mut import.client, client);
+    if let Some(client) = core.clients.get_mut(client) {
+        client.db = import.db;
+    }
     core.close(former);
     exempt(core, client);
     Ok(position)

@@ -34,7 +34,7 @@ pub struct Locks {
     held: BTreeMap<u64, Vec<(usize, Vec<u8>)>>,
     keys: HashSet<(usize, Vec<u8>)>,
     dirty: HashSet<(usize, Vec<u8>)>,
-    suspects: HashSet<Vec<u8>>,
+    suspects: HashSet<(usize, Vec<u8>)>,
 }
 
 impl Locks {
@@ -61,14 +61,19 @@ impl Locks {
         self.dirty.extend(hit.cloned());
     }
 
-    /// True when another node may have a copy of the key although it belongs here.
+    /// True when another node may have a copy of this key of database 0 although it belongs here.
     pub fn is_suspect(&self, key: &[u8]) -> bool {
-        !self.suspects.is_empty() && self.suspects.contains(key)
+        self.is_suspect_in(0, key)
+    }
+
+    /// The same in any database.
+    pub(crate) fn is_suspect_in(&self, db: usize, key: &[u8]) -> bool {
+        !self.suspects.is_empty() && self.suspects.contains(&(db, key.to_vec()))
     }
 
     /// All suspects, also those that are deleted here.
-    pub(crate) fn suspects(&self) -> impl Iterator<Item = &[u8]> {
-        self.suspects.iter().map(Vec::as_slice)
+    pub(crate) fn suspects(&self) -> impl Iterator<Item = (usize, &[u8])> {
+        self.suspects.iter().map(|(db, key)| (*db, key.as_slice()))
     }
 
     /// Clears the suspects, because this node is no longer a primary.
@@ -187,12 +192,12 @@ pub(crate) fn finish(core: &mut Core, lock: u64, arrived: &[usize]) -> bool {
     let suspects = &mut core.migrations.locks.suspects;
     let arrived = arrived.iter().filter_map(|at| keys.get(*at));
     let (stay, go): (Vec<_>, Vec<_>) = arrived.partition(|(_, _, dirty)| *dirty);
-    for (_, key, _) in &go {
-        suspects.remove(key);
+    for (db, key, _) in &go {
+        suspects.remove(&(*db, key.clone()));
     }
     // Only in cluster mode: without slots, nothing would ever resolve a suspect.
     if core.is_sharded() {
-        core.migrations.locks.suspects.extend(stay.iter().map(|(_, key, _)| key.clone()));
+        core.migrations.locks.suspects.extend(stay.iter().map(|(db, key, _)| (*db, key.clone())));
     }
     // A node that has become a replica meanwhile must not delete: that is up to its primary.
     if !core.replication.is_replica() {
@@ -270,7 +275,8 @@ mod tests {
     #[test]
     fn suspects_are_known_until_they_mean_nothing() {
         let mut locks = Locks::default();
-        locks.suspects.insert(b"foo".to_vec());
+        locks.suspects.insert((0, b"foo".to_vec()));
+        assert!(!locks.is_suspect_in(1, b"foo"));
         assert!(locks.is_suspect(b"foo") && !locks.is_suspect(b"bar"));
         locks.forget_suspects();
         assert!(!locks.is_suspect(b"foo"));

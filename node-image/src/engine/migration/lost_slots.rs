@@ -16,6 +16,7 @@ use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
 use super::rate_limit::{self, Allowance, ENTRY_BYTES};
 use crate::engine::core::Core;
+use crate::engine::databases;
 use crate::engine::time_budget::{self, TimeBudget};
 
 /// Time for deleting at shutdown.
@@ -179,15 +180,16 @@ pub(crate) fn finish(core: &mut Core) {
 
 /// Deletes some keys of a slot. Returns their bytes for the rate limit, or 0 if none are left.
 fn delete_some(core: &mut Core, slot: Slot, count: usize) -> usize {
-    let keys = core.store.keys_in_slot(slot, count);
+    let db = databases::filled(core).find(|db| core.store.slot_len_in(*db, slot) > 0).unwrap_or(0);
+    let keys = core.keys_in_slot(db, slot, count);
     let mut args: Vec<&[u8]> = vec![b"DEL"];
     for key in &keys {
-        core.store.remove(0, key, core.now_ms);
-        core.touched(0, key);
+        core.store.remove(db, key, core.now_ms);
+        core.touched(db, key);
         args.push(key);
     }
     if let Some(first) = keys.first() {
-        core.record_own_effect(0, first, &args);
+        core.record_own_effect(db, first, &args);
         core.end_unit();
         // Save points count keys, and the effect counted as only one.
         core.changes_since_save += keys.len() as u64 - 1;

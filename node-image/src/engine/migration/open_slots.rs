@@ -81,7 +81,8 @@ fn record_misplaced(core: &mut Core) {
 pub(crate) fn report(core: &Core) -> OpenSlots {
     let routing = &core.routing;
     // The target may still have a copy of a suspect that was deleted here.
-    let suspected: SlotSet = core.migrations.locks.suspects().map(key_slot).collect();
+    let suspected: SlotSet =
+        core.migrations.locks.suspects().map(|(_, key)| key_slot(key)).collect();
     let has_keys = |slot: &Slot| core.store.slot_len(*slot) != 0 || suspected.contains(*slot);
     let drained = routing.migrating().map(|(slot, _)| slot).filter(|slot| !has_keys(slot));
     OpenSlots {

@@ -22,6 +22,7 @@ use crate::disk::load::read_ahead::{Part, ReadAhead};
 use crate::disk::load::{LoadError, LoadOptions, Loaded, Loader, LogEnd};
 use crate::disk::{ToDisk, mark_path, snapshot_path};
 use crate::engine::core::Core;
+use crate::engine::databases;
 use crate::engine::dispatch::context::Origin;
 use crate::engine::scripting::functions::Existing;
 use crate::engine::standalone::is_unavailable_to;
@@ -361,11 +362,12 @@ fn finish(
     found: bool,
     was_orderly: bool,
 ) -> Result<(), BootError> {
-    if core.is_sharded() && crate::engine::standalone::keys_in_other_databases(core) > 0 {
-        let why = "the data has keys in databases other than 0, which cluster mode cannot serve; \
-                   set `holdfast-mode standalone` (spec.mode: Standalone) or `cluster-enabled no`, \
-                   or delete the data if it is an outdated replica's";
-        return Err(BootError::Content(why.to_owned()));
+    if let Some(why) = databases::unserved(core, &core.config).filter(|_| core.is_sharded()) {
+        return Err(BootError::Content(format!(
+            "cluster mode cannot serve the data: {why}; raise `cluster-databases` \
+             (spec.databases), set `holdfast-mode standalone` (spec.mode: Standalone) or \
+             `cluster-enabled no`, or delete the data if it is an outdated replica's"
+        )));
     }
     if core.is_sharded()
         && let Some(why) = crate::engine::standalone::rule_across_slots(core)

@@ -7,6 +7,8 @@
 //!                                 └── no data needs the feature ──> full sync
 //! ```
 
+use holdfast_wire::id::NodeId;
+
 use super::feed::{Replica, Stage, name, push};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
@@ -31,16 +33,20 @@ pub(crate) enum Feature {
     Valkey9,
     /// The types of `holdfast-types`, and the commands of Redis 8.10.
     Types,
+    /// Databases other than 0 in cluster mode.
+    Databases,
 }
 
 impl Feature {
-    const ALL: [Self; 4] = [Self::Types, Self::FieldExpiry, Self::Redis8, Self::Valkey9];
+    const ALL: [Self; 5] =
+        [Self::Types, Self::FieldExpiry, Self::Redis8, Self::Valkey9, Self::Databases];
 
     fn is_in_data(self, core: &Core) -> bool {
         let store = &core.store;
         match self {
             Self::Valkey9 => false,
             Self::Types => store.has_objects(),
+            Self::Databases => core.is_sharded() && store.total_len() > store.len(0),
             Self::FieldExpiry => store.has_expiring_fields(),
             Self::Redis8 => {
                 store.has_extended_streams()
@@ -57,6 +63,10 @@ impl Feature {
                 Self::FieldExpiry | Self::Valkey9 => replica.holds_fields,
                 Self::Redis8 => replica.knows_redis_8,
                 Self::Types => replica.knows_types,
+                // Valkey 9 has them, but not the Holdfast releases that claim its version.
+                Self::Databases => {
+                    replica.knows_types || replica.holds_fields && replica.node_id.is_none()
+                }
             }
     }
 
@@ -71,6 +81,10 @@ impl Feature {
             Self::Types => {
                 "JSON, probabilistic types, time series, arrays or commands of Redis 8.10 are in use, \
                  which require a replica of Holdfast 0.3.0 or later"
+            }
+            Self::Databases => {
+                "databases other than 0 are in use, which in cluster mode require a replica of \
+                 Holdfast 0.3.0 or later, or of Valkey 9"
             }
             Self::Redis8 => {
                 "commands or formats of Redis 8 are in use, which require a replica of Holdfast after 0.1.0"
@@ -111,17 +125,33 @@ impl Ctx<'_> {
 /// Refuses a client's write of a new type while the shard has a replica of an older Holdfast.
 /// Disconnecting it would not be enough: it could still win a failover, without the key.
 pub(crate) fn check_types(ctx: &Ctx<'_>) -> Result<(), CommandError> {
-    let is_old = |one: &&Replica| {
-        !Feature::Types.suits(one) && !matches!(one.stage, Stage::Greeting | Stage::Waiting)
-    };
-    let mut old = ctx.core.replication.feed.replicas.iter().filter(is_old);
-    match old.find_map(|one| one.node_id).filter(|_| !ctx.is_replay()) {
+    match old_member(ctx.core).filter(|_| !ctx.is_replay()) {
         None => Ok(()),
         Some(id) => Err(CommandError::text(format!(
             "NOREPLICAS The replica {id} is older than Holdfast 0.3.0 and cannot hold this type; \
              finish the update first"
         ))),
     }
+}
+
+/// The same for a database other than 0 in cluster mode, also when a slot import names it.
+pub(crate) fn check_database(ctx: &Ctx<'_>, db: usize) -> Result<(), CommandError> {
+    let applies = db != 0 && ctx.core.is_sharded() && !ctx.core.replays(ctx.client);
+    match old_member(ctx.core).filter(|_| applies) {
+        None => Ok(()),
+        Some(id) => Err(CommandError::text(format!(
+            "NOREPLICAS The replica {id} is older than Holdfast 0.3.0 and has only database 0; \
+             finish the update first"
+        ))),
+    }
+}
+
+/// A replica of this shard that is older than Holdfast 0.3.0.
+fn old_member(core: &Core) -> Option<NodeId> {
+    let is_old = |one: &&Replica| {
+        !Feature::Types.suits(one) && !matches!(one.stage, Stage::Greeting | Stage::Waiting)
+    };
+    core.replication.feed.replicas.iter().filter(is_old).find_map(|one| one.node_id)
 }
 
 /// True if the replica understands the whole stream after `offset`.
@@ -135,6 +165,11 @@ pub(super) fn understands(core: &mut Core, client: ClientId, offset: u64) -> boo
 
 /// Disconnects incompatible replicas at the end of a turn, before the stream is sent.
 pub(super) fn on_turn(core: &mut Core) {
+    // A replica that refuses a SELECT would run the next requests, even FLUSHDB, in database 0.
+    let has_several = core.store.config().databases > 1 && core.is_sharded();
+    if has_several && core.log.turn().iter().any(|entry| entry.db != 0) {
+        core.replication.feed.uses[Feature::Databases as usize].is_recent = true;
+    }
     for feature in Feature::ALL {
         let (is_in_data, is_loading) =
             (feature.is_in_data(core), persistence::boot::is_loading(core));

@@ -114,7 +114,7 @@ pub struct Feed {
     /// The log's final offset, once the node is shutting down.
     pub(super) closed_at: Option<u64>,
     /// For each [`features::Feature`].
-    pub(super) uses: [features::Use; 4],
+    pub(super) uses: [features::Use; 5],
 }
 
 impl Feed {

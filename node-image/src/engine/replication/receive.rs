@@ -35,7 +35,10 @@ enum SnapshotError {
     MissingMark,
     #[error("received data after the end of the snapshot")]
     Trailing,
-    #[error("the snapshot contains database {0}, which this node does not have; check `databases`")]
+    #[error(
+        "the snapshot contains database {0}, which this node does not have; check `databases`, or \
+         `cluster-databases` in cluster mode"
+    )]
     Database(usize),
     #[error(transparent)]
     Rdb(#[from] holdfast_store::rdb::RdbError),

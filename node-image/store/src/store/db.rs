@@ -1,7 +1,8 @@
 //! A database: one table per slot, or a single table outside cluster mode.
 //!
-//! An empty slot costs one pointer. Two slot sets record which slots have keys and which have
-//! expiring keys, so incremental scans skip the empty ones. The counters are sums over the tables.
+//! An empty slot costs one pointer, and a database other than 0 has no slots before its first key.
+//! Two slot sets record which slots have keys and which have expiring keys, so incremental scans
+//! skip the empty ones. The counters are sums over the tables.
 //!
 //! Callers that change a table must have handled snapshots and the expiry rule first.
 
@@ -96,12 +97,31 @@ impl SlotIndex {
 
 impl Db {
     pub(crate) fn new(id: usize, slots: usize) -> Self {
+        let (census, terms, index) = (Census::NONE, Terms::default(), None);
+        let mut db = Self {
+            id,
+            slots: Vec::new(),
+            len: 0,
+            expiring: 0,
+            census,
+            table_bytes: 0,
+            terms,
+            index,
+        };
+        if slots == 1 {
+            db.slots.push(None);
+        } else if id == 0 {
+            db.allocate_slots();
+        }
+        db
+    }
+
+    #[cold]
+    fn allocate_slots(&mut self) {
         let index =
             SlotIndex { occupied: SlotSet::new(), expiring: SlotSet::new(), block_lens: [0; _] };
-        let index = (slots > 1).then(|| Box::new(index));
-        let slots = (0..slots).map(|_| None).collect();
-        let (census, terms) = (Census::NONE, Terms::default());
-        Self { id, slots, len: 0, expiring: 0, census, table_bytes: 0, terms, index }
+        self.index = Some(Box::new(index));
+        self.slots = (0..SLOTS).map(|_| None).collect();
     }
 
     /// The heap size of the database when it has no keys.
@@ -180,6 +200,9 @@ impl Db {
 
     /// Adds an entry that is not there yet.
     pub(crate) fn insert(&mut self, slot: usize, hash: u32, entry: Entry, seed: &HashSeed) {
+        if self.slots.is_empty() {
+            self.allocate_slots();
+        }
         let Some(cell) = self.slots.get_mut(slot) else { return };
         let before = cell.as_deref().map_or(0, SlotTable::own_bytes);
         let mut is_news = cell.is_none();

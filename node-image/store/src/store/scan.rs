@@ -170,7 +170,7 @@ impl Store {
         table.into_iter().flat_map(|table| table.table.iter()).map(KeyView::from)
     }
 
-    /// At most `count` keys of a slot of database 0, as CLUSTER GETKEYSINSLOT gives them.
+    /// At most `count` keys of a slot of database 0.
     pub fn keys_in_slot(&self, slot: Slot, count: usize) -> Vec<Box<[u8]>> {
         self.keys_of_slot(0, slot).take(count).map(|view| view.key.into()).collect()
     }
