@@ -97,9 +97,8 @@ impl Primary {
 }
 
 pub(crate) fn no_database(db: usize) -> Error {
-    Reason::UnsupportedData.error(format!(
-        "the data uses database {db}; that needs spec.mode Standalone and spec.databases above {db}"
-    ))
+    Reason::UnsupportedData
+        .error(format!("the data uses database {db}; that needs spec.databases above {db}"))
 }
 
 /// Decodes the replies to DUMP and PEXPIRETIME.

@@ -193,7 +193,7 @@ impl Router {
         match part {
             Some(Part::Whole) => Ok(()),
             _ if is_one_shard => target.write(db, first, args),
-            _ => self.run_here(args, keys, target),
+            _ => self.run_here([db, to_db], args, keys, target),
         }
     }
 
@@ -216,16 +216,26 @@ impl Router {
             .try_for_each(|pair| self.write(db, &[&[&b"SET"[..]], pair, &expiry].concat(), target))
     }
 
-    /// A target with several shards has only database 0.
-    fn run_here(&mut self, args: &[&[u8]], keys: &Keys<'_>, target: &mut Target) -> Result {
+    /// Runs a request in `db` whose keys belong to several shards. It writes to `to_db`.
+    fn run_here(
+        &mut self,
+        [db, to_db]: [usize; 2],
+        args: &[&[u8]],
+        keys: &Keys<'_>,
+        target: &mut Target,
+    ) -> Result {
         let started = Instant::now();
-        self.load(0, &keys.all, target)?;
+        self.load(db, &keys.all, target)?;
+        if to_db != db {
+            self.load(to_db, &keys.written, target)?;
+        }
+        self.scratch.apply(&[b"SELECT", db.to_string().as_bytes()])?;
         self.scratch.apply(args)?;
         let mut written = keys.written.clone();
         written.sort_unstable();
         written.dedup();
         for key in written {
-            target.replace(0, key, self.scratch.store().take(0, key, 0))?;
+            target.replace(to_db, key, self.scratch.store().take(to_db, key, 0))?;
         }
         self.scratch.clear();
         self.local_time += started.elapsed();

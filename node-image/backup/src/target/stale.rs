@@ -49,6 +49,9 @@ impl Target {
         let parts =
             if slots.len() == SLOTS { vec![None] } else { slots.iter().map(Some).collect() };
         for db in 0..self.databases() {
+            if parts.is_empty() || !self.has_keys(db)? {
+                continue;
+            }
             for slot in &parts {
                 self.scan(db, *slot, |target, mut keys| {
                     let hash = |key: &[u8]| xxh3_64_with_seed(key, db as u64);

@@ -129,9 +129,10 @@ pub(crate) fn assert_one_equal_copy(source: &Source, import: &mut Import) {
     assert_same("import", &actual, &expected);
 }
 
-/// One shard has databases.
+/// One shard is in standalone mode, and several are in cluster mode with two databases.
 pub(crate) fn follow(source: &Source, shards: usize) -> Import {
-    let config: &[&str] = if shards == 1 { &["holdfast-mode", "standalone"] } else { &[] };
+    let config: &[&str] =
+        if shards == 1 { &["holdfast-mode", "standalone"] } else { &["cluster-databases", "2"] };
     let import = Import::start_with(shards, config, Job::Import(source.job()));
     import.until_following();
     // The stream begins with the first acknowledgement.
@@ -147,7 +148,7 @@ fn check(start: impl Fn() -> Source) {
         if lags {
             import.agent.signal("STOP");
         }
-        send_all(&source, shards == 1);
+        send_all(&source, true);
         if lags {
             std::thread::sleep(Duration::from_millis(3 * TOLERANCE_MS));
             import.agent.signal("CONT");

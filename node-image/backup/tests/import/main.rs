@@ -6,6 +6,7 @@
 
 mod archive;
 mod connections;
+mod databases;
 mod every_write;
 mod failover;
 mod harness;

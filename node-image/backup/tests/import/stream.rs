@@ -14,7 +14,7 @@ use crate::harness::Source;
 
 /// A seeded mix of exact writes and those that make the agent read keys ahead of the stream. Each
 /// group of keys is used only for a while, so that a mistake is not repaired by a later read.
-fn mixed_writes(number: u64, has_databases: bool) -> String {
+fn mixed_writes(number: u64) -> String {
     let hash = xxhash_rust::xxh3::xxh3_64(&number.to_le_bytes());
     let [a, b] = [8, 16].map(|shift| number / 200 + (hash >> shift) % 4);
     match hash % 12 {
@@ -24,9 +24,10 @@ fn mixed_writes(number: u64, has_databases: bool) -> String {
         3 => format!("EXPIRE list{a} {}", 9000 + number % 1000),
         4 => format!("RENAME list{a} list{b}"),
         5 => format!("COPY list{a} copy{number}"),
-        6 if has_databases => format!("MOVE list{a} {}", b % 2),
-        7 if has_databases => format!("SELECT {}", b % 2),
-        8 if has_databases && number.is_multiple_of(16) => "SWAPDB 0 1".to_owned(),
+        6 => format!("MOVE list{a} {}", b % 2),
+        7 => format!("SELECT {}", b % 2),
+        8 if number.is_multiple_of(16) => "SWAPDB 0 1".to_owned(),
+        9 if number.is_multiple_of(2) => format!("COPY list{a} other{number} DB {}", b % 2),
         _ => format!("LPUSH list{a} {}", number % 7),
     }
 }
@@ -40,7 +41,7 @@ fn check_reads_ahead(start: impl Fn() -> Source) {
             let signal = if round % 8 < 2 { "STOP" } else { "CONT" };
             import.agent.signal(signal);
             for number in round * 100..(round + 1) * 100 {
-                client.text(&mixed_writes(number, shards == 1));
+                client.text(&mixed_writes(number));
                 std::thread::sleep(Duration::from_micros(200));
             }
         }
@@ -129,7 +130,7 @@ fn a_new_key_of_another_type_is_named() {
 }
 
 /// Two shards of a source in cluster mode, with 300 keys between them.
-fn source_cluster(start: impl Fn(&[&str]) -> Source) -> [Source; 2] {
+pub(crate) fn source_cluster(start: impl Fn(&[&str]) -> Source) -> [Source; 2] {
     let buses = [free_port(), free_port()].map(|port| port.to_string());
     let shards =
         [0, 1].map(|at| start(&["--cluster-enabled", "yes", "--cluster-port", &buses[at]]));

@@ -67,7 +67,7 @@ impl Router {
             self.recopies.add_all(db, &[db]);
             if slots.len() == SLOTS {
                 target.broadcast(db, &[b"FLUSHDB", b"ASYNC"])?;
-            } else {
+            } else if target.has_keys(db)? {
                 for slot in slots.iter() {
                     target.scan(db, Some(slot), |target, keys| {
                         keys.iter().try_for_each(|key| target.replace(db, key, None))
