@@ -780,6 +780,11 @@ spec:
                     enum:
                     - none (the data files have fixed paths; see spec.storage)
                     x-kubernetes-preserve-unknown-fields: true
+                  cluster-databases:
+                    description: Not allowed.
+                    enum:
+                    - none (set spec.databases instead)
+                    x-kubernetes-preserve-unknown-fields: true
                   cluster-enabled:
                     description: Not allowed.
                     enum:
@@ -1722,8 +1727,10 @@ spec:
                 type: string
               databases:
                 description: |-
-                  Number of databases in `Standalone` mode, from 1 to 256. A change triggers a rolling
-                  restart. A database beyond a lowered number stays usable while it has keys. Defaults to 16.
+                  Number of databases, from 1 to 256. A change triggers a rolling restart. In `Cluster` mode,
+                  a lower number is held back while a database beyond it has keys. In `Standalone` mode, such
+                  a database stays usable while it has keys. Defaults to 1 in `Cluster` mode, and to 16 in
+                  `Standalone` mode.
                 format: int32
                 maximum: 256.0
                 minimum: 1.0
@@ -1978,9 +1985,9 @@ spec:
                 default: Cluster
                 description: |-
                   How the cluster appears to clients. `Cluster` needs a cluster client. `Standalone` is one
-                  plain Redis server with several databases, and requires `shards: 1`. A change keeps the data
-                  and restarts no pod, but closes client connections. The change to `Cluster` is held back
-                  while a database other than 0 has keys. Defaults to `Cluster`.
+                  plain Redis server, and requires `shards: 1`. A change keeps the data and restarts no pod,
+                  but closes client connections. The change to `Cluster` is held back while a database that it
+                  would not have has keys; see `databases`. Defaults to `Cluster`.
                 enum:
                 - Cluster
                 - Standalone

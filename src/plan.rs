@@ -11,6 +11,7 @@ pub(crate) mod backup;
 pub(crate) mod balance;
 mod connection;
 mod context;
+mod databases;
 mod deletion;
 pub(crate) mod durability;
 mod edits;
@@ -143,7 +144,7 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     slots::slots(&context, &mut plan);
     scale::scale_in(&context, &mut plan);
     storage::claims::repair(&context, &mut plan);
-    if !memory.stops_rollout && !tls.stops_rollout {
+    if !memory.stops_rollout && !tls.stops_rollout && !databases::stops_rollout(cluster, observed) {
         rollout::rollout(&context, !memory.stops_switchovers, &mut plan);
     }
     fence::fence(&context, &mut plan);

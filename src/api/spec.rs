@@ -138,13 +138,15 @@ pub struct RedisClusterSpec {
     #[schemars(range(min = 0, max = 5))]
     pub replicas_per_shard: u8,
     /// How the cluster appears to clients. `Cluster` needs a cluster client. `Standalone` is one
-    /// plain Redis server with several databases, and requires `shards: 1`. A change keeps the data
-    /// and restarts no pod, but closes client connections. The change to `Cluster` is held back
-    /// while a database other than 0 has keys. Defaults to `Cluster`.
+    /// plain Redis server, and requires `shards: 1`. A change keeps the data and restarts no pod,
+    /// but closes client connections. The change to `Cluster` is held back while a database that it
+    /// would not have has keys; see `databases`. Defaults to `Cluster`.
     #[serde(default)]
     pub mode: Mode,
-    /// Number of databases in `Standalone` mode, from 1 to 256. A change triggers a rolling
-    /// restart. A database beyond a lowered number stays usable while it has keys. Defaults to 16.
+    /// Number of databases, from 1 to 256. A change triggers a rolling restart. In `Cluster` mode,
+    /// a lower number is held back while a database beyond it has keys. In `Standalone` mode, such
+    /// a database stays usable while it has keys. Defaults to 1 in `Cluster` mode, and to 16 in
+    /// `Standalone` mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 256))]
     pub databases: Option<u16>,

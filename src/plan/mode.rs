@@ -5,8 +5,9 @@
 //! ```
 //!
 //! The ConfigMap holds the stage, and moves on when every node reports it. In `transition` a node
-//! has all databases, but clients cannot write to them. So "only database 0 has keys" stays true
-//! once it is observed there. Shards are added only after every node is in cluster mode (ADR 43).
+//! has all databases, but clients can use only those of cluster mode. So "the others are empty"
+//! stays true once it is observed there. Shards are added only after every node is in cluster mode
+//! (ADR 43).
 
 use std::borrow::Cow;
 
@@ -19,22 +20,29 @@ use super::{Waiting, WaitingFor};
 use crate::facts::{Observed, PodFact};
 use crate::validate::ValidatedCluster;
 
-/// The spec to apply now, and what a change of the mode waits for.
+/// The spec to apply now, and what a change of the mode or of the databases waits for.
 pub(crate) fn for_nodes<'a>(
     cluster: &'a ValidatedCluster,
     observed: &Observed,
 ) -> (Cow<'a, ValidatedCluster>, Option<Waiting>) {
-    let (mode, wait) = next_stage(cluster.mode, observed);
-    if mode == Cluster && wait.is_none() {
+    let current = current_stage(cluster.mode, observed);
+    let (databases, lowering) = super::databases::for_nodes(cluster, current, observed);
+    let (mode, wait) = next_stage(cluster.mode, databases.unwrap_or(1), observed);
+    let shards = if mode == Cluster && wait.is_none() { cluster.shards } else { 1 };
+    let wait = wait.or(lowering);
+    if mode == Cluster && wait.is_none() && databases == cluster.databases {
         return (Cow::Borrowed(cluster), None);
     }
     let service_pod = primary_beside_failed_pod(cluster, observed).filter(|_| mode != Cluster);
-    let now = ValidatedCluster { mode, service_pod, shards: 1, ..cluster.clone() };
+    let now = ValidatedCluster { shards, mode, service_pod, databases, ..cluster.clone() };
     let about = cluster.name.clone();
     (Cow::Owned(now), wait.map(|(reason, message)| Waiting { reason, about, message }))
 }
 
-fn first_pod(observed: &Observed, test: impl Fn(&NodeState) -> bool) -> Option<&PodFact> {
+pub(super) fn first_pod(
+    observed: &Observed,
+    test: impl Fn(&NodeState) -> bool,
+) -> Option<&PodFact> {
     observed.pods.iter().find(|pod| pod.view.state().is_some_and(&test))
 }
 
@@ -52,8 +60,30 @@ fn current_stage(target: ClientMode, observed: &Observed) -> ClientMode {
     states.next().map_or(target, |state| state.mode.unwrap_or_default())
 }
 
+/// Describes keys in a database that cluster mode would not have, and the remedies.
+fn unserved_keys(current: ClientMode, databases: u16, observed: &Observed) -> Option<String> {
+    let old = first_pod(observed, |state| state.cluster_databases.is_none());
+    let count = if old.is_some() && current != Cluster { 1 } else { databases };
+    let pod = first_pod(observed, |state| match state.cluster_databases {
+        Some(_) => state.highest_database >= count,
+        None => state.keys_in_other_databases > 0,
+    })?;
+    let others = if count == 1 { "0".to_owned() } else { format!("0 to {}", count - 1) };
+    let remedy = match (old, pod.view.state()) {
+        (None, Some(state)) => format!("set spec.databases above {}", state.highest_database),
+        _ => "update the image and set spec.databases".to_owned(),
+    };
+    Some(format!(
+        "spec.mode cannot become Cluster while databases other than {others} have keys; {remedy} \
+         to keep them, move or delete those keys (INFO keyspace on {} lists them), or set \
+         spec.mode back to Standalone",
+        pod.name
+    ))
+}
+
 fn next_stage(
     target: ClientMode,
+    databases: u16,
     observed: &Observed,
 ) -> (ClientMode, Option<(WaitingFor, String)>) {
     let current = current_stage(target, observed);
@@ -65,14 +95,8 @@ fn next_stage(
     if target == Cluster && !has_one_shard {
         return (Cluster, None);
     }
-    let with_keys = first_pod(observed, |state| state.keys_in_other_databases > 0);
-    if let Some(pod) = with_keys.filter(|_| has_one_shard) {
-        let message = format!(
-            "spec.mode cannot become Cluster while databases other than 0 have keys; move or \
-             delete those keys (INFO keyspace on {} lists them), or set spec.mode back to \
-             Standalone",
-            pod.name
-        );
+    let with_keys = unserved_keys(current, databases, observed);
+    if let Some(message) = with_keys.clone().filter(|_| has_one_shard) {
         return (Standalone, (target == Cluster).then_some((WaitingFor::DatabasesInUse, message)));
     }
     // Retained volumes can bring back several shards, which only cluster mode serves and merges.
@@ -138,7 +162,7 @@ fn first_behind(
 }
 
 /// False while a volume may have keys in other databases. Its node could not start in cluster mode.
-fn has_only_current_files(observed: &Observed) -> bool {
+pub(super) fn has_only_current_files(observed: &Observed) -> bool {
     let is_current =
         |node: &Member<'_>| node.is_durable() && (node.is_serving_primary() || node.is_synced());
     let current = observed.pods.iter().filter_map(member).filter(is_current).count();

@@ -297,7 +297,11 @@ fn notes(cluster: &RedisCluster, next: &RedisClusterSpec) -> Vec<String> {
         let except = spec.gateway.as_ref().map_or("", |_| ", except those to the gateway");
         notes.push(format!("the change of spec.mode will close all client connections{except}"));
         if next.mode == crate::api::Mode::Cluster {
-            notes.push("it will be blocked while a database other than 0 has keys".to_owned());
+            let count = next.databases.unwrap_or(1);
+            notes.push(format!(
+                "it will be blocked while database {count} or a higher one has keys, unless you \
+                 raise spec.databases"
+            ));
         }
     }
     if replicas == 0 && replaces_volumes(spec, next) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_wire::state::CertificateState;
+use holdfast_wire::state::{CertificateState, ClientMode};
 
 use super::conditions::Facts;
 use crate::api::directives::NEWER;
@@ -39,6 +39,11 @@ impl Facts<'_, '_> {
             .filter(|name| has_old_node && self.cluster.config.live.contains_key(**name));
         let skipped =
             skipped.map(|name| format!("{name}: needs a newer node version; update the image"));
+        let lacks_databases = self.cluster.mode == ClientMode::Cluster
+            && self.cluster.databases > Some(1)
+            && self.topology.members.values().any(|one| one.state.cluster_databases.is_none());
+        let databases = "spec.databases: cluster mode needs a newer node version; update the image";
+        let skipped = skipped.chain(lacks_databases.then(|| databases.to_owned()));
         config_status(self.pending_restart(), faults.into_iter().cloned().chain(skipped))
     }
 

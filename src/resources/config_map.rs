@@ -72,6 +72,7 @@ fn bytes_in(live: &Value, name: &str) -> Option<u64> {
 /// The value of a directive in an object, if it is a cluster's ConfigMap and has one.
 pub(crate) fn directive_in(live: &Value, name: &str) -> Option<String> {
     let lines = live["data"][KEY].as_str()?.lines();
+    let lines = lines.map(|line| line.trim_start_matches(holdfast_directives::IF_KNOWN));
     lines.filter(|line| line.trim_start().starts_with(name)).find_map(|line| {
         let args = split_words(line.as_bytes())?;
         let (_, values) = args.split_first().filter(|(first, _)| *first == name.as_bytes())?;
@@ -125,6 +126,9 @@ fn in_use(cluster: &ValidatedCluster) -> String {
         line("tls-read-port", &TLS_READ_PORT.to_string());
     }
     sentinel_directives(cluster, &mut line);
+    if let Some(count) = cluster.databases {
+        line(&format!("{}cluster-databases", holdfast_directives::IF_KNOWN), &count.to_string());
+    }
     if cluster.backups.backup.is_some() {
         line(&format!("{}holdfast-log-marks", holdfast_directives::IF_KNOWN), "yes");
     }

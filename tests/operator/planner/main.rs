@@ -6,6 +6,7 @@
 mod backups;
 mod balance;
 mod crash_points;
+mod databases;
 mod durability;
 mod gateway;
 mod hazards;

@@ -124,7 +124,7 @@ pub(crate) struct World {
     pub(crate) in_sync: durability::InSync,
     pub(crate) agent: agent::Agent,
     pub(crate) gateway: gateway::Gateway,
-    /// Keys in databases other than 0.
+    /// Keys in database 3, the only other one that is used.
     pub(crate) other_keys: u64,
     pub(crate) kube_nodes_gone: BTreeSet<String>,
     pub(crate) memory: Memory,

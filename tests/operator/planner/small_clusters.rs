@@ -11,7 +11,7 @@ use crate::model::World;
 use crate::script::{plan_of, say};
 use crate::tls::{converge, step};
 
-fn created(spec: Value) -> World {
+pub(crate) fn created(spec: Value) -> World {
     let mut world = World::new(spec);
     world.spec["storage"] = json!({"size": "1Gi"});
     world.spec["persistence"] = json!({"mode": "aof"});
@@ -25,11 +25,11 @@ fn standalone() -> World {
     created(json!({"shards": 1, "mode": "Standalone"}))
 }
 
-fn steps(world: &mut World, count: usize) -> Plan {
+pub(crate) fn steps(world: &mut World, count: usize) -> Plan {
     (0..count).map(|_| step(world)).last().unwrap()
 }
 
-fn condition(world: &mut World, name: &str) -> String {
+pub(crate) fn condition(world: &mut World, name: &str) -> String {
     let (plan, observed) = (plan_of(world), world.observe());
     let outcome = Outcome::default();
     let status = report(&world.object(), &world.cluster(), &observed, &plan, &outcome).status;
@@ -37,7 +37,7 @@ fn condition(world: &mut World, name: &str) -> String {
     format!("{} {}", found.status, found.reason)
 }
 
-fn waits_for(plan: &Plan, reason: WaitingFor) -> &str {
+pub(crate) fn waits_for(plan: &Plan, reason: WaitingFor) -> &str {
     &plan.waiting_on.iter().find(|waiting| waiting.reason == reason).unwrap().message
 }
 

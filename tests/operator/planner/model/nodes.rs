@@ -69,6 +69,8 @@ pub(crate) struct Node {
     pub(crate) dead_ticks: u32,
     pub(crate) tls_stage: holdfast_wire::tls_stage::TlsStage,
     pub(crate) mode: holdfast_wire::state::ClientMode,
+    /// `cluster-databases`, if it is set.
+    pub(crate) databases: Option<u16>,
 }
 
 impl Node {
@@ -112,8 +114,9 @@ impl World {
         let cluster = self.carried.cluster_id.clone().unwrap_or_default();
         let tls_stage = self.written_tls_stage().unwrap_or_default();
         let mode = self.written_mode().unwrap_or_default();
+        let databases = self.databases_at_start();
         let node = self.nodes.get_mut(&id).unwrap();
-        (node.tls_stage, node.mode) = (tls_stage, mode);
+        (node.tls_stage, node.mode, node.databases) = (tls_stage, mode, databases);
         let had_keys = !node.keyed.is_empty();
         if node.cluster.is_empty() {
             node.cluster.clone_from(&cluster);

@@ -230,6 +230,8 @@ impl World {
             certificate: (self.has_directive("tls-port") == Some(true)).then(certificate),
             mode: (!self.has_old_nodes).then_some(node.mode),
             keys_in_other_databases: self.other_keys,
+            cluster_databases: (!self.has_old_nodes).then(|| node.databases.unwrap_or(1)),
+            highest_database: self.highest_database(),
             durability: self.durability_of(id),
             voting: self.voting_of(id),
             address: node.ip.clone(),
