@@ -22,13 +22,14 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 
 use self::health::Verdict;
 use crate::base::stats::Durations;
-use crate::config::Name;
+use crate::config::{Config, Name};
 use crate::messages::shared::Shared;
 use crate::messages::shared::report::Report;
 use crate::net::listen::listen_at;
 
 pub use self::health::Health;
 pub use self::metrics::render as metrics_text;
+pub(crate) use self::metrics::{MetricsText, render_metrics};
 
 /// Connections served at the same time; more are closed at once.
 const CONNECTIONS_MAX: usize = 64;
@@ -87,39 +88,41 @@ impl Facts {
     }
 }
 
+/// The response for a path, unless there is no such route.
+type Routes = dyn Fn(&str) -> Option<Response<Full<Bytes>>> + Send + Sync;
+
 /// Serves at `admin-port`, when there is one.
 pub fn start_for(shared: &Arc<Shared>) -> std::io::Result<()> {
-    let config = shared.config.load();
+    let (config, shared) = (shared.config.load(), Arc::clone(shared));
+    serve(&config, move |path| route(path, &|| facts::of(&shared)))
+}
+
+/// The same with other routes.
+pub(crate) fn serve(
+    config: &Config,
+    routes: impl Fn(&str) -> Option<Response<Full<Bytes>>> + Send + Sync + 'static,
+) -> std::io::Result<()> {
     let port = u16::try_from(config.int(Name::AdminPort)).unwrap_or(0);
-    let listeners = listen_at(&config, port).map_err(std::io::Error::other)?;
-    for listener in listeners {
-        let shared = Arc::clone(shared);
-        let listener = std::os::fd::OwnedFd::from(listener).into();
-        start(listener, move || facts::of(&shared))?;
+    let routes: Arc<Routes> = Arc::new(routes);
+    for listener in listen_at(config, port).map_err(std::io::Error::other)? {
+        start(std::os::fd::OwnedFd::from(listener).into(), Arc::clone(&routes))?;
     }
     Ok(())
 }
 
 /// Serves on `listener` until the process ends.
-fn start<F>(listener: TcpListener, facts: F) -> std::io::Result<()>
-where
-    F: Fn() -> Facts + Send + Sync + 'static,
-{
+fn start(listener: TcpListener, routes: Arc<Routes>) -> std::io::Result<()> {
     listener.set_nonblocking(true)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let facts = Arc::new(facts);
     std::thread::Builder::new().name("admin".to_owned()).spawn(move || {
-        if let Err(error) = runtime.block_on(accept(listener, facts)) {
+        if let Err(error) = runtime.block_on(accept(listener, routes)) {
             tracing::error!("The admin port stopped serving: {error}");
         }
     })?;
     Ok(())
 }
 
-async fn accept<F>(listener: TcpListener, facts: Arc<F>) -> std::io::Result<()>
-where
-    F: Fn() -> Facts + Send + Sync + 'static,
-{
+async fn accept(listener: TcpListener, routes: Arc<Routes>) -> std::io::Result<()> {
     let listener = tokio::net::TcpListener::from_std(listener)?;
     let permits = Arc::new(tokio::sync::Semaphore::new(CONNECTIONS_MAX));
     loop {
@@ -129,10 +132,10 @@ where
             continue;
         };
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else { continue };
-        let facts = Arc::clone(&facts);
+        let routes = Arc::clone(&routes);
         tokio::spawn(async move {
             let service = service_fn(move |request| {
-                let answer = answer(&request, facts.as_ref());
+                let answer = answer(&request, routes.as_ref());
                 async move { Ok::<_, Infallible>(answer) }
             });
             // Errors on a client's connection are ignored.
@@ -147,35 +150,40 @@ where
     }
 }
 
-fn answer(request: &Request<Incoming>, facts: &impl Fn() -> Facts) -> Response<Full<Bytes>> {
+fn answer(request: &Request<Incoming>, routes: &Routes) -> Response<Full<Bytes>> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return plain(
             StatusCode::METHOD_NOT_ALLOWED,
             "only GET and HEAD are supported\n".to_owned(),
         );
     }
-    route(request.uri().path(), facts)
+    let not_found = || plain(StatusCode::NOT_FOUND, "not found\n".to_owned());
+    routes(request.uri().path()).unwrap_or_else(not_found)
 }
 
-fn route(path: &str, facts: &impl Fn() -> Facts) -> Response<Full<Bytes>> {
-    match path {
-        "/metrics" => match metrics::render(facts()) {
-            Ok(text) => {
-                let mut response = plain(StatusCode::OK, text);
-                let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-                response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-                response
-            }
-            Err(error) => {
-                let text = format!("failed to render the metrics: {error}\n");
-                plain(StatusCode::INTERNAL_SERVER_ERROR, text)
-            }
-        },
+fn route(path: &str, facts: &impl Fn() -> Facts) -> Option<Response<Full<Bytes>>> {
+    Some(match path {
+        "/metrics" => metrics_response(metrics::render(facts())),
         "/livez" => verdict(facts().health.alive()),
         "/readyz" => readiness(&facts().health),
         "/readyz/writes" => verdict(facts().health.ready_for_writes()),
         "/startupz" => verdict(facts().health.started()),
-        _ => plain(StatusCode::NOT_FOUND, "not found\n".to_owned()),
+        _ => return None,
+    })
+}
+
+pub(crate) fn metrics_response(text: Result<String, std::fmt::Error>) -> Response<Full<Bytes>> {
+    match text {
+        Ok(text) => {
+            let mut response = plain(StatusCode::OK, text);
+            let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+            response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+            response
+        }
+        Err(error) => {
+            let text = format!("failed to render the metrics: {error}\n");
+            plain(StatusCode::INTERNAL_SERVER_ERROR, text)
+        }
     }
 }
 
@@ -186,7 +194,7 @@ fn readiness(health: &Health) -> Response<Full<Bytes>> {
     }
 }
 
-fn verdict(verdict: Verdict) -> Response<Full<Bytes>> {
+pub(crate) fn verdict(verdict: Verdict) -> Response<Full<Bytes>> {
     match verdict {
         Ok(()) => plain(StatusCode::OK, "ok\n".to_owned()),
         Err(reason) => plain(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
@@ -222,7 +230,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let mut facts = Facts::default();
         facts.health.boot = BootState::Lame;
-        start(listener, move || facts.clone()).unwrap();
+        start(listener, Arc::new(move |path| route(path, &|| facts.clone()))).unwrap();
         assert!(get(address, "/livez").starts_with("HTTP/1.1 200 "));
         assert!(get(address, "/startupz").starts_with("HTTP/1.1 200 "));
         let ready = get(address, "/readyz");

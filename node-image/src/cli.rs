@@ -1,10 +1,12 @@
 //! The entry points of `holdfast-node`.
 //!
 //! [`start`] reads the arguments, starts the threads and runs the server. [`check`] is `check-aof`
-//! and `check-rdb`. [`client`] is the command-line client that the image ships.
+//! and `check-rdb`. [`client`] is the command-line client that the image ships. `gateway` starts
+//! a gateway.
 
 pub mod check;
 pub mod client;
+mod gateway;
 pub mod start;
 
 use crate::commands::table;

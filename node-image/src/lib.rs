@@ -9,6 +9,7 @@
 //! | Layer | Job |
 //! |---|---|
 //! | [`cli`] | Entry points: the server, the file checker and the command-line client |
+//! | `gateway` | The process that gives a cluster one address, around `holdfast-gateway` |
 //! | [`server`] | The event loop of the command thread |
 //! | [`commands`] | Command handlers and their table |
 //! | [`engine`] | The state of the command thread: dispatch, clients, persistence, replication |
@@ -33,6 +34,7 @@ mod compat;
 pub mod config;
 pub mod disk;
 pub mod engine;
+mod gateway;
 pub mod lua;
 pub mod messages;
 pub mod net;

@@ -17,26 +17,30 @@ use crate::admin::Facts;
 
 /// Renders all metrics as OpenMetrics text.
 pub fn render(facts: Facts) -> Result<String, fmt::Error> {
+    render_metrics(facts)
+}
+
+pub(crate) fn render_metrics(collector: impl Collector) -> Result<String, fmt::Error> {
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(facts));
+    registry.register_collector(Box::new(collector));
     let mut text = String::with_capacity(8 * 1024);
     prometheus_client::encoding::text::encode(&mut text, &registry)?;
     Ok(text)
 }
 
 /// Encodes one metric at a time.
-struct MetricsText<'a>(DescriptorEncoder<'a>);
+pub(crate) struct MetricsText<'a>(pub(crate) DescriptorEncoder<'a>);
 
 impl MetricsText<'_> {
     /// A number that only grows; `_total` is added to the name by the encoder.
-    fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
+    pub(crate) fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
         let metric = ConstCounter::new(value);
         let encoder = self.0.encode_descriptor(name, help, None, metric_type(&metric))?;
         metric.encode(encoder)
     }
 
     /// A number that goes up and down.
-    fn gauge(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
+    pub(crate) fn gauge(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
         let metric = ConstGauge::new(value);
         let encoder = self.0.encode_descriptor(name, help, None, metric_type(&metric))?;
         metric.encode(encoder)

@@ -20,7 +20,7 @@ use sd_notify::NotifyState;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-use super::{check, client};
+use super::{check, client, gateway};
 use crate::base::clock::unix_ms;
 use crate::commands::table;
 use crate::config::secrets::hex;
@@ -47,6 +47,7 @@ Usage: holdfast-node [CONFIG_FILE|-] [--directive value ...]
        holdfast-node check-aof [--fix [--before=OFFSET]] MANIFEST|FILE
        holdfast-node check-rdb [--fix] FILE
        holdfast-node cli [--json] [--config FILE] [COMMAND [ARG ...]]
+       holdfast-node gateway --nodes HOST:PORT[,...] [OPTION ...]
        holdfast-node --version
 
 Without a subcommand, start the server. CONFIG_FILE has the redis.conf format, and - reads it from
@@ -56,6 +57,7 @@ Subcommands:
   check-aof  Check the append-only file of a stopped node
   check-rdb  Check the RDB snapshot of a stopped node
   cli        Run a command on this pod's node, or open a prompt
+  gateway    Serve a cluster at one address; see gateway --help
 
 With --fix, a check backs up the file and then discards everything from the first error on.";
 
@@ -99,7 +101,9 @@ pub fn main_with_args(args: Vec<String>) -> ExitCode {
         }
         _ => {}
     }
-    if let Some(code) = check::run(&args).or_else(|| client::run(&args)) {
+    if let Some(code) =
+        check::run(&args).or_else(|| client::run(&args)).or_else(|| gateway::run(&args))
+    {
         return code;
     }
     let config = match super::read_config(&args) {

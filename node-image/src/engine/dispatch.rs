@@ -34,7 +34,7 @@ use holdfast_wire::resp::{Mark, ReplyBuf};
 
 use crate::base::clock;
 use crate::engine::clients::monitor::Source;
-use crate::engine::clients::{Blocked, ClientId, ClientKind, ReplyMode, tracking, watch};
+use crate::engine::clients::{Blocked, ClientId, ClientKind, Multi, ReplyMode, tracking, watch};
 use crate::engine::core::Core;
 use crate::engine::durability::dependencies;
 use crate::engine::gateway::{blocking, ending};
@@ -45,7 +45,7 @@ use crate::messages::reply::{AnswerToken, CommandError};
 use context::{Ctx, Origin, Outcome, TimeoutReply};
 use spec::{Command, Flags};
 
-pub(crate) use checks::is_admitted;
+pub(crate) use checks::{find, is_admitted};
 pub(crate) use input::{go_on, let_go_on};
 pub(crate) use replay::{replay, replay_checked, replay_imported, replay_with};
 pub(crate) use stream::Stream;
@@ -249,6 +249,11 @@ fn refuse(
         watch::discard(core, id);
     } else if let Some(multi) = core.clients.get_mut(id).and_then(|c| c.multi.as_mut()) {
         multi.aborted = true;
+    } else if command.is_some_and(|command| command.name == "multi")
+        && let Some(client) = core.clients.get_mut(id).filter(|client| client.is_stream())
+    {
+        // A gateway has told its client that the transaction is open. Its commands must not run.
+        client.multi = Some(Multi { aborted: true, ..Multi::default() });
     }
 }
 

@@ -161,6 +161,14 @@ impl Socket {
         }
     }
 
+    /// Lets the peer see the end of the output. Its input can still be read.
+    pub(crate) fn end_output(&mut self) {
+        self.say_goodbye();
+        if let Some(Err(error)) = self.tcp().map(|tcp| tcp.shutdown(std::net::Shutdown::Write)) {
+            tracing::debug!("failed to shut a connection down: {error}");
+        }
+    }
+
     /// True until the TLS handshake has finished.
     pub fn is_opening(&self) -> bool {
         if let Self::Threaded(channel) = self {

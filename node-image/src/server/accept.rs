@@ -74,7 +74,7 @@ pub(super) fn accept_some(core: &mut Core) -> bool {
         }
     }
     for (socket, address, secured) in accepted {
-        set_options(&core.config, &socket);
+        set_socket_options(&core.config, &socket);
         route(core, Incoming { socket, address, secured, since_ms: core.now_ms });
     }
     more | accept_local(core)
@@ -100,7 +100,7 @@ fn route(core: &mut Core, incoming: Incoming) {
         _ if is_reader || peers::is_full(core) || rejection(core, &from).is_some() => {}
         Destination::Primary(primary) => {
             let relayed = TcpStream::connect(primary).and_then(|primary| {
-                set_options(&core.config, &primary);
+                set_socket_options(&core.config, &primary);
                 core.standalone.relay(incoming, primary)
             });
             if let Err(error) = relayed {
@@ -256,7 +256,7 @@ fn welcome(core: &mut Core, socket: Socket, from: &From, local: String) {
     }
 }
 
-fn set_options(config: &Config, socket: &TcpStream) {
+pub(crate) fn set_socket_options(config: &Config, socket: &TcpStream) {
     let keepalive_s = config.int(Name::TcpKeepalive);
     let set = || {
         socket.set_nodelay(true)?;

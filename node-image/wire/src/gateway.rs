@@ -73,6 +73,8 @@ pub struct View {
     pub slots: Vec<(u16, u16)>,
     /// Whether a request must keep to one slot. False in standalone mode.
     pub is_sharded: bool,
+    /// Whether it is in durable mode.
+    pub is_durable: bool,
 }
 
 /// Another node with data, to which the gateway should have a link.

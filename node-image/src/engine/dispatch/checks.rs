@@ -48,7 +48,7 @@ pub(super) enum Admitted {
 }
 
 /// The table entry of a request: command or subcommand, with the right number of arguments.
-pub(super) fn find(
+pub(crate) fn find(
     commands: &CommandTable,
     args: &[&[u8]],
 ) -> Result<&'static Command, CommandError> {

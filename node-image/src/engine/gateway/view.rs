@@ -14,7 +14,7 @@ pub(super) struct Announced {
     view: View,
     peers: Vec<Peer>,
     /// Whether the node served and was sharded. `None` after a change of the routing.
-    state: Option<(bool, bool)>,
+    state: Option<(bool, bool, bool)>,
     /// The slots that the routing gives to this node.
     owned: SlotSet,
     owns_any: bool,
@@ -69,7 +69,8 @@ pub(super) fn first_frames(core: &mut Core) -> Vec<u8> {
 }
 
 fn refresh(core: &mut Core) {
-    let state @ (serves, is_sharded) = (serves(core), core.is_sharded());
+    let state @ (serves, is_sharded, is_durable) =
+        (serves(core), core.is_sharded(), core.config.is_durable());
     let (announced, mut frames) = (&mut core.gateways.announced, Vec::new());
     if announced.state.replace(state) == Some(state) {
         return;
@@ -77,6 +78,7 @@ fn refresh(core: &mut Core) {
     let mut view = View::default();
     view.node_id = core.routing.my_id.to_string();
     (view.config_epoch, view.is_sharded) = (core.routing.config_epoch(), is_sharded);
+    view.is_durable = is_durable;
     if serves {
         view.slots = announced.owned.ranges();
     }

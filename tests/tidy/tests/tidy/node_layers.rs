@@ -5,6 +5,7 @@ use crate::imports::assert_imports_point_down;
 /// A layer may import only from those that follow it.
 const LAYERS: [&str; 13] = [
     "cli",
+    "gateway",
     "server",
     "commands",
     "engine",

@@ -1,0 +1,365 @@
+//! One client of the gateway: its buffers, its queue of requests, and when it is closed.
+//!
+//! ```text
+//!   input ──> queue: [ Done | Sent | Sent | Joining | Unsent | Unsent ] ──> output
+//!                      ^ first                        ^ cursor
+//! ```
+//!
+//! A request stays in the input buffer until it is answered, so that it can be sent again. Requests
+//! are sent in sequence, and none while an earlier one is under way on a route that has changed
+//! since. That is G1: the earlier one may yet come back.
+//!
+//! A request that changes the connection's state, blocks or goes to all nodes is *exclusive*: it is
+//! alone in the queue.
+
+mod dispatch;
+mod expand;
+mod failure;
+mod input;
+mod replies;
+mod request;
+mod streams;
+mod subscriptions;
+mod transaction;
+
+use std::collections::VecDeque;
+
+use holdfast_wire::gateway::{Frame, Opening, Session};
+use holdfast_wire::resp::request::Parser;
+
+use crate::buffer::Buffer;
+use crate::reply;
+use crate::shared::Shared;
+use request::{Body, Request, State};
+use streams::Stream;
+use subscriptions::Subscriptions;
+use transaction::{Queued, Watch};
+
+pub(crate) use failure::Ending;
+pub(crate) use streams::client_of;
+
+/// Above this much output, no request is started and no reply is taken from the nodes.
+const OUTPUT_BYTES_MAX: usize = 256 * 1024;
+/// The same for the requests that are under way, and for replies that wait for an earlier one.
+const QUEUE_BYTES_MAX: usize = 1024 * 1024;
+const QUEUE_REQUESTS_MAX: usize = 1024;
+/// Above this much input that cannot be started yet, the rest stays in the socket.
+const READ_AHEAD_BYTES: u64 = 256 * 1024;
+const UNAUTHENTICATED_BYTES_MAX: usize = 1024 * 1024;
+const UNAUTHENTICATED_MS_MAX: u64 = 10_000;
+/// How long a client that is being closed may read nothing.
+const UNREAD_MS_MAX: u64 = 5000;
+
+/// How a client's connection must be closed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Closing {
+    /// Once its output is written.
+    AfterOutput,
+    /// At once.
+    Now,
+}
+
+/// The kind of exclusive request that is in the queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Exclusive {
+    Plain,
+    Blocking,
+    /// A blocking request whose node has been asked to stop.
+    Stopping,
+    Wait,
+    Unsubscribe,
+}
+
+/// CLIENT REPLY.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum ReplyMode {
+    #[default]
+    On,
+    Off,
+    SkipNext,
+}
+
+#[derive(Default)]
+pub(crate) struct Client {
+    index: usize,
+    opening: Opening,
+    /// Its TLS handshake is over.
+    is_started: bool,
+    /// Protected mode: it is not admitted by a default user without a password.
+    needs_password: bool,
+    /// When it was last known to be authenticated, or else when it connected.
+    trusted_ms: u64,
+    /// Unknown until the first stream has reported it.
+    session: Option<Session>,
+    streams: Vec<Stream>,
+    /// When to open the streams that it should have without a request.
+    reopen_ms: Option<u64>,
+
+    input: Buffer,
+    parser: Parser,
+    /// The offset of the first request that is not in the queue.
+    parsed: u64,
+    /// That request is incomplete.
+    needs_input: bool,
+    /// That request is exclusive.
+    needs_empty_queue: bool,
+    /// No request from this offset on is started, except in a transaction.
+    last_offset: Option<u64>,
+
+    queue: VecDeque<Request>,
+    /// The sequence number of the first request in the queue.
+    first: u64,
+    /// No request before this one needs to be sent.
+    cursor: u64,
+    /// The version of the routes for which the cursor holds.
+    version: u64,
+    exclusive: Option<Exclusive>,
+    /// The replies of the parts that have left the queue before their join.
+    parts: Vec<Vec<u8>>,
+    /// The size of the replies in the queue and in `parts`.
+    reply_bytes: usize,
+    /// The size of the requests in the queue that are not in the input.
+    owned_bytes: usize,
+    output: Buffer,
+
+    reply_mode: ReplyMode,
+    /// CLIENT CACHING, which must come directly before the next request on its stream.
+    caching: Option<Body>,
+    transaction: Option<Box<Queued>>,
+    watch: Option<Watch>,
+    subscriptions: Option<Box<Subscriptions>>,
+    /// The links' count of terms at the first write that no WAIT has covered.
+    write_term: Option<u64>,
+
+    active_ms: u64,
+    /// It needs the time to pass, and not only a frame.
+    is_waiting: bool,
+    /// It will send nothing more.
+    has_ended: bool,
+    /// A node has disconnected it. Requests that are under way still get their replies.
+    is_dismissed: bool,
+    closing: Option<Closing>,
+}
+
+impl Client {
+    pub(crate) fn new(index: usize, opening: Opening, now_ms: u64) -> Self {
+        Self { index, opening, active_ms: now_ms, trusted_ms: now_ms, ..Self::default() }
+    }
+
+    pub(crate) fn address(&self) -> &str {
+        &self.opening.address
+    }
+
+    pub(crate) fn start(&mut self, certificate: Vec<u8>, needs_password: bool) {
+        self.needs_password = needs_password && certificate.is_empty();
+        (self.opening.certificate, self.is_started) = (certificate, true);
+        self.reopen_ms = Some(0);
+    }
+
+    pub(crate) fn on_input(&mut self, cx: &mut Shared, bytes: &[u8]) {
+        if self.closing.is_some() {
+            return;
+        }
+        match self.parser.wanted().filter(|wanted| *wanted > QUEUE_BYTES_MAX) {
+            Some(wanted) => self.input.push_towards(bytes, self.parsed + wanted as u64),
+            None => self.input.push(bytes),
+        }
+        (self.needs_input, self.active_ms) = (false, cx.now_ms);
+        let queued = self.transaction.as_ref().map_or(0, |queued| queued.bytes());
+        let most = cx.settings.input_bytes_max;
+        let most = if self.is_authenticated() { most } else { most.min(UNAUTHENTICATED_BYTES_MAX) };
+        if self.input.len() + queued > most {
+            cx.on_evicted(self.address());
+            self.abort(cx, "ERR The requests exceed the gateway's client-query-buffer-limit.");
+        }
+    }
+
+    pub(crate) fn on_end(&mut self) {
+        self.has_ended = true;
+    }
+
+    /// Lets it finish the requests that have arrived and an open transaction, and then closes it.
+    pub(crate) fn drain(&mut self) {
+        self.last_offset.get_or_insert(self.input.end());
+    }
+
+    /// A client that sends a whole pipeline before it reads would wait for ever, if input were not
+    /// read while output is stuck.
+    pub(crate) fn wants_input(&self) -> bool {
+        let has_room = self.needs_input
+            || self.input.end() - self.parsed < READ_AHEAD_BYTES
+            || self.output.len() >= OUTPUT_BYTES_MAX;
+        has_room && !self.has_ended && self.closing.is_none()
+    }
+
+    pub(crate) fn output(&self) -> &[u8] {
+        self.output.as_bytes()
+    }
+
+    /// Returns true if that has made room to go on.
+    pub(crate) fn on_written(&mut self, count: usize, now_ms: u64) -> bool {
+        let was_full = self.output.len() >= OUTPUT_BYTES_MAX;
+        self.output.consume(count);
+        self.active_ms = now_ms;
+        was_full
+    }
+
+    pub(crate) fn closing(&self) -> Option<Closing> {
+        self.closing
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.closing.is_none() && (self.is_waiting || self.reopen_ms.is_some())
+    }
+
+    /// Does all that can be done now.
+    pub(crate) fn advance(&mut self, cx: &mut Shared) {
+        if self.closing.is_some() {
+            return;
+        }
+        if self.version != cx.links.version() {
+            (self.version, self.cursor) = (cx.links.version(), self.first);
+            self.reopen_ms = self.is_started.then_some(cx.now_ms);
+        }
+        if self.reopen_ms.is_some_and(|at_ms| at_ms <= cx.now_ms) {
+            self.open_standing_streams(cx);
+        }
+        while self.closing.is_none() {
+            self.deliver(cx);
+            self.read_requests(cx);
+            self.dispatch(cx);
+            if !self.can_deliver() {
+                break;
+            }
+        }
+        self.grant_credit(cx);
+        self.finish_if_done(cx);
+    }
+
+    fn finish_if_done(&mut self, cx: &mut Shared) {
+        let is_gone = self.has_ended || self.is_dismissed;
+        if !is_gone && self.last_offset.is_none() {
+            return;
+        }
+        let head = self.queue.front().map(|request| request.state);
+        let is_done = match (self.exclusive, head) {
+            (Some(Exclusive::Blocking), Some(State::Sent(_))) => {
+                // The node says whether it has popped something, and then the client gets that.
+                let stream = self.streams.iter().find(|stream| stream.is_busy());
+                stream.into_iter().for_each(|one| cx.links.send(one.link, &Frame::Stop(one.id)));
+                self.exclusive = Some(Exclusive::Stopping);
+                false
+            }
+            (Some(Exclusive::Blocking | Exclusive::Stopping), Some(State::Unsent)) => true,
+            (Some(Exclusive::Wait), _) => is_gone,
+            (_, Some(_)) => false,
+            (_, None) => {
+                let is_exhausted = self.needs_input || self.parsed == self.input.end();
+                self.is_dismissed || self.has_ended && is_exhausted || !self.may_start_request()
+            }
+        };
+        if is_done {
+            self.close(cx, Closing::AfterOutput);
+        }
+    }
+
+    fn may_start_request(&self) -> bool {
+        self.last_offset.is_none_or(|last| self.parsed < last)
+            || self.transaction.is_some()
+            || self.watch.is_some()
+    }
+
+    /// Closes it with an error, unless that could be taken for the reply to a request that has run.
+    pub(crate) fn abort(&mut self, cx: &mut Shared, error: &str) {
+        if self.queue.is_empty() && self.output.is_empty() {
+            self.output.push(&reply::error(error));
+            self.close(cx, Closing::AfterOutput);
+        } else {
+            self.close(cx, Closing::Now);
+        }
+    }
+
+    /// Ends its streams, and frees all but the output that is still to be written.
+    pub(crate) fn close(&mut self, cx: &mut Shared, how: Closing) {
+        self.close_streams(cx, |_| true);
+        let is_now = how == Closing::Now || self.closing == Some(Closing::Now);
+        *self = Self {
+            index: self.index,
+            opening: std::mem::take(&mut self.opening),
+            output: if is_now { Buffer::default() } else { std::mem::take(&mut self.output) },
+            closing: Some(if is_now { Closing::Now } else { how }),
+            active_ms: cx.now_ms,
+            ..Self::default()
+        };
+    }
+
+    /// Applies the timeouts, and gives back the memory of an idle client.
+    pub(crate) fn on_second(&mut self, cx: &mut Shared) {
+        let idle_ms = cx.now_ms.saturating_sub(self.active_ms);
+        if self.is_authenticated() || self.is_started && self.session.is_none() {
+            self.trusted_ms = cx.now_ms;
+        }
+        let is_leaving = self.closing.is_some() || self.is_dismissed;
+        let is_late = if is_leaving {
+            idle_ms > UNREAD_MS_MAX
+        } else {
+            cx.now_ms > self.trusted_ms + UNAUTHENTICATED_MS_MAX && self.queue.is_empty()
+        };
+        if is_late {
+            return self.close(cx, Closing::Now);
+        }
+        if idle_ms < 1000 {
+            return;
+        }
+        self.input.shrink();
+        self.output.shrink();
+        self.queue.shrink_to_fit();
+        self.parser.give_back();
+        self.streams.iter_mut().for_each(Stream::shrink);
+        let is_idle = self.queue.is_empty() && !self.is_waiting && self.subscriptions.is_none();
+        if is_idle && self.closing.is_none() && (1..=idle_ms).contains(&cx.settings.idle_timeout_ms)
+        {
+            self.close(cx, Closing::Now);
+        }
+    }
+
+    /// The memory that grows with what the client sends or does not read.
+    pub(crate) fn bytes(&self) -> usize {
+        self.input.capacity()
+            + self.output.capacity()
+            + self.parser.held_bytes()
+            + self.queue.capacity() * size_of::<Request>()
+            + self.reply_bytes
+            + self.owned_bytes
+            + self.streams.iter().map(Stream::bytes).sum::<usize>()
+            + self.transaction.as_ref().map_or(0, |queued| queued.bytes())
+            + self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.bytes())
+    }
+
+    fn is_authenticated(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.is_authenticated)
+    }
+
+    fn is_resp3(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.is_resp3)
+    }
+
+    fn request_mut(&mut self, sequence: u64) -> Option<&mut Request> {
+        self.queue.get_mut(sequence.checked_sub(self.first)? as usize)
+    }
+
+    fn enqueue(&mut self, request: Request) {
+        self.reply_bytes += request.reply.len();
+        self.owned_bytes += request.body.owned_bytes();
+        self.queue.push_back(request);
+    }
+
+    fn answer(&mut self, sequence: u64, reply: Vec<u8>) {
+        let bytes = reply.len();
+        if let Some(request) = self.request_mut(sequence) {
+            (request.state, request.reply) = (State::Done, reply);
+            self.reply_bytes += bytes;
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Sends a client's requests to the nodes, in sequence, and fails those that wait too long.
+
+use holdfast_wire::gateway::Frame;
+use holdfast_wire::resp::request::encode;
+use holdfast_wire::slot::Slot;
+
+use super::request::{Body, Kind, Request, State, Target};
+use super::streams::Pending;
+use super::{Client, Exclusive};
+use crate::command::Effect;
+use crate::links::Links;
+use crate::shared::Shared;
+
+/// The version of no route. Nothing follows a request that was sent by it, until that is answered.
+const DETOUR: u64 = 0;
+
+/// What can be done with an unsent request now.
+pub(super) enum Route {
+    Link {
+        link: usize,
+        is_listener: bool,
+    },
+    /// Its parts have been put before it.
+    Divided,
+    Answer(Vec<u8>),
+    /// No node can take it, perhaps since a time that is known.
+    Wait {
+        since_ms: Option<u64>,
+    },
+}
+
+impl Route {
+    /// `None` waits for every slot.
+    pub(super) fn wait_for(links: &Links, slot: Option<Slot>) -> Self {
+        Route::Wait { since_ms: links.routing.unserved_since_ms(slot) }
+    }
+}
+
+impl Client {
+    pub(super) fn dispatch(&mut self, cx: &mut Shared) {
+        self.is_waiting = false;
+        if self.session.is_none() {
+            return self.wait_for_session(cx);
+        }
+        self.cursor = self.cursor.max(self.first);
+        while let Some(state) = self.request_mut(self.cursor).map(|request| request.state) {
+            match state {
+                State::Unsent if self.try_to_send(cx) => {}
+                State::Unsent | State::Last => return,
+                // It may come back, and must then not find that a later request has overtaken it.
+                State::Sent(version) if version != self.version => return,
+                _ => self.cursor += 1,
+            }
+        }
+    }
+
+    /// Without a node, not even the limits of its requests are known.
+    fn wait_for_session(&mut self, cx: &mut Shared) {
+        self.is_waiting = !self.input.is_empty() && self.streams.is_empty();
+        if self.is_waiting && cx.now_ms >= self.active_ms + cx.settings.request_timeout_ms {
+            let error = cx.unavailable_error("");
+            self.enqueue(Request { state: State::Last, ..Request::unsolicited(error) });
+        }
+    }
+
+    /// Acts on the request at the cursor. Returns false if it remains unsent.
+    fn try_to_send(&mut self, cx: &mut Shared) -> bool {
+        let (sequence, version, is_dismissed) = (self.cursor, self.version, self.is_dismissed);
+        let is_leaving = self.has_ended || self.exclusive == Some(Exclusive::Stopping);
+        let Some(request) = self.request_mut(sequence) else { return false };
+        if is_dismissed || is_leaving && request.kind == Kind::Blocking {
+            request.state = State::Last;
+            return true;
+        }
+        let (target, timeout_ms) = (request.target, cx.settings.request_timeout_ms);
+        let extras = request.extras.as_deref();
+        let is_late =
+            |since_ms: Option<u64>| since_ms.is_some_and(|ms| cx.now_ms >= ms + timeout_ms);
+        let is_overdue = is_late(extras.and_then(|extras| extras.delayed_ms));
+        let refusal = extras.and_then(|extras| extras.refusal.as_ref());
+        let is_resting = refusal.is_some_and(|r| r.version == version && cx.now_ms < r.retry_ms);
+        let asked = extras.and_then(|extras| cx.links.of_node(&extras.ask?.to_string()));
+        let route = match (target, asked) {
+            (Target::Stream(_), _) => self.route(cx, target),
+            _ if is_resting || is_overdue && refusal.is_some() => Route::Wait { since_ms: None },
+            (_, Some(link)) => Route::Link { link, is_listener: false },
+            _ => self.route(cx, target),
+        };
+        match route {
+            Route::Link { link, is_listener } => {
+                let stream = self.stream(cx, link, is_listener);
+                self.send(cx, stream, asked == Some(link));
+            }
+            Route::Divided => {}
+            Route::Answer(reply) => self.answer(sequence, reply),
+            Route::Wait { since_ms } => {
+                let Some(request) = self.request_mut(sequence) else { return false };
+                let extras = request.extras();
+                if !is_overdue && since_ms.is_none_or(|ms| cx.now_ms < ms + timeout_ms) {
+                    extras.delayed_ms.get_or_insert(cx.now_ms);
+                    self.is_waiting = true;
+                    return false;
+                }
+                let refusal = extras.refusal.take().map(|refusal| refusal.text);
+                self.answer(sequence, cx.unavailable_error(&refusal.unwrap_or_default()));
+            }
+        }
+        true
+    }
+
+    #[inline]
+    fn route(&mut self, cx: &mut Shared, target: Target) -> Route {
+        let commands = |link| Route::Link { link, is_listener: false };
+        match (target, cx.links.home()) {
+            (Target::Slot(slot), _) => cx
+                .links
+                .route(slot)
+                .map_or_else(|| Route::wait_for(&cx.links, Some(slot)), commands),
+            (Target::Stream(id), _) => match self.streams.iter().find(|stream| stream.id == id) {
+                Some(stream) if cx.links.answers(stream.link) => commands(stream.link),
+                Some(_) => Route::Wait { since_ms: None },
+                None => Route::Answer(self.null_array()),
+            },
+            (Target::Link { link, is_listener }, _) => match cx.links.get(link) {
+                Some(found) if found.node_id().is_some() => Route::Link { link, is_listener },
+                _ => Route::Answer(Vec::new()),
+            },
+            (_, None) => Route::wait_for(&cx.links, Some(Slot(0))),
+            (Target::Slots, _) if cx.links.is_sharded() => self.divide_by_slot(cx),
+            (Target::Everywhere(scope, merge), _) => self.divide_by_node(cx, scope, merge),
+            (Target::Home | Target::Slots, Some(home)) => commands(home),
+        }
+    }
+
+    /// Writes the request at the cursor, after the commands that must come directly before it.
+    #[inline]
+    fn send(&mut self, cx: &mut Shared, stream: usize, is_asking: bool) {
+        let (sequence, terms) = (self.cursor, cx.links.terms());
+        let request = self.queue.get_mut((sequence - self.first) as usize);
+        let (Some(request), Some(stream)) = (request, self.streams.get_mut(stream)) else { return };
+        request.state = State::Sent(if is_asking { DETOUR } else { self.version });
+        let Some(link) = cx.links.get_mut(stream.link) else { return };
+        let mut pending = Pending { sequence, skipped: request.skipped, offset: link.output.end() };
+        if let Some(extras) = &mut request.extras {
+            (extras.ask, extras.is_blocked) = (None, false);
+            if let Some(at_ms) = extras.timeout_at_ms {
+                link.send(&Frame::Timeout(stream.id, at_ms.saturating_sub(cx.now_ms).max(1)));
+            }
+            let missing = extras.scripts.iter().filter(|sha| !link.scripts.contains(*sha));
+            let loads = missing.filter_map(|sha| cx.scripts.load_request(sha)).map(Body::Owned);
+            let asking = is_asking.then(|| Body::owned(&encode(&["ASKING"])));
+            let before: Vec<Body> = loads.chain(extras.caching.clone()).chain(asking).collect();
+            before.iter().for_each(|body| stream.write(link, &self.input, body));
+            pending.skipped += before.len() as u32;
+        }
+        stream.write(link, &self.input, &request.body);
+        stream.pending.push_back(pending);
+        if request.effect == Effect::Write {
+            self.write_term.get_or_insert(terms);
+        }
+    }
+}

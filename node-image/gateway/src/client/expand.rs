@@ -1,0 +1,200 @@
+//! Divides a request into parts, by slot or by node, and joins their replies.
+//!
+//! The parts go into the queue before their request, and are sent and retried like any other. A
+//! request is divided only when its turn comes, so that a change of mode or of the shards between
+//! two attempts does no harm.
+
+use super::dispatch::Route;
+use super::request::{Body, Join, Kind, Request, State, Target};
+use super::{Client, input};
+use crate::command::{Effect, Handling, Scope};
+use crate::merge::{Merge, Replies};
+use crate::reply;
+use crate::shared::Shared;
+use crate::split::{self, Division};
+
+const MOVED_MEANWHILE: &str = "TRYAGAIN Slots moved while the command ran, so keys may be left. \
+                               Send it again.";
+
+impl Client {
+    /// Acts on the request at the cursor.
+    pub(super) fn divide_by_slot(&mut self, cx: &mut Shared) -> Route {
+        let index = (self.cursor - self.first) as usize;
+        let Some(request) = self.queue.get(index) else { return Route::Divided };
+        let bytes = request.body.bytes(&self.input);
+        let divided = match request.kind {
+            Kind::Exec => split::transaction(bytes).map(|division| (division, Merge::Positions)),
+            _ => divide_command(cx, bytes),
+        };
+        let Some((Division { parts, positions }, merge)) = divided else {
+            return Route::Answer(cx.cross_slot_error());
+        };
+        // A write should not be applied in part, if that can be foreseen.
+        if let Some(part) = parts.iter().find(|part| cx.links.route(part.slot).is_none()) {
+            return Route::wait_for(&cx.links, Some(part.slot));
+        }
+        let parts = parts.into_iter().map(|part| Request {
+            skipped: part.skipped,
+            ..Request::new(
+                Body::Owned(part.requests.into()),
+                Target::Slot(part.slot),
+                request.effect,
+            )
+        });
+        let join = Join { merge, positions, layout: 0, is_complete: true };
+        self.insert_parts(parts.collect(), join)
+    }
+
+    /// Acts on the request at the cursor.
+    pub(super) fn divide_by_node(&mut self, cx: &Shared, scope: Scope, merge: Merge) -> Route {
+        let (links, is_complete) = (&cx.links, cx.links.serves_every_slot());
+        if !is_complete && matches!(scope, Scope::Primaries | Scope::Nodes) {
+            return Route::wait_for(links, None);
+        }
+        let on = |link| Target::Link { link, is_listener: scope == Scope::Listeners };
+        let all = || links.established().map(|(link, _)| link);
+        let by_slot = links.primaries().map(|(_, slot)| Target::Slot(slot));
+        let replicas = all().filter(|link| !links.is_primary(*link)).map(on);
+        let targets: Vec<Target> = match scope {
+            Scope::Primaries => by_slot.collect(),
+            Scope::Available => links.primaries().map(|(link, _)| on(link)).collect(),
+            Scope::Nodes => by_slot.chain(replicas).collect(),
+            Scope::Listeners => all().map(on).collect(),
+        };
+        let Some(request) = self.request_mut(self.cursor) else { return Route::Divided };
+        let part = |target| Request::new(request.body.clone(), target, request.effect);
+        let parts = targets.into_iter().map(part).collect();
+        let join =
+            Join { merge, positions: Vec::new(), layout: links.routing.layout(), is_complete };
+        self.insert_parts(parts, join)
+    }
+
+    /// Streams know their requests by position, so none that is under way may move.
+    fn insert_parts(&mut self, parts: Vec<Request>, join: Join) -> Route {
+        let index = (self.cursor - self.first) as usize;
+        if self.queue.iter().skip(index).any(|later| matches!(later.state, State::Sent(_))) {
+            return Route::Wait { since_ms: None };
+        }
+        let Some(request) = self.queue.get_mut(index) else { return Route::Divided };
+        request.state = State::Joining;
+        request.extras().join = Some(join);
+        let caching = request.extras().caching.clone();
+        let count = parts.len();
+        for mut part in parts {
+            if caching.is_some() {
+                part.extras().caching.clone_from(&caching);
+            }
+            self.enqueue(Request { kind: Kind::Part, ..part });
+        }
+        self.move_last_to(index, count);
+        Route::Divided
+    }
+
+    /// Moves the last `count` requests to `index`.
+    fn move_last_to(&mut self, index: usize, count: usize) {
+        let later = self.queue.len() - count - index;
+        if later <= count {
+            let moved: Vec<Request> = self.queue.drain(index..index + later).collect();
+            self.queue.extend(moved);
+        } else {
+            let parts = self.queue.split_off(index + later);
+            parts.into_iter().rev().for_each(|part| self.queue.insert(index, part));
+        }
+    }
+
+    /// Makes the reply of the first request in the queue, whose parts have all been answered. A
+    /// read is queued again instead, if their replies do not fit together.
+    pub(super) fn join(&mut self, cx: &mut Shared) {
+        let mut parts = std::mem::take(&mut self.parts);
+        self.reply_bytes -= parts.iter().map(Vec::len).sum::<usize>();
+        let Some(request) = self.queue.front_mut() else { return };
+        let Some(mut join) = request.extras().join.take() else { return };
+        join.is_complete &= parts.iter().all(|part| !part.is_empty());
+        parts.retain(|part| !part.is_empty());
+        let by_slot = request.target == Target::Slots;
+        let has_moved = matches!(request.target, Target::Everywhere(Scope::Primaries, _))
+            && join.merge.needs_stable_slots()
+            && join.layout != cx.links.routing.layout()
+            && !parts.iter().any(|part| reply::is_error(part));
+        let (kind, effect) = (request.kind, request.effect);
+        if parts.is_empty() && effect != Effect::Read && kind == Kind::Plain {
+            return self.answer(self.first, cx.unknown_outcome_error());
+        } else if parts.is_empty() || has_moved && effect == Effect::Read {
+            return self.queue_again(cx, self.first, "");
+        } else if has_moved {
+            return self.answer(self.first, reply::error(MOVED_MEANWHILE));
+        }
+        let bytes = if by_slot { Vec::new() } else { request.body.bytes(&self.input).to_vec() };
+        let args = split::requests(&bytes).pop().unwrap_or_default();
+        let merged = join.merge.apply(&Replies {
+            parts: &parts,
+            positions: &join.positions,
+            args: &args,
+            is_complete: join.is_complete,
+            is_write: effect != Effect::Read && !matches!(kind, Kind::Monitor),
+            salt: cx.stats.requests as usize,
+        });
+        let reply = match kind {
+            Kind::Subscribe(_) | Kind::Unsubscribe(_) | Kind::Monitor => {
+                self.on_listeners_answered(cx, &args, merged, &parts)
+            }
+            _ if join.merge == Merge::Wait => self.on_waited(cx, merged),
+            _ => merged,
+        };
+        self.answer(self.first, reply);
+    }
+
+    fn on_listeners_answered(
+        &mut self,
+        cx: &mut Shared,
+        args: &[&[u8]],
+        merged: Vec<u8>,
+        parts: &[Vec<u8>],
+    ) -> Vec<u8> {
+        // A node may have joined meanwhile.
+        self.reopen_ms = Some(cx.now_ms);
+        let Some(request) = self.queue.front_mut() else { return merged };
+        if merged != input::OK {
+            // The nodes that have accepted it must forget it.
+            if self.subscriptions.is_none() || parts.iter().any(|part| part == input::OK) {
+                self.close_streams(cx, |stream| stream.is_listener);
+                self.queue.iter_mut().skip(1).for_each(|push| push.is_silent = true);
+            }
+            return merged;
+        }
+        // Acknowledgements are pushes, which CLIENT REPLY does not turn off.
+        request.is_silent &= request.kind == Kind::Monitor;
+        match request.kind {
+            Kind::Subscribe(channels) => self.subscribe(channels, args),
+            Kind::Unsubscribe(channels) => self.unsubscribe(cx, channels, args),
+            _ => {
+                self.monitor();
+                merged
+            }
+        }
+    }
+
+    /// A new primary would count its replicas without knowing of a write that its predecessor lost.
+    /// On a direct connection, the client would have been disconnected.
+    fn on_waited(&mut self, cx: &Shared, merged: Vec<u8>) -> Vec<u8> {
+        if reply::is_error(&merged) {
+            return merged;
+        }
+        match self.write_term.take() {
+            Some(term) if term != cx.links.terms() && reply::is_aggregate(&merged) => {
+                b"*2\r\n:0\r\n:0\r\n".to_vec()
+            }
+            Some(term) if term != cx.links.terms() => b":0\r\n".to_vec(),
+            _ => merged,
+        }
+    }
+}
+
+fn divide_command(cx: &mut Shared, bytes: &[u8]) -> Option<(Division, Merge)> {
+    let args = split::requests(bytes).pop()?;
+    cx.keys.clear();
+    let Handling::Split(split) = (cx.describe)(&args, &mut cx.keys).ok()?.handling else {
+        return None;
+    };
+    Some((split::command(split, &args, &cx.keys)?, split.merge))
+}

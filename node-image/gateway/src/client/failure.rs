@@ -1,0 +1,117 @@
+//! Decides what becomes of the requests on a stream that has ended.
+//!
+//! | The request | Then |
+//! |---|---|
+//! | The node says that it has not run | Sent again |
+//! | It had not left the gateway | Sent again |
+//! | It was blocked, and not woken | Sent again, with the rest of its timeout |
+//! | It changes nothing | Sent again |
+//! | Any other | The error `UNKNOWN` (G2) |
+
+use holdfast_wire::gateway::End;
+
+use super::request::{Kind, Refusal, State, Target};
+use super::streams::Pending;
+use super::{Client, Closing};
+use crate::command::Effect;
+use crate::reply;
+use crate::shared::Shared;
+
+/// A refused request rests for a quarter of its delay so far, within these bounds.
+const REST_MS: (u64, u64) = (5, 500);
+
+/// How long a stream that no request needs stays closed.
+const REOPEN_MS: u64 = 100;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Ending<'a> {
+    ByNode(End, &'a str),
+    LinkLost {
+        /// The output before this offset may have reached the node.
+        written: u64,
+        /// A blocked command may be taken to have had no effect, unless it was reported as woken.
+        trusts_blocked: bool,
+    },
+}
+
+impl Client {
+    pub(crate) fn on_link_lost(&mut self, cx: &mut Shared, link: usize, ending: Ending<'_>) {
+        while let Some(stream) = self.streams.iter().find(|stream| stream.link == link) {
+            self.on_stream_end(cx, stream.id, ending);
+        }
+    }
+
+    pub(crate) fn on_stream_end(&mut self, cx: &mut Shared, id: u64, mut ending: Ending<'_>) {
+        let Some(index) = self.find_stream(id) else { return };
+        let stream = self.streams.swap_remove(index);
+        if stream.is_forwarding {
+            // Nothing can follow half a reply.
+            return self.close(cx, Closing::Now);
+        }
+        match ending {
+            // A replica may get a new user later than its primary. It is tried again when its role
+            // or any other route changes.
+            Ending::ByNode(End::Denied, text) if !cx.links.is_primary(stream.link) => {
+                ending = Ending::ByNode(End::Retry, text);
+            }
+            Ending::ByNode(End::Denied | End::Closed, _) => self.is_dismissed = true,
+            _ => _ = self.reopen_ms.get_or_insert(cx.now_ms + REOPEN_MS),
+        }
+        for pending in stream.pending {
+            self.settle(cx, pending, ending);
+            if let Ending::ByNode(End::Ask(_), text) = ending {
+                ending = Ending::ByNode(End::Retry, text);
+            }
+        }
+        if !stream.is_listener && !self.is_dismissed {
+            self.invalidate_all();
+        }
+    }
+
+    fn settle(&mut self, cx: &mut Shared, pending: Pending, ending: Ending<'_>) {
+        let Some(request) = self.request_mut(pending.sequence) else { return };
+        if matches!(request.target, Target::Link { .. }) {
+            return self.answer(pending.sequence, Vec::new());
+        }
+        let is_blocked = request.kind == Kind::Blocking && request.extras().is_blocked;
+        let (has_not_run, text) = match ending {
+            Ending::ByNode(end @ (End::Denied | End::Closed), text) => {
+                let is_explained = end == End::Denied && !text.is_empty();
+                let error = is_explained.then(|| reply::error(&format!("ERR {text}")));
+                self.answer(pending.sequence, error.unwrap_or_default());
+                self.request_mut(pending.sequence).into_iter().for_each(|r| r.state = State::Last);
+                return;
+            }
+            Ending::ByNode(End::Retry, text) => (true, text),
+            Ending::ByNode(End::Ask(node), text) => {
+                request.extras().ask = Some(node);
+                (true, text)
+            }
+            Ending::ByNode(..) => (is_blocked, ""),
+            Ending::LinkLost { written, trusts_blocked } => {
+                (pending.offset >= written || is_blocked && trusts_blocked, "")
+            }
+        };
+        if has_not_run || request.effect == Effect::Read {
+            self.queue_again(cx, pending.sequence, text);
+        } else {
+            self.answer(pending.sequence, cx.unknown_outcome_error());
+        }
+    }
+
+    pub(super) fn queue_again(&mut self, cx: &mut Shared, sequence: u64, refusal: &str) {
+        self.cursor = self.cursor.min(sequence);
+        let Some(request) = self.request_mut(sequence) else { return };
+        let version = match std::mem::replace(&mut request.state, State::Unsent) {
+            State::Sent(version) if version != 0 => version,
+            _ => cx.links.version(),
+        };
+        let extras = request.extras();
+        let delay_ms = cx.now_ms - *extras.delayed_ms.get_or_insert(cx.now_ms);
+        let rest_ms =
+            if extras.ask.is_some() { 0 } else { (delay_ms / 4).clamp(REST_MS.0, REST_MS.1) };
+        let retry_ms = cx.now_ms + rest_ms;
+        extras.refusal = Some(Refusal { text: refusal.to_owned(), version, retry_ms });
+        cx.stats.retries += 1;
+    }
+}

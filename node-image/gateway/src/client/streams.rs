@@ -1,0 +1,222 @@
+//! A client's streams: opening and closing them, writing requests, and granting credit.
+
+use std::collections::VecDeque;
+
+use holdfast_wire::gateway::{CHUNK_BYTES_MAX, Frame, Session, WINDOW_BYTES};
+
+use super::request::{Body, Request};
+use super::{Client, OUTPUT_BYTES_MAX, QUEUE_BYTES_MAX};
+use crate::buffer::Buffer;
+use crate::links::Link;
+use crate::reply::Scanner;
+use crate::shared::Shared;
+
+/// A stream's ID ends with the index of its client, so that a frame needs no lookup.
+const INDEX_BITS: u32 = 24;
+
+/// In [`Pending::sequence`]: a subscription that is made again on a new stream.
+pub(super) const RESUBSCRIPTION: u64 = u64::MAX;
+
+const PROTECTED: &str = "DENIED The gateway runs in protected mode: while the default user has no \
+                         password, it accepts only loopback connections. Set a password on the \
+                         nodes, or turn `protected-mode` off.";
+
+pub(crate) fn client_of(stream: u64) -> usize {
+    (stream % (1 << INDEX_BITS)) as usize
+}
+
+/// A request on a stream that has no reply yet.
+#[derive(Clone, Copy)]
+pub(super) struct Pending {
+    pub(super) sequence: u64,
+    /// The replies that come before the one that counts.
+    pub(super) skipped: u32,
+    /// None of it is in the link's output before this offset.
+    pub(super) offset: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Stream {
+    pub(super) id: u64,
+    pub(super) link: usize,
+    pub(super) is_listener: bool,
+    pub(super) pending: VecDeque<Pending>,
+    /// Requests for which the link had no room, each with the number of its bytes that are sent.
+    backlog: VecDeque<(Body, usize)>,
+    pub(super) scanner: Scanner,
+    /// The beginning of a reply.
+    pub(super) partial: Vec<u8>,
+    /// The beginning of a large reply has gone to the client already.
+    pub(super) is_forwarding: bool,
+    /// The first error among the skipped replies.
+    pub(super) skipped_error: Vec<u8>,
+    /// Bytes of replies for which the node has had no new credit.
+    pub(super) received: usize,
+}
+
+impl Stream {
+    pub(super) fn is_busy(&self) -> bool {
+        !self.is_listener && !self.pending.is_empty()
+    }
+
+    #[inline]
+    pub(super) fn write(&mut self, link: &mut Link, input: &Buffer, body: &Body) {
+        let bytes = body.bytes(input);
+        if self.backlog.is_empty() {
+            if bytes.len() <= CHUNK_BYTES_MAX && link.has_room() && link.backlogged.is_empty() {
+                return link.send_bytes(self.id, bytes);
+            }
+            link.backlogged.push_back(self.id);
+        }
+        self.backlog.push_back((body.clone(), 0));
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.partial.capacity()
+            + self.pending.capacity() * size_of::<Pending>()
+            + self.backlog.capacity() * size_of::<(Body, usize)>()
+    }
+
+    pub(super) fn shrink(&mut self) {
+        self.pending.shrink_to_fit();
+        self.backlog.shrink_to_fit();
+    }
+}
+
+impl Client {
+    pub(super) fn find_stream(&self, id: u64) -> Option<usize> {
+        self.streams.iter().position(|stream| stream.id == id)
+    }
+
+    #[inline]
+    fn stream_on(&self, link: usize, is_listener: bool) -> Option<usize> {
+        self.streams.iter().position(|one| (one.link, one.is_listener) == (link, is_listener))
+    }
+
+    /// The position of the stream on a link, which is opened if necessary.
+    #[inline]
+    pub(super) fn stream(&mut self, cx: &mut Shared, link: usize, is_listener: bool) -> usize {
+        self.stream_on(link, is_listener).unwrap_or_else(|| self.open(cx, link, is_listener))
+    }
+
+    fn open(&mut self, cx: &mut Shared, index: usize, is_listener: bool) -> usize {
+        let id = cx.links.next_stream() << INDEX_BITS | self.index as u64;
+        let mut stream = Stream { id, link: index, is_listener, ..Stream::default() };
+        if let Some(link) = cx.links.get_mut(index) {
+            let mut opening = self.opening.clone();
+            (opening.is_first, opening.is_listener) = (self.session.is_none(), is_listener);
+            link.send(&Frame::Open(id, opening));
+            if let Some(session) = &self.session {
+                link.send(&Frame::Session(id, session.clone()));
+            }
+            let subscriptions = self.subscriptions.as_ref().filter(|_| is_listener);
+            for request in subscriptions.map(|all| all.requests()).unwrap_or_default() {
+                stream.pending.push_back(Pending {
+                    sequence: RESUBSCRIPTION,
+                    skipped: 0,
+                    offset: 0,
+                });
+                stream.write(link, &self.input, &Body::Owned(request.into()));
+            }
+        }
+        self.streams.reserve_exact(1);
+        self.streams.push(stream);
+        self.streams.len() - 1
+    }
+
+    /// Opens the streams that are needed without a request. The one on the home node authenticates
+    /// a new client, and lets CLIENT KILL and the removal of its user reach an idle one.
+    pub(super) fn open_standing_streams(&mut self, cx: &mut Shared) {
+        self.reopen_ms = None;
+        if self.session.is_none() && !self.streams.is_empty() {
+            return;
+        }
+        if let Some(home) = cx.links.home() {
+            self.stream(cx, home, false);
+        }
+        if self.open_broadcast_streams(cx) {
+            self.invalidate_all();
+        }
+        if self.subscriptions.is_some() && !self.is_subscribing() {
+            let links: Vec<usize> = cx.links.established().map(|(index, _)| index).collect();
+            links.into_iter().for_each(|link| _ = self.stream(cx, link, true));
+        }
+    }
+
+    /// Returns true if it opened any.
+    fn open_broadcast_streams(&mut self, cx: &mut Shared) -> bool {
+        let before = self.streams.len();
+        if self.session.as_ref().is_some_and(|session| session.is_broadcast) {
+            let links: Vec<usize> = cx.links.primaries().map(|(link, _)| link).collect();
+            links.into_iter().for_each(|link| _ = self.stream(cx, link, false));
+        }
+        self.streams.len() > before
+    }
+
+    /// Whether the subscriptions are about to change. A new listener would get the former ones.
+    fn is_subscribing(&self) -> bool {
+        use super::request::Kind::{Monitor, Subscribe, Unsubscribe};
+        let changes = |one: &Request| matches!(one.kind, Subscribe(_) | Unsubscribe(_) | Monitor);
+        self.queue.iter().any(changes)
+    }
+
+    /// The request that has changed the session is exclusive, so the other streams are idle.
+    pub(crate) fn on_session(&mut self, cx: &mut Shared, id: u64, session: Session) {
+        if !self.streams.iter().any(|stream| stream.id == id && !stream.is_listener) {
+            return;
+        }
+        if std::mem::take(&mut self.needs_password) && session.is_authenticated {
+            return self.abort(cx, PROTECTED);
+        }
+        for other in self.streams.iter().filter(|stream| stream.id != id) {
+            cx.links.send(other.link, &Frame::Session(other.id, session.clone()));
+        }
+        (self.session, self.opening.certificate) = (Some(session), Vec::new());
+        self.open_broadcast_streams(cx);
+    }
+
+    /// Their pending requests are forgotten.
+    pub(super) fn close_streams(&mut self, cx: &mut Shared, goes: impl Fn(&Stream) -> bool) {
+        for stream in self.streams.extract_if(.., |stream| goes(stream)) {
+            cx.links.send(stream.link, &Frame::Close(stream.id));
+        }
+    }
+
+    /// Adds a chunk of a stream's backlog to its link. Returns true if more is left.
+    pub(crate) fn send_backlog(&mut self, link: &mut Link, id: u64) -> bool {
+        let Some(stream) = self.streams.iter_mut().find(|stream| stream.id == id) else {
+            return false;
+        };
+        let mut room = CHUNK_BYTES_MAX;
+        while room > 0
+            && let Some((body, sent)) = stream.backlog.front_mut()
+        {
+            let rest = body.bytes(&self.input).get(*sent..).unwrap_or_default();
+            let chunk = rest.get(..room).unwrap_or(rest);
+            link.send_bytes(id, chunk);
+            (*sent, room) = (*sent + chunk.len(), room - chunk.len());
+            if chunk.len() == rest.len() {
+                stream.backlog.pop_front();
+            }
+        }
+        !stream.backlog.is_empty()
+    }
+
+    /// Lets the nodes send more, unless the client is behind. Replies that it does not read then
+    /// stay on the node, whose output limits apply. The stream of the first request must go on, or
+    /// the later replies would never leave the queue.
+    pub(super) fn grant_credit(&mut self, cx: &mut Shared) {
+        if self.output.len() >= OUTPUT_BYTES_MAX {
+            return;
+        }
+        for stream in &mut self.streams {
+            let is_awaited = || stream.pending.iter().any(|pending| pending.sequence == self.first);
+            if stream.received >= WINDOW_BYTES as usize / 4
+                && (self.reply_bytes < QUEUE_BYTES_MAX || is_awaited())
+            {
+                let bytes = std::mem::take(&mut stream.received) as u32;
+                cx.links.send(stream.link, &Frame::Credit(stream.id, bytes));
+            }
+        }
+    }
+}

@@ -1,0 +1,274 @@
+//! The links to the nodes: what is queued for each, what each serves, and which are silent.
+//!
+//! This part knows nothing of clients.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use holdfast_wire::gateway::{Frame, HEARTBEAT_MS, Hello, MAGIC, Peer, View};
+use holdfast_wire::slot::Slot;
+
+use crate::buffer::Buffer;
+use crate::routing::Routing;
+use crate::scripts::Sha;
+
+/// After this long without a frame, new requests wait instead of being sent. If the node is lost,
+/// they can then go to its successor, and do not fail.
+const SILENCE_MS: u64 = 1000;
+
+/// After this long, a link to a node that owns no slot is closed. A primary may just be slow, and
+/// gets the request timeout or keeps its link until it is replaced.
+const EXPIRY_MS: u64 = 3000;
+
+/// Above this, streams queue their own requests, and take turns.
+const OUTPUT_BYTES_MAX: usize = 256 * 1024;
+
+#[derive(Default)]
+pub(crate) struct Link {
+    pub(crate) output: Buffer,
+    /// The start of an incomplete frame.
+    pub(crate) input: Buffer,
+    /// The offset of the last frame of requests, which may still grow.
+    last_frame: u64,
+    /// The streams that have requests to add when there is room.
+    pub(crate) backlogged: VecDeque<u64>,
+    /// The scripts that the node is known to have.
+    pub(crate) scripts: BTreeSet<Sha>,
+    /// The node has said that nothing more will run.
+    pub(crate) is_refused: bool,
+    view: Option<View>,
+    peers: Vec<Peer>,
+    heard_ms: u64,
+    heartbeat_ms: u64,
+    is_silent: bool,
+}
+
+impl Link {
+    pub(crate) fn send(&mut self, frame: &Frame<'_>) {
+        frame.encode(self.output.tail());
+    }
+
+    /// Queues at most a chunk of requests.
+    #[inline]
+    pub(crate) fn send_bytes(&mut self, stream: u64, bytes: &[u8]) {
+        let start = self.output.index_of(self.last_frame);
+        if !start.is_some_and(|start| Frame::extend(self.output.tail(), start, stream, bytes)) {
+            self.last_frame = self.output.end();
+            self.send(&Frame::Bytes(stream, bytes));
+        }
+    }
+
+    pub(crate) fn has_room(&self) -> bool {
+        self.output.len() < OUTPUT_BYTES_MAX
+    }
+
+    pub(crate) fn node_id(&self) -> Option<&str> {
+        self.view.as_ref().map(|view| view.node_id.as_str())
+    }
+
+    pub(crate) fn is_durable(&self) -> bool {
+        self.view.as_ref().is_some_and(|view| view.is_durable)
+    }
+
+    fn claims_slots(&self) -> bool {
+        self.view.as_ref().is_some_and(|view| !view.slots.is_empty())
+    }
+}
+
+pub(crate) struct Links {
+    links: Vec<Option<Link>>,
+    pub(crate) routing: Routing,
+    /// Increases whenever a request might go elsewhere than before. Never 0.
+    version: u64,
+    /// Increases whenever a primary stops serving, and so may have lost its latest writes.
+    terms: u64,
+    home: Option<usize>,
+    is_sharded: bool,
+    streams: u64,
+}
+
+impl Links {
+    pub(crate) fn new(now_ms: u64) -> Self {
+        Self {
+            links: Vec::new(),
+            routing: Routing::new(now_ms),
+            version: 1,
+            terms: 0,
+            home: None,
+            is_sharded: false,
+            streams: 0,
+        }
+    }
+
+    pub(crate) fn add(&mut self, hello: Hello, now_ms: u64) -> usize {
+        let mut link = Link { heard_ms: now_ms, heartbeat_ms: now_ms, ..Link::default() };
+        link.output.push(&MAGIC);
+        link.send(&Frame::Hello(hello));
+        let index = self.links.iter().position(Option::is_none).unwrap_or(self.links.len());
+        match self.links.get_mut(index) {
+            Some(free) => *free = Some(link),
+            None => self.links.push(Some(link)),
+        }
+        index
+    }
+
+    pub(crate) fn remove(&mut self, index: usize) -> Option<Link> {
+        let link = self.links.get_mut(index)?.take()?;
+        self.terms += u64::from(link.claims_slots());
+        if link.view.is_some() {
+            self.rebuild(link.heard_ms);
+        }
+        Some(link)
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, index: usize) -> Option<&Link> {
+        self.links.get(index)?.as_ref()
+    }
+
+    #[inline]
+    pub(crate) fn get_mut(&mut self, index: usize) -> Option<&mut Link> {
+        self.links.get_mut(index)?.as_mut()
+    }
+
+    pub(crate) fn send(&mut self, index: usize, frame: &Frame<'_>) {
+        self.get_mut(index).into_iter().for_each(|link| link.send(frame));
+    }
+
+    /// The links whose node has introduced itself.
+    pub(crate) fn established(&self) -> impl Iterator<Item = (usize, &Link)> {
+        let links = self.links.iter().enumerate();
+        links.filter_map(|(index, link)| Some((index, link.as_ref().filter(|l| l.view.is_some())?)))
+    }
+
+    pub(crate) fn forget_scripts(&mut self) {
+        self.links.iter_mut().flatten().for_each(|link| link.scripts.clear());
+    }
+
+    /// A number that no stream has had.
+    pub(crate) fn next_stream(&mut self) -> u64 {
+        self.streams += 1;
+        self.streams
+    }
+
+    pub(crate) fn on_heard(&mut self, index: usize, now_ms: u64) {
+        let Some(link) = self.get_mut(index) else { return };
+        link.heard_ms = now_ms;
+        if std::mem::take(&mut link.is_silent) {
+            self.on_change();
+        }
+    }
+
+    pub(crate) fn on_view(&mut self, index: usize, view: View, now_ms: u64) {
+        let Some(link) = self.get_mut(index) else { return };
+        let has_stopped = link.claims_slots() && view.slots.is_empty();
+        link.view = Some(view);
+        self.terms += u64::from(has_stopped);
+        self.rebuild(now_ms);
+    }
+
+    pub(crate) fn on_peers(&mut self, index: usize, peers: Vec<Peer>) {
+        if let Some(link) = self.get_mut(index) {
+            link.peers = peers;
+        }
+    }
+
+    /// A long time between two ticks is a pause of this process, and not a silence of the nodes.
+    pub(crate) fn excuse_pause(&mut self, pause_ms: u64, now_ms: u64) {
+        for link in self.links.iter_mut().flatten().filter(|_| pause_ms >= SILENCE_MS / 2) {
+            link.heard_ms = now_ms.min(link.heard_ms + pause_ms);
+        }
+    }
+
+    /// Sends heartbeats and notices silence. Returns the links that must be closed.
+    pub(crate) fn tick(&mut self, now_ms: u64, request_timeout_ms: u64) -> Vec<usize> {
+        let (mut expired, mut has_changed) = (Vec::new(), false);
+        for (index, link) in self.links.iter_mut().enumerate() {
+            let Some(link) = link else { continue };
+            if now_ms >= link.heartbeat_ms + HEARTBEAT_MS / 2 && link.view.is_some() {
+                link.heartbeat_ms = now_ms;
+                link.send(&Frame::Heartbeat);
+            }
+            let silent_ms = now_ms.saturating_sub(link.heard_ms);
+            if silent_ms < SILENCE_MS {
+                continue;
+            }
+            has_changed |= !std::mem::replace(&mut link.is_silent, true);
+            let is_owner = self.routing.primaries().iter().any(|(owner, _)| *owner == index);
+            if silent_ms >= if is_owner { request_timeout_ms.max(EXPIRY_MS) } else { EXPIRY_MS } {
+                expired.push(index);
+            }
+        }
+        if has_changed {
+            self.on_change();
+        }
+        expired
+    }
+
+    fn rebuild(&mut self, served_ms: u64) {
+        let links = self.links.iter().enumerate();
+        let views = links.filter_map(|(index, link)| Some((index, link.as_ref()?.view.as_ref()?)));
+        self.routing.rebuild(views.collect(), served_ms);
+        self.on_change();
+    }
+
+    fn on_change(&mut self) {
+        self.version += 1;
+        let home = self.primaries().next().map(|(index, _)| index);
+        let view = home.and_then(|home| self.get(home)?.view.as_ref());
+        (self.is_sharded, self.home) = (view.map_or(self.is_sharded, |view| view.is_sharded), home);
+    }
+
+    pub(crate) fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub(crate) fn terms(&self) -> u64 {
+        self.terms
+    }
+
+    pub(crate) fn is_sharded(&self) -> bool {
+        self.is_sharded
+    }
+
+    #[inline]
+    pub(crate) fn answers(&self, index: usize) -> bool {
+        self.get(index).is_some_and(|link| !link.is_silent)
+    }
+
+    /// Where requests without keys go.
+    pub(crate) fn home(&self) -> Option<usize> {
+        self.home
+    }
+
+    /// The owner of a slot, unless it is silent.
+    #[inline]
+    pub(crate) fn route(&self, slot: Slot) -> Option<usize> {
+        self.routing.owner(slot).filter(|index| self.answers(*index))
+    }
+
+    /// The primaries that answer, each with its first slot.
+    pub(crate) fn primaries(&self) -> impl Iterator<Item = (usize, Slot)> {
+        self.routing.primaries().iter().copied().filter(|(index, _)| self.answers(*index))
+    }
+
+    pub(crate) fn is_primary(&self, index: usize) -> bool {
+        self.routing.primaries().iter().any(|(owner, _)| *owner == index)
+    }
+
+    pub(crate) fn serves_every_slot(&self) -> bool {
+        self.routing.unserved() == 0 && self.primaries().count() == self.routing.primaries().len()
+    }
+
+    pub(crate) fn of_node(&self, node_id: &str) -> Option<usize> {
+        self.established().find(|(_, link)| link.node_id() == Some(node_id)).map(|(index, _)| index)
+    }
+
+    /// The nodes that a linked node knows, and that have no link themselves.
+    pub(crate) fn missing_peers(&self) -> Vec<Peer> {
+        let linked: BTreeSet<_> = self.established().filter_map(|(_, l)| l.node_id()).collect();
+        let peers = self.established().flat_map(|(_, link)| &link.peers);
+        let missing = peers.filter(|peer| !linked.contains(peer.node_id.as_str()));
+        let by_address: BTreeMap<_, _> = missing.map(|peer| (peer.address, peer)).collect();
+        by_address.into_values().cloned().collect()
+    }
+}

@@ -1,0 +1,174 @@
+//! Divides a request with keys in several slots into one request for each slot.
+
+use std::collections::BTreeMap;
+
+use holdfast_wire::resp::request::{Limits, Parser, Step, encode, encode_into};
+use holdfast_wire::slot::{Slot, key_slot};
+
+use crate::command::{Split, is_keyword};
+
+/// The slots that one or more requests use.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Spread {
+    #[default]
+    None,
+    One(Slot),
+    Many,
+}
+
+impl Spread {
+    #[inline]
+    pub(crate) fn of(args: &[&[u8]], keys: &[usize]) -> Self {
+        let slots = keys.iter().filter_map(|at| args.get(*at)).map(|key| Self::One(key_slot(key)));
+        slots.fold(Self::None, Self::and)
+    }
+
+    pub(crate) fn and(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::None, any) | (any, Self::None) => any,
+            _ if self == other => self,
+            _ => Self::Many,
+        }
+    }
+}
+
+/// The requests for one slot.
+pub(crate) struct Part {
+    pub(crate) slot: Slot,
+    pub(crate) requests: Vec<u8>,
+    /// The replies that come before the one that counts.
+    pub(crate) skipped: u32,
+}
+
+#[derive(Default)]
+pub(crate) struct Division {
+    pub(crate) parts: Vec<Part>,
+    /// For each element of the whole reply, its part and its position in that part's reply.
+    pub(crate) positions: Vec<(u32, u32)>,
+}
+
+/// The arguments of each request in bytes that have been parsed before.
+pub(crate) fn requests(bytes: &[u8]) -> Vec<Vec<&[u8]>> {
+    let (mut parser, mut start, mut all) = (Parser::new(), 0, Vec::new());
+    let limits = Limits::authenticated(bytes.len());
+    while let Ok(Step::Request { end }) = parser.next(bytes, start, &limits) {
+        all.push(parser.args().iter().filter_map(|range| bytes.get(range.clone())).collect());
+        start = end;
+    }
+    all
+}
+
+/// Collects items by slot. The groups keep the sequence in which their slots first appear.
+struct Groups<T> {
+    groups: Vec<(Slot, Vec<T>)>,
+    by_slot: BTreeMap<u16, usize>,
+}
+
+impl<T> Groups<T> {
+    fn new() -> Self {
+        Self { groups: Vec::new(), by_slot: BTreeMap::new() }
+    }
+
+    /// Returns the item's group, and its position there.
+    fn add(&mut self, key: &[u8], item: T) -> Option<(u32, u32)> {
+        let slot = key_slot(key);
+        let index = *self.by_slot.entry(slot.0).or_insert_with(|| {
+            self.groups.push((slot, Vec::new()));
+            self.groups.len() - 1
+        });
+        let (_, items) = self.groups.get_mut(index)?;
+        items.push(item);
+        Some((index as u32, items.len() as u32 - 1))
+    }
+}
+
+/// `None` if the request cannot be divided.
+pub(crate) fn command(split: Split, args: &[&[u8]], keys: &[usize]) -> Option<Division> {
+    let before = args.get(..keys.first()? - usize::from(split.is_counted))?;
+    let after = args.get(keys.last()? + split.step..).filter(|_| split.allows(args, keys))?;
+    let (mut groups, mut division) = (Groups::new(), Division::default());
+    for at in keys {
+        division.positions.push(groups.add(args.get(*at)?, args.get(*at..at + split.step)?)?);
+    }
+    for (slot, items) in groups.groups {
+        let count = split.is_counted.then(|| items.len().to_string());
+        let mut part = before.to_vec();
+        part.extend(count.as_ref().map(String::as_bytes));
+        part.extend(items.into_iter().flatten().chain(after));
+        division.parts.push(Part { slot, requests: encode(&part), skipped: 0 });
+    }
+    Some(division)
+}
+
+/// Divides the one transaction that promises no more than MSET does: an MSET, and then expiry times
+/// for its keys. Django's cache sends that for `set_many`. Each key gets its value and its expiry
+/// time atomically. `None` for any other transaction.
+pub(crate) fn transaction(bytes: &[u8]) -> Option<Division> {
+    let all = requests(bytes);
+    let [multi, mset, expiries @ .., exec] = all.as_slice() else { return None };
+    let (name, pairs) = mset.split_first().filter(|(name, _)| is_keyword(name, "mset"))?;
+    let (pairs, []) = pairs.as_chunks::<2>() else { return None };
+    let mut values = Groups::new();
+    for pair @ [key, _] in pairs {
+        values.add(key, pair)?;
+    }
+    let mut division = Division { parts: Vec::new(), positions: vec![(0, 0)] };
+    for (slot, items) in &values.groups {
+        let part: Vec<&[u8]> =
+            [name].into_iter().chain(items.iter().copied().flatten()).copied().collect();
+        let requests = [encode(multi), encode(&part)].concat();
+        division.parts.push(Part { slot: *slot, requests, skipped: 2 });
+    }
+    let keys: std::collections::BTreeSet<&[u8]> = pairs.iter().map(|[key, _]| *key).collect();
+    for expiry in expiries {
+        let [name, key, _] = expiry.as_slice() else { return None };
+        let names = ["expire", "pexpire", "expireat", "pexpireat"];
+        if !names.iter().any(|known| is_keyword(name, known)) || !keys.contains(key) {
+            return None;
+        }
+        let index = *values.by_slot.get(&key_slot(key).0)?;
+        let part = division.parts.get_mut(index)?;
+        division.positions.push((index as u32, part.skipped - 1));
+        encode_into(&mut part.requests, expiry);
+        part.skipped += 1;
+    }
+    division.parts.iter_mut().for_each(|part| encode_into(&mut part.requests, exec));
+    Some(division)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::merge::Merge;
+
+    fn encoded(lines: &str) -> Vec<u8> {
+        lines.split("; ").flat_map(|line| encode(&line.split(' ').collect::<Vec<_>>())).collect()
+    }
+
+    fn assert_parts(division: &Division, expected: &[&str]) {
+        let found: Vec<_> = division.parts.iter().map(|part| part.requests.clone()).collect();
+        assert_eq!(found, expected.iter().map(|lines| encoded(lines)).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn each_part_has_the_options_and_its_own_count() {
+        let split = Split { step: 2, is_counted: true, merge: Merge::First };
+        let divide = |line| command(split, &requests(&encoded(line))[0], &[2, 4, 6]);
+        let division = divide("MSETEX 3 a 1 b 2 {a}x 3 EX 9").unwrap();
+        assert_parts(&division, &["MSETEX 2 a 1 {a}x 3 EX 9", "MSETEX 1 b 2 EX 9"]);
+        assert_eq!(division.positions, [(0, 0), (1, 0), (0, 1)]);
+        assert!(divide("MSETEX 3 a 1 b 2 c 3 NX").is_none());
+    }
+
+    #[test]
+    fn only_an_mset_with_expiry_times_for_its_keys_is_a_transaction_that_splits() {
+        let divide = |lines| transaction(&encoded(&format!("MULTI; {lines}; EXEC")));
+        let division = divide("MSET a 1 b 2; EXPIRE b 5; EXPIRE a 6").unwrap();
+        let parts = ["MULTI; MSET a 1; EXPIRE a 6; EXEC", "MULTI; MSET b 2; EXPIRE b 5; EXEC"];
+        assert_parts(&division, &parts);
+        assert_eq!(division.positions, [(0, 0), (1, 1), (0, 1)]);
+        for other in ["SET a 1; SET b 2", "MSET a 1 b 2; INCR a", "MSET a 1; EXPIRE b 5"] {
+            assert!(divide(other).is_none(), "{other}");
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Gives the gateway the node's command table.
+
+use holdfast_gateway::{Describe, Effect};
+
+use crate::commands::table;
+use crate::engine::dispatch::spec::{Command, Flags};
+use crate::engine::dispatch::{self, keys};
+
+pub(super) fn describe() -> Describe {
+    let table = table::get();
+    let mut commands: Vec<_> = table.with_subcommands().collect();
+    commands.sort_by_key(|command| command.place);
+    let known: Vec<_> = commands.into_iter().map(for_gateway).collect();
+    Box::new(move |args, positions| {
+        let command = dispatch::find(table, args).map_err(|error| error.as_str().to_owned())?;
+        // Any node rejects a request whose keys cannot be found.
+        if !keys::visit(command, args, |at, _| positions.push(at)) {
+            positions.clear();
+        }
+        Ok(known.get(command.place).copied().unwrap_or_else(|| for_gateway(command)))
+    })
+}
+
+fn for_gateway(command: &Command) -> holdfast_gateway::Command {
+    let has = |flag| command.flags.has(flag);
+    let only_reports = matches!(command.name, "get" | "list" | "len" | "getuser" | "users");
+    let effect = if has(Flags::READONLY) {
+        Effect::Read
+    } else if has(Flags::WRITE) || has(Flags::MAY_REPLICATE) {
+        Effect::Write
+    } else if has(Flags::ADMIN) && !only_reports {
+        Effect::Admin
+    } else {
+        Effect::Read
+    };
+    holdfast_gateway::Command::new(command.container, command.name, effect, has(Flags::BLOCKING))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::manual;
+    use crate::engine::acl::commands::full_name;
+
+    #[test]
+    fn the_tables_indexes_have_no_gaps() {
+        let mut indexes: Vec<_> = table::get().with_subcommands().map(|one| one.place).collect();
+        indexes.sort_unstable();
+        assert!(indexes.iter().copied().eq(0..indexes.len()));
+    }
+
+    /// A new command that cluster clients send to several nodes needs a decision here too.
+    #[test]
+    fn commands_with_a_request_policy_are_fanned_out() {
+        let has_policy = |command: &&Command| {
+            manual::page(command).tips.iter().any(|tip| tip.starts_with("request_policy"))
+        };
+        let single = table::get().with_subcommands().filter(has_policy);
+        let single = single.filter(|command| !for_gateway(command).is_fanned_out());
+        assert_eq!(
+            single.map(full_name).collect::<Vec<_>>().join(" "),
+            "client|setinfo cluster|slot-stats clusterscan latency|doctor latency|graph \
+             latency|histogram latency|history latency|latest memory|doctor memory|malloc-stats \
+             memory|stats msetnx ping"
+        );
+    }
+}
