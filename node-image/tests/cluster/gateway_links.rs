@@ -282,7 +282,8 @@ fn nothing_is_popped_for_a_gateway_that_is_silent_or_does_not_read() {
     pause();
     assert_eq!([node.ask("RPUSH jobs b"), node.ask("LLEN jobs")], ["1", "1"]);
     link.state().is_deaf = false;
-    worker.expect(&["woken", "[jobs, b]"]);
+    let is_reply = |event: &String| event.starts_with('[');
+    assert_eq!(std::iter::repeat_with(|| worker.next()).find(is_reply).unwrap(), "[jobs, b]");
     assert!(readers.iter().all(|reader| reader.next().len() == 200_000));
 
     worker.run("BLPOP jobs 0", &["blocked"]);

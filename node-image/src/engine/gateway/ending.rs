@@ -55,13 +55,13 @@ pub(crate) fn retry(core: &mut Core, id: ClientId, message: &str) {
 }
 
 fn end_after_replies(core: &mut Core, id: ClientId, end: End, message: &str) {
-    if let Some(client) = core.clients.get_mut(id).filter(|client| !client.close_after_reply)
-        && let Some(stream) = &mut client.stream
-    {
+    let Some(client) = core.clients.get_mut(id) else { return };
+    let Some(stream) = &mut client.stream else { return };
+    if !client.close_after_reply {
         stream.retry = Some((end, message.to_owned()));
-        dispatch::forget(core, id);
-        core.close_after_reply(id);
     }
+    dispatch::forget(core, id);
+    core.close_after_reply(id);
 }
 
 /// Ends a stream in place of an error for the node's state. False if the error must be sent. Only
@@ -83,9 +83,10 @@ pub(crate) fn instead_of(core: &mut Core, id: ClientId, error: &CommandError) ->
 pub(super) fn on_routing(core: &mut Core, before: &SlotMap) {
     let (None, Some(successor)) = (before.my_primary, core.routing.my_primary) else { return };
     // A primary that has migrated its last slots follows their new owner, and has lost nothing.
+    let was_replica = before.node(successor).is_some_and(|it| it.primary == Some(before.my_id));
+    let may_be_target = !before.slots_of(successor).is_empty() || core.migrations.exports.is_any();
     let is_replaced = !before.slots_of(before.my_id).is_empty()
-        && before.slots_of(successor).is_empty()
-        && !core.migrations.exports.is_any()
+        && (was_replica || !may_be_target)
         && !write_lease::is_switchover(core);
     let is_for_commands = |client: &&Client| client.is_stream() && !client.is_listener();
     let ids: Vec<_> = core.clients.iter().filter(is_for_commands).map(|client| client.id).collect();

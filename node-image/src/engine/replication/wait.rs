@@ -203,8 +203,8 @@ pub(super) const ROLE_CHANGED: CommandError = CommandError::new(
 /// Fails all waits because this node is now a replica and will get no more acknowledgements.
 pub(super) fn fail_all(core: &mut Core) {
     for waiting in std::mem::take(&mut core.replication.waits.waiting) {
-        if core.is_stream(waiting.client) {
-            // The successor has the writes, or the stream has already ended as lost.
+        if core.is_stream(waiting.client) && write_lease::is_switchover(core) {
+            // The successor has the writes, so the gateway can repeat the wait there.
             core.answer(waiting.token, |_| {});
             ending::retry(core, waiting.client, ending::DEMOTED);
         } else {

@@ -162,6 +162,27 @@ fn a_change_of_mode_ends_only_command_streams() {
 }
 
 #[test]
+fn a_loading_node_sends_heartbeats_and_serves_only_listeners() {
+    let mut cluster = Cluster::create(1, 0, &["--key-load-delay", "20000"]);
+    let node = &mut cluster.nodes[0];
+    let mut client = node.open();
+    (0..2000).for_each(|n| assert_eq!(client.text(&format!("SET {n} 1")), "OK"));
+    assert_eq!(client.text("SAVE"), "OK");
+    node.kill();
+    node.launch();
+    eventually("it loads", || node.ask("PING").starts_with("-LOADING"));
+    let link = Link::to(node);
+    let listener = link.listen("SSUBSCRIBE news");
+    link.open().run("DBSIZE", &["Retry: LOADING"]);
+    eventually("it sends heartbeats", || link.state().heartbeats >= 3);
+    assert_eq!(link.view().slots, []);
+    assert_eq!(node.ask("CONFIG SET key-load-delay 0"), "OK");
+    eventually("it serves", || !link.view().slots.is_empty());
+    link.open().run("DBSIZE; SPUBLISH news back", &["2000", "1"]);
+    listener.expect(&[">[smessage, news, back]"]);
+}
+
+#[test]
 fn a_node_without_replicas_says_what_has_not_run_before_it_exits_and_during_a_restore() {
     let (mut cluster, link) = single(&["--appendonly", "yes"]);
     let (writer, blocked) = (link.open(), link.open());

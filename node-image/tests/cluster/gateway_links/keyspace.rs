@@ -76,6 +76,25 @@ fn a_scan_misses_no_key_across_a_switchover_and_a_migration() {
 }
 
 #[test]
+fn a_scan_that_began_in_standalone_mode_continues_on_two_shards() {
+    let cluster = Cluster::create(2, 0, &["--cluster-allow-replica-migration", "no"]);
+    let [first, second] = &cluster.nodes[..] else { unreachable!() };
+    let links = [Link::to(first), Link::to(second)];
+    migrate(second, "8192 16383", first);
+    eventually("it is one shard", || first.ask("CONFIG SET holdfast-mode standalone") == "OK");
+    let keys: BTreeSet<_> = (0..200).map(|n| format!("key:{n}")).collect();
+    keys.iter().for_each(|key| assert_eq!(first.ask(&format!("SET {key} 1")), "OK"));
+    let grow = |calls| {
+        if calls == 3 {
+            assert_eq!(first.ask("CONFIG SET holdfast-mode cluster"), "OK");
+            migrate(first, "1000 9000", second);
+            eventually("the slots have moved", || !links[1].view().slots.is_empty());
+        }
+    };
+    assert_eq!(scan(&links, "COUNT 10", grow).0, keys);
+}
+
+#[test]
 fn a_scan_waits_at_a_slot_that_moves_key_by_key_and_each_key_counts_once() {
     let cluster = Cluster::create(2, 0, &[]);
     let [source, target] = &cluster.nodes[..] else { unreachable!() };
