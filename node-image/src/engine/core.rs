@@ -18,7 +18,7 @@ mod replay;
 mod replies;
 mod turn;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use holdfast_cluster::SlotMap;
@@ -50,7 +50,6 @@ use crate::engine::stats::latency::Latency;
 use crate::engine::stats::slot_stats::SlotStats;
 use crate::engine::{acl, config_reload, gateway, migration, oom_score, shutdown, standalone};
 use crate::messages::bus::ToBus;
-use crate::messages::reply::AnswerToken;
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore};
 use crate::net::io_threads::IoThreads;
@@ -175,8 +174,7 @@ pub struct Core {
     pub primary_client: ClientId,
     /// The pseudo-client that runs the commands of the file being loaded.
     pub loader_client: ClientId,
-    answers: HashMap<AnswerToken, ClientId>,
-    next_answer: u64,
+    answers: answers::Answers,
 }
 
 /// The inputs for building a core. It creates the rest of its state itself.
@@ -270,8 +268,7 @@ impl Core {
             to_resume: Vec::new(),
             to_read: BTreeSet::new(),
             paused: Vec::new(),
-            answers: HashMap::new(),
-            next_answer: 0,
+            answers: answers::Answers::default(),
             shared: parts.shared,
             config,
         }

@@ -337,7 +337,7 @@ impl Core {
     }
 
     /// Ends subscriptions to shard channels whose slot this shard no longer serves. Each subscriber
-    /// gets `sunsubscribe`, so that it can resubscribe at the new owner. A gateway listens there too.
+    /// gets `sunsubscribe`, so that it can resubscribe at the new owner. Gateways keep theirs.
     pub fn end_stray_subscriptions(&mut self) {
         let routing = std::sync::Arc::clone(&self.routing);
         let ours = |slot: &Slot| {

@@ -1,5 +1,7 @@
 //! Deferred replies, which a handler promises and another thread or a later turn delivers.
 
+use std::collections::HashMap;
+
 use holdfast_wire::resp::ReplyBuf;
 
 use super::Core;
@@ -7,17 +9,24 @@ use crate::base::effect_log::EntryKind;
 use crate::engine::clients::ClientId;
 use crate::messages::reply::AnswerToken;
 
+/// The clients that wait for a deferred reply.
+#[derive(Default)]
+pub(super) struct Answers {
+    clients: HashMap<AnswerToken, ClientId>,
+    last_token: u64,
+}
+
 impl Core {
     pub(crate) fn new_answer_token(&mut self, client: ClientId) -> AnswerToken {
-        self.next_answer += 1;
-        let token = AnswerToken(self.next_answer);
-        self.answers.insert(token, client);
+        self.answers.last_token += 1;
+        let token = AnswerToken(self.answers.last_token);
+        self.answers.clients.insert(token, client);
         token
     }
 
     /// Delivers a deferred reply. An unknown token belongs to a client that has disconnected.
     pub fn answer(&mut self, token: AnswerToken, write: impl FnOnce(&mut ReplyBuf)) {
-        let Some(id) = self.answers.remove(&token) else { return };
+        let Some(id) = self.answers.clients.remove(&token) else { return };
         // Such a reply exposes no data, unless it follows a write, as that of MIGRATE does.
         let has_written = || {
             !self.unit.is_empty() || self.log.turn().iter().any(|it| it.kind == EntryKind::Effect)
@@ -40,6 +49,6 @@ impl Core {
 
     /// Drops the deferred replies of a client that has disconnected.
     pub(crate) fn forget_answers(&mut self, id: ClientId) {
-        self.answers.retain(|_, client| *client != id);
+        self.answers.clients.retain(|_, client| *client != id);
     }
 }

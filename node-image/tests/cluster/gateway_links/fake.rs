@@ -98,7 +98,7 @@ impl Link {
             std::thread::sleep(Duration::from_millis(2));
             return true;
         }
-        let mut chunk = [0; 64 * 1024];
+        let mut chunk = vec![0; 64 * 1024];
         match socket.read(&mut chunk) {
             Ok(0) => return false,
             Ok(count) => inbox.extend_from_slice(&chunk[..count]),
@@ -163,10 +163,10 @@ impl State {
         match frame {
             Frame::Heartbeat => self.heartbeats += 1,
             Frame::View(view) => {
-                (self.view, self.announcements) = (Some(view), self.announcements + 1)
+                (self.view, self.announcements) = (Some(view), self.announcements + 1);
             }
             Frame::Peers(peers) => {
-                (self.peers, self.announcements) = (peers, self.announcements + 1)
+                (self.peers, self.announcements) = (peers, self.announcements + 1);
             }
             Frame::Refused(why) => self.note(0, format!("refused: {why}")),
             Frame::Bytes(stream, bytes) => {
