@@ -28,6 +28,7 @@ use holdfast_wire::gateway::{Frame, Opening, Session};
 use holdfast_wire::resp::request::Parser;
 
 use crate::buffer::Buffer;
+use crate::mutant::Mutant;
 use crate::reply;
 use crate::shared::Shared;
 use request::{Body, Request, State};
@@ -244,6 +245,7 @@ impl Client {
         }
         let head = self.queue.front().map(|request| request.state);
         let is_done = match (self.exclusive, head) {
+            (_, Some(State::Sent(_))) if cx.settings.is(Mutant::PopsAfterEnd) => false,
             (Some(Exclusive::Blocking), Some(State::Sent(_))) => {
                 // The node says whether it has popped something, and then the client gets that.
                 let stream = self.streams.iter().find(|stream| stream.is_busy());

@@ -6,6 +6,7 @@ use holdfast_wire::slot::SLOTS;
 use crate::client::{Client, Closing, Ending, client_of};
 use crate::command::Describe;
 use crate::links::Links;
+use crate::mutant::Mutant;
 use crate::scripts::Scripts;
 use crate::shared::{Settings, Shared, Stats};
 
@@ -306,6 +307,7 @@ impl Gateway {
                         one.on_blocked(cx, id, timeout_ms, request)
                     });
                 }
+                Frame::Woken(_) if self.cx.settings.is(Mutant::IgnoresWoken) => {}
                 Frame::Woken(id) => self.update(client_of(id), |client, _| client.on_woken(id)),
                 Frame::Ended(id, end, text) => {
                     let ending = Ending::ByNode(end, &text);

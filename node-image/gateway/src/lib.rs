@@ -23,6 +23,7 @@ mod command;
 mod gateway;
 mod links;
 mod merge;
+mod mutant;
 mod reply;
 mod routing;
 mod scripts;
@@ -32,4 +33,6 @@ mod split;
 pub use client::Closing;
 pub use command::{Command, Describe, Effect};
 pub use gateway::{Gateway, LinkError};
+#[cfg(feature = "mutants")]
+pub use mutant::Mutant;
 pub use shared::{Settings, Stats};

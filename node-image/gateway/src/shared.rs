@@ -21,6 +21,9 @@ pub struct Settings {
     pub input_bytes_max: usize,
     /// The buffers of all clients. Above it, the client with the largest ones is closed.
     pub memory_bytes_max: usize,
+    /// A deliberate bug, for the simulator.
+    #[cfg(feature = "mutants")]
+    pub mutant: Option<crate::Mutant>,
 }
 
 impl Default for Settings {
@@ -32,6 +35,8 @@ impl Default for Settings {
             bulk_bytes_max: 512 << 20,
             input_bytes_max: 1 << 30,
             memory_bytes_max: usize::MAX,
+            #[cfg(feature = "mutants")]
+            mutant: None,
         }
     }
 }

@@ -9,6 +9,7 @@ use super::streams::Pending;
 use super::{Client, Exclusive};
 use crate::command::Effect;
 use crate::links::Links;
+use crate::mutant::Mutant;
 use crate::shared::Shared;
 
 /// The version of no route. Nothing follows a request that was sent by it, until that is answered.
@@ -47,6 +48,7 @@ impl Client {
             match state {
                 State::Unsent if self.try_to_send(cx) => {}
                 State::Unsent | State::Last => return,
+                State::Sent(_) if cx.settings.is(Mutant::OvertakesRetry) => self.cursor += 1,
                 // It may come back, and must then not find that a later request has overtaken it.
                 State::Sent(version) if version != self.version => return,
                 _ => self.cursor += 1,

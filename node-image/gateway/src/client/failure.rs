@@ -14,6 +14,7 @@ use super::request::{Kind, Refusal, State, Target};
 use super::streams::Pending;
 use super::{Client, Closing};
 use crate::command::Effect;
+use crate::mutant::Mutant;
 use crate::reply;
 use crate::shared::Shared;
 
@@ -92,7 +93,8 @@ impl Client {
                 (pending.offset >= written || is_blocked && trusts_blocked, "")
             }
         };
-        if has_not_run || request.effect == Effect::Read {
+        if has_not_run || request.effect == Effect::Read || cx.settings.is(Mutant::RetriesSentWrite)
+        {
             self.queue_again(cx, pending.sequence, text);
         } else {
             self.answer(pending.sequence, cx.unknown_outcome_error());

@@ -8,6 +8,7 @@ use super::request::{Body, Request};
 use super::{Client, OUTPUT_BYTES_MAX, QUEUE_BYTES_MAX};
 use crate::buffer::Buffer;
 use crate::links::Link;
+use crate::mutant::Mutant;
 use crate::reply::Scanner;
 use crate::shared::Shared;
 
@@ -206,7 +207,7 @@ impl Client {
     /// stay on the node, whose output limits apply. The stream of the first request must go on, or
     /// the later replies would never leave the queue.
     pub(super) fn grant_credit(&mut self, cx: &mut Shared) {
-        if self.output.len() >= OUTPUT_BYTES_MAX {
+        if self.output.len() >= OUTPUT_BYTES_MAX && !cx.settings.is(Mutant::GrantsEndlessCredit) {
             return;
         }
         for stream in &mut self.streams {

@@ -13,6 +13,7 @@ use super::input::{OK, note_script};
 use super::request::{Body, Kind, Request, Target};
 use crate::command::{Command, Effect, Handling, Scope, Transaction, is_keyword};
 use crate::merge::Merge;
+use crate::mutant::Mutant;
 use crate::reply;
 use crate::scripts::Sha;
 use crate::shared::Shared;
@@ -148,7 +149,8 @@ impl Client {
             request.extras().scripts = queued.scripts;
             request.extras().caching = self.caching.take();
         }
-        let target = self.watch.take().map_or(spread.into(), |watch| Target::Stream(watch.stream));
+        let watch = self.watch.take().filter(|_| !cx.settings.is(Mutant::IgnoresLostWatch));
+        let target = watch.map_or(spread.into(), |watch| Target::Stream(watch.stream));
         self.enqueue(request.to(target, Kind::Exec));
     }
 

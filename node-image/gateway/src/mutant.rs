@@ -1,0 +1,38 @@
+//! Deliberate bugs. `tests/sim` must detect each one, which validates its checkers.
+//!
+//! Without the `mutants` feature they are compiled out.
+
+use crate::shared::Settings;
+
+/// A gateway with one of these breaks an invariant sooner or later.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Mutant {
+    /// Sends a write again although it may have run.
+    RetriesSentWrite,
+    /// Sends a request by a new route while an earlier one is under way on the old route.
+    OvertakesRetry,
+    /// Continues a blocked pop elsewhere although its node has reported it as woken.
+    IgnoresWoken,
+    /// Routes EXEC by its keys, and not to the stream that has its WATCH.
+    IgnoresLostWatch,
+    /// Leaves the blocked command of a client that has ended on its node.
+    PopsAfterEnd,
+    /// Takes replies from the nodes for a client that does not read.
+    GrantsEndlessCredit,
+}
+
+impl Settings {
+    /// True if this gateway has that bug.
+    #[cfg(feature = "mutants")]
+    pub(crate) fn is(&self, mutant: Mutant) -> bool {
+        self.mutant == Some(mutant)
+    }
+
+    /// Always false without the `mutants` feature.
+    #[cfg(not(feature = "mutants"))]
+    #[expect(clippy::unused_self, reason = "it has the signature of the method above")]
+    pub(crate) fn is(&self, _: Mutant) -> bool {
+        false
+    }
+}
