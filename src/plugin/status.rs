@@ -317,7 +317,8 @@ mod tests {
         let mut current = cluster();
         let spec = json!({"shards": 1, "gateway": {}, "sentinel": {"enabled": true}});
         let status = json!({
-            "gateway": {"readyReplicas": 1}, "endpoints": {"gateway": "g:6379", "sentinel": "s:26379"},
+            "gateway": {"readyReplicas": 1},
+            "endpoints": {"gateway": "g:6379", "sentinel": "s:26379"},
         });
         current.cluster.spec = serde_json::from_value(spec).unwrap();
         current.cluster.status = serde_json::from_value(status).unwrap();

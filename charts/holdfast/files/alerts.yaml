@@ -6,7 +6,7 @@ groups:
       # A dead node cannot report that it is down, as an exporter beside it would. The extra label
       # keeps this series apart from the scraped one.
       - record: redis_up
-        expr: up{holdfast_dev_cluster!=""} == 0
+        expr: up{holdfast_dev_cluster!="",container!="gateway"} == 0
         labels:
           source: scrape
   - name: holdfast
@@ -206,3 +206,10 @@ groups:
         annotations:
           summary: "{{ $labels.pod }} rejects connections because maxclients is reached."
           description: Check for clients that open a connection per request, or raise maxclients in spec.config.
+      - alert: HoldfastGatewayDown
+        expr: max by (namespace, holdfast_dev_cluster) (up{holdfast_dev_cluster!="",container="gateway"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No gateway pod of {{ $labels.namespace }}/{{ $labels.holdfast_dev_cluster }} responds."
+          description: Clients of the gateway cannot connect. The cluster's Ready condition and the pods' logs give the cause.

@@ -31,6 +31,33 @@ spec:
       relabelings:
         - {action: replace, targetLabel: job, replacement: {{ quote . }}}
       {{- end }}
+---
+# Scrapes the gateways. They have a job of their own, because they lack the metrics of a node.
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ include "holdfast.fullname" . }}-gateways
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "holdfast.labels" . | nindent 4 }}
+    {{- with .Values.metrics.podMonitor.labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  selector:
+    matchLabels: {app.kubernetes.io/name: holdfast-gateway}
+  namespaceSelector:
+    {{- if .Values.clusterWide }}
+    any: true
+    {{- else }}
+    matchNames:
+      {{- default (list .Release.Namespace) .Values.watchNamespaces | toYaml | nindent 6 }}
+    {{- end }}
+  podTargetLabels: [holdfast.dev/cluster]
+  podMetricsEndpoints:
+    - port: metrics
+      path: /metrics
+      interval: {{ .Values.metrics.podMonitor.interval }}
 {{- end }}
 {{- if .Values.metrics.alerts.enabled }}
 ---

@@ -1,6 +1,7 @@
 //! Tests of the gateway's and Sentinel's objects.
 
 use super::*;
+use crate::resources::object::hash;
 use crate::resources::tests::cluster;
 use crate::resources::{arbiter_revision, configuration, connection, is_child_name, revision};
 
@@ -46,6 +47,13 @@ fn edits_that_concern_only_the_nodes_keep_the_template() {
     ] {
         assert_eq!(template(&edit), template(&json!({})), "{edit}");
     }
+}
+
+/// A different hash means that upgrading the operator would disconnect every client.
+#[test]
+fn the_template_is_the_same_in_every_release() {
+    let hashes = [json!({}), json!({"tls": {"secretName": "a"}})].map(|it| hash(&template(&it)));
+    assert_eq!(hashes, ["da6029e0cdf4a15d", "f6833fa0bb2d9905"]);
 }
 
 #[test]

@@ -10,6 +10,7 @@ tests:
     input_series:
       - {series: 'up{job="redis",holdfast_dev_cluster="cache",pod="cache-0-0"}', values: '0x2'}
       - {series: 'up{job="redis",holdfast_dev_cluster="cache",pod="cache-0-1"}', values: '1x2'}
+      - {series: 'up{holdfast_dev_cluster="cache",pod="cache-gateway-a",container="gateway"}', values: '0x2'}
       - {series: 'up{job="other"}', values: '0x2'}
     promql_expr_test:
       - eval_time: 2m
@@ -326,4 +327,15 @@ tests:
         exp_samples: []
       - eval_time: 18m
         expr: 'count(ALERTS{alertname="HoldfastPodsStranded",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: one gateway pod fails, and then the other
+    interval: 15s
+    input_series:
+      - {series: 'up{namespace="shop",holdfast_dev_cluster="cache",pod="a",container="gateway"}', values: "0x40"}
+      - {series: 'up{namespace="shop",holdfast_dev_cluster="cache",pod="b",container="gateway"}', values: "1x12 0x27"}
+      - {series: 'up{namespace="shop",holdfast_dev_cluster="cache",pod="cache-0-0",container="node"}', values: "1x40"}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'count(ALERTS{alertname="HoldfastGatewayDown",alertstate="firing"})', exp_samples: []}
+      - eval_time: 5m
+        expr: 'count(ALERTS{alertname="HoldfastGatewayDown",alertstate="firing"})'
         exp_samples: [{labels: "{}", value: 1}]

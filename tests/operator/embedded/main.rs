@@ -10,6 +10,7 @@ mod damaged_files;
 mod failing_api;
 mod fake_nodes;
 mod foreign_objects;
+mod gateway;
 mod kept_volumes;
 mod manual_reshard;
 mod memory_policy;

@@ -114,6 +114,7 @@ fn alerts_table() -> String {
         let notes = &rule["annotations"];
         let meaning = format!("{} {}", text(&notes["summary"]), text(&notes["description"]))
             .replace("{{ $labels.namespace }}/{{ $labels.name }}", "CLUSTER")
+            .replace("{{ $labels.namespace }}/{{ $labels.holdfast_dev_cluster }}", "CLUSTER")
             .replace(STATUS_COMMAND, "`kubectl holdfast status`")
             .replace("{{ $labels.pod }}", "POD")
             .replace("{{ $value | humanize1024 }}B", "N bytes")

@@ -47,6 +47,7 @@ pub fn beginnings() -> [Value; 2] {
         "auth": {"defaultUser": {"secretRef": {"name": "a"}}},
         "networking": {"ipFamilies": ["IPv4"], "external": {"type": "NodePort"}},
         "monitoring": {"podMonitor": {"enabled": true}},
+        "gateway": {},
     });
     [json!({"shards": 3, "scaleIn": {"maxStep": 1}}), much]
 }
