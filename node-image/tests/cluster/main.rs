@@ -17,6 +17,7 @@ mod flushes;
 mod foreign_replicas;
 mod formation;
 mod functions;
+mod gateway;
 mod gateway_links;
 mod ipv6;
 mod leases;

@@ -8,6 +8,9 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use crate::client::{ClusterClient, text};
 use crate::nodes::{Cluster, Server, TIMEOUT, free_port, redis_cli, until};
 
+/// Of the certificate that all nodes share.
+pub(crate) const COMMON_NAME: &str = "node";
+
 /// A folder with an authority and one certificate that all nodes share.
 pub(crate) fn certificates(folder: &Path) {
     let mut params = CertificateParams::default();
@@ -16,7 +19,8 @@ pub(crate) fn certificates(folder: &Path) {
     params.distinguished_name.push(DnType::CommonName, "test authority");
     let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
     let key = KeyPair::generate().unwrap();
-    let params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
+    let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
+    params.distinguished_name.push(DnType::CommonName, COMMON_NAME);
     let certificate = params.signed_by(&key, &issuer).unwrap();
     std::fs::write(folder.join("ca"), issuer.pem()).unwrap();
     std::fs::write(folder.join("cert"), certificate.pem()).unwrap();

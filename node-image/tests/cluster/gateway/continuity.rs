@@ -1,0 +1,213 @@
+//! A gateway's connections outlive switchovers, restarts, resharding and failovers.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use holdfast_testkit::{Connection, eventually, until};
+use holdfast_wire::resp::request::encode;
+
+use super::{Gateway, block, blocked, run, three_shards};
+use crate::nodes::Cluster;
+use crate::standalone::shard;
+
+const KEYS: [&str; 3] = ["a", "b", "c"];
+
+/// Increments three counters in pipelines on one connection, and publishes the number of each
+/// round. A reply that is not the next number is a lost, repeated or overtaken write.
+struct Counter {
+    rounds: Arc<AtomicUsize>,
+    is_stopped: Arc<AtomicBool>,
+    thread: JoinHandle<()>,
+    subscriber: Connection,
+}
+
+impl Counter {
+    fn start(gateway: &Gateway) -> Self {
+        let (rounds, is_stopped) =
+            (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
+        let (mut client, mut subscriber) = (gateway.open(), gateway.open());
+        assert_eq!(subscriber.text("SUBSCRIBE rounds"), "[subscribe, rounds, 1]");
+        let (done, stop) = (Arc::clone(&rounds), Arc::clone(&is_stopped));
+        let thread = std::thread::spawn(move || {
+            for round in (0..).take_while(|_| !stop.load(Relaxed)) {
+                let keys = KEYS.repeat(4);
+                let mut requests: Vec<u8> =
+                    keys.iter().flat_map(|key| encode(&["INCR", key])).collect();
+                requests.extend(encode(&["MGET", "a", "b", "c"]));
+                requests.extend(encode(&["PUBLISH", "rounds", &round.to_string()]));
+                let mut expected: Vec<_> =
+                    (0..12).map(|n| (4 * round + n / 3 + 1).to_string()).collect();
+                expected.extend([format!("[{0}, {0}, {0}]", 4 * round + 4), "1".to_owned()]);
+                assert_eq!(client.pipeline(&requests, 14), expected);
+                done.store(round + 1, Relaxed);
+                std::thread::sleep(Duration::from_millis(2));
+            }
+        });
+        let counter = Self { rounds, is_stopped, thread, subscriber };
+        counter.wait_for_progress();
+        counter
+    }
+
+    fn wait_for_progress(&self) {
+        let before = self.rounds.load(Relaxed);
+        eventually("the writer goes on", || {
+            self.rounds.load(Relaxed) > before + 3 || self.thread.is_finished()
+        });
+    }
+
+    fn finish(mut self) {
+        self.wait_for_progress();
+        self.is_stopped.store(true, Relaxed);
+        self.thread.join().unwrap();
+        for round in 0..self.rounds.load(Relaxed) {
+            assert_eq!(self.subscriber.read().unwrap(), format!("[message, rounds, {round}]"));
+        }
+    }
+}
+
+pub(super) fn move_slots(cluster: &Cluster, (from, to): (usize, usize), range: &str) {
+    let (source, target) = (&cluster.nodes[from], cluster.nodes[to].id());
+    let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {range} NODE {target}");
+    let before = source.state().slots;
+    assert_eq!(source.control().text(&command), "OK");
+    eventually("the slots have moved", || source.state().slots != before);
+}
+
+#[test]
+fn a_rolling_restart_and_a_reshard_cost_no_error_and_no_message() {
+    let (mut cluster, gateway) = three_shards(1, &[]);
+    let mut worker = block(&gateway, &cluster.nodes[0], "BLPOP {b}jobs 0");
+    let mut reader = block(&gateway, &cluster.nodes[0], "XREAD BLOCK 0 STREAMS {b}log $");
+    let counter = Counter::start(&gateway);
+    move_slots(&cluster, (0, 1), "3000 4000");
+    for primary in 0..3 {
+        assert_eq!(cluster.nodes[primary].terminate().0, Some(0));
+        counter.wait_for_progress();
+        cluster.nodes[primary].restart();
+        eventually("it follows", || cluster.nodes[primary].state().link_up);
+    }
+    gateway.wait_for_links(6);
+    cluster.nodes[1].switch_over();
+    counter.finish();
+    run(&mut gateway.open(), &[("RPUSH {b}jobs job", "1"), ("XADD {b}log 1-1 f v", "1-1")]);
+    assert_eq!(worker.read().unwrap(), "[{b}jobs, job]");
+    assert_eq!(reader.read().unwrap(), "[[{b}log, [[1-1, [f, v]]]]]");
+}
+
+#[test]
+fn a_slot_that_moves_key_by_key_costs_no_error() {
+    let (cluster, gateway) = three_shards(0, &[]);
+    let (counter, [source, target, _]) = (Counter::start(&gateway), &cluster.nodes[..]) else {
+        unreachable!()
+    };
+    assert_eq!(target.ask(&format!("CLUSTER SETSLOT 3300 IMPORTING {}", source.id())), "OK");
+    assert_eq!(source.ask(&format!("CLUSTER SETSLOT 3300 MIGRATING {}", target.id())), "OK");
+    assert_eq!(source.ask(&format!("MIGRATE 127.0.0.1 {} b 0 20000", target.port)), "OK");
+    counter.wait_for_progress();
+    for node in [target, source] {
+        assert_eq!(node.ask(&format!("CLUSTER SETSLOT 3300 NODE {}", target.id())), "OK");
+    }
+    counter.finish();
+}
+
+#[test]
+fn a_standalone_cluster_switches_over_and_becomes_sharded_under_its_clients() {
+    let (cluster, _) = shard(&[]);
+    let gateway = Gateway::start(&cluster, &[]);
+    let (counter, mut client) = (Counter::start(&gateway), gateway.open());
+    run(&mut client, &[("MSETNX x 1 y 2", "1"), ("SELECT 3", "OK"), ("SET x 3", "OK")]);
+    cluster.nodes[1].switch_over();
+    run(&mut client, &[("GETDEL x", "3"), ("SELECT 0", "OK"), ("GET x", "1")]);
+    for mode in ["transition", "cluster"] {
+        assert_eq!(client.text(&format!("CONFIG SET holdfast-mode {mode}")), "OK");
+        counter.wait_for_progress();
+    }
+    run(&mut client, &[("MGET x y", "[1, 2]"), ("MSETNX p 1 q 2", "-CROSSSLOT*")]);
+    counter.finish();
+}
+
+#[test]
+fn a_crash_fails_only_the_write_in_flight_and_closes_no_connection() {
+    let (mut cluster, gateway) = three_shards(1, &[]);
+    let [mut writer, mut reader, mut watcher] = [(); 3].map(|()| gateway.open());
+    run(&mut writer, &[("INCR a", "1"), ("WAIT 1 0", "1"), ("SET {a}x 1", "OK")]);
+    assert_eq!(watcher.text("WATCH a"), "OK");
+    let mut worker = block(&gateway, &cluster.nodes[2], "BLPOP {a}jobs 0");
+    assert_eq!(cluster.nodes[2].ask("CLIENT PAUSE 60000 ALL"), "OK");
+    writer.send(&["INCR", "a"]).unwrap();
+    reader.send(&["GET", "a"]).unwrap();
+    eventually("both are sent", || gateway.metric("requests_total") == Some(7));
+    cluster.nodes[2].kill();
+    assert!(writer.read().unwrap().starts_with("-UNKNOWN"));
+    assert_eq!(reader.read().unwrap(), "1");
+    run(&mut writer, &[("INCR a", "2"), ("RPUSH {a}jobs job", "1")]);
+    assert_eq!(worker.read().unwrap(), "[{a}jobs, job]");
+    run(&mut watcher, &[("MULTI", "OK"), ("INCR a", "QUEUED"), ("EXEC", "(nil)")]);
+    // The replicas cannot vouch for a write that the crash may have lost.
+    cluster.nodes[2].restart();
+    run(&mut writer, &[("WAIT 1 0", "0"), ("WAIT 1 0", "1")]);
+}
+
+#[test]
+fn a_frozen_primary_is_replaced_under_waiting_requests() {
+    let (cluster, gateway) = three_shards(1, &[]);
+    let mut client = gateway.open();
+    run(&mut client, &[("INCR b", "1"), ("WAIT 1 0", "1")]);
+    cluster.nodes[0].signal("STOP");
+    eventually("the gateway notices", || gateway.metric("links") < Some(6));
+    run(&mut client, &[("PING", "PONG"), ("INCR b", "2")]);
+    cluster.nodes[0].signal("CONT");
+    gateway.wait_for_links(6);
+    assert_eq!(client.text("INCR b"), "3");
+}
+
+#[test]
+fn commands_for_a_shard_that_is_down_fail_in_time_and_the_others_go_on() {
+    let (mut cluster, gateway) = three_shards(0, &["--request-timeout", "2"]);
+    let mut waiting = gateway.open();
+    let start = Instant::now();
+    cluster.nodes[0].kill();
+    eventually("the gateway notices", || gateway.metric("links") == Some(2));
+    waiting.send(&["MSET", "a", "0", "b", "0"]).unwrap();
+    run(&mut gateway.open(), &[("PING", "PONG"), ("MSET a 1 c 2", "OK"), ("INFO", "# Server*")]);
+    let reply = waiting.read().unwrap();
+    assert!(reply.starts_with("-CLUSTERDOWN") && reply.contains("for 2 s"), "{reply}");
+    assert!(start.elapsed() >= Duration::from_secs(2));
+    run(
+        &mut waiting,
+        &[("GET a", "1"), ("DBSIZE", "-CLUSTERDOWN*"), ("FLUSHALL", "-CLUSTERDOWN*")],
+    );
+    assert_eq!(waiting.text("GET c"), "2");
+}
+
+#[test]
+fn a_client_or_gateway_that_has_gone_takes_no_job() {
+    let (cluster, gateway) = three_shards(0, &[]);
+    let node = &cluster.nodes[2];
+    drop(block(&gateway, node, "BLPOP a 0"));
+    eventually("the command ends", || blocked(node) == 0);
+    let _worker = block(&gateway, node, "BLPOP a 0");
+    gateway.process.signal("STOP");
+    node.assert_for(Duration::from_millis(1500), "it waits", || node.ask("LLEN a") == "0");
+    assert_eq!(node.ask("RPUSH a job"), "1");
+    eventually("the node gives the gateway up", || blocked(node) == 0);
+    assert_eq!(node.ask("LLEN a"), "1");
+}
+
+#[test]
+fn a_draining_gateway_lets_a_transaction_finish_and_then_exits() {
+    let (cluster, mut gateway) = three_shards(0, &["--drain-delay", "0"]);
+    let (mut idle, mut busy) = (gateway.open(), gateway.open());
+    assert_eq!(idle.text("PING"), "PONG");
+    run(&mut busy, &[("MULTI", "OK"), ("INCR a", "QUEUED")]);
+    let mut worker = block(&gateway, &cluster.nodes[0], "BLPOP b 0");
+    assert!(gateway.get("/readyz").starts_with("HTTP/1.1 200"));
+    gateway.process.signal("TERM");
+    assert!(idle.read().is_err() && worker.read().is_err());
+    until("it is unready", || gateway.get("/readyz").starts_with("HTTP/1.1 503").then_some(()));
+    assert_eq!(busy.text("EXEC"), "[1]");
+    let status = gateway.process.wait_for(Duration::from_secs(20));
+    assert_eq!(status.unwrap().code(), Some(0));
+}
