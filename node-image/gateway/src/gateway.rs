@@ -272,7 +272,7 @@ impl Gateway {
     /// continued all the same, as a worker would, except in durable mode, which loses nothing
     /// without an error.
     pub fn remove_link(&mut self, link: usize, is_complete: bool) {
-        let Some(removed) = self.cx.links.remove(link) else { return };
+        let Some(removed) = self.cx.links.remove(link, self.cx.now_ms) else { return };
         self.replaced.retain(|other| *other != link);
         if removed.node_id().is_none() {
             return;

@@ -111,11 +111,11 @@ impl Links {
         index
     }
 
-    pub(crate) fn remove(&mut self, index: usize) -> Option<Link> {
+    pub(crate) fn remove(&mut self, index: usize, now_ms: u64) -> Option<Link> {
         let link = self.links.get_mut(index)?.take()?;
         self.terms += u64::from(link.claims_slots());
         if link.view.is_some() {
-            self.rebuild(link.heard_ms);
+            self.rebuild(if link.is_silent { link.heard_ms } else { now_ms });
         }
         Some(link)
     }

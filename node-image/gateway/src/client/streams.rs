@@ -212,8 +212,11 @@ impl Client {
         }
         for stream in &mut self.streams {
             let is_awaited = || stream.pending.iter().any(|pending| pending.sequence == self.first);
+            // A push is taken whole, since it never becomes the first request.
+            let is_push = stream.is_listener || stream.partial.first() == Some(&b'>');
+            let held = self.reply_bytes + if is_push { 0 } else { stream.partial.len() };
             if stream.received >= WINDOW_BYTES as usize / 4
-                && (self.reply_bytes < QUEUE_BYTES_MAX || is_awaited())
+                && (held < QUEUE_BYTES_MAX || is_awaited())
             {
                 let bytes = std::mem::take(&mut stream.received) as u32;
                 cx.links.send(stream.link, &Frame::Credit(stream.id, bytes));

@@ -177,7 +177,7 @@ fn a_blocked_client_can_be_found_and_unblocked_by_its_id() {
     let (cluster, gateway) = three_shards(0, &[]);
     let mut worker = block(&gateway, &cluster.nodes[2], "BLPOP a 0");
     let listed = gateway.open().text("CLIENT LIST");
-    let line = listed.lines().find(|line| line.contains("cmd=blpop")).unwrap();
+    let line = listed.lines().find(|line| line.contains("cmd=blpop")).expect(&listed);
     let id = line.split([' ', '=']).nth(1).unwrap();
     assert_eq!(gateway.open().text(&format!("CLIENT UNBLOCK {id}")), "1");
     assert_eq!(worker.read().unwrap(), "(nil)");
