@@ -68,10 +68,6 @@ impl Link {
     pub(crate) fn is_durable(&self) -> bool {
         self.view.as_ref().is_some_and(|view| view.is_durable)
     }
-
-    fn claims_slots(&self) -> bool {
-        self.view.as_ref().is_some_and(|view| !view.slots.is_empty())
-    }
 }
 
 pub(crate) struct Links {
@@ -113,7 +109,6 @@ impl Links {
 
     pub(crate) fn remove(&mut self, index: usize, now_ms: u64) -> Option<Link> {
         let link = self.links.get_mut(index)?.take()?;
-        self.terms += u64::from(link.claims_slots());
         if link.view.is_some() {
             self.rebuild(if link.is_silent { link.heard_ms } else { now_ms });
         }
@@ -160,9 +155,7 @@ impl Links {
 
     pub(crate) fn on_view(&mut self, index: usize, view: View, now_ms: u64) {
         let Some(link) = self.get_mut(index) else { return };
-        let has_stopped = link.claims_slots() && view.slots.is_empty();
         link.view = Some(view);
-        self.terms += u64::from(has_stopped);
         self.rebuild(now_ms);
     }
 
@@ -207,7 +200,9 @@ impl Links {
     fn rebuild(&mut self, served_ms: u64) {
         let links = self.links.iter().enumerate();
         let views = links.filter_map(|(index, link)| Some((index, link.as_ref()?.view.as_ref()?)));
+        let former = self.routing.primaries().to_vec();
         self.routing.rebuild(views.collect(), served_ms);
+        self.terms += u64::from(former.iter().any(|(link, _)| !self.is_primary(*link)));
         self.on_change();
     }
 

@@ -144,6 +144,7 @@ impl Clients {
         while let Some(index) = self.to_flush.pop().or_else(|| cx.gateway.next_changed_client()) {
             let Some(Some(connection)) = self.connections.get_mut(index) else { continue };
             let is_open = connection.write(cx, index);
+            let is_sent = cx.gateway.client_output(index).is_empty();
             match cx.gateway.closing(index) {
                 None if is_open => {
                     if connection.is_readable
@@ -154,7 +155,7 @@ impl Clients {
                         self.to_read.push(index);
                     }
                 }
-                Some(Closing::AfterOutput) if is_open && !connection.is_writable => {}
+                Some(Closing::AfterOutput) if is_open && !(connection.is_writable && is_sent) => {}
                 Some(Closing::AfterOutput) if is_open && !connection.has_ended => {
                     self.lingering.entry(index).or_insert_with(|| {
                         connection.socket.end_output();

@@ -32,7 +32,11 @@ impl Discovery {
         let watch = move || {
             loop {
                 let seeds = options.seeds.iter().flat_map(|seed| resolve(&options, seed));
-                shared.seeds.store(Arc::new(seeds.collect()));
+                let seeds: Vec<_> = seeds.collect();
+                // The former addresses are the better guess while DNS is down.
+                if !seeds.is_empty() {
+                    shared.seeds.store(Arc::new(seeds));
+                }
                 std::thread::sleep(INTERVAL);
                 shared.tls.refresh(&config);
                 secret(&config)

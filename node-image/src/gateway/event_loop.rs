@@ -129,7 +129,6 @@ impl EventLoop {
     }
 
     fn do_chores(&mut self) {
-        self.links.dial(&mut self.cx);
         self.clients.end_lingering(&mut self.cx);
         // An accept may have failed for lack of descriptors.
         self.has_backlog = true;
@@ -139,6 +138,7 @@ impl EventLoop {
         self.status.stats = self.cx.gateway.stats();
         self.status.has_served |= self.status.stats.slots_unserved < u64::from(SLOTS);
         self.status.revision += 1;
+        self.links.dial(&mut self.cx, self.status.stats.slots_unserved > 0);
     }
 
     /// Returns true when it is time to exit. Connections still arrive until Kubernetes has taken

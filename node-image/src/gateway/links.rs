@@ -49,8 +49,9 @@ impl Links {
         self.connections.values().any(|connection| connection.is_readable)
     }
 
-    /// Connects to the seeds and to their peers, where there is no link.
-    pub(super) fn dial(&mut self, cx: &mut Context) {
+    /// Connects to the peers of the linked nodes. A seed may be a second address of a linked node,
+    /// so seeds are tried only with `needs_seeds`.
+    pub(super) fn dial(&mut self, cx: &mut Context, needs_seeds: bool) {
         let seeds = cx.discovery.seeds.load_full();
         let mut wanted: BTreeMap<_, _> = seeds.iter().map(|seed| (*seed, String::new())).collect();
         let peers = cx.gateway.missing_peers().into_iter();
@@ -73,8 +74,9 @@ impl Links {
         for (address, hostname) in wanted {
             let known = self.addresses.entry(address).or_default();
             // A second link to a node would replace the first.
-            let is_alias = linked.contains(&known.node_id) && !missing.contains_key(&address);
-            if known.dial_ms <= cx.now_ms && !is_alias {
+            let is_wanted =
+                missing.contains_key(&address) || needs_seeds && !linked.contains(&known.node_id);
+            if known.dial_ms <= cx.now_ms && is_wanted {
                 let is_other_turn = known.failures % 2 == 1 && cx.config.yes(Name::TlsTransition);
                 let is_secured = cx.config.yes(Name::TlsCluster) != is_other_turn;
                 if let Err(error) = self.connect(cx, address, &hostname, is_secured) {

@@ -104,10 +104,20 @@ impl Client {
                     return false;
                 }
                 let refusal = extras.refusal.take().map(|refusal| refusal.text);
-                self.answer(sequence, cx.unavailable_error(&refusal.unwrap_or_default()));
+                let error = cx.unavailable_error(&refusal.unwrap_or_default());
+                self.give_up(sequence, error);
             }
         }
         true
+    }
+
+    fn give_up(&mut self, sequence: u64, error: Vec<u8>) {
+        self.answer(sequence, error);
+        let Some(request) = self.request_mut(sequence) else { return };
+        if request.kind == Kind::Session {
+            // Later requests would run in the former database, or as the former user.
+            request.state = State::Last;
+        }
     }
 
     #[inline]

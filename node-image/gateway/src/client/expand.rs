@@ -138,7 +138,7 @@ impl Client {
             Kind::Subscribe(_) | Kind::Unsubscribe(_) | Kind::Monitor => {
                 self.on_listeners_answered(cx, &args, merged, &parts)
             }
-            _ if join.merge == Merge::Wait => self.on_waited(cx, merged),
+            _ if join.merge == Merge::Wait => self.on_waited(cx, &args, merged),
             _ => merged,
         };
         self.answer(self.first, reply);
@@ -176,17 +176,21 @@ impl Client {
 
     /// A new primary would count its replicas without knowing of a write that its predecessor lost.
     /// On a direct connection, the client would have been disconnected.
-    fn on_waited(&mut self, cx: &Shared, merged: Vec<u8>) -> Vec<u8> {
+    fn on_waited(&mut self, cx: &Shared, args: &[&[u8]], merged: Vec<u8>) -> Vec<u8> {
         if reply::is_error(&merged) {
             return merged;
         }
-        match self.write_term.take() {
-            Some(term) if term != cx.links.terms() && reply::is_aggregate(&merged) => {
-                b"*2\r\n:0\r\n:0\r\n".to_vec()
-            }
-            Some(term) if term != cx.links.terms() => b":0\r\n".to_vec(),
-            _ => merged,
+        let is_aof = reply::is_aggregate(&merged);
+        if self.write_term.take_if(|term| *term != cx.links.terms()).is_some() {
+            return if is_aof { b"*2\r\n:0\r\n:0\r\n".to_vec() } else { b":0\r\n".to_vec() };
         }
+        // The last number in the reply, and the last before the timeout, are those of replicas.
+        let reached = reply::integer(reply::elements(&merged).last().unwrap_or(&merged));
+        let wanted = args.iter().nth_back(1).and_then(|arg| str::from_utf8(arg).ok()?.parse().ok());
+        if reached >= wanted.max(Some(1)) {
+            self.write_term = None;
+        }
+        merged
     }
 }
 

@@ -5,10 +5,11 @@
 //! | The node says that it has not run | Sent again |
 //! | It had not left the gateway | Sent again |
 //! | It was blocked, and not woken | Sent again, with the rest of its timeout |
-//! | It changes nothing | Sent again |
+//! | It changes nothing, and no later write to its slot may have run | Sent again |
 //! | Any other | The error `UNKNOWN` (G2) |
 
 use holdfast_wire::gateway::End;
+use holdfast_wire::slot::Slot;
 
 use super::request::{Kind, Refusal, State, Target};
 use super::streams::Pending;
@@ -35,6 +36,30 @@ pub(crate) enum Ending<'a> {
     },
 }
 
+/// The slots of writes that may have run. A read that came before one of them could see its effect
+/// if it were sent again.
+#[derive(Default)]
+struct Unknown {
+    slots: Vec<Slot>,
+    has_any_slot: bool,
+}
+
+impl Unknown {
+    fn add(&mut self, target: Target) {
+        match target {
+            Target::Slot(slot) => self.slots.push(slot),
+            _ => self.has_any_slot = true,
+        }
+    }
+
+    fn concerns(&self, target: Target) -> bool {
+        match target {
+            Target::Slot(slot) => self.has_any_slot || self.slots.contains(&slot),
+            _ => self.has_any_slot || !self.slots.is_empty(),
+        }
+    }
+}
+
 impl Client {
     pub(crate) fn on_link_lost(&mut self, cx: &mut Shared, link: usize, ending: Ending<'_>) {
         while let Some(stream) = self.streams.iter().find(|stream| stream.link == link) {
@@ -58,18 +83,29 @@ impl Client {
             Ending::ByNode(End::Denied | End::Closed, _) => self.is_dismissed = true,
             _ => _ = self.reopen_ms.get_or_insert(cx.now_ms + REOPEN_MS),
         }
-        for pending in stream.pending {
-            self.settle(cx, pending, ending);
-            if let Ending::ByNode(End::Ask(_), text) = ending {
-                ending = Ending::ByNode(End::Retry, text);
-            }
+        // From the last to the first, so that a read knows of the writes that follow it.
+        let mut unknown = Unknown::default();
+        for (position, pending) in stream.pending.into_iter().enumerate().rev() {
+            let ending = match ending {
+                Ending::ByNode(End::Ask(_), text) if position > 0 => {
+                    Ending::ByNode(End::Retry, text)
+                }
+                _ => ending,
+            };
+            self.settle(cx, pending, ending, &mut unknown);
         }
         if !stream.is_listener && !self.is_dismissed {
             self.invalidate_all();
         }
     }
 
-    fn settle(&mut self, cx: &mut Shared, pending: Pending, ending: Ending<'_>) {
+    fn settle(
+        &mut self,
+        cx: &mut Shared,
+        pending: Pending,
+        ending: Ending<'_>,
+        unknown: &mut Unknown,
+    ) {
         let Some(request) = self.request_mut(pending.sequence) else { return };
         if matches!(request.target, Target::Link { .. }) {
             return self.answer(pending.sequence, Vec::new());
@@ -78,7 +114,7 @@ impl Client {
         let (has_not_run, text) = match ending {
             Ending::ByNode(end @ (End::Denied | End::Closed), text) => {
                 let is_explained = end == End::Denied && !text.is_empty();
-                let error = is_explained.then(|| reply::error(&format!("ERR {text}")));
+                let error = is_explained.then(|| reply::error(text));
                 self.answer(pending.sequence, error.unwrap_or_default());
                 self.request_mut(pending.sequence).into_iter().for_each(|r| r.state = State::Last);
                 return;
@@ -93,10 +129,13 @@ impl Client {
                 (pending.offset >= written || is_blocked && trusts_blocked, "")
             }
         };
-        if has_not_run || request.effect == Effect::Read || cx.settings.is(Mutant::RetriesSentWrite)
-        {
+        let is_repeatable = request.effect == Effect::Read && !unknown.concerns(request.target);
+        if has_not_run || is_repeatable || cx.settings.is(Mutant::RetriesSentWrite) {
             self.queue_again(cx, pending.sequence, text);
         } else {
+            if request.effect != Effect::Read {
+                unknown.add(request.target);
+            }
             self.answer(pending.sequence, cx.unknown_outcome_error());
         }
     }

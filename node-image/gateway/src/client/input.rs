@@ -197,6 +197,7 @@ impl Client {
             }
             Handling::Unsubscribe(channels) => (listeners, Kind::Unsubscribe(channels)),
             Handling::Monitor => (listeners, Kind::Monitor),
+            Handling::Session | Handling::Tracking => (Target::Home, Kind::Session),
             Handling::Reply => return self.set_reply_mode(args, request),
             Handling::Caching => return self.set_caching(args, request),
             Handling::ScriptBySha => {
@@ -239,7 +240,7 @@ impl Client {
         self.close_streams(cx, |_| true);
         (self.transaction, self.watch, self.subscriptions, self.caching) = (None, None, None, None);
         (self.reply_mode, request.is_silent) = (ReplyMode::On, false);
-        self.enqueue(request);
+        self.enqueue(request.to(Target::Home, Kind::Session));
     }
 }
 

@@ -72,6 +72,8 @@ pub(super) enum Kind {
     /// It is kept for the next request in the queue that is not a part.
     Part,
     Blocking,
+    /// The connection must not go on as if it had not been sent.
+    Session,
     Script,
     Watch(Spread),
     Exec,

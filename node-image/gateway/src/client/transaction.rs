@@ -44,6 +44,8 @@ impl Queued {
 pub(super) struct Watch {
     stream: u64,
     spread: Spread,
+    /// An earlier WATCH was on a stream that has ended.
+    is_lost: bool,
 }
 
 impl Client {
@@ -67,7 +69,7 @@ impl Client {
                 }));
                 return self.enqueue(request.answered(OK.to_vec()));
             }
-            (Transaction::Exec, true) => return self.exec(cx, request),
+            (Transaction::Exec, true) => return self.exec(cx, args, request),
             (Transaction::Discard, true) | (Transaction::Unwatch, false) => {
                 self.discard();
                 return self.enqueue(request.answered(OK.to_vec()));
@@ -77,7 +79,13 @@ impl Client {
                 return self.add_to_transaction(cx, command, args, request);
             }
             (Transaction::Watch, false) => return self.watch(cx, args, request),
-            (Transaction::Multi, true) => "ERR MULTI calls can not be nested",
+            (Transaction::Multi, true) => {
+                return self.refuse(
+                    b"",
+                    request,
+                    reply::error("ERR MULTI calls can not be nested"),
+                );
+            }
             (Transaction::Watch, true) => "ERR WATCH inside MULTI is not allowed",
             (Transaction::Exec, false) => "ERR EXEC without MULTI",
             (Transaction::Discard, false) => "ERR DISCARD without MULTI",
@@ -130,17 +138,20 @@ impl Client {
         self.enqueue(request.answered(b"+QUEUED\r\n".to_vec()));
     }
 
-    fn exec(&mut self, cx: &mut Shared, mut request: Request) {
+    fn exec(&mut self, cx: &mut Shared, args: &[&[u8]], mut request: Request) {
         let Some(mut queued) = self.transaction.take() else { return };
         let spread = self.watch.map_or(queued.spread, |watch| watch.spread.and(queued.spread));
         let is_across = spread == Spread::Many && self.watch.is_some() && cx.links.is_sharded();
-        if queued.is_aborted || is_across {
-            let error =
-                if queued.is_aborted { reply::error(ABORTED) } else { cx.cross_slot_error() };
+        let failure = match self.watch {
+            _ if queued.is_aborted => Some(reply::error(ABORTED)),
+            _ if is_across => Some(cx.cross_slot_error()),
+            watch => watch.filter(|watch| watch.is_lost).map(|_| self.null_array()),
+        };
+        if let Some(reply) = failure {
             self.discard();
-            return self.enqueue(request.answered(error));
+            return self.enqueue(request.answered(reply));
         }
-        encode_into(&mut queued.requests, &["EXEC"]);
+        encode_into(&mut queued.requests, args);
         request.body = Body::Owned(queued.requests.into());
         (request.skipped, request.effect) = (queued.count, queued.effect);
         if !queued.scripts.is_empty() || self.caching.is_some() {
@@ -171,11 +182,8 @@ impl Client {
 
     /// A WATCH has succeeded. If an earlier one was on another stream, EXEC must still abort.
     pub(super) fn on_watched(&mut self, stream: u64, spread: Spread) {
-        let stream = match self.watch {
-            Some(earlier) if earlier.stream != stream => 0,
-            _ => stream,
-        };
-        self.watch = Some(Watch { stream, spread });
+        let is_lost = self.watch.is_some_and(|earlier| earlier.is_lost || earlier.stream != stream);
+        self.watch = Some(Watch { stream, spread, is_lost });
     }
 
     /// The reply of an EXEC whose WATCH was lost.

@@ -131,20 +131,31 @@ fn a_standalone_cluster_switches_over_and_becomes_sharded_under_its_clients() {
 #[test]
 fn a_crash_fails_only_the_write_in_flight_and_closes_no_connection() {
     let (mut cluster, gateway) = three_shards(1, &[]);
-    let [mut writer, mut reader, mut watcher] = [(); 3].map(|()| gateway.open());
+    let [mut writer, mut reader, mut watcher, mut mixed] = [(); 4].map(|()| gateway.open());
     run(&mut writer, &[("INCR a", "1"), ("WAIT 1 0", "1"), ("SET {a}x 1", "OK")]);
     assert_eq!(watcher.text("WATCH a"), "OK");
     let mut worker = block(&gateway, &cluster.nodes[2], "BLPOP {a}jobs 0");
     assert_eq!(cluster.nodes[2].ask("CLIENT PAUSE 60000 ALL"), "OK");
     writer.send(&["INCR", "a"]).unwrap();
-    reader.send(&["GET", "a"]).unwrap();
-    eventually("both are sent", || gateway.metric("requests_total") == Some(7));
+    reader.write(b"GET a\r\nLLEN {a}q\r\n").unwrap();
+    // Sent again, this read might see the write that follows it.
+    mixed.write(b"LLEN {a}q\r\nDEL {a}q\r\nLLEN {a}q\r\n").unwrap();
+    eventually("all are sent", || gateway.metric("requests_total") == Some(11));
     cluster.nodes[2].kill();
     assert!(writer.read().unwrap().starts_with("-UNKNOWN"));
-    assert_eq!(reader.read().unwrap(), "1");
+    assert_eq!([reader.read().unwrap(), reader.read().unwrap()], ["1", "0"]);
+    let replies = [(); 3].map(|()| mixed.read().unwrap().split(' ').next().unwrap().to_owned());
+    assert_eq!(replies, ["-UNKNOWN", "-UNKNOWN", "0"]);
     run(&mut writer, &[("INCR a", "2"), ("RPUSH {a}jobs job", "1")]);
     assert_eq!(worker.read().unwrap(), "[{a}jobs, job]");
-    run(&mut watcher, &[("MULTI", "OK"), ("INCR a", "QUEUED"), ("EXEC", "(nil)")]);
+    run(
+        &mut watcher,
+        &[("WATCH {a}x", "OK"), ("MULTI", "OK"), ("INCR a", "QUEUED"), ("EXEC", "(nil)")],
+    );
+    run(
+        &mut watcher,
+        &[("SET {a}x 2", "OK"), ("MULTI", "OK"), ("INCR a", "QUEUED"), ("EXEC", "[3]")],
+    );
     // The replicas cannot vouch for a write that the crash may have lost.
     cluster.nodes[2].restart();
     run(&mut writer, &[("WAIT 1 0", "0"), ("WAIT 1 0", "1")]);
@@ -180,6 +191,9 @@ fn commands_for_a_shard_that_is_down_fail_in_time_and_the_others_go_on() {
         &[("GET a", "1"), ("DBSIZE", "-CLUSTERDOWN*"), ("FLUSHALL", "-CLUSTERDOWN*")],
     );
     assert_eq!(waiting.text("GET c"), "2");
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    eventually("the gateway notices", || gateway.metric("links") == Some(0));
+    run(&mut waiting, &[("SELECT 1", "-CLUSTERDOWN*"), ("PING", "!*")]);
 }
 
 #[test]
