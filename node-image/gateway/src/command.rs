@@ -127,6 +127,16 @@ impl Command {
         matches!(self.handling, Split(_) | Everywhere(..) | Scan | Script(2) | ScriptFlush)
     }
 
+    /// Whether it concerns all shards, so that a transaction on one of them cannot contain it.
+    pub fn needs_all_shards(&self) -> bool {
+        match self.handling {
+            Handling::Split(_)
+            | Handling::Everywhere(Scope::Available, _)
+            | Handling::Everywhere(_, Merge::Wait) => false,
+            handling => handling == Handling::Unsharded || self.is_fanned_out(),
+        }
+    }
+
     /// Whether a sharded cluster accepts this request although its keys are in several slots.
     pub fn splits(&self, args: &[&[u8]], keys: &[usize]) -> bool {
         matches!(self.handling, Handling::Split(split) if split.allows(args, keys))
@@ -163,9 +173,8 @@ fn of_command(name: &str) -> Option<Handling> {
         "lastsave" => primaries(Merge::Min),
         "wait" | "waitaof" => primaries(Merge::Wait),
         "info" => Handling::Everywhere(Scope::Available, Merge::Info),
-        "swapdb" | "ts.mget" | "ts.mrange" | "ts.mrevrange" | "ts.queryindex" => {
-            Handling::Unsharded
-        }
+        "ts.mget" | "ts.mrange" | "ts.mrevrange" | "ts.queryindex" => primaries(Merge::Series),
+        "swapdb" => Handling::Unsharded,
         "auth" | "hello" | "select" => Handling::Session,
         "subscribe" => Handling::Subscribe(Channels::Named),
         "psubscribe" => Handling::Subscribe(Channels::Patterns),

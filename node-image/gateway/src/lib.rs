@@ -36,3 +36,4 @@ pub use gateway::{Gateway, LinkError};
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
 pub use shared::{Settings, Stats};
+pub use split::splits_transaction;

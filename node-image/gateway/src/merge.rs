@@ -1,6 +1,7 @@
 //! Makes one reply of the replies of several nodes or slots.
 
 mod info;
+mod series;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -32,6 +33,8 @@ pub(crate) enum Merge {
     Newest,
     Clients,
     Info,
+    /// Time series that were found by their labels.
+    Series,
 }
 
 /// The replies to one request.
@@ -52,7 +55,7 @@ pub(crate) struct Replies<'a> {
 impl Merge {
     /// Whether the result is wrong if slots moved between the replies.
     pub(crate) fn needs_stable_slots(self) -> bool {
-        matches!(self, Merge::Flush | Merge::Concat | Merge::Sum)
+        matches!(self, Merge::Flush | Merge::Concat | Merge::Sum | Merge::Series)
     }
 
     pub(crate) fn apply(self, replies: &Replies<'_>) -> Vec<u8> {
@@ -72,6 +75,7 @@ impl Merge {
         let number = |found: Option<i64>| found.map(|number| format!(":{number}\r\n").into_bytes());
         let merged = match self {
             Merge::Info => info::merge(replies),
+            Merge::Series => series::merge(replies),
             Merge::Positions => by_position(parts, replies.positions),
             Merge::First | Merge::Flush | Merge::OneSucceeded => None,
             _ if parts.len() == 1 => None,

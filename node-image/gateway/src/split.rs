@@ -100,14 +100,30 @@ pub(crate) fn command(split: Split, args: &[&[u8]], keys: &[usize]) -> Option<Di
     Some(division)
 }
 
-/// Divides the one transaction that promises no more than MSET does: an MSET, and then expiry times
-/// for its keys. Django's cache sends that for `set_many`. Each key gets its value and its expiry
-/// time atomically. `None` for any other transaction.
+/// Whether these queued commands are the one transaction that promises no more than MSET does: an
+/// MSET, and then expiry times for its keys. Django's cache sends that for `set_many`.
+pub fn splits_transaction(commands: &[Vec<&[u8]>]) -> bool {
+    let Some((mset, expiries)) = commands.split_first() else { return false };
+    let Some((name, pairs)) = mset.split_first() else { return false };
+    if !is_keyword(name, "mset") || pairs.len() % 2 != 0 {
+        return false;
+    }
+    let keys: std::collections::BTreeSet<_> = pairs.iter().step_by(2).collect();
+    let names = ["expire", "pexpire", "expireat", "pexpireat"];
+    expiries.iter().all(|expiry| {
+        matches!(expiry.as_slice(), [name, key, _]
+            if names.iter().any(|known| is_keyword(name, known)) && keys.contains(key))
+    })
+}
+
+/// Divides a transaction for which [`splits_transaction`] holds. Each key gets its value and its
+/// expiry time atomically.
 pub(crate) fn transaction(bytes: &[u8]) -> Option<Division> {
     let all = requests(bytes);
-    let [multi, mset, expiries @ .., exec] = all.as_slice() else { return None };
-    let (name, pairs) = mset.split_first().filter(|(name, _)| is_keyword(name, "mset"))?;
-    let (pairs, []) = pairs.as_chunks::<2>() else { return None };
+    let [multi, commands @ .., exec] = all.as_slice() else { return None };
+    let (mset, expiries) = commands.split_first().filter(|_| splits_transaction(commands))?;
+    let (name, pairs) = mset.split_first()?;
+    let (pairs, _) = pairs.as_chunks::<2>();
     let mut values = Groups::new();
     for pair @ [key, _] in pairs {
         values.add(key, pair)?;
@@ -119,14 +135,8 @@ pub(crate) fn transaction(bytes: &[u8]) -> Option<Division> {
         let requests = [encode(multi), encode(&part)].concat();
         division.parts.push(Part { slot: *slot, requests, skipped: 2 });
     }
-    let keys: std::collections::BTreeSet<&[u8]> = pairs.iter().map(|[key, _]| *key).collect();
     for expiry in expiries {
-        let [name, key, _] = expiry.as_slice() else { return None };
-        let names = ["expire", "pexpire", "expireat", "pexpireat"];
-        if !names.iter().any(|known| is_keyword(name, known)) || !keys.contains(key) {
-            return None;
-        }
-        let index = *values.by_slot.get(&key_slot(key).0)?;
+        let index = *values.by_slot.get(&key_slot(expiry.get(1)?).0)?;
         let part = division.parts.get_mut(index)?;
         division.positions.push((index as u32, part.skipped - 1));
         encode_into(&mut part.requests, expiry);

@@ -174,9 +174,7 @@ impl types::Keyspace for Keyspace<'_> {
 
     fn find(&mut self, term: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
         let core = &*self.0.core;
-        // A gateway asks every shard, which it cannot do for a transaction or a script.
-        let is_merged = shard_keys::is_partial(&self.0) && !self.0.in_exec;
-        if core.is_sharded() && !core.routing.has_every_slot() && !is_merged {
+        if core.is_sharded() && !core.routing.has_every_slot() && !self.is_partial() {
             return Err(Error::new(
                 "CROSSSLOT A query by labels needs every slot on this shard; query each key by \
                  its name, or use standalone mode",
@@ -185,6 +183,11 @@ impl types::Keyspace for Keyspace<'_> {
         let mut keys = core.store.keys_with_term(self.0.db, term);
         keys.retain(|key| shard_keys::is_shown(&self.0, key) && self.0.keys().contains(key));
         Ok(keys)
+    }
+
+    fn is_partial(&self) -> bool {
+        // A gateway asks every shard, which it cannot do for a transaction or a script.
+        shard_keys::is_partial(&self.0) && !self.0.in_exec
     }
 
     fn may_read(&self, key: &[u8]) -> bool {

@@ -30,6 +30,8 @@ pub struct Memory {
     pub free_bytes: usize,
     /// See [`Keyspace::is_replay`].
     pub is_replay: bool,
+    /// See [`Keyspace::is_partial`].
+    pub is_partial: bool,
 }
 
 impl Memory {
@@ -37,7 +39,15 @@ impl Memory {
     pub fn new(ahead_ms: i64) -> Self {
         let (keys, log, events) = Default::default();
         let now_ms = 1_700_000_000_000 + ahead_ms;
-        Self { keys, log, events, now_ms, free_bytes: RESERVE_BYTES_MAX, is_replay: false }
+        Self {
+            keys,
+            log,
+            events,
+            now_ms,
+            free_bytes: RESERVE_BYTES_MAX,
+            is_replay: false,
+            is_partial: false,
+        }
     }
 
     /// Runs a request and writes its reply. Returns `None` if no type has the command.
@@ -84,6 +94,10 @@ impl Keyspace for Memory {
         let has_term = |object: &dyn Object| object.terms().iter().any(|one| one == term);
         let found = self.keys.iter().filter(|(_, object)| has_term(object.as_ref()));
         Ok(found.map(|(key, _)| key.clone()).collect())
+    }
+
+    fn is_partial(&self) -> bool {
+        self.is_partial
     }
 
     fn may_read(&self, key: &[u8]) -> bool {

@@ -21,8 +21,13 @@ pub trait Keyspace {
     fn remove(&mut self, key: &[u8]) -> bool;
 
     /// The keys whose [`Object::terms`] include this one, sorted. Fails in a cluster if another
-    /// shard has slots, because the answer would be incomplete.
+    /// shard has slots, because the answer would be incomplete, unless [`Self::is_partial`].
     fn find(&mut self, term: &[u8]) -> Result<Vec<Vec<u8>>, Error>;
+
+    /// Whether a gateway joins the reply with those of the other shards.
+    fn is_partial(&self) -> bool {
+        false
+    }
 
     /// Whether the client may read a key that is not among the arguments.
     fn may_read(&self, key: &[u8]) -> bool;

@@ -33,7 +33,7 @@ pub use command::{Access, Command, Error, KeyArgs, KeyUse};
 pub use format::{DecodeError, Decoder, Field, Fields, Format, Input};
 pub use keyspace::Keyspace;
 pub use object::{DataType, Emit, Module, Object};
-pub use time_series::{Links, RuleDefinition};
+pub use time_series::{GroupMember, Links, RuleDefinition, reduce_groups};
 
 /// Every type.
 pub static TYPES: [&DataType; 9] = [

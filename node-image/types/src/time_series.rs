@@ -33,6 +33,7 @@ mod write;
 use crate::command::{Access, Command, KeyArgs, KeyUse};
 use crate::object::{DataType, Module};
 pub use copies::{Links, RuleDefinition};
+pub use select::{GroupMember, reduce_groups};
 
 pub(crate) static TYPE: DataType = DataType {
     name: "TSDB-TYPE",

@@ -11,8 +11,7 @@ use holdfast_wire::resp::request::{encode, encode_into};
 use super::Client;
 use super::input::{OK, note_script};
 use super::request::{Body, Kind, Request, Target};
-use crate::command::{Command, Effect, Handling, Scope, Transaction, is_keyword};
-use crate::merge::Merge;
+use crate::command::{Command, Effect, Handling, Transaction, is_keyword};
 use crate::mutant::Mutant;
 use crate::reply;
 use crate::scripts::Sha;
@@ -117,11 +116,7 @@ impl Client {
                 let text = "ERR The gateway does not support this command inside a transaction.";
                 return self.refuse(b"", request, cx.unsupported_error(text));
             }
-            Handling::Split(_)
-            | Handling::Everywhere(Scope::Available, _)
-            | Handling::Everywhere(_, Merge::Wait) => Spread::of(args, &cx.keys),
-            Handling::Unsharded => Spread::Many,
-            _ if command.is_fanned_out() => Spread::Many,
+            _ if command.needs_all_shards() => Spread::Many,
             _ => Spread::of(args, &cx.keys),
         };
         if let Some(queued) = &mut self.transaction {

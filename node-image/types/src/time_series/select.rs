@@ -104,21 +104,7 @@ pub(super) fn range(
     reply: &mut ReplyBuf,
     args: &[&[u8]],
 ) -> Result<(), Error> {
-    let &[name, ref rest @ ..] = args else { return Err(Error::wrong_arity(args)) };
-    let parts = split(rest, "FILTER");
-    let range = parts.map_or(rest, |(range, _)| range);
-    let query = Query::parse(args, range, is_keyword(name, "TS.MREVRANGE"))?;
-    let (_, filters) = parts.ok_or(Error::new("ERR TSDB: missing FILTER argument"))?;
-    let shown = Shown::parse(Options(range))?;
-    if Options(range).has("GROUPBY") {
-        return Err(Error::new("ERR TSDB: GROUPBY should always come after filter"));
-    }
-    let grouping = split(filters, "GROUPBY");
-    let filters = grouping.map_or(filters, |(filters, _)| filters);
-    if filters.is_empty() {
-        return Err(Error::new("ERR TSDB: missing labels for filter argument"));
-    }
-    let grouping = grouping.map(|(_, rest)| Grouping::parse(args, rest, &query)).transpose()?;
+    let RangeRequest { query, shown, filters, grouping } = RangeRequest::parse(args)?;
     let found = matching(keys, filters)?;
     if let Some(grouping) = grouping {
         return grouping.reply(keys, reply, found, &query, shown);
@@ -137,6 +123,67 @@ pub(super) fn range(
         }
     }
     Ok(())
+}
+
+/// A series in the answer of one shard to `GROUPBY`: the value of its label, its key, and the times
+/// and values of its rows.
+pub type GroupMember<'a> = (&'a [u8], &'a [u8], Vec<(u64, f64)>);
+
+/// Answers a TS.MRANGE or TS.MREVRANGE with `GROUPBY` from the series of all shards.
+///
+/// A shard for which [`Keyspace::is_partial`] holds does not reduce, because a sum of doubles
+/// depends on the sequence of its terms. It replies `[RESP version, [value, key, rows], ...]`.
+pub fn reduce_groups(
+    args: &[&[u8]],
+    members: Vec<GroupMember<'_>>,
+    reply: &mut ReplyBuf,
+) -> Result<(), Error> {
+    let RangeRequest { query, shown, grouping, .. } = RangeRequest::parse(args)?;
+    let grouping = grouping.ok_or_else(|| Error::wrong_arity(args))?;
+    let mut groups = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for (value, key, samples) in members {
+        groups.entry(value).or_default().insert(key.to_vec(), samples);
+    }
+    replies::entries(reply, groups.len());
+    for (value, members) in groups {
+        let (sources, inputs): (Vec<_>, Vec<_>) = members.into_iter().unzip();
+        let inputs = inputs.into_iter().map(|samples| -> Rows<'_> {
+            Box::new(samples.into_iter().map(|(time, value)| Sample { time, value }.into()))
+        });
+        grouping.describe(reply, value, &sources, shown);
+        let merged = grouping.merge(inputs.collect(), query.is_reverse);
+        replies::rows(reply, merged.take(query.count), 1);
+    }
+    Ok(())
+}
+
+/// The arguments of TS.MRANGE and TS.MREVRANGE.
+struct RangeRequest<'a> {
+    query: Query,
+    shown: Shown<'a>,
+    filters: &'a [&'a [u8]],
+    grouping: Option<Grouping<'a>>,
+}
+
+impl<'a> RangeRequest<'a> {
+    fn parse(args: &'a [&'a [u8]]) -> Result<Self, Error> {
+        let &[name, ref rest @ ..] = args else { return Err(Error::wrong_arity(args)) };
+        let parts = split(rest, "FILTER");
+        let range = parts.map_or(rest, |(range, _)| range);
+        let query = Query::parse(args, range, is_keyword(name, "TS.MREVRANGE"))?;
+        let (_, filters) = parts.ok_or(Error::new("ERR TSDB: missing FILTER argument"))?;
+        let shown = Shown::parse(Options(range))?;
+        if Options(range).has("GROUPBY") {
+            return Err(Error::new("ERR TSDB: GROUPBY should always come after filter"));
+        }
+        let grouping = split(filters, "GROUPBY");
+        let filters = grouping.map_or(filters, |(filters, _)| filters);
+        if filters.is_empty() {
+            return Err(Error::new("ERR TSDB: missing labels for filter argument"));
+        }
+        let grouping = grouping.map(|(_, rest)| Grouping::parse(args, rest, &query)).transpose()?;
+        Ok(Self { query, shown, filters, grouping })
+    }
 }
 
 /// `GROUPBY label REDUCE reducer`.
@@ -177,18 +224,13 @@ impl<'a> Grouping<'a> {
                 groups.entry(value.to_vec()).or_default().push(key);
             }
         }
-        let (reducer, mut budget) = (self.reducer.name().as_bytes(), EMPTY_VALUES_MAX);
+        if keys.is_partial() {
+            return list_members(keys, reply, &groups, query);
+        }
+        let mut budget = EMPTY_VALUES_MAX;
         replies::entries(reply, groups.len());
         for (value, sources) in groups {
-            replies::entry(reply, &term(self.label, &value), if reply.is_resp3() { 4 } else { 2 });
-            let mut labels: Vec<Label> = vec![(self.label.into(), value.into())];
-            if !(reply.is_resp3() && matches!(shown, Shown::All)) {
-                labels.push((b"__reducer__"[..].into(), reducer.into()));
-                labels.push((b"__source__"[..].into(), sources.join(&b',').into()));
-            }
-            shown.reply(reply, &labels);
-            list(reply, "reducers", [reducer].into_iter());
-            list(reply, "sources", sources.iter().map(Vec::as_slice));
+            self.describe(reply, &value, &sources, shown);
             // The keyspace lends one value at a time, and clones share their chunks.
             let mut members = Vec::new();
             for key in &sources {
@@ -203,6 +245,20 @@ impl<'a> Grouping<'a> {
             }
         }
         Ok(())
+    }
+
+    /// The entry of a group, up to its rows.
+    fn describe(&self, reply: &mut ReplyBuf, value: &[u8], sources: &[Vec<u8>], shown: Shown<'_>) {
+        let reducer = self.reducer.name().as_bytes();
+        replies::entry(reply, &term(self.label, value), if reply.is_resp3() { 4 } else { 2 });
+        let mut labels: Vec<Label> = vec![(self.label.into(), value.into())];
+        if !(reply.is_resp3() && matches!(shown, Shown::All)) {
+            labels.push((b"__reducer__"[..].into(), reducer.into()));
+            labels.push((b"__source__"[..].into(), sources.join(&b',').into()));
+        }
+        shown.reply(reply, &labels);
+        list(reply, "reducers", [reducer].into_iter());
+        list(reply, "sources", sources.iter().map(Vec::as_slice));
     }
 
     /// Reduces the rows that have the same time.
@@ -232,6 +288,31 @@ impl<'a> Grouping<'a> {
             Some(Sample { time, value }.into())
         })
     }
+}
+
+/// The answer of one shard, for [`reduce_groups`].
+fn list_members(
+    keys: &mut dyn Keyspace,
+    reply: &mut ReplyBuf,
+    groups: &BTreeMap<Vec<u8>, Vec<Vec<u8>>>,
+    query: &Query,
+) -> Result<(), Error> {
+    let mut budget = EMPTY_VALUES_MAX;
+    reply.array(1 + groups.values().map(Vec::len).sum::<usize>());
+    reply.integer(if reply.is_resp3() { 3 } else { 2 });
+    for (value, sources) in groups {
+        for key in sources {
+            let latest = latest(keys, key, query.with_latest);
+            reply.array(3);
+            reply.bulk(value);
+            reply.bulk(key);
+            replies::rows(reply, rows(Series::at(keys, key)?, latest, query, &mut budget)?, 1);
+            if reply.is_over() {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
 }
 
 /// A named list, which only RESP3 has.
