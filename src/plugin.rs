@@ -15,6 +15,7 @@ mod logs;
 mod operations;
 mod status;
 mod table;
+mod traffic;
 mod verify;
 
 use std::ffi::OsString;
@@ -371,7 +372,8 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
             let mut next = read.unwrap_or_else(|| cluster.spec.clone());
             next.shards = shards.unwrap_or(next.shards);
             next.replicas_per_shard = replicas.unwrap_or(next.replicas_per_shard);
-            let forecast = forecast::forecast(&cluster, next);
+            let mut forecast = forecast::forecast(&cluster, next.clone());
+            forecast.notes.extend(traffic::notes(&session, &cluster, &next).await);
             session.print(&forecast, || forecast.to_string());
             Ok(())
         }

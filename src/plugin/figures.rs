@@ -211,7 +211,7 @@ pub(super) fn has_figures(shard: &ShardStatus) -> bool {
     !shard.primary.is_empty()
 }
 
-fn duration(seconds: i64) -> String {
+pub(super) fn duration(seconds: i64) -> String {
     match seconds {
         ..120 => format!("{seconds}s"),
         120..7200 => format!("{}m", seconds / 60),

@@ -47,7 +47,7 @@ pub(super) struct Forecast {
     /// For the moves and the replacements together.
     seconds: u64,
     /// Warnings to read before applying the change.
-    notes: Vec<String>,
+    pub(super) notes: Vec<String>,
 }
 
 /// Predicts the effect of `kubectl holdfast rebalance`.

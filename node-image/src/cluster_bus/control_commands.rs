@@ -9,6 +9,7 @@ use super::control::request::ControlCommand;
 use super::event_loop::Bus;
 use crate::config::SLOTS_ARE_FIXED;
 use crate::disk::ToDisk;
+use crate::messages::WriteReply;
 use crate::messages::bus::{Asker, FromBus};
 use crate::messages::reply::CommandError;
 
@@ -32,14 +33,11 @@ impl Bus {
                 self.reply(asker, Ok(Box::new(|out: &mut ReplyBuf| out.simple("PONG"))));
             }
             ControlCommand::State => {
-                let state = self.state();
-                let text = serde_json::to_vec(&state).map_err(|error| {
-                    CommandError::text(format!("ERR failed to encode the state as JSON: {error}"))
-                });
-                let reply = text.map(|text| {
-                    Box::new(move |out: &mut ReplyBuf| out.bulk(&text))
-                        as crate::messages::WriteReply
-                });
+                let reply = json(serde_json::to_vec(&self.state()));
+                self.reply(asker, reply);
+            }
+            ControlCommand::Traffic => {
+                let reply = json(serde_json::to_vec(&*self.shared.traffic.load_full()));
                 self.reply(asker, reply);
             }
             ControlCommand::Fence(token) => self.to_disk.send(ToDisk::Fence { token }),
@@ -59,4 +57,11 @@ impl Bus {
             ControlCommand::Migration(request) => self.request_migration(asker, request),
         }
     }
+}
+
+fn json(text: serde_json::Result<Vec<u8>>) -> Result<WriteReply, CommandError> {
+    let text = text.map_err(|error| {
+        CommandError::text(format!("ERR failed to encode the state as JSON: {error}"))
+    })?;
+    Ok(Box::new(move |out: &mut ReplyBuf| out.bulk(&text)))
 }

@@ -11,6 +11,7 @@ use crate::engine::acl;
 use crate::engine::clients::{ClientId, Multi, watch};
 use crate::engine::core::Core;
 use crate::engine::dispatch::{self, Call, keys, large_unit};
+use crate::engine::standalone::traffic;
 
 #[doc(hidden)]
 pub use crate::compat::commands_transaction::*;
@@ -99,6 +100,7 @@ fn exec(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     let Some(multi) = client.multi.take() else {
         return Err(CommandError::new("ERR EXEC without MULTI"));
     };
+    traffic::on_exec(ctx.core, id, &multi);
     let expired = watched_key_expired(ctx.core, id, ctx.now_ms);
     let failed = ctx.core.clients.get(id).is_some_and(|c| c.watch_failed) || expired;
     watch::unwatch(ctx.core, id);

@@ -222,6 +222,8 @@ pub struct Client {
     pub created_ms: i64,
     /// Unix time of the last request.
     pub active_ms: i64,
+    /// When standalone mode last recorded its host.
+    pub(super) recorded_ms: i64,
     /// The last command.
     pub last_command: Option<&'static Command>,
     /// Commands that have run.
@@ -307,6 +309,7 @@ impl Client {
             skips_commit: false,
             created_ms: now_ms,
             active_ms: now_ms,
+            recorded_ms: 0,
             last_command: None,
             commands: 0,
             read_bytes: 0,

@@ -40,6 +40,7 @@ use crate::engine::durability::dependencies;
 use crate::engine::gateway::{blocking, ending};
 use crate::engine::migration;
 use crate::engine::replication::feed;
+use crate::engine::standalone::traffic;
 use crate::engine::stats::latency;
 use crate::messages::reply::{AnswerToken, CommandError};
 use context::{Ctx, Origin, Outcome, TimeoutReply};
@@ -393,6 +394,7 @@ fn settle(
     };
     let reply_bytes = reply.len().saturating_sub(reply_before);
     accounting::note(core, call, args, took, reply_bytes);
+    traffic::on_ran(core, call, args);
     if core.latency.is_slow(took) && !waits && !command.flags.has(Flags::SKIP_SLOWLOG) {
         let (address, name) = match core.clients.get(id) {
             Some(client) => (client.address.clone(), client.name.clone()),

@@ -16,6 +16,7 @@
 
 pub(crate) mod relayed;
 pub(crate) mod reports;
+pub(crate) mod traffic;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -65,6 +66,7 @@ pub(crate) struct Standalone {
     pub(crate) held: Vec<Incoming>,
     pub(crate) reports: reports::Reports,
     relayed: relayed::Relayed,
+    traffic: traffic::Traffic,
 }
 
 impl Standalone {

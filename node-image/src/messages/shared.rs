@@ -15,6 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use arc_swap::ArcSwap;
 use holdfast_wire::id::BootId;
 use holdfast_wire::state::BootState;
+use holdfast_wire::traffic;
 
 use super::mounted::FileReport;
 use crate::base::clock;
@@ -60,6 +61,8 @@ pub struct Shared {
     pub(crate) sentinel: sentinel::SentinelState,
     /// The highest database that has keys.
     pub(crate) highest_database: Gauge,
+    /// The reply of `HOLDFAST TRAFFIC`.
+    pub(crate) traffic: ArcSwap<traffic::Report>,
     boot: AtomicU8,
 }
 
@@ -91,6 +94,7 @@ impl Shared {
             resharding: resharding::Resharding::default(),
             sentinel: sentinel::SentinelState::default(),
             highest_database: Gauge::default(),
+            traffic: ArcSwap::default(),
             boot: AtomicU8::new(0),
         }
     }

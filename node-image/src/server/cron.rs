@@ -47,6 +47,7 @@ impl EventLoop {
             clients::peers::reject_silent(core);
             standalone::dismiss_stranded(core);
             standalone::relayed::close_orphans(core);
+            standalone::traffic::publish(core);
             publish_report(core);
             self.to_accept = true;
         }

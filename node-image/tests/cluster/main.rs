@@ -43,4 +43,5 @@ mod stale_volume;
 mod standalone;
 mod tls;
 mod tls_transition;
+mod traffic;
 mod types;

@@ -21,6 +21,7 @@ pub mod slot_sizes;
 #[deny(clippy::indexing_slicing)]
 pub mod state;
 pub mod tls_stage;
+pub mod traffic;
 pub mod trust;
 #[deny(clippy::indexing_slicing)]
 pub mod voters;

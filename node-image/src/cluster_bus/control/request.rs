@@ -32,6 +32,8 @@ pub(crate) enum ControlCommand {
     Ping,
     /// `HOLDFAST STATE`.
     State,
+    /// `HOLDFAST TRAFFIC`.
+    Traffic,
     /// `HOLDFAST FENCE` with a token that is not durable yet.
     Fence(u64),
     /// `HOLDFAST DEAD node boot-id config-epoch`.
@@ -88,6 +90,7 @@ impl ControlCommand {
         match self {
             Self::Ping
             | Self::State
+            | Self::Traffic
             | Self::Fence(_)
             | Self::Migration(migration::MigrationCommand::List) => false,
             Self::Dead { .. }
@@ -161,6 +164,8 @@ fn holdfast<'a>(args: &[&'a [u8]]) -> Result<ControlRequest<'a>, CommandError> {
     match (name.to_ascii_lowercase().as_slice(), rest) {
         (b"state", []) => Ok(ControlRequest::Command(ControlCommand::State)),
         (b"state", _) => Err(CommandError::wrong_arity("holdfast|state")),
+        (b"traffic", []) => Ok(ControlRequest::Command(ControlCommand::Traffic)),
+        (b"traffic", _) => Err(CommandError::wrong_arity("holdfast|traffic")),
         (b"fence", [token]) => Ok(ControlRequest::Fence(number(token)?)),
         (b"fence", _) => Err(CommandError::wrong_arity("holdfast|fence")),
         (b"dead", [node, boot_id, config_epoch]) => dead(node, boot_id, config_epoch),

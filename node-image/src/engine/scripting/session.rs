@@ -20,6 +20,7 @@ use crate::engine::dispatch::context::{Ctx, Origin, Outcome};
 use crate::engine::dispatch::from_script::{self, Rules};
 use crate::engine::keyspace::memory;
 use crate::engine::replication::receive::memory_limit;
+use crate::engine::standalone::traffic;
 use crate::engine::{gateway, persistence, replication, shutdown};
 use crate::lua::debugger::Debugger;
 use crate::lua::host::Host;
@@ -87,6 +88,7 @@ pub fn run(
 ) -> Result<Outcome, CommandError> {
     check(ctx, program.flags, read_only)?;
     let flags = program.flags;
+    traffic::on_script(ctx.core, flags.has(ScriptFlags::NO_CLUSTER));
     let rules = Rules {
         client: ctx.client,
         origin: ctx.origin,
