@@ -218,9 +218,14 @@ mod tests {
 
     #[test]
     fn the_records_of_a_former_and_the_present_primary_are_added() {
-        let finding = |command: &str, cause: &str, count: u64, last_ms: i64| json!({"command": command, "cause": cause, "count": count, "lastMs": last_ms});
+        let finding = |command: &str, cause: &str, count: u64, last_ms: i64| {
+            let mut finding = json!({"command": command, "cause": cause});
+            (finding["count"], finding["lastMs"]) = (count.into(), last_ms.into());
+            finding
+        };
         let former = json!({
-            "sinceMs": 0, "terms": [[0, HOUR]], "directHosts": [["10.1.1.1", 0], ["10.0.0.1", 1000]],
+            "sinceMs": 0, "terms": [[0, HOUR]],
+            "directHosts": [["10.1.1.1", 0], ["10.0.0.1", 1000]],
             "findings": [finding("NEW", "later", 1, 0), finding("RENAME", "crossSlot", 2, HOUR)],
         });
         let present = json!({
