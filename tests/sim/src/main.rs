@@ -1,5 +1,6 @@
 //! The command line: simulates seeds and reports their coverage.
 
+use std::fmt::Debug;
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -8,7 +9,8 @@ use std::time::Instant;
 use clap::Parser;
 use holdfast_cluster::mutant::Mutant;
 use holdfast_sim::{
-    Coverage, Failure, simulate, simulate_durable, simulate_rollback, simulate_small,
+    Coverage, Failure, GATEWAY_MUTANTS, simulate, simulate_durable, simulate_gateway,
+    simulate_rollback, simulate_small,
 };
 
 #[global_allocator]
@@ -32,6 +34,9 @@ struct Args {
     /// In durable mode, roll volumes back.
     #[arg(long, requires = "durable")]
     rollback: bool,
+    /// Simulate the gateway between modelled clients and nodes.
+    #[arg(long, conflicts_with_all = ["small", "durable", "nodes"])]
+    gateway: bool,
     /// Form clusters of these sizes, and measure their bus traffic and a failover.
     #[arg(long, num_args = 1.., value_parser = clap::value_parser!(u16).range(6..=2000))]
     nodes: Vec<u16>,
@@ -47,11 +52,10 @@ struct Args {
 }
 
 /// How to simulate one seed, and the regression seeds, each with the invariant that it once broke.
-#[derive(Clone, Copy)]
-struct Scenario {
-    simulate: fn(u64, Option<Mutant>, bool) -> Result<Coverage, Failure>,
+struct Scenario<M: 'static = Mutant> {
+    simulate: fn(u64, Option<M>, bool) -> Result<Coverage, Failure>,
     corpus: &'static str,
-    mutants: &'static [Mutant],
+    mutants: &'static [M],
 }
 
 const SCENARIOS: [Scenario; 3] = [
@@ -74,20 +78,34 @@ const ROLLBACK: Scenario = Scenario {
     mutants: &[Mutant::StaysMemberWithoutData],
 };
 
+const GATEWAY: Scenario<holdfast_gateway::Mutant> = Scenario {
+    simulate: simulate_gateway,
+    corpus: include_str!("../corpus-gateway.txt"),
+    mutants: &GATEWAY_MUTANTS,
+};
+
 fn main() -> ExitCode {
     let args = Args::parse();
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let jobs = if args.jobs == 0 { cores } else { args.jobs };
-    let chosen = SCENARIOS[if args.durable { 2 } else { usize::from(args.small) }];
-    let chosen = [if args.rollback { ROLLBACK } else { chosen }];
-    let scenarios = if args.durable || args.small { &chosen[..] } else { &SCENARIOS };
-    let passed = match (args.seed, args.mutants) {
+    let passed = match args {
         _ if !args.nodes.is_empty() => args.nodes.iter().all(|nodes| measure(*nodes)),
-        (Some(seed), _) => replay(seed, chosen[0]),
-        (None, Some(name)) => find_mutants(scenarios, &name, args.first, args.seeds, jobs),
-        (None, None) => run(args.first, args.seeds, jobs, chosen[0]),
+        Args { gateway: true, .. } => start(&args, &[GATEWAY]),
+        Args { rollback: true, .. } => start(&args, &[ROLLBACK]),
+        Args { durable: true, .. } => start(&args, &SCENARIOS[2..]),
+        Args { small: true, .. } => start(&args, &SCENARIOS[1..2]),
+        _ => start(&args, &SCENARIOS),
     };
     if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Runs the first scenario, or the mutants of all.
+fn start<M: Copy + Debug + Eq + Sync>(args: &Args, scenarios: &[Scenario<M>]) -> bool {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let jobs = if args.jobs == 0 { cores } else { args.jobs };
+    match (args.seed, &args.mutants) {
+        (Some(seed), _) => replay(seed, &scenarios[0]),
+        (None, Some(name)) => find_mutants(scenarios, name, args.first, args.seeds, jobs),
+        (None, None) => run(args.first, args.seeds, jobs, &scenarios[0]),
+    }
 }
 
 fn measure(nodes: u16) -> bool {
@@ -97,7 +115,7 @@ fn measure(nodes: u16) -> bool {
     result.is_ok()
 }
 
-fn replay(seed: u64, scenario: Scenario) -> bool {
+fn replay<M>(seed: u64, scenario: &Scenario<M>) -> bool {
     match (scenario.simulate)(seed, None, true) {
         Ok(coverage) => {
             println!("{coverage}");
@@ -111,15 +129,15 @@ fn replay(seed: u64, scenario: Scenario) -> bool {
 }
 
 /// The seeds of the corpus: the first word of each line that is not a comment.
-fn corpus(scenario: Scenario) -> impl Iterator<Item = u64> {
+fn corpus<M>(scenario: &Scenario<M>) -> impl Iterator<Item = u64> {
     scenario.corpus.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok())
 }
 
 /// Simulates seeds on several threads until all are finished or `done` returns true.
-fn simulate_all(
+fn simulate_all<M: Copy + Sync>(
     seeds: &[u64],
     jobs: usize,
-    (mutant, scenario): (Option<Mutant>, Scenario),
+    (mutant, scenario): (Option<M>, &Scenario<M>),
     done: impl Fn(Result<Coverage, Failure>) -> bool + Sync,
 ) {
     let next = AtomicU64::new(0);
@@ -136,7 +154,7 @@ fn simulate_all(
     });
 }
 
-fn run(first: u64, count: u64, jobs: usize, scenario: Scenario) -> bool {
+fn run<M: Copy + Sync>(first: u64, count: u64, jobs: usize, scenario: &Scenario<M>) -> bool {
     let start = Instant::now();
     let seeds: Vec<u64> = corpus(scenario).chain(first..first + count).collect();
     let total = Mutex::new((Coverage::default(), 0));
@@ -163,11 +181,17 @@ fn run(first: u64, count: u64, jobs: usize, scenario: Scenario) -> bool {
     failed == 0
 }
 
-fn find_mutants(scenarios: &[Scenario], name: &str, first: u64, count: u64, jobs: usize) -> bool {
+fn find_mutants<M: Copy + Debug + Eq + Sync>(
+    scenarios: &[Scenario<M>],
+    name: &str,
+    first: u64,
+    count: u64,
+    jobs: usize,
+) -> bool {
     let seeds: Vec<u64> = (first..first + count).collect();
-    let wanted = |mutant: &Mutant| name.is_empty() || format!("{mutant:?}") == name;
-    let all: Vec<Mutant> = scenarios.iter().flat_map(|one| one.mutants).copied().collect();
-    let mutants: Vec<Mutant> = all.iter().copied().filter(wanted).collect();
+    let wanted = |mutant: &M| name.is_empty() || format!("{mutant:?}") == name;
+    let all: Vec<M> = scenarios.iter().flat_map(|one| one.mutants).copied().collect();
+    let mutants: Vec<M> = all.iter().copied().filter(wanted).collect();
     if mutants.is_empty() {
         eprintln!("--mutants: unknown mutant {name:?}; choose one of {all:?}");
         return false;
@@ -176,7 +200,7 @@ fn find_mutants(scenarios: &[Scenario], name: &str, first: u64, count: u64, jobs
     for mutant in &mutants {
         let mutant = *mutant;
         let found: Mutex<Option<Failure>> = Mutex::new(None);
-        let Some(&scenario) = scenarios.iter().find(|one| one.mutants.contains(&mutant)) else {
+        let Some(scenario) = scenarios.iter().find(|one| one.mutants.contains(&mutant)) else {
             continue;
         };
         simulate_all(&seeds, jobs, (Some(mutant), scenario), |result| {

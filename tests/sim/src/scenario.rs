@@ -38,15 +38,19 @@ pub struct Failure {
     pub is_small: bool,
     /// It is a seed of the scenario of durable mode.
     pub is_durable: bool,
+    /// It is a seed of the gateway.
+    pub is_gateway: bool,
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, what, at_ms, is_small, is_durable } = self;
+        let Self { seed, what, at_ms, is_small, is_durable, is_gateway } = self;
         let flag = if *is_small {
             " --small"
         } else if *is_durable {
             " --durable"
+        } else if *is_gateway {
+            " --gateway"
         } else {
             ""
         };
@@ -147,6 +151,7 @@ pub(crate) fn conclude(mut world: World, lived: Result<(), String>) -> Result<Co
             what,
             at_ms,
             is_small: world.is_small,
+            is_gateway: false,
             is_durable: world.durable.is_simulated,
         }),
     }

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
-use holdfast_sim::{simulate, simulate_durable, simulate_small};
+use holdfast_sim::{simulate, simulate_durable, simulate_gateway, simulate_small};
 
 #[test]
 fn twenty_seeds_keep_every_invariant() {
@@ -33,6 +33,17 @@ fn ten_seeds_in_durable_mode_lose_no_write() {
 }
 
 #[test]
+fn ten_seeds_of_the_gateway_keep_every_invariant() {
+    for seed in 1..=10 {
+        match simulate_gateway(seed, None, false) {
+            Ok(coverage) => assert!(coverage.frames > 0),
+            Err(failure) => panic!("{failure}"),
+        }
+    }
+}
+
+#[test]
 fn a_seed_replays_exactly() {
     assert_eq!(simulate(3, None, false), simulate(3, None, false));
+    assert_eq!(simulate_gateway(3, None, false), simulate_gateway(3, None, false));
 }

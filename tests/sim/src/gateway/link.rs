@@ -1,0 +1,281 @@
+//! A connection between the gateway and a node: the network, and the frames on the node's side.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use holdfast_gateway::{Gateway, LinkError};
+use holdfast_wire::gateway::{End, Frame, HEARTBEAT_MS, MAGIC, PAYLOAD_BYTES_MAX, Session};
+
+use super::cluster::{Health, NODES};
+use super::stream::{Outbox, Stream};
+use super::{Context, Verdict};
+
+/// What the sockets of one direction hold.
+pub(super) const PIPE_BYTES: usize = 512 * 1024;
+
+/// One direction of a connection.
+#[derive(Default)]
+struct Pipe {
+    /// Each with the time of its arrival.
+    chunks: VecDeque<(u64, Vec<u8>)>,
+    bytes: usize,
+}
+
+impl Pipe {
+    /// Divides the bytes at arbitrary positions.
+    fn send(&mut self, cx: &mut Context, mut bytes: &[u8]) {
+        self.bytes += bytes.len();
+        while !bytes.is_empty() {
+            let len = if cx.rng.percent(70) { bytes.len() } else { cx.rng.index(bytes.len()) + 1 };
+            let at_ms = cx.now_ms + cx.rng.between(0, cx.latency_ms_max);
+            self.chunks.push_back((at_ms, bytes[..len].to_vec()));
+            bytes = &bytes[len..];
+        }
+    }
+
+    fn receive(&mut self, now_ms: u64) -> Option<Vec<u8>> {
+        let (_, chunk) = self.chunks.pop_front_if(|(at_ms, _)| *at_ms <= now_ms)?;
+        self.bytes -= chunk.len();
+        Some(chunk)
+    }
+
+    /// Loses any part of the end.
+    fn truncate(&mut self, cx: &mut Context) {
+        self.chunks.truncate(cx.rng.index(self.chunks.len() + 1));
+        self.bytes = self.chunks.iter().map(|(_, chunk)| chunk.len()).sum();
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Link {
+    node: usize,
+    /// Its index, until the gateway has removed it.
+    index: Option<usize>,
+    to_node: Pipe,
+    to_gateway: Pipe,
+    /// Nothing more enters the pipes.
+    is_broken: bool,
+    /// When the node closes its side, once it has read all.
+    node_closes_ms: Option<u64>,
+    is_closed_by_node: bool,
+    /// Once it has read all, the gateway sees the end, and whether that has lost nothing.
+    end: Option<bool>,
+    written: u64,
+
+    inbox: Vec<u8>,
+    handled: u64,
+    is_greeted: bool,
+    is_refused: bool,
+    view_version: Option<(u64, usize, bool)>,
+    dismissals: usize,
+    sent_ms: u64,
+    streams: BTreeMap<u64, Stream>,
+    /// The clients that have ended, each with the offset by which the node must know it.
+    client_ends: Vec<(usize, u64)>,
+}
+
+/// Connects to each node that listens and has no link.
+pub(super) fn dial(links: &mut Vec<Link>, gateway: &mut Gateway, cx: &Context) {
+    for node in 0..NODES {
+        let is_linked = links.iter().any(|link| link.node == node && link.index.is_some());
+        if !is_linked && matches!(cx.cluster.nodes[node].health, Health::Up | Health::Frozen) {
+            let index = Some(gateway.add_link(String::new()));
+            links.push(Link { node, index, ..Link::default() });
+        }
+    }
+}
+
+pub(super) fn step_all(links: &mut Vec<Link>, gateway: &mut Gateway, cx: &mut Context) -> Verdict {
+    for position in 0..links.len() {
+        let (earlier, rest) = links.split_at_mut(position);
+        rest[0].write(gateway, cx);
+        rest[0].run_node(earlier, cx)?;
+        rest[0].read(gateway, cx)?;
+    }
+    for expired in gateway.tick() {
+        let link = links.iter_mut().find(|link| link.index == Some(expired));
+        link.into_iter().for_each(|link| link.remove(gateway, cx, false));
+    }
+    links.retain(|link| link.index.is_some() || !link.is_closed_by_node);
+    Ok(())
+}
+
+impl Link {
+    pub(super) fn is_healthy_to(&self, node: usize) -> bool {
+        let is_open = self.index.is_some() && !self.is_broken && !self.is_refused;
+        self.node == node && self.is_greeted && is_open
+    }
+
+    /// Loses data in both directions. The two sides notice it at different times.
+    pub(super) fn reset(&mut self, cx: &mut Context) {
+        if !std::mem::replace(&mut self.is_broken, true) {
+            cx.fault("reset of a link", self.node);
+            self.to_node.truncate(cx);
+            self.to_gateway.truncate(cx);
+            self.end = cx.rng.percent(80).then_some(false);
+            self.node_closes_ms = Some(cx.now_ms + cx.rng.between(0, 700));
+        }
+    }
+
+    /// What the gateway has queued by now must stop the client's blocked command.
+    pub(super) fn on_client_end(&mut self, gateway: &mut Gateway, client: usize) {
+        let queued = self.index.map(|index| gateway.link_output(index).len() as u64);
+        self.client_ends.push((client, queued.map_or(u64::MAX, |queued| self.written + queued)));
+    }
+
+    fn write(&mut self, gateway: &mut Gateway, cx: &mut Context) {
+        let Some(index) = self.index else { return };
+        let output = gateway.link_output(index);
+        let count = output.len().min(PIPE_BYTES - self.to_node.bytes);
+        let count = if cx.rng.percent(80) { count } else { cx.rng.index(count) };
+        if !self.is_broken {
+            self.to_node.send(cx, &output[..count]);
+        }
+        self.written += count as u64;
+        gateway.on_link_written(index, count);
+    }
+
+    fn read(&mut self, gateway: &mut Gateway, cx: &mut Context) -> Verdict {
+        let Some(index) = self.index else { return Ok(()) };
+        while let Some(chunk) = self.to_gateway.receive(cx.now_ms) {
+            match gateway.on_link_bytes(index, &chunk) {
+                Ok(()) => {}
+                Err(LinkError::Refused(_)) => self.end = Some(false),
+                Err(error) => return Err(format!("the link of node {}: {error}", self.node)),
+            }
+        }
+        if let Some(is_complete) = self.end.filter(|_| self.to_gateway.bytes == 0) {
+            self.remove(gateway, cx, is_complete);
+        }
+        Ok(())
+    }
+
+    fn remove(&mut self, gateway: &mut Gateway, cx: &mut Context, is_complete: bool) {
+        cx.trace(format_args!("the gateway removes the link of node {}", self.node));
+        cx.ledger.may_lose_pops |= !is_complete && !self.is_refused && !cx.cluster.is_durable;
+        self.index.take().into_iter().for_each(|index| gateway.remove_link(index, is_complete));
+        self.is_broken = true;
+        self.node_closes_ms.get_or_insert(cx.now_ms);
+    }
+
+    /// The process or its whole host is gone.
+    fn crash(&mut self, cx: &mut Context) {
+        if !self.is_broken && cx.rng.percent(70) {
+            self.end = Some(true);
+        } else if !self.is_broken {
+            self.to_gateway.truncate(cx);
+        }
+        (self.is_broken, self.is_closed_by_node) = (true, true);
+    }
+
+    fn run_node(&mut self, earlier: &mut [Link], cx: &mut Context) -> Verdict {
+        let health = cx.cluster.nodes[self.node].health;
+        if health == Health::Crashed {
+            self.crash(cx);
+        }
+        if self.is_closed_by_node || health == Health::Frozen {
+            return Ok(());
+        }
+        while let Some(chunk) = self.to_node.receive(cx.now_ms) {
+            self.inbox.extend(chunk);
+        }
+        let (mut inbox, mut used) = (std::mem::take(&mut self.inbox), 0);
+        if !self.is_greeted && inbox.starts_with(&MAGIC) {
+            (self.is_greeted, used, self.handled) = (true, MAGIC.len(), MAGIC.len() as u64);
+            let former = earlier.iter_mut().filter(|link| link.node == self.node);
+            former.for_each(|link| link.is_closed_by_node = true);
+        }
+        let mut frames = Vec::new();
+        if self.is_greeted {
+            self.announce(cx, &mut frames);
+            while let Some((frame, len)) =
+                Frame::decode(&inbox[used..], PAYLOAD_BYTES_MAX).map_err(|e| e.to_string())?
+            {
+                self.on_frame(cx, frame, &mut frames)?;
+                (used, self.handled) = (used + len, self.handled + len as u64);
+            }
+            self.run_streams(cx, None, &mut frames)?;
+            self.send(cx, frames);
+        }
+        inbox.drain(..used);
+        self.inbox = inbox;
+        let is_over = self.node_closes_ms.is_some_and(|at_ms| at_ms <= cx.now_ms);
+        self.is_closed_by_node = is_over && self.to_node.bytes == 0;
+        Ok(())
+    }
+
+    /// Sends the view, and then ends the streams that the node's state no longer allows.
+    fn announce(&mut self, cx: &Context, frames: &mut Vec<u8>) {
+        let version = cx.cluster.view_version(self.node, cx.now_ms);
+        if self.view_version.replace(version) != Some(version) && !self.is_refused {
+            Frame::View(cx.cluster.view(self.node, cx.now_ms)).encode(frames);
+        }
+        let node = &cx.cluster.nodes[self.node];
+        let seen = std::mem::replace(&mut self.dismissals, node.dismissals.len());
+        for end in &node.dismissals[seen..] {
+            let streams = self.streams.values_mut().filter(|stream| !stream.is_listener);
+            streams.for_each(|stream| stream.end(*end));
+        }
+        if node.health == Health::Exiting {
+            self.streams.values_mut().for_each(|stream| stream.end(End::Retry));
+            if self.streams.is_empty() && !std::mem::replace(&mut self.is_refused, true) {
+                Frame::Refused("The node exits".into()).encode(frames);
+            }
+        }
+    }
+
+    fn on_frame(&mut self, cx: &mut Context, frame: Frame<'_>, frames: &mut Vec<u8>) -> Verdict {
+        cx.coverage.frames += 1;
+        let id = match frame {
+            _ if self.is_refused => return Ok(()),
+            Frame::Open(id, opening) => {
+                if opening.is_first {
+                    Frame::Session(id, session(0)).encode(frames);
+                }
+                self.streams.insert(id, Stream::new(id, self.node, &opening));
+                return Ok(());
+            }
+            Frame::Close(id) => {
+                self.streams.remove(&id);
+                return Ok(());
+            }
+            Frame::Bytes(id, _) | Frame::Session(id, _) | Frame::Credit(id, _) => id,
+            Frame::Timeout(id, _) | Frame::Stop(id) => id,
+            _ => return Ok(()),
+        };
+        self.streams.get_mut(&id).into_iter().for_each(|stream| stream.on_frame(&frame));
+        if matches!(frame, Frame::Bytes(..)) {
+            self.run_streams(cx, Some(id), frames)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn run_streams(&mut self, cx: &mut Context, id: Option<u64>, frames: &mut Vec<u8>) -> Verdict {
+        let is_unaware = |client| {
+            self.client_ends.iter().any(|(other, at)| *other == client && *at > self.handled)
+        };
+        let mut outbox = Outbox { frames, unsent: self.to_gateway.bytes, is_unaware: &is_unaware };
+        for (_, stream) in self.streams.range_mut(id.unwrap_or(0)..=id.unwrap_or(u64::MAX)) {
+            stream.run(cx, &mut outbox)?;
+        }
+        self.streams.retain(|_, stream| !stream.is_over);
+        Ok(())
+    }
+
+    fn send(&mut self, cx: &mut Context, mut frames: Vec<u8>) {
+        if cx.now_ms >= self.sent_ms + HEARTBEAT_MS / 2 && !self.is_refused {
+            Frame::Heartbeat.encode(&mut frames);
+        }
+        if !frames.is_empty() && !self.is_broken {
+            self.sent_ms = cx.now_ms;
+            self.to_gateway.send(cx, &frames);
+        }
+    }
+}
+
+/// The session of a client that uses this database.
+pub(super) fn session(db: u8) -> Session {
+    let mut session = Session::default();
+    (session.is_authenticated, session.state) = (true, vec![db]);
+    session
+}
