@@ -13,10 +13,8 @@ pub(super) fn describe() -> Describe {
     let known: Vec<_> = commands.into_iter().map(for_gateway).collect();
     Box::new(move |args, positions| {
         let command = dispatch::find(table, args).map_err(|error| error.as_str().to_owned())?;
-        // Any node rejects a request whose keys cannot be found.
-        if !keys::visit(command, args, |at, _| positions.push(at)) {
-            positions.clear();
-        }
+        // The nodes route a malformed request by the keys that can be found, too.
+        keys::visit(command, args, |at, _| positions.push(at));
         Ok(known.get(command.place).copied().unwrap_or_else(|| for_gateway(command)))
     })
 }

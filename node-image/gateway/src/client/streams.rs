@@ -129,8 +129,13 @@ impl Client {
     /// a new client, and lets CLIENT KILL and the removal of its user reach an idle one.
     pub(super) fn open_standing_streams(&mut self, cx: &mut Shared) {
         self.reopen_ms = None;
-        if self.session.is_none() && !self.streams.is_empty() {
-            return;
+        if self.session.is_none() {
+            // No request is on such a stream, and another node can report the session.
+            let silent = self.streams.first().is_some_and(|first| !cx.links.answers(first.link));
+            self.close_streams(cx, |_| silent);
+            if !self.streams.is_empty() {
+                return;
+            }
         }
         if let Some(home) = cx.links.home() {
             self.stream(cx, home, false);

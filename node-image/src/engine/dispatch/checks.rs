@@ -15,7 +15,6 @@ use super::spec::{Command, Flags, KeyUse};
 use super::{keys, open_slot, script_flags};
 use crate::engine::clients::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
-use crate::engine::gateway::admission::with_remedy;
 use crate::engine::standalone;
 use crate::messages::reply::CommandError;
 use list::{Request, Stop};
@@ -288,10 +287,10 @@ fn route(
         (Some(multi), true) => {
             for (command, args) in &multi.queued {
                 let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-                wanted.add(command, &args).map_err(|error| with_remedy(core, id, error))?;
+                wanted.add(command, &args)?;
             }
         }
-        _ => wanted.add(command, args).map_err(|error| with_remedy(core, id, error))?,
+        _ => wanted.add(command, args)?,
     }
     let Some(slot) = wanted.slot else { return Ok(None) };
     let access = Access {

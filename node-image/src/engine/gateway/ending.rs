@@ -22,9 +22,10 @@ pub(crate) const DEMOTED: &str = "CLUSTERDOWN The node is no longer the primary"
 const LOST: &str = "The node cannot confirm its latest writes";
 const CLOSED: &str = "The node has closed the connection";
 
-/// The codes of refusals that another node, or a later attempt, may not give.
-const TRANSIENT: [&str; 7] =
-    ["MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "READONLY", "MASTERDOWN"];
+/// The codes of refusals that another node, or a later attempt, may not give. A gateway sends keys
+/// of several slots only if it has missed a change of the mode.
+const TRANSIENT: [&str; 8] =
+    ["CROSSSLOT", "MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "READONLY", "MASTERDOWN"];
 
 impl Core {
     /// Closes a connection whose replies must not be sent. A gateway keeps its client.

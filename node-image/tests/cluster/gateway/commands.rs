@@ -31,6 +31,7 @@ fn keys_in_any_slots_work_unless_they_are_needed_atomically() {
             ("DEL {a}x b none", "2"),
             ("CLUSTER SLOTS", "-ERR This instance has cluster support disabled"),
             ("SHUTDOWN", "-ERR This command is not available through the gateway*"),
+            ("ZUNIONSTORE a 0 b", "-ERR at least 1 input key*"),
             ("NOSUCH x", "-ERR unknown command 'NOSUCH'*"),
         ],
     );

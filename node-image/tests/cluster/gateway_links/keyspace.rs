@@ -132,7 +132,6 @@ fn a_label_query_covers_the_own_slots_and_errors_for_several_slots_name_the_reme
     client.run("MULTI; TS.QUERYINDEX kind=a; EXEC", &["OK", "QUEUED", "[-CROSSSLOT"]);
     assert!(cluster.nodes[0].ask("TS.QUERYINDEX kind=a").starts_with("-CROSSSLOT"));
     for request in [
-        "RENAME bar b",
         "SORT b BY weight:*",
         "EVAL return(redis.pcall('get','foo')) 0",
         "EVAL return(redis.pcall('mget','bar','b')) 0",
