@@ -59,7 +59,7 @@ impl Gateway {
         let (links, scripts, stats) = (Links::new(now_ms), Scripts::default(), Stats::default());
         let (keys, evicted) = (Vec::new(), Vec::new());
         Self {
-            cx: Shared { settings, describe, links, scripts, stats, now_ms, keys, evicted },
+            cx: Shared { settings, describe, links, scripts, stats, now_ms, evicted, keys },
             clients: Vec::new(),
             free: Vec::new(),
             changed: Vec::new(),
@@ -304,7 +304,7 @@ impl Gateway {
                 }
                 Frame::Blocked { stream: id, timeout_ms, request } => {
                     self.update(client_of(id), |one, cx| {
-                        one.on_blocked(cx, id, timeout_ms, request)
+                        one.on_blocked(cx, id, timeout_ms, request);
                     });
                 }
                 Frame::Woken(_) if self.cx.settings.is(Mutant::IgnoresWoken) => {}

@@ -27,7 +27,7 @@ impl Client {
             _ => divide_command(cx, bytes),
         };
         let Some((Division { parts, positions }, merge)) = divided else {
-            return Route::Answer(cx.cross_slot_error());
+            return Route::Answer(refusal(cx, bytes));
         };
         // A write should not be applied in part, if that can be foreseen.
         if let Some(part) = parts.iter().find(|part| cx.links.route(part.slot).is_none()) {
@@ -192,6 +192,22 @@ impl Client {
         }
         merged
     }
+}
+
+/// The error for requests that cannot be divided. A hash tag does not help one for all shards.
+fn refusal(cx: &mut Shared, bytes: &[u8]) -> Vec<u8> {
+    let needs_all = |args: &Vec<&[u8]>| {
+        (cx.describe)(args, &mut Vec::new()).is_ok_and(|command| command.needs_all_shards())
+    };
+    let Some(args) = split::requests(bytes).into_iter().find(needs_all) else {
+        return cx.cross_slot_error();
+    };
+    cx.stats.cross_slot += 1;
+    let name = String::from_utf8_lossy(args.first().copied().unwrap_or_default()).to_uppercase();
+    reply::error(&format!(
+        "CROSSSLOT {name} concerns all shards, and cannot run on them atomically. Use no \
+         transaction for it, or use standalone mode."
+    ))
 }
 
 fn divide_command(cx: &mut Shared, bytes: &[u8]) -> Option<(Division, Merge)> {
