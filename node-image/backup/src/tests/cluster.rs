@@ -41,10 +41,28 @@ pub(super) struct Shard {
     pub(super) mark: LogMark,
     pub(super) is_stopping: bool,
     skew_ms: i64,
+    /// The database that the log has selected.
+    db: usize,
+}
+
+/// The last three keys are not in database 0, so a stream ends a round with another one selected.
+fn database_of(key: &str) -> usize {
+    if key >= "k6" { 5 } else { 0 }
 }
 
 impl Shard {
+    fn select(&mut self, db: usize) {
+        if std::mem::replace(&mut self.db, db) != db {
+            self.append(&["SELECT", &db.to_string()]);
+        }
+    }
+
     fn run(&mut self, args: &[&str]) {
+        self.select(database_of(args[1]));
+        self.append(args);
+    }
+
+    fn append(&mut self, args: &[&str]) {
         self.data.apply(&args.iter().map(|arg| arg.as_bytes()).collect::<Vec<_>>()).unwrap();
         self.log.extend(encode(args));
     }
@@ -64,7 +82,11 @@ impl Shard {
 
     pub(super) fn image(&mut self) -> Image {
         let mut rdb = Writer::new(WriterOptions::default());
-        self.data.store().keys(0).for_each(|one| rdb.value(one.key, None, &one.value()));
+        rdb.aux("repl-stream-db", &self.db.to_string());
+        for db in [0, 5] {
+            rdb.select_db(db as u32, 0, 0);
+            self.data.store().keys(db).for_each(|one| rdb.value(one.key, None, &one.value()));
+        }
         rdb.finish();
         let (stream, offset, mark) =
             (self.position.stream.clone(), self.log.len() as u64, self.mark.clone());
@@ -110,6 +132,7 @@ impl Cluster {
             },
             is_stopping: false,
             skew_ms: random.below(500) as i64 - 250,
+            db: 0,
         });
         let mut cluster = Self {
             store,
@@ -213,6 +236,7 @@ impl Cluster {
     fn fail_over(&mut self, epoch: u64, agents: &[&Agent]) {
         let (owner, now_ms) = (self.owner("k0"), self.now_ms());
         let shard = &mut self.shards[owner];
+        shard.select(database_of("k0"));
         let fork = shard.log.len();
         shard.log.extend(encode(&["RPUSH", "k0", "-1"]));
         agents.iter().for_each(|agent| shard.feed(&agent.archive));
@@ -236,6 +260,10 @@ impl Cluster {
                 restore::restore(&store, &chosen, &mut restored, &Meter::default(), 0)
             })
             .map_err(|error| error.message)?;
+        if let Some((key, db)) = restored.databases.iter().find(|(key, db)| database_of(key) != *db)
+        {
+            return Err(format!("{key} is in database {db}"));
+        }
         for (key, written) in &self.written {
             let list = restored.lists.remove(key).unwrap_or_default();
             let [least, most] =

@@ -228,15 +228,18 @@ pub(super) struct Restored {
     /// A key that comes twice has its elements twice.
     pub(super) lists: BTreeMap<String, Vec<i64>>,
     pub(super) libraries: BTreeSet<Vec<u8>>,
+    /// Each key with each database that it came in.
+    pub(super) databases: BTreeSet<(String, usize)>,
 }
 
 impl Sink for Restored {
-    fn put(&mut self, _: usize, key: &[u8], value: &Value, expiry_ms: Option<i64>) -> Result {
+    fn put(&mut self, db: usize, key: &[u8], value: &Value, expiry_ms: Option<i64>) -> Result {
         let key = key.escape_ascii().to_string();
         if let Value::List(list) = value {
             let numbers = list.iter().map(|text| holdfast_store::number::parse_i64(&text).unwrap());
             self.lists.entry(key.clone()).or_default().extend(numbers);
         }
+        self.databases.insert((key.clone(), db));
         self.keys.push((key, expiry_ms));
         Ok(())
     }
