@@ -3,14 +3,14 @@
 //! The chart must be installed as the release `holdfast` in `holdfast-system`, with
 //! `clusterWide=true`.
 
-use std::io::Write as _;
-use std::process::{Output, Stdio};
+use std::io::{BufRead, BufReader, Write as _};
+use std::process::{Child, Output, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::api::API;
+use crate::api::{API, tethered};
 use crate::context::command;
 use crate::leaks;
 use crate::redis_nodes::role;
@@ -255,6 +255,15 @@ impl World {
         self.kubectl(&["get", "service", service, "-o=jsonpath={.spec.clusterIP}"])
     }
 
+    /// Forwards a port of 127.0.0.1 to port 6379 of a pod or Service, until the child is dropped.
+    pub fn port_forward(&self, target: &str) -> (Child, u16) {
+        let mut tunnel =
+            tethered(&["kubectl", "-n", &self.namespace, "port-forward", target, ":6379"]);
+        let mut line = String::new();
+        BufReader::new(tunnel.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+        (tunnel, line.split([':', ' ']).nth(3).expect("kubectl forwards").parse().unwrap())
+    }
+
     /// The pods of the cluster's shards, in order of their names.
     pub fn pods(&self, name: &str) -> Vec<Pod> {
         self.pods_of(name, "holdfast")
@@ -263,6 +272,11 @@ impl World {
     /// The pods of the cluster's arbiters.
     pub fn arbiters(&self, name: &str) -> Vec<Pod> {
         self.pods_of(name, "holdfast-arbiter")
+    }
+
+    /// The pods of the cluster's gateway.
+    pub fn gateways(&self, name: &str) -> Vec<Pod> {
+        self.pods_of(name, "holdfast-gateway")
     }
 
     fn pods_of(&self, name: &str, app: &str) -> Vec<Pod> {

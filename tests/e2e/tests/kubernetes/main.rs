@@ -12,6 +12,7 @@ mod data_loss;
 mod deletion;
 mod drain;
 mod embedded_api;
+mod gateway;
 mod lifecycle;
 mod memory;
 mod monitoring;

@@ -14,6 +14,7 @@ mod credentials;
 mod durability;
 mod empty_restart;
 mod failover;
+mod gateway;
 mod healing;
 mod maintenance;
 mod namespaced;

@@ -1,9 +1,7 @@
 //! Standalone mode: its addresses, its connection Secret, and the way to cluster mode and back.
 
-use std::io::{BufRead, BufReader};
 use std::time::Duration;
 
-use holdfast_e2e::api::tethered;
 use holdfast_e2e::redis_nodes::{connect_to, keys_on_primaries};
 use holdfast_e2e::secrets::{Authority, secret};
 use holdfast_e2e::world::{WAIT_MAX, run, text};
@@ -39,11 +37,7 @@ fn every_address_leads_to_one_server_that_hibernates_and_grows_into_a_cluster() 
         assert_eq!(ask((&host, node_port.parse().unwrap()), &password, &count), "1");
     }
     for pod in ["cache-0-0", "cache-0-1"] {
-        let mut tunnel =
-            tethered(&["kubectl", "-n", &world.namespace, "port-forward", pod, ":6379"]);
-        let (mut said, mut line) = (BufReader::new(tunnel.stdout.take().unwrap()), String::new());
-        said.read_line(&mut line).unwrap();
-        let port = line.split([':', ' ']).nth(3).unwrap().parse().unwrap();
+        let (mut tunnel, port) = world.port_forward(pod);
         assert_eq!(ask(("127.0.0.1", port), &password, &count), "1");
         drop(tunnel.stdin.take());
         tunnel.wait().unwrap();

@@ -1,0 +1,232 @@
+//! A checked load through redis-py, go-redis and ioredis, none of which retries or reconnects.
+//!
+//! Each library has a writer, a blocked worker and a subscriber. Each of those is a process of
+//! tests/compat/apps/gateway with one connection.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Lines, Write};
+use std::ops::Range;
+use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread::{JoinHandle, sleep, spawn};
+use std::time::{Duration, Instant};
+
+use holdfast_e2e::in_repository;
+use holdfast_e2e::world::WAIT_MAX;
+use serde_json::{Value, json};
+
+/// The writes of a round that go to the lists, whose number is [`LISTS`].
+const APPENDS: usize = 4;
+const LISTS: usize = 16;
+/// The keys of MSET and MGET.
+const STRINGS: usize = 8;
+/// It leaves CPU time to Kubernetes, which shares the host.
+const PAUSE: Duration = Duration::from_millis(30);
+/// The last job and the last message.
+const END: &str = "end";
+
+/// A path below the folder that tests/compat/apps/install fills.
+pub(super) fn installed(path: &str) -> String {
+    let default = || std::env::home_dir().unwrap().join(".cache/holdfast");
+    let cache = std::env::var_os("HOLDFAST_CACHE").map_or_else(default, Into::into);
+    let path = cache.join("apps").join(path);
+    assert!(path.exists(), "{} is missing; run tests/compat/apps/install", path.display());
+    path.display().to_string()
+}
+
+pub(super) fn source(name: &str) -> String {
+    in_repository(&format!("tests/compat/apps/gateway/{name}"))
+}
+
+pub(super) struct PlainClients {
+    stop: Arc<AtomicBool>,
+    processes: Vec<Child>,
+    libraries: Vec<Library>,
+}
+
+struct Library {
+    /// The prefix of its keys.
+    name: String,
+    writer: JoinHandle<(Connection, Vec<Round>)>,
+    /// The jobs and the errors that it got.
+    worker: JoinHandle<Vec<Value>>,
+    subscriber: JoinHandle<Vec<Value>>,
+}
+
+struct Connection {
+    name: String,
+    input: ChildStdin,
+    output: Lines<BufReader<ChildStdout>>,
+}
+
+struct Round {
+    time: Range<Instant>,
+    /// To the appends, the job, the message, MSET and MGET.
+    replies: Vec<Value>,
+}
+
+impl PlainClients {
+    /// Returns when all are connected. `run` makes their keys unique.
+    pub(super) fn start(url: &str, run: &str) -> Self {
+        let mut this = Self { stop: Arc::default(), processes: Vec::new(), libraries: Vec::new() };
+        for (library, program) in [
+            ("redis-py", vec![installed("venv/bin/python"), source("plain.py")]),
+            ("go-redis", vec![installed("go/plain")]),
+            ("ioredis", vec!["node".to_owned(), source("plain.js")]),
+        ] {
+            let name = format!("{run}:{library}");
+            let [mut writer, mut worker, mut subscriber] =
+                [(); 3].map(|()| this.connect(&name, &program, url));
+            assert_eq!(subscriber.call(&[format!("SUBSCRIBE {name}")]), [1]);
+            let (writer_id, worker_id) = (writer.id(), worker.id());
+            let stop = Arc::clone(&this.stop);
+            let writer = spawn(move || {
+                let numbers = (0..usize::MAX).take_while(|_| !stop.load(Relaxed));
+                let rounds = numbers.map(|number| writer.round(number)).collect();
+                let name = writer.name.clone();
+                writer.call(&[format!("RPUSH {name}:jobs {END}"), format!("PUBLISH {name} {END}")]);
+                assert_eq!(writer.id(), writer_id, "the writer of {name} has reconnected");
+                (writer, rounds)
+            });
+            let worker = spawn(move || {
+                let pop = [format!("BLPOP {}:jobs 0", worker.name)];
+                let jobs = until_end(|| {
+                    let reply = worker.call(&pop).remove(0);
+                    reply.get(1).unwrap_or(&reply).clone()
+                });
+                assert_eq!(worker.id(), worker_id, "the worker of {} has reconnected", worker.name);
+                jobs
+            });
+            let subscriber = spawn(move || until_end(|| subscriber.receive().remove(0)));
+            this.libraries.push(Library { name, writer, worker, subscriber });
+        }
+        this
+    }
+
+    /// Stops the load, and checks everything that the clients saw. Only the rounds that overlap
+    /// `crash` may have lost something, and only one of them may have failed.
+    pub(super) fn finish(mut self, crash: Option<&Range<Instant>>) {
+        // So that some rounds follow the last change.
+        sleep(Duration::from_secs(1));
+        self.stop.store(true, Relaxed);
+        for Library { name, writer, worker, subscriber } in self.libraries.drain(..) {
+            let (mut connection, rounds) = join(writer);
+            let (jobs, messages) = (join(worker), join(subscriber));
+            let lists = (0..LISTS).map(|list| format!("LRANGE {name}:list:{list} 0 -1"));
+            let lists = connection.call(&lists.collect::<Vec<_>>());
+            let stored = counts(lists.iter().flat_map(|list| list.as_array().unwrap()));
+            assert!(stored.values().all(|count| *count == 1), "{name} has repeated a write");
+
+            for replies in [rounds.iter().map(Round::error).collect(), errors(&jobs)] {
+                let errors: Vec<&str> = replies.into_iter().flatten().collect();
+                let is_in_flight = |error: &&str| error.starts_with("UNKNOWN") && crash.is_some();
+                assert!(errors.len() <= 1 && errors.iter().all(is_in_flight), "{name}: {errors:?}");
+            }
+            let (jobs, messages) = (counts(jobs.iter()), counts(messages.iter()));
+            assert!(messages.values().all(|count| *count == 1), "{name} got a message twice");
+            for (number, round) in rounds.iter().enumerate() {
+                if crash.is_some_and(|it| round.time.start < it.end && it.start < round.time.end) {
+                    continue;
+                }
+                let about = format!("round {number} of {name}: {:?}", round.replies);
+                assert!(round.error().is_none(), "an error in {about}");
+                assert!(appends(number).all(|id| stored.contains_key(&id)), "a loss in {about}");
+                assert_eq!(jobs.get(&number), Some(&1), "the job of {about}");
+                assert_eq!(messages.get(&number), Some(&1), "the message of {about}");
+                let values: Vec<_> = (0..STRINGS).map(|key| format!("{number}/{key}")).collect();
+                assert_eq!(round.replies.last(), Some(&json!(values)), "MGET in {about}");
+            }
+            let longest = rounds.iter().map(|round| round.time.end - round.time.start).max();
+            println!("{name}: {} rounds, the longest took {:.1?}", rounds.len(), longest.unwrap());
+            assert!(crash.is_none_or(|it| rounds.last().unwrap().time.start > it.end), "{name}");
+        }
+    }
+
+    fn connect(&mut self, name: &str, program: &[String], url: &str) -> Connection {
+        let mut command = Command::new(&program[0]);
+        command.args(&program[1..]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.env("REDIS_URL", url).env("NODE_PATH", installed("node/node_modules"));
+        let mut process = command.spawn().unwrap();
+        let (input, output) = (process.stdin.take().unwrap(), process.stdout.take().unwrap());
+        self.processes.push(process);
+        Connection { name: name.to_owned(), input, output: BufReader::new(output).lines() }
+    }
+}
+
+impl Drop for PlainClients {
+    fn drop(&mut self) {
+        for process in &mut self.processes {
+            let _ = process.kill().and_then(|()| process.wait());
+        }
+    }
+}
+
+impl Connection {
+    fn call(&mut self, commands: &[String]) -> Vec<Value> {
+        let commands: Vec<Vec<&str>> = commands.iter().map(|it| it.split(' ').collect()).collect();
+        // If the process has exited, `receive` says so.
+        let _ = self.input.write_all(format!("{}\n", json!(commands)).as_bytes());
+        self.receive()
+    }
+
+    fn receive(&mut self) -> Vec<Value> {
+        let line = self.output.next();
+        let line = line.unwrap_or_else(|| panic!("a connection of {} has closed", self.name));
+        serde_json::from_str(&line.unwrap()).unwrap()
+    }
+
+    /// redis-py would replace a connection that was closed while it was idle.
+    fn id(&mut self) -> u64 {
+        self.call(&["CLIENT ID".to_owned()])[0].as_u64().unwrap()
+    }
+
+    fn round(&mut self, number: usize) -> Round {
+        sleep(PAUSE);
+        let (name, began) = (self.name.clone(), Instant::now());
+        let append = |id| format!("RPUSH {name}:list:{} {id}", id % LISTS);
+        let mut writes: Vec<_> = appends(number).map(append).collect();
+        writes.extend([format!("RPUSH {name}:jobs {number}"), format!("PUBLISH {name} {number}")]);
+        let (mut set, mut get) = ("MSET".to_owned(), "MGET".to_owned());
+        for key in 0..STRINGS {
+            set = format!("{set} {name}:string:{key} {number}/{key}");
+            get = format!("{get} {name}:string:{key}");
+        }
+        let calls = [&writes[..1], &writes[1..], &[set], &[get]];
+        let replies = calls.into_iter().flat_map(|commands| self.call(commands)).collect();
+        Round { time: began..Instant::now(), replies }
+    }
+}
+
+impl Round {
+    /// An error, and by preference one that is not `UNKNOWN`.
+    fn error(&self) -> Option<&str> {
+        errors(&self.replies).into_iter().flatten().min_by_key(|it| it.starts_with("UNKNOWN"))
+    }
+}
+
+fn appends(round: usize) -> Range<usize> {
+    round * APPENDS..(round + 1) * APPENDS
+}
+
+fn errors(replies: &[Value]) -> Vec<Option<&str>> {
+    replies.iter().map(|reply| reply["error"].as_str()).collect()
+}
+
+/// How often each number occurs.
+fn counts<'a>(replies: impl Iterator<Item = &'a Value>) -> BTreeMap<usize, usize> {
+    let mut counts = BTreeMap::new();
+    for number in replies.filter_map(Value::as_str) {
+        *counts.entry(number.parse().unwrap()).or_default() += 1;
+    }
+    counts
+}
+
+fn until_end(next: impl FnMut() -> Value) -> Vec<Value> {
+    std::iter::repeat_with(next).take_while(|value| *value != END).collect()
+}
+
+fn join<T>(client: JoinHandle<T>) -> T {
+    holdfast_testkit::poll(WAIT_MAX, || client.is_finished().then_some(())).expect("a client ends");
+    client.join().expect("a client keeps its connection")
+}
