@@ -1,5 +1,6 @@
 //! The six checks.
 
+pub(crate) mod access;
 pub(crate) mod content;
 pub(crate) mod recovery;
 pub(crate) mod resources;

@@ -22,6 +22,7 @@ pub(crate) enum Role {
     Replica,
     Arbiter,
     Agent,
+    Gateway,
 }
 
 #[derive(Debug, Clone)]
@@ -57,6 +58,7 @@ impl Pod {
                 ("holdfast", "primary") => Role::Primary,
                 ("holdfast", _) => Role::Replica,
                 ("holdfast-arbiter", _) => Role::Arbiter,
+                ("holdfast-gateway", _) => Role::Gateway,
                 _ => Role::Agent,
             },
             shard: label("holdfast.dev/shard").to_owned(),

@@ -94,13 +94,18 @@ impl Fault {
         Self { kind: random.pick(&kinds), duration, choice: random.below(1000) as u64 }
     }
 
+    pub(crate) fn of_gateway(random: &mut Random) -> Self {
+        let (kind, choice) = (Kind::Kill(Target::One(Role::Gateway)), random.below(1000) as u64);
+        Self { kind, duration: Duration::ZERO, choice }
+    }
+
     /// The copies of a shard that it can take away, where 2 stands for all. An arbiter counts as
     /// one, because a shard that loses a copy together with voters may have to wait.
     pub(crate) fn copies(&self) -> usize {
         match (self.kind, self.target()) {
             (Kind::FullVolumes | Kind::CrashKubernetesNode, _) => 2,
             (_, Some(Target::Shard | Target::AllPods)) => 2,
-            (_, None | Some(Target::Operator | Target::One(Role::Agent))) => 0,
+            (_, None | Some(Target::Operator | Target::One(Role::Agent | Role::Gateway))) => 0,
             (_, Some(Target::One(_))) => 1,
         }
     }

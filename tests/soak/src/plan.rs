@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde_json::{Value, json};
 
+use crate::access::{self, Access};
 use crate::edits::{self, Edit, Effect};
 use crate::faults::Fault;
 use crate::random::Random;
@@ -15,6 +16,8 @@ pub(crate) struct Plan {
     pub(crate) workloads: Vec<Kind>,
     /// The one workload that writes every few milliseconds, and so meets short races.
     pub(crate) fast: Kind,
+    /// Further workloads, which use a gateway or another database.
+    pub(crate) others: Vec<(Kind, Access)>,
     pub(crate) episodes: Vec<Episode>,
 }
 
@@ -22,7 +25,9 @@ pub(crate) struct Plan {
 pub(crate) struct Episode {
     /// Each step follows a pause, in milliseconds.
     pub(crate) steps: Vec<(u64, Step)>,
-    /// Every spec that is in force at some time, in order.
+    /// They run beside the others, and do not change what may be lost.
+    pub(crate) gateway_steps: Vec<(u64, Step)>,
+    /// Every spec that is in force at some time, in order. Only the last has `gateway`.
     pub(crate) specs: Vec<Value>,
 }
 
@@ -40,13 +45,14 @@ impl Plan {
             random.pick(&[Kind::Append, Kind::Transaction, Kind::MoveQueue, Kind::LargeHash]);
         let workloads =
             Kind::OPTIONAL.into_iter().filter(|kind| *kind == fast || random.percent(60));
-        let workloads = workloads.chain([Kind::Types]);
+        let workloads = workloads.chain([Kind::Types]).collect();
         let mut plan =
-            Self { seed, spec, workloads: workloads.collect(), fast, episodes: Vec::new() };
+            Self { seed, spec, workloads, fast, others: Vec::new(), episodes: Vec::new() };
         while plan.episodes.len() < episodes {
             let spec = plan.episodes.last().map_or(&plan.spec, Episode::last_spec);
             plan.episodes.extend(Episode::new(random, spec, on_rig));
         }
+        access::add_to(&mut plan);
         plan
     }
 }
@@ -70,7 +76,8 @@ impl Episode {
 
     /// `None` if the manual says that the operator would block these edits.
     fn new(random: &mut Random, spec: &Value, on_rig: bool) -> Option<Self> {
-        let mut episode = Self { steps: Vec::new(), specs: vec![spec.clone()] };
+        let mut episode =
+            Self { steps: Vec::new(), gateway_steps: Vec::new(), specs: vec![spec.clone()] };
         for _ in 0..random.pick(&[1, 2, 3, 3, 4, 5]) {
             let spec = episode.last_spec();
             let step = if spec["backup"].is_object() && random.percent(10) {
@@ -108,9 +115,15 @@ impl fmt::Display for Plan {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "seed {}: {} {:?}", self.seed, json!({"spec": self.spec}), self.workloads)?;
         write!(out, ", fast: {:?}", self.fast)?;
+        self.others
+            .iter()
+            .try_for_each(|(kind, access)| write!(out, ", {kind:?} with {access:?}"))?;
         for (number, episode) in self.episodes.iter().enumerate() {
             for (pause_ms, step) in &episode.steps {
                 write!(out, "\n  episode {number}, after {pause_ms} ms: {step}")?;
+            }
+            for (pause_ms, step) in &episode.gateway_steps {
+                write!(out, "\n  episode {number}, meanwhile after {pause_ms} ms: {step}")?;
             }
         }
         Ok(())

@@ -146,7 +146,7 @@ impl Platform {
     fn path(&self, kind: &str, name: &str) -> String {
         let group = match kind {
             "redisclusters" | "redisbackups" => "apis/holdfast.dev/v1alpha1",
-            "statefulsets" => "apis/apps/v1",
+            "statefulsets" | "deployments" => "apis/apps/v1",
             "leases" => "apis/coordination.k8s.io/v1",
             _ => "api/v1",
         };

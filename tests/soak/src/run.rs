@@ -9,8 +9,11 @@ use std::time::Duration;
 use holdfast_testkit::poll;
 use serde_json::{Value, json};
 
+use crate::access::Access;
 use crate::checks::recovery::{self, Action};
-use crate::checks::{Check, Verdict, content, eventually, resources, restore, status, writes};
+use crate::checks::{
+    Check, Verdict, access, content, eventually, resources, restore, status, writes,
+};
 use crate::client::Client;
 use crate::cluster::{Cluster, NAME, Pod, condition, manifest};
 use crate::guarantee::{Guarantee, Loss};
@@ -31,8 +34,13 @@ pub(crate) fn seed(args: &Args, seed: u64) -> ExitCode {
     println!("{plan}");
     let platform = Platform::start((!args.rig).then_some(&args.holdfast), args.directory(seed));
     let cluster = Cluster::create(&platform, NAME, &plan.spec);
-    let workloads: Vec<_> =
-        plan.workloads.iter().map(|it| Workload::new(*it, seed, *it == plan.fast)).collect();
+    let workloads = plan
+        .workloads
+        .iter()
+        .map(|it| Workload::new(*it, Access::default(), seed, *it == plan.fast));
+    let others =
+        plan.others.iter().map(|(kind, access)| Workload::new(*kind, *access, seed, false));
+    let workloads: Vec<_> = workloads.chain(others).collect();
     let mut run = Run {
         cluster: &cluster,
         workloads: &workloads,
@@ -133,6 +141,7 @@ impl Run<'_> {
         self.count(format!("episodes that may lose: {:?}", rules.loss), 1);
         resources::check_evictions(cluster)?;
         self.check_writes(rules, &rules.losable_ms(began_ms, step_ms))?;
+        access::connections_stay(cluster, episode, self.workloads)?;
         self.check_reported_loss(rules, losses)?;
         if rules.loss == Loss::Anything { self.fill() } else { Ok(()) }
     }
@@ -141,6 +150,7 @@ impl Run<'_> {
     fn steps(&mut self, episode: &Episode) -> Range<i64> {
         let (cluster, mut step_ms) = (self.cluster, 0..0);
         scope(|scope| {
+            let beside = scope.spawn(|| gateway_steps(cluster, episode));
             for (pause_ms, step) in &episode.steps {
                 sleep(Duration::from_millis(*pause_ms));
                 log(step);
@@ -170,6 +180,7 @@ impl Run<'_> {
                 }
                 step_ms = began_ms..now_ms();
             }
+            self.count("edits and faults of a gateway", beside.join().unwrap());
         });
         if episode.edits().any(|edit| edit.name == "hibernate") {
             // A pause, a fence or a loss holds it up. Waking early must work as well.
@@ -190,17 +201,18 @@ impl Run<'_> {
 
     fn check_writes(&mut self, rules: Guarantee, losable_ms: &Range<i64>) -> Verdict {
         for workload in self.workloads {
-            let (kind, content) = (workload.kind, content::read(self.cluster, workload)?);
+            let (kind, tag) = (workload.kind, &workload.tag);
+            let content = content::read(self.cluster, workload)?;
             let history = &mut *workload.history.lock().unwrap();
             let lost = writes::check(kind, history, &content, losable_ms, rules.is_linearizable)
-                .map_err(|it| it.check.violation(format!("{kind:?}: {}", it.message)))?;
+                .map_err(|it| it.check.violation(format!("{tag}: {}", it.message)))?;
             self.count("writes lost where allowed", lost);
             for error in history.unexpected_errors.drain(..) {
                 let check = if error.starts_with("OOM") { Check::Memory } else { Check::Writes };
                 // The group and the function are lost with their shard.
                 let needs_filling = matches!(kind, Kind::StreamGroup | Kind::Function);
                 let is_excused = rules.loss == Loss::Anything && needs_filling;
-                check.require(is_excused, || format!("{kind:?} got {error}"))?;
+                check.require(is_excused, || format!("{tag} got {error}"))?;
             }
         }
         Ok(())
@@ -219,8 +231,8 @@ impl Run<'_> {
     }
 
     fn check_at_rest(&self, spec: &Value) -> Verdict {
-        let client = &mut Client::new(self.cluster, 0);
         for workload in self.workloads {
+            let client = &mut workload.client(self.cluster);
             let refused = || format!("Ready, but {:?} cannot write", workload.kind);
             let mut writes = || workload.write(client) == Outcome::Acknowledged;
             eventually(|| Check::Status.require(writes(), refused))?;
@@ -228,6 +240,22 @@ impl Run<'_> {
         eventually(|| status::copies_agree(self.cluster, spec, self.workloads))?;
         eventually(|| resources::check_bounds(self.cluster))
     }
+}
+
+/// Returns how many of them found their target.
+fn gateway_steps(cluster: &Cluster<'_>, episode: &Episode) -> usize {
+    let mut count = 0;
+    for (pause_ms, step) in &episode.gateway_steps {
+        sleep(Duration::from_millis(*pause_ms));
+        log(step);
+        match step {
+            Step::Edit(edit) => cluster.patch(&edit.patch),
+            Step::Fault(fault) if fault.inject(cluster).is_some() => {}
+            _ => continue,
+        }
+        count += 1;
+    }
+    count
 }
 
 fn losses(cluster: &Cluster<'_>) -> u64 {

@@ -13,8 +13,9 @@ use std::time::Duration;
 use holdfast_testkit::text;
 use holdfast_wire::resp::Value;
 
+use crate::access::Access;
 use crate::client::{Client, Command, Failure, command};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Pod};
 use crate::now_ms;
 
 /// The errors that a client must expect. Each guarantees that the request did not run.
@@ -128,10 +129,13 @@ pub(crate) struct History {
     /// Since the last check. Each may have taken a job.
     pub(crate) reads_without_reply: usize,
     pub(crate) unexpected_errors: Vec<String>,
+    /// The gateways that have closed a connection since the last check, and when.
+    pub(crate) closes: Vec<(Pod, i64)>,
 }
 
 pub(crate) struct Workload {
     pub(crate) kind: Kind,
+    pub(crate) access: Access,
     /// The hash tag of its keys.
     pub(crate) tag: String,
     pub(crate) history: Mutex<History>,
@@ -148,13 +152,24 @@ pub(crate) fn load_function() -> Command {
 }
 
 impl Workload {
-    pub(crate) fn new(kind: Kind, seed: u64, is_fast: bool) -> Self {
+    pub(crate) fn new(kind: Kind, access: Access, seed: u64, is_fast: bool) -> Self {
         let pause_ms = match kind {
             _ if !is_fast => PAUSE_MS,
             Kind::LargeHash => 40,
             _ => 12,
         };
-        Self { kind, tag: format!("{{{kind:?}{seed}}}"), history: Mutex::default(), pause_ms }
+        let route = match access {
+            Access { uses_gateway: true, .. } => "Gateway",
+            Access { database: 1.., .. } => "Database",
+            _ => "",
+        };
+        let tag = format!("{{{route}{kind:?}{seed}}}");
+        Self { kind, access, tag, history: Mutex::default(), pause_ms }
+    }
+
+    /// A client of the nodes, in the workload's database.
+    pub(crate) fn client<'a>(&self, cluster: &'a Cluster<'a>) -> Client<'a> {
+        Client::with(cluster, 0, Access { uses_gateway: false, ..self.access })
     }
 
     /// A command in which `@` stands for the hash tag.
@@ -173,7 +188,7 @@ impl Workload {
             !matches!(self.kind, Kind::Script | Kind::Function | Kind::Expiring | Kind::Types);
         for number in 0..if has_readers { 3 } else { 1 } {
             scope.spawn(move || {
-                let client = &mut Client::new(cluster, self.kind as u64 * 3 + number);
+                let client = &mut Client::with(cluster, self.kind as u64 * 3 + number, self.access);
                 while !is_over.load(Relaxed) {
                     let mut pause_ms = PAUSE_MS;
                     if number > 0 {
@@ -182,7 +197,7 @@ impl Workload {
                         pause_ms = self.pause_ms;
                     }
                     // New connections reach other relays, and reveal what a connection leaks.
-                    if client.random.percent(2) {
+                    if client.random.percent(2) && client.gateway.is_none() {
                         client.connection = None;
                     }
                     sleep(Duration::from_millis(client.random.below(pause_ms) as u64));
@@ -275,6 +290,7 @@ impl Workload {
 
     fn call(&self, client: &mut Client<'_>, commands: &[Command]) -> Result<Value, Failure> {
         let reply = client.call(commands);
+        self.history.lock().unwrap().closes.extend(client.closed_by.take().zip(Some(now_ms())));
         if let Err(Failure::Refused(error)) = &reply
             && !REFUSALS.split(' ').any(|code| error.starts_with(code))
         {

@@ -105,7 +105,7 @@ pub(crate) fn call(client: &mut Client<'_>, commands: &[Command]) -> Verdict<Val
 }
 
 pub(crate) fn read(cluster: &Cluster<'_>, workload: &Workload) -> Verdict<Content> {
-    parse(workload.kind, &call(&mut Client::new(cluster, 0), &query(workload))?)
+    parse(workload.kind, &call(&mut workload.client(cluster), &query(workload))?)
 }
 
 pub(crate) fn parse(kind: Kind, reply: &Value) -> Verdict<Content> {

@@ -75,7 +75,9 @@ pub(crate) fn check_bounds(cluster: &Cluster<'_>) -> Verdict {
 pub(crate) fn check_quiet(cluster: &Cluster<'_>) -> Verdict {
     let sample = || {
         let mut all = vec![format!("the store, at {} objects,", cluster.platform.store.objects())];
-        for kind in ["redisclusters", "statefulsets", "pods", "configmaps", "secrets", "events"] {
+        for kind in
+            "redisclusters statefulsets deployments pods configmaps secrets events".split(' ')
+        {
             let list = cluster.platform.get(kind, "");
             let metadata = items(&list["items"]).iter().map(|it| &it["metadata"]);
             all.extend(

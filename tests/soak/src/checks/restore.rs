@@ -11,7 +11,7 @@ use crate::guarantee::Guarantee;
 use crate::platform::Platform;
 use crate::random::Random;
 use crate::workload::{Kind, Outcome, Workload};
-use crate::{edits, log, time};
+use crate::{access, edits, log, time};
 
 /// What to restore.
 #[derive(Clone)]
@@ -76,12 +76,15 @@ pub(crate) fn check(
     random: &mut Random,
 ) -> Verdict {
     let (mode, shards) = random.pick(&[("Standalone", 1), ("Cluster", 1), ("Cluster", 2)]);
-    let spec = json!({
+    let mut spec = json!({
         "mode": mode, "shards": shards, "replicasPerShard": 0,
         "auth": {"defaultUser": {"secretRef": {"name": "first"}}},
         "config": {"maxmemory-policy": "noeviction", "io-threads": 1},
         "bootstrap": {"recovery": target.recovery},
     });
+    if workloads.iter().any(|it| it.access.database != 0) {
+        spec["databases"] = json!(access::DATABASES);
+    }
     log(format!("restore {spec}"));
     let cluster = Cluster::create(platform, name, &spec);
     let verdict = recovery::wait(&cluster, &spec, Guarantee::COMPLETE)

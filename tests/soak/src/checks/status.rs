@@ -3,7 +3,7 @@
 use holdfast_testkit::field;
 use serde_json::Value;
 
-use super::{Check, Verdict, content};
+use super::{Check, Verdict, access, content};
 use crate::client::Connection;
 use crate::cluster::{Cluster, Pod, Role, text};
 use crate::edits;
@@ -16,7 +16,7 @@ pub(crate) fn connect(cluster: &Cluster<'_>, pod: &Pod) -> Verdict<Connection> {
 
 /// The pods, their roles and their settings are those of the spec.
 pub(crate) fn matches_spec(cluster: &Cluster<'_>, spec: &Value) -> Verdict {
-    let (mut primaries, mut replicas, mut arbiters) = (0, 0, 0);
+    let (mut primaries, mut replicas, mut arbiters) = (Vec::new(), 0, 0);
     for pod in cluster.refresh() {
         let require = |holds, what: &str| {
             Check::Status.require(holds, || format!("Ready, but {} {what}", pod.name))
@@ -28,7 +28,7 @@ pub(crate) fn matches_spec(cluster: &Cluster<'_>, spec: &Value) -> Verdict {
         }
         let mut connection = connect(cluster, &pod)?;
         let info = connection.text("INFO");
-        primaries += usize::from(field(&info, "role") == "master");
+        primaries.extend((field(&info, "role") == "master").then(|| pod.clone()));
         replicas += usize::from(field(&info, "master_link_status") == "up");
         let mode = text(&spec["mode"]).to_lowercase();
         require(field(&info, "redis_mode") == mode, "is in the other mode")?;
@@ -43,11 +43,13 @@ pub(crate) fn matches_spec(cluster: &Cluster<'_>, spec: &Value) -> Verdict {
             require(found == format!("[{directive}, {value}]"), &format!("has {found}"))?;
         }
     }
-    let (shards, found) = (edits::shards(spec), (primaries, replicas, arbiters));
+    let (shards, found) = (edits::shards(spec), (primaries.len(), replicas, arbiters));
     let voters = 3 * usize::from(edits::has_arbiters(spec));
     Check::Status.require(found == (shards, shards * edits::replicas(spec), voters), || {
         format!("Ready with {found:?} primaries, linked replicas and arbiters")
-    })
+    })?;
+    access::sentinels_name(cluster, spec, &primaries[0])?;
+    access::gateways_serve(cluster, spec)
 }
 
 /// Each workload is on as many nodes as the spec asks for, and equal on all of them.
@@ -56,7 +58,10 @@ pub(crate) fn copies_agree(cluster: &Cluster<'_>, spec: &Value, all: &[Workload]
     let mut nodes = pods.map(|pod| connect(cluster, &pod)).collect::<Verdict<Vec<_>>>()?;
     for workload in all {
         let (kind, query) = (workload.kind, content::query(workload));
-        let replies = nodes.iter_mut().filter_map(|node| node.call(&query).ok());
+        let replies = nodes.iter_mut().filter_map(|node| {
+            node.select(workload.access.database)?;
+            node.call(&query).ok()
+        });
         let copies =
             replies.filter(|it| it.as_array().is_some()).map(|it| content::parse(kind, &it));
         let copies = copies.collect::<Verdict<Vec<_>>>()?;
