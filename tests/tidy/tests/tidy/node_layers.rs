@@ -3,7 +3,7 @@
 use crate::imports::assert_imports_point_down;
 
 /// A layer may import only from those that follow it.
-const LAYERS: [&str; 13] = [
+const LAYERS: [&str; 14] = [
     "cli",
     "gateway",
     "server",
