@@ -1,7 +1,7 @@
 //! `holdfast-node gateway`: the sockets, signals and metrics around `holdfast-gateway`.
 //!
 //! One thread serves all clients and links. A second one does what can block: it resolves the seeds
-//! and reads the mounted files. A third answers probes. The process holds no data and writes no file.
+//! and reads the mounted files. A third answers probes. The process holds no data.
 
 mod clients;
 mod commands;

@@ -86,18 +86,12 @@ directives! {
         "Cluster id, 40 hexadecimal digits. Nodes with different ids never join each other.";
     HoldfastArbiter "holdfast-arbiter" "" K::YesNo, "no", Start,
         "In cluster mode, only vote in elections and grant write leases. An arbiter holds no data and serves no clients.";
-    ClusterDatabases "cluster-databases" "" K::Number { min: 1, max: 256 }, "1", Live,
-        "Number of databases in cluster mode. It cannot be lowered while a database that it would remove has keys.";
     HoldfastMode "holdfast-mode" "" K::Word(&["cluster", "transition", "standalone"]), "cluster", Live,
         "How a cluster of one shard appears to clients. With `standalone` it is one plain server, and replicas relay connections to the primary. `transition` is the same, but clients can use only the databases of cluster mode.";
     ReadPort "read-port" "" PORT, "0", Live,
         "With `holdfast-mode standalone`, a port that serves reads locally and refuses writes. It is open only while `port` is; 0 disables it.";
     TlsReadPort "tls-read-port" "" PORT, "0", Live,
         "The same as `read-port` with TLS. It is open only while `tls-port` is; 0 disables it.";
-    SentinelPort "sentinel-port" "" PORT, "0", Live,
-        "With `holdfast-mode standalone`, a port that serves the Sentinel protocol, in plaintext while `port` is open and with TLS while `tls-port` is; 0 disables it.";
-    SentinelMasterName "sentinel-master-name" "" K::Checked(kinds::master_name), "mymaster", Live,
-        "The name under which `sentinel-port` reports the primary.";
     HoldfastLogMarks "holdfast-log-marks" "" K::YesNo, "no", Live,
         "In cluster mode, add the time and the shard's slots to the replication stream once a second. Backups need this.";
     HoldfastBootstrap "holdfast-bootstrap" "" K::YesNo, "no", Live,
@@ -494,4 +488,11 @@ directives! {
         "Memory that Lua may use for scripts, and again for functions.";
     LuaEnableDeprecatedApi "lua-enable-deprecated-api" "lua-enable-insecure-api" K::YesNo, "no", Start,
         "Expose `getfenv`, `setfenv` and `newproxy` to scripts.";
+    // Later releases add their rows here, so that each `Name` keeps its number.
+    ClusterDatabases "cluster-databases" "" K::Number { min: 1, max: 256 }, "1", Live,
+        "Number of databases in cluster mode. It cannot be lowered while a database that it would remove has keys.";
+    SentinelPort "sentinel-port" "" PORT, "0", Live,
+        "With `holdfast-mode standalone`, a port that serves the Sentinel protocol, in plaintext while `port` is open and with TLS while `tls-port` is; 0 disables it.";
+    SentinelMasterName "sentinel-master-name" "" K::Checked(kinds::master_name), "mymaster", Live,
+        "The name under which `sentinel-port` reports the primary.";
 }

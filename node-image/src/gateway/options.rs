@@ -5,7 +5,7 @@ use std::path::PathBuf;
 pub(crate) const HELP: &str = "\
 One address for a Holdfast cluster, for clients without cluster support.
 
-Usage: holdfast-node gateway --nodes HOST:PORT[,...] [OPTION ...] [CONFIG_FILE] [--directive value ...]
+Usage: holdfast-node gateway --nodes HOST:PORT[,...] [OPTION ...] [FILE] [--directive value ...]
 
 Options:
   --nodes HOST:PORT[,...]    Bus ports of some nodes. Every address of a name is tried.
@@ -16,7 +16,8 @@ Options:
 
 The directives are those of the node. control-password-file is required, with the nodes' password.
 Also used: bind, port, tls-*, admin-port, protected-mode, maxclients, maxmemory, timeout,
-tcp-keepalive, client-query-buffer-limit, proto-max-bulk-len, logfile, log-format and loglevel.";
+tcp-keepalive, client-query-buffer-limit, proto-max-bulk-len, logfile, log-format and loglevel.
+Commands keep their original names, whatever rename-command says.";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Options {

@@ -138,7 +138,7 @@ pub enum End {
     Retry,
     /// The same, and the first should be sent to this node after ASKING.
     Ask(NodeId),
-    /// Requests without a reply may have run, and writes with a reply may be lost.
+    /// Requests without a reply may have run.
     Lost,
     /// The node does not have the session's user or database. Nothing has run.
     Denied,

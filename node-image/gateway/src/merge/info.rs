@@ -10,6 +10,7 @@ const AMOUNTS: &str = "\
     rdb_changes_since_last_save rdb_bgsave_in_progress aof_rewrite_in_progress \
     aof_rewrite_scheduled total_commands total_net_ total_error total_blocking_keys \
     instantaneous_ expired_keys expired_fields expired_subkeys evicted_ keyspace_ acl_access_ \
+    client_query_buffer_limit_ client_output_buffer_limit_ watching_clients \
     tracking_total_keys tracking_total_items cmdstat_ errorstat_ db";
 
 type Section = (String, Vec<(String, String)>);
@@ -25,7 +26,7 @@ pub(super) fn merge(replies: &Replies<'_>) -> Option<Vec<u8>> {
     for part in replies.parts {
         add(&mut sections, &String::from_utf8_lossy(reply::text(part)?));
     }
-    // Clients read INFO when they connect, so it must not fail. But a part of a count would mislead.
+    // Clients read INFO when they connect, so it must not fail. A partial count would mislead.
     sections.retain(|(title, _)| replies.is_complete || title != "# Keyspace");
     let texts: Vec<String> = sections.iter().map(render).collect();
     Some(text_like(replies.parts, &texts.join("\r\n")))

@@ -1,3 +1,5 @@
+//! Tests of the policies for merging.
+
 use super::*;
 
 fn merged(merge: Merge, request: &str, parts: &[&str], is_complete: bool) -> String {

@@ -80,7 +80,8 @@ pub(crate) fn instead_of(core: &mut Core, id: ClientId, error: &CommandError) ->
 }
 
 /// Ends the command streams of a primary that has just become a replica. Their WATCH and their
-/// tracked keys are then void, and a WAIT elsewhere must not vouch for writes that may be lost.
+/// tracked keys are then void. Unless it was a switchover, a reply that is still owed may confirm a
+/// lost write. Requests that were only paused have not run in either case.
 pub(super) fn on_routing(core: &mut Core, before: &SlotMap) {
     let (None, Some(successor)) = (before.my_primary, core.routing.my_primary) else { return };
     // A primary that has migrated its last slots follows their new owner, and has lost nothing.
@@ -92,7 +93,8 @@ pub(super) fn on_routing(core: &mut Core, before: &SlotMap) {
     let is_for_commands = |client: &&Client| client.is_stream() && !client.is_listener();
     let ids: Vec<_> = core.clients.iter().filter(is_for_commands).map(|client| client.id).collect();
     for id in ids {
-        if is_replaced {
+        let is_owed = |client: &Client| !client.output.is_empty() || client.promised > 0;
+        if is_replaced && core.clients.get(id).is_some_and(is_owed) {
             core.close_as_lost(id);
         } else {
             retry(core, id, DEMOTED);

@@ -120,7 +120,7 @@ fn a_switchover_ends_streams_for_a_retry_in_both_modes() {
 }
 
 #[test]
-fn a_primary_that_was_replaced_ends_its_command_streams_as_lost() {
+fn a_primary_that_was_replaced_ends_as_lost_only_the_streams_that_are_owed_a_reply() {
     let cluster = Cluster::create(1, 1, &[]);
     let [primary, replica] = &cluster.nodes[..] else { unreachable!() };
     let link = Link::to(primary);
@@ -129,7 +129,7 @@ fn a_primary_that_was_replaced_ends_its_command_streams_as_lost() {
     waiting.send("WAIT 5 0");
     await_field(primary, "blocked_clients", "1");
     assert_eq!(replica.control().text("CLUSTER FAILOVER TAKEOVER"), "OK");
-    idle.expect(&["Lost"]);
+    idle.expect(&["Retry"]);
     waiting.expect(&["Lost"]);
     assert_eq!(primary.ask("PUBLISH news still"), "1");
     listener.expect(&[">[message, news, still]"]);
