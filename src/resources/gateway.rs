@@ -14,7 +14,7 @@ use super::{
     metadata, network_policy, nodes_name, pod, selector_labels, service, with_extra,
 };
 use crate::api::{ANNOTATION_OPTIONS, Gateway, Spread, quantity};
-use crate::validate::ValidatedCluster;
+use crate::validate::{PasswordSource, ValidatedCluster};
 
 pub(super) const APP_NAME: &str = "holdfast-gateway";
 
@@ -155,6 +155,9 @@ fn arguments(cluster: &ValidatedCluster, gateway: &Gateway) -> Vec<String> {
         if let Some(protocols) = cluster.config.live.get(TLS_PROTOCOLS) {
             add(TLS_PROTOCOLS, protocols);
         }
+    }
+    if cluster.password_sources.in_pods == PasswordSource::None {
+        add("protected-mode", "no");
     }
     add("admin-port", &ADMIN_PORT.to_string());
     add("control-password-file", config_map::CONTROL_PASSWORD_FILE);

@@ -79,6 +79,15 @@ fn a_pod_has_the_control_password_and_the_certificate_and_no_other_secret() {
 }
 
 #[test]
+fn protected_mode_is_off_only_for_a_cluster_without_a_password() {
+    let is_off = |user| {
+        let pod = template(&json!({"auth": {"defaultUser": user}}));
+        pod.to_string().contains(r#""--protected-mode","no""#)
+    };
+    assert_eq!([json!({"noPassword": true}), json!({})].map(is_off), [true, false]);
+}
+
+#[test]
 fn only_the_listed_clients_reach_the_gateway_and_sentinel() {
     let shop = json!({"podSelector": {"matchLabels": {"app": "shop"}}});
     let cluster = cluster(json!({
