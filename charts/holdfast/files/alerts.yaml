@@ -213,3 +213,10 @@ groups:
         annotations:
           summary: "No gateway pod of {{ $labels.namespace }}/{{ $labels.holdfast_dev_cluster }} responds."
           description: Clients of the gateway cannot connect. The cluster's Ready condition and the pods' logs give the cause.
+      - alert: HoldfastGatewayMissesSlots
+        expr: holdfast_gateway_slots_unserved > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.pod }} reaches no primary for some slots."
+          description: Requests for them fail with CLUSTERDOWN. If the cluster is Available, check the gateway's log and its network path to port 16379 of the nodes.

@@ -339,3 +339,12 @@ tests:
       - eval_time: 5m
         expr: 'count(ALERTS{alertname="HoldfastGatewayDown",alertstate="firing"})'
         exp_samples: [{labels: "{}", value: 1}]
+  - name: a gateway sees a failover, and then loses a shard
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_gateway_slots_unserved{pod="a"}', values: "5461x2 0x9 5461x27"}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'count(ALERTS{alertname="HoldfastGatewayMissesSlots",alertstate="firing"})', exp_samples: []}
+      - eval_time: 6m
+        expr: 'count(ALERTS{alertname="HoldfastGatewayMissesSlots",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]

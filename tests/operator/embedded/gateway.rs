@@ -1,14 +1,16 @@
-//! The objects of a gateway and of Sentinel, from their creation to their removal.
+//! The objects of a gateway and of Sentinel, and their addresses in the embedded Kubernetes.
 
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast::local::api::Api;
 use holdfast_api_store::{Context, DeleteOptions, Target, TypeId};
+use holdfast_testkit::Connection;
 use serde_json::{Value, json};
 
 use crate::operator::Operator;
-use crate::{TIMEOUT, all, clusters, kubernetes, set_spec, until_ready};
+use crate::{TIMEOUT, all, clusters, kubernetes, node_ips, set_spec, until_ready};
 
 fn deployments() -> TypeId {
     TypeId::new("apps", "deployments")
@@ -81,5 +83,41 @@ async fn the_objects_come_and_go_with_their_fields_and_spare_a_foreign_deploymen
     until("the pods are gone", || pods(api, "gateway").is_empty()).await;
     assert_eq!((objects(api), pods(api, "node")), (Vec::new(), nodes));
     assert!(status()["gateway"].is_null());
+    kubernetes.stop(&folder).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_addresses_of_both_services_outlive_the_pods() {
+    let home = tempfile::tempdir().unwrap();
+    let (folder, kubernetes) = kubernetes(&home).await;
+    let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
+    let _operator = Operator::start(client, &Arc::default(), home.path()).await;
+    let mut spec = json!({
+        "shards": 1, "replicasPerShard": 0, "mode": "Standalone",
+        "auth": {"defaultUser": {"noPassword": true}},
+        "gateway": {}, "sentinel": {"enabled": true, "masterName": "jobs"},
+    });
+    set_spec(api, "cache", spec.clone());
+    until_ready(api, || ()).await;
+    let address = |name: &str, port: u16| {
+        let target = Target::new(&TypeId::new("", "services"), "default", name);
+        let service = api.read(|store| store.get(&target)).unwrap();
+        format!("{}:{port}", service["spec"]["clusterIP"].as_str().unwrap())
+    };
+    let (gateway, sentinel) = (address("cache-gateway", 6379), address("cache-sentinel", 26379));
+    let ask = |address: &str, line: &str| {
+        Connection::over(TcpStream::connect(address).unwrap(), TIMEOUT).unwrap().text(line)
+    };
+    assert_eq!(ask(&gateway, "INCR visits"), "1");
+    let primary = ask(&sentinel, "SENTINEL get-master-addr-by-name jobs");
+    assert!(primary.contains(&node_ips(api)[0]), "{primary}");
+
+    let before = pods(api, "gateway");
+    spec["gateway"]["requestTimeoutSeconds"] = json!(20);
+    set_spec(api, "cache", spec);
+    until_ready(api, || assert_eq!(ask(&gateway, "GET visits"), "1")).await;
+    until("the old pods are gone", || pods(api, "gateway").iter().all(|it| !before.contains(it)))
+        .await;
+    assert_eq!(ask(&gateway, "INCR visits"), "2");
     kubernetes.stop(&folder).await;
 }

@@ -1,9 +1,13 @@
 //! `docs/reference/metrics.md` lists every metric, and the alerts and dashboard use no others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
 
 use holdfast::runtime::metrics::{ClusterLabels, ConditionLabels, EffectLabels, Metrics};
 use holdfast_node::admin::{Facts, metrics_text};
+use holdfast_testkit::{TIMEOUT, free_port, poll};
 use holdfast_wire::state::{NodeRole, VolumeState};
 use serde_json::Value;
 
@@ -31,6 +35,13 @@ dashboards work. The chart's PodMonitor adds the labels `holdfast_dev_cluster` a
 The metrics of each command have the label `cmd`. `redis_master_last_io_seconds_ago` and
 `redis_master_sync_in_progress` have `master_host` and `master_port`. These and the persistence
 metrics are up to 1 s old.
+";
+
+const GATEWAY: &str = "
+## Gateway metrics
+
+Each gateway pod serves these on port 9121. `holdfast_gateway_errors_total` has the label `reason`:
+`cross_slot`, `unavailable`, `unknown_outcome` or `unsupported`.
 ";
 
 const ALERTS: &str = "
@@ -96,6 +107,29 @@ fn of_node() -> Families {
     families(&metrics_text(facts).unwrap())
 }
 
+/// The metrics of a gateway process that has no nodes.
+fn of_gateway() -> Families {
+    let mut password = tempfile::NamedTempFile::new().unwrap();
+    password.write_all(b"secret").unwrap();
+    let [nodes, port, admin] = [(); 3].map(|()| free_port());
+    let args = format!(
+        "node gateway --nodes 127.0.0.1:{nodes} --bind 127.0.0.1 --port {port} \
+         --admin-port {admin} --control-password-file"
+    );
+    let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
+    command.args(args.split(' ')).arg(password.path()).stdout(Stdio::null());
+    let mut gateway = command.spawn().unwrap();
+    let response = poll(TIMEOUT, || {
+        let (mut socket, mut text) =
+            (TcpStream::connect(("127.0.0.1", admin)).ok()?, String::new());
+        socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").ok()?;
+        socket.read_to_string(&mut text).ok().map(|_| text)
+    });
+    gateway.kill().unwrap();
+    gateway.wait().unwrap();
+    families(&response.unwrap())
+}
+
 fn metrics_table(families: &Families) -> String {
     let rows = families.iter().map(|(name, (kind, help))| {
         // The exposition format appends this to a counter's name.
@@ -133,6 +167,8 @@ fn every_metric_stands_in_the_docs() {
         + &metrics_table(&of_operator())
         + NODE
         + &metrics_table(&of_node())
+        + GATEWAY
+        + &metrics_table(&of_gateway())
         + ALERTS
         + &alerts_table();
     assert_fresh("docs/reference/metrics.md", &text);
@@ -154,7 +190,7 @@ fn names_in(text: &str) -> BTreeSet<String> {
 #[test]
 fn alerts_and_dashboards_use_only_exported_metrics() {
     let mut exported = BTreeSet::new();
-    for (name, (kind, _)) in of_operator().into_iter().chain(of_node()) {
+    for (name, (kind, _)) in of_operator().into_iter().chain(of_node()).chain(of_gateway()) {
         match kind.as_str() {
             "counter" => exported.insert(format!("{name}_total")),
             "histogram" => exported.insert(format!("{name}_bucket")),
