@@ -266,11 +266,28 @@ impl Link {
         if cx.now_ms >= self.sent_ms + HEARTBEAT_MS / 2 && !self.is_refused {
             Frame::Heartbeat.encode(&mut frames);
         }
-        if !frames.is_empty() && !self.is_broken {
-            self.sent_ms = cx.now_ms;
-            self.to_gateway.send(cx, &frames);
+        if frames.is_empty() || self.is_broken {
+            return;
         }
+        let may_fail = !cx.is_planned && !cx.is_settling && cx.rng.percent(10);
+        if let Some(len) = may_fail.then(|| end_of_last_woken(&frames)).flatten() {
+            cx.fault("end of a link between a pop and its reply", self.node);
+            frames.truncate(len);
+            (self.is_broken, self.end, self.to_node) = (true, Some(true), Pipe::default());
+            self.node_closes_ms = Some(cx.now_ms);
+        }
+        self.sent_ms = cx.now_ms;
+        self.to_gateway.send(cx, &frames);
     }
+}
+
+fn end_of_last_woken(frames: &[u8]) -> Option<usize> {
+    let (mut used, mut end) = (0, None);
+    while let Ok(Some((frame, len))) = Frame::decode(&frames[used..], PAYLOAD_BYTES_MAX) {
+        used += len;
+        end = if matches!(frame, Frame::Woken(_)) { Some(used) } else { end };
+    }
+    end
 }
 
 /// The session of a client that uses this database.
