@@ -194,6 +194,12 @@ impl Config {
         !self.text(Name::HoldfastClusterId).is_empty()
     }
 
+    /// Whether a primary keeps the keys that a manual reshard leaves behind. `redis-cli` moves only
+    /// database 0.
+    pub(crate) fn retains_unmoved_keys(&self) -> bool {
+        self.is_managed() || self.size(Name::ClusterDatabases) > 1
+    }
+
     /// Fails if durable mode is on without a setting that it depends on.
     pub(crate) fn check_durability(&self) -> Result<(), DurabilityNeeds> {
         let needs = [

@@ -29,7 +29,7 @@ use holdfast_cluster::Millis;
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token, Waker};
 
-use crate::config::{Config, Name};
+use crate::config::{Config, Name, open_files};
 use crate::messages::Outbox;
 use crate::messages::bus::ToBus;
 use crate::messages::shared::Shared;
@@ -202,14 +202,16 @@ impl Port {
         }
         self.ready.insert(LISTENER);
         let is_protected = context.config.yes(Name::ProtectedMode) && context.is_open();
-        let limit = context.config.size(Name::Maxclients).min(CONNECTIONS_MAX);
+        let clients = context.config.size(Name::Maxclients);
+        let limit = clients.min(open_files::spare(clients).clamp(32, CONNECTIONS_MAX));
         for (socket, from) in pending {
             if is_protected && !from.ip().to_canonical().is_loopback() {
                 continue;
             }
             if self.connections.len() >= limit {
                 let all = self.connections.iter();
-                let idlest = all.min_by_key(|(_, connection)| connection.rank()).map(|it| *it.0);
+                let idlest =
+                    all.min_by_key(|(_, connection)| connection.rank(context.now)).map(|it| *it.0);
                 idlest.and_then(|token| self.connections.remove(&token));
             }
             self.last_id += 1;

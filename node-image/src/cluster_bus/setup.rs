@@ -269,8 +269,10 @@ pub(super) fn cluster_config(shared: &Shared) -> ClusterConfig {
         replica_validity_factor: number(Name::ClusterReplicaValidityFactor),
         replica_no_failover: config.yes(Name::ClusterReplicaNoFailover),
         migration_barrier: number(Name::ClusterMigrationBarrier),
-        allow_replica_migration: config.yes(Name::ClusterAllowReplicaMigration),
-        retains_unmoved_keys: config.is_managed(),
+        allow_replica_migration: config.yes(Name::ClusterAllowReplicaMigration)
+            // As a replica, a primary that has lost its last slot would lose the retained keys.
+            && config.size(Name::ClusterDatabases) == 1,
+        retains_unmoved_keys: config.retains_unmoved_keys(),
         repl_ping_period_ms: number(Name::ReplPingReplicaPeriod) * 1000,
         ..ClusterConfig::default()
     }

@@ -10,13 +10,14 @@ mod slot_stats;
 use std::sync::mpsc;
 
 use holdfast_cluster::ClusterCommand;
-use holdfast_cluster::command::{ParseError, parse};
+use holdfast_cluster::command::{ParseError, SlotChange, parse};
 use holdfast_wire::slot::{Slot, key_slot};
 
 use super::{
     Categories, Command, CommandError, Ctx, Execute, Flags, Group, KeySpec, Origin, Outcome,
 };
 use crate::engine::cluster::facts;
+use crate::engine::core::Core;
 use crate::engine::databases;
 use crate::engine::dispatch::spec::KeyUse;
 use crate::engine::keyspace::notify::EventClass;
@@ -278,6 +279,7 @@ pub(super) fn ask_bus(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Comm
         ParseError::Arity(name) => CommandError::wrong_arity(&format!("cluster|{name}")),
         error => CommandError::text(error.to_string()),
     })?;
+    refuse_keys_left_behind(ctx.core, &command)?;
     let mut facts = facts(ctx.core, command.slots_to_count());
     facts.door = ctx.door();
     if ctx.origin == Origin::Primary {
@@ -291,6 +293,24 @@ pub(super) fn ask_bus(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Comm
     let asker = Asker::Client(token);
     ctx.core.to_bus.send(ToBus::Command { asker, command, facts });
     Ok(Outcome::Promised(token))
+}
+
+/// Stops a tool that knows only database 0 at the first slot that has keys in another. It has given
+/// the slot to the target already, so the check for the owner's keys does not apply.
+fn refuse_keys_left_behind(core: &Core, command: &ClusterCommand) -> Result<(), CommandError> {
+    let ClusterCommand::SetSlots { slots, change: SlotChange::Node(to) } = command else {
+        return Ok(());
+    };
+    let store = &core.store;
+    let has_keys = |slot: &Slot| store.slot_len(*slot) > store.slot_len_in(0, *slot);
+    let gives_away = *to != core.routing.my_id && !core.replication.is_replica();
+    match slots.difference(store.hidden_slots()).iter().find(has_keys).filter(|_| gives_away) {
+        Some(slot) => Err(CommandError::text(format!(
+            "ERR Can't assign hashslot {slot} to a different node while I still hold keys for this \
+             hash slot. Run MIGRATE in each database, or use CLUSTER MIGRATESLOTS."
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// MIGRATESLOTS, GETSLOTMIGRATIONS, CANCELSLOTMIGRATIONS.

@@ -39,6 +39,11 @@ pub fn make_room_for(clients: u64) -> u64 {
     self::current().saturating_sub(RESERVED)
 }
 
+/// The descriptors that neither so many clients nor the node itself need.
+pub(crate) fn spare(clients: usize) -> usize {
+    usize::try_from(current().saturating_sub(RESERVED + clients as u64)).unwrap_or(usize::MAX)
+}
+
 /// At startup, lowers `maxclients` to what the system allows, if necessary.
 pub fn fit(config: &mut Config) -> Result<(), String> {
     let wanted = config.size(Name::Maxclients) as u64;

@@ -19,7 +19,7 @@ pub mod from_script;
 mod input;
 pub mod keys;
 pub(crate) mod large_unit;
-mod open_slot;
+pub(crate) mod open_slot;
 mod prefetch;
 mod replay;
 mod script_flags;

@@ -310,3 +310,26 @@ fn the_databases_and_their_clients_pass_the_transition_both_ways() {
         assert!(beyond.read().is_err());
     }
 }
+
+#[test]
+fn a_reshard_of_only_database_0_is_stopped_and_deletes_nothing() {
+    let cluster = Cluster::create(2, 0, &FOUR);
+    let [source, target] = &cluster.nodes[..] else { unreachable!() };
+    let mut client = source.open();
+    run(&mut client, &[("SELECT 2", "OK"), ("SET b 100", "OK")]);
+    assert_eq!(target.ask(&format!("CLUSTER SETSLOT 3300 IMPORTING {}", source.id())), "OK");
+    assert_eq!(source.ask(&format!("CLUSTER SETSLOT 3300 MIGRATING {}", target.id())), "OK");
+    let assign = format!("CLUSTER SETSLOT 3300 NODE {}", target.id());
+    assert_eq!(target.ask(&assign), "OK");
+    eventually("the source knows", || client.text("GET b").starts_with("-MOVED"));
+    assert!(source.ask(&assign).contains("Run MIGRATE in each database"));
+    run(
+        &mut client,
+        &[
+            (&format!("CLUSTER SETSLOT 3300 IMPORTING {}", target.id()), "OK"),
+            (&format!("MIGRATE 127.0.0.1 {} b 2 20000", target.port), "OK"),
+            ("CLUSTER SETSLOT 3300 STABLE", "OK"),
+        ],
+    );
+    run(&mut target.open(), &[("SELECT 2", "OK"), ("INCR b", "101")]);
+}

@@ -34,7 +34,7 @@ pub(super) fn joins_databases(core: &Core, db: usize, command: &Command, args: &
 }
 
 /// Visits a request, or the commands of the transaction that it executes, each with its database.
-fn visit(
+pub(crate) fn visit(
     core: &Core,
     id: ClientId,
     (command, args): (&Command, &[&[u8]]),

@@ -10,8 +10,8 @@ use super::Batch;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::dispatch::backpressure::runs_a_script;
-use crate::engine::dispatch::keys;
 use crate::engine::dispatch::spec::Command;
+use crate::engine::dispatch::{keys, open_slot};
 use crate::messages::migration::IdleConnection;
 use crate::messages::reply::{AnswerToken, CommandError};
 use crate::net::restore::PackedKey;
@@ -116,24 +116,20 @@ pub(super) fn writes_locked(
     args: &[&[u8]],
 ) -> bool {
     let Some(client) = core.clients.get(id) else { return false };
-    let locks = &core.migrations.locks;
-    let touches = |command: &Command, args: &[&[u8]]| {
-        let mut hit = super::changes_all(command);
+    // A command that is only being queued writes nothing yet.
+    if client.multi.is_some() && command.name != "exec" {
+        return false;
+    }
+    let mut hit = false;
+    open_slot::visit(core, id, (command, args), |db, command, args| {
+        hit |= super::changes_all(command);
         if (command.is_write() || runs_a_script(command)) && !hit {
             keys::visit(command, args, |at, _| {
-                hit |= args.get(at).is_some_and(|key| locks.holds(client.db, key));
+                hit |= args.get(at).is_some_and(|key| core.migrations.locks.holds(db, key));
             });
         }
-        hit
-    };
-    match &client.multi {
-        Some(multi) if command.name == "exec" => multi.queued.iter().any(|(command, args)| {
-            touches(command, &args.iter().map(Vec::as_slice).collect::<Vec<_>>())
-        }),
-        // A command that is only being queued writes nothing yet.
-        Some(_) => false,
-        None => touches(command, args),
-    }
+    });
+    hit
 }
 
 /// Completes a MIGRATE and replies to its client.

@@ -44,7 +44,7 @@ pub(super) fn cron(core: &mut Core) {
     let was_load_checked = last.is_load_checked;
     // Such keys may be the last copy. The operator decides.
     let is_orphaned = core.shared.bus.state().has_orphaned_data();
-    if !is_replica && !is_orphaned && core.config.is_managed() {
+    if !is_replica && !is_orphaned && core.config.retains_unmoved_keys() {
         if !was_load_checked {
             discard_stale_keys(core);
         }
@@ -105,10 +105,10 @@ fn misplaced(core: &Core, slots: &SlotSet) -> SlotSet {
 /// A slot migration begins by emptying its slots on the target. It is refused if that would delete
 /// misplaced keys that the operator will move back to their slot's owner.
 pub(super) fn refuse_misplaced(core: &Core, slots: &SlotSet) -> Result<(), CommandError> {
-    match misplaced(core, slots).iter().next().filter(|_| core.config.is_managed()) {
+    match misplaced(core, slots).iter().next().filter(|_| core.config.retains_unmoved_keys()) {
         Some(slot) => Err(CommandError::text(format!(
             "ERR slot {slot} has keys here from a manual reshard; retry once the operator has \
-             repaired it"
+             repaired it, or move them to its owner with MIGRATE"
         ))),
         None => Ok(()),
     }
