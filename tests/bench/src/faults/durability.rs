@@ -9,17 +9,20 @@
 //! histories must be linearizable. The others are controls: they must lose writes, which shows that
 //! the harness can see a loss. Each job reuses its cluster, so an episode also meets the state that
 //! earlier ones left. SIGKILL spares the page cache, so a missing fsync is not detected here.
+//!
+//! With `--gateways`, all clients go through gateways, which also meet faults of their own.
 
 mod clients;
 mod episode;
+mod gateways;
 mod history;
+mod plain_clients;
 mod plan;
 mod shards;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::rc::Rc;
 use std::time::Instant;
 
 use clap::{ValueEnum, value_parser};
@@ -47,7 +50,7 @@ pub struct Args {
     /// The program built from tests/bench/linearizable. By default it is next to this one.
     #[arg(long)]
     checker: Option<PathBuf>,
-    /// The faults to inject. The default is all but `none`.
+    /// The faults to inject. The default is all that apply, but `none`.
     #[arg(long, value_enum, value_delimiter = ',')]
     kind: Vec<Kind>,
     /// Episodes per subject.
@@ -62,6 +65,10 @@ pub struct Args {
     /// Replicas per shard.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..=5))]
     replicas: u8,
+    /// Clients connect to this many gateways, and not to the nodes. The second gateway shares each
+    /// partition with the node that it isolates.
+    #[arg(long, default_value_t = 0, value_parser = value_parser!(u8).range(0..=2))]
+    gateways: u8,
     /// `holdfast-min-copies` of the Sync subject.
     #[arg(long, default_value_t = 1)]
     min_copies: u8,
@@ -95,7 +102,7 @@ impl Subject {
         if self == Subject::Valkey { args.peer_failures } else { 0 }
     }
 
-    fn program(self, args: &Args) -> Rc<Program> {
+    fn program(self, args: &Args) -> Program {
         let mut options = format!(
             "--appendonly yes --appendfsync always --cluster-require-full-coverage no \
              --cluster-allow-replica-migration no --cluster-node-timeout {}",
@@ -105,17 +112,23 @@ impl Subject {
             options += " --holdfast-durability sync";
             options += &format!(" --holdfast-min-copies {}", args.min_copies);
         }
-        Rc::new(Program {
+        Program {
             name: format!("{self:?}"),
             path: if self == Subject::Valkey { &args.peer } else { &args.ours }.clone(),
             options: options.split(' ').map(str::to_owned).collect(),
-        })
+        }
     }
 }
 
 /// Runs all subjects and prints a table for each.
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     history::checker(args)?;
+    if args.gateways > 0 && args.subject.contains(&Subject::Valkey) {
+        return Err("Valkey has no gateway; give --subject sync or sync,async".into());
+    }
+    if args.gateways == 0 && args.kind.iter().any(|kind| kind.needs_gateway()) {
+        return Err("a fault in --kind needs a gateway; give --gateways".into());
+    }
     let mut all_passed = true;
     for &subject in &args.subject {
         println!("{subject:?}: {}", subject.program(args).version()?);
@@ -151,11 +164,11 @@ fn run_job(args: &Args, subject: Subject, job: u8) -> Vec<(Plan, Tally)> {
         let mut attempt = || -> Result<(), Failure> {
             if cluster.is_none() {
                 network::repair_subnet(job)?;
-                cluster.insert(Shards::new(args, subject, job)?).form()?;
+                cluster.insert(Shards::new(args, subject, job)?).form(args)?;
             }
             episode::run(args, cluster.as_mut().ok_or("no cluster")?, &plan, &mut tally)?;
             let may_lose = subject != Subject::Sync && plan.kind != Kind::None;
-            if !may_lose && tally.lost + tally.illegal > 0 {
+            if !may_lose && tally.lost + tally.illegal + tally.reordered > 0 {
                 return Err(format!("the history is not linearizable: {tally:?}").into());
             }
             Ok(())
@@ -185,11 +198,11 @@ fn show(results: &[(Plan, Tally)]) -> Tally {
         kinds.entry(plan.kind).or_default().add(*tally);
         total.add(*tally);
     }
-    println!("{:<14}  {}", "kind", total.columns().map(|(title, _)| title).join("  "));
+    println!("{:<18}  {}", "kind", total.columns().map(|(title, _)| title).join("  "));
     let rows = kinds.into_iter().map(|(kind, tally)| (format!("{kind:?}"), tally));
     for (name, mut tally) in rows.chain([("total".to_owned(), total)]) {
         let cells = tally.columns().map(|(title, count)| format!("{count:>0$}", title.len()));
-        println!("{name:<14}  {}", cells.join("  "));
+        println!("{name:<18}  {}", cells.join("  "));
     }
     total
 }

@@ -23,7 +23,8 @@ pub const SHARDS: usize = 3;
 /// The slots of a shard begin here; the last number is the end of all.
 pub const BORDERS: [u16; SHARDS + 1] = [0, 5461, 10923, 16384];
 
-const WRAPPER: [&str; 5] = ["env", "TZ=UTC", "setpriv", "--pdeathsig", "KILL"];
+/// Makes a process die with this one.
+pub const WRAPPER: [&str; 5] = ["env", "TZ=UTC", "setpriv", "--pdeathsig", "KILL"];
 const PORT: u16 = 7000;
 /// How long a cluster may take to become whole after a fault.
 const WHOLE: Duration = Duration::from_secs(120);

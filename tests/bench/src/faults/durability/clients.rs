@@ -65,6 +65,7 @@ impl Clients {
                 let outcome = classify(is_write.then_some(value), reply.as_ref());
                 operations.extend(outcome.map(|outcome| Operation {
                     client,
+                    connection: None,
                     server,
                     time,
                     outcome,

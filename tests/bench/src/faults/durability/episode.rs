@@ -1,9 +1,11 @@
 //! One episode: clients work on three lists through a fault, until the cluster has recovered.
 //!
 //! The first two lists move if there is a migration. The third stays on the shard that is hit.
+//! Behind gateways, each list has a counter in its slot.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
+use std::net::SocketAddrV4;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -14,6 +16,7 @@ use rustix::process::Signal;
 use super::Args;
 use super::clients::{Clients, Role};
 use super::history::{self, List, Tally};
+use super::plain_clients::counter_of;
 use super::plan::{Kind, Migration, Plan};
 use super::shards::{RECOVERY, Shards, retry};
 use crate::Failure;
@@ -32,6 +35,8 @@ const MOVING: usize = 2;
 /// The list that only roaming clients write. A partitioned primary has no pending write that would
 /// hold back a stale read of it.
 const REMOTE: usize = 1;
+/// The gateway that is on the minority's side of a partition, if there are two.
+const ISOLATED_GATEWAY: usize = 1;
 
 pub fn run(
     args: &Args,
@@ -41,6 +46,7 @@ pub fn run(
 ) -> Result<(), Failure> {
     retry(RECOVERY, || shards.check_settled())?;
     let keys = retry(RECOVERY, || choose_keys(shards, plan))?;
+    retry(RECOVERY, || shards.check_gateways(&keys))?;
     let clients = &Clients {
         servers: shards.cluster.servers.iter().map(|server| server.address()).collect(),
         seed: plan.seed,
@@ -49,12 +55,18 @@ pub fn run(
         is_over: AtomicBool::new(false),
     };
     shards.cluster.annotate_logs(&format!("clients start: {plan:?}"))?;
+    let counters = keys.iter().filter(|_| args.gateways > 0).map(|key| counter_of(key));
     let mut lists: Vec<_> =
-        keys.iter().map(|key| List { key: key.clone(), ..List::default() }).collect();
-    let recovered = std::thread::scope(|scope| {
-        let mut threads = Vec::new();
+        keys.iter().cloned().chain(counters).map(|key| List { key, ..List::default() }).collect();
+    let recovered = std::thread::scope(|scope| -> Result<(), Failure> {
+        let (mut threads, mut plain_threads) = (Vec::new(), Vec::new());
         for (index, key) in keys.iter().enumerate() {
-            for (client, role) in roles(shards, plan, index).into_iter().enumerate() {
+            let roles = roles(shards, plan, index);
+            for (client, (gateway, pipeline)) in (roles.len()..).zip(plain_roles(shards, index)) {
+                let run = move || clients.run_plain(client, gateway, pipeline, key);
+                plain_threads.push((index, scope.spawn(run)));
+            }
+            for (client, role) in roles.into_iter().enumerate() {
                 threads.push((index, scope.spawn(move || clients.run(client, role, key))));
             }
         }
@@ -63,10 +75,20 @@ pub fn run(
         for (index, thread) in threads {
             lists[index].operations.extend(thread.join().map_err(|_| "a client panicked")?);
         }
+        for (index, thread) in plain_threads {
+            let [on_list, on_counter] = thread.join().map_err(|_| "a client panicked")??;
+            lists[index].operations.extend(on_list);
+            lists[keys.len() + index].operations.extend(on_counter);
+        }
         disturbed?;
-        lists.iter_mut().try_for_each(|list| {
-            retry(RECOVERY, || shards.read(&list.key)).map(|(_, all)| list.content = all)
-        })
+        let (lists, counters) = lists.split_at_mut(keys.len());
+        for list in lists {
+            list.content = retry(RECOVERY, || shards.read(&list.key))?.1;
+        }
+        for counter in counters {
+            counter.count_to(retry(RECOVERY, || shards.count(&counter.key))?);
+        }
+        Ok(())
     });
     let path = shards.cluster.dir().join("history.json");
     history::save(&lists, &path)?;
@@ -90,7 +112,11 @@ fn choose_keys(shards: &Shards, plan: &Plan) -> Result<Vec<String>, Failure> {
 }
 
 /// The clients of a list: two that roam, and others at each node that may come to serve it.
+/// Behind gateways, only a reader at each.
 fn roles(shards: &Shards, plan: &Plan, list: usize) -> Vec<Role> {
+    if !shards.gateways.is_empty() {
+        return shards.gateways.iter().map(|gateway| Role::Reader(gateway.address)).collect();
+    }
     let nodes = match plan.migration.filter(|_| list < MOVING) {
         Some(Migration { source, target, .. }) => {
             [source, target].map(|s| shards.members(s)).concat()
@@ -103,6 +129,17 @@ fn roles(shards: &Shards, plan: &Plan, list: usize) -> Vec<Role> {
         roles.extend((list != REMOTE).then_some(Role::Writer(address)));
     }
     roles
+}
+
+/// The gateway and the longest pipeline of each plain client of a list.
+fn plain_roles(shards: &Shards, list: usize) -> Vec<(SocketAddrV4, u32)> {
+    let count = if list == REMOTE { ISOLATED_GATEWAY } else { usize::MAX };
+    shards
+        .gateways
+        .iter()
+        .take(count)
+        .flat_map(|one| [(one.address, 1), (one.address, 8)])
+        .collect()
 }
 
 /// Runs the fault, and waits until every list takes writes again.
@@ -133,6 +170,7 @@ fn disturb(
     release(shards, plan, &members, &victim_id)?;
     shards.cluster.annotate_logs("the fault has ended")?;
     retry(RECOVERY, || shards.check_settled())?;
+    retry(RECOVERY, || shards.check_gateways(keys))?;
     let read_all = || keys.iter().map(|key| shards.read(key)).collect::<Result<Vec<_>, _>>();
     let before = retry(RECOVERY, read_all)?;
     sleep(MARGIN);
@@ -187,9 +225,15 @@ fn kill(shards: &mut Shards, nodes: &[usize]) -> Result<(), Failure> {
     Ok(())
 }
 
+fn signal_gateway(shards: &Shards, plan: &Plan, signal: Signal) -> Result<(), Failure> {
+    Ok(shards.gateways[plan.gateway].process.send_signal(signal)?)
+}
+
 fn inject(shards: &mut Shards, plan: &Plan, members: &[usize]) -> Result<(), Failure> {
     let victim = &shards.cluster.servers[members[plan.member]];
-    let side = [victim.ip, beside(victim.ip)];
+    let gateway = shards.gateways.get(ISOLATED_GATEWAY).map(|gateway| *gateway.address.ip());
+    let side: Vec<_> =
+        [victim.ip].into_iter().chain(gateway).flat_map(|ip| [ip, beside(ip)]).collect();
     match plan.kind {
         Kind::None => Ok(()),
         Kind::Kill | Kind::LostVolume => kill(shards, &[members[plan.member]]),
@@ -198,6 +242,12 @@ fn inject(shards: &mut Shards, plan: &Plan, members: &[usize]) -> Result<(), Fai
         Kind::Partition | Kind::CutThenKill => network::cut(&side, Way::Both),
         Kind::DropOutgoing => network::cut(&side, Way::Out),
         Kind::DropIncoming => network::cut(&side, Way::In),
+        Kind::KillGateway => signal_gateway(shards, plan, Signal::KILL),
+        Kind::StopGateway => signal_gateway(shards, plan, Signal::STOP),
+        Kind::StopGatewayAndKill => {
+            signal_gateway(shards, plan, Signal::STOP)?;
+            kill(shards, &[members[plan.member]])
+        }
     }
 }
 
@@ -229,6 +279,12 @@ fn release(
             sleep(MARGIN);
             network::repair_subnet(subnet)?;
             shards.cluster.start(primary)
+        }
+        Kind::KillGateway => shards.gateways[plan.gateway].start(),
+        Kind::StopGateway => signal_gateway(shards, plan, Signal::CONT),
+        Kind::StopGatewayAndKill => {
+            shards.cluster.start(victim)?;
+            signal_gateway(shards, plan, Signal::CONT)
         }
     }
 }

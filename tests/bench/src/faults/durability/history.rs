@@ -1,5 +1,6 @@
-//! What the clients saw, and the two checks of it: a count of lost writes, and Porcupine.
+//! What the clients saw, and its checks: lost writes, the sequence of pipelines, and Porcupine.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -13,6 +14,8 @@ use crate::Failure;
 
 pub struct Operation {
     pub client: usize,
+    /// The number of the client's connection, if the operation must keep its position there.
+    pub connection: Option<usize>,
     pub server: SocketAddrV4,
     /// From the invocation to the response, on the episode's monotonic clock.
     pub time: Range<Duration>,
@@ -37,6 +40,27 @@ pub struct List {
     pub content: Vec<String>,
 }
 
+impl List {
+    /// Counts the operations that took effect before an earlier one of their connection. Porcupine
+    /// cannot see that within a pipeline, where all requests are concurrent.
+    fn reordered(&self) -> usize {
+        let position = |value: &String| Some(self.content.iter().position(|one| one == value)? + 1);
+        // For each connection, the last position that it has written or read.
+        let (mut latest, mut count) = (BTreeMap::new(), 0);
+        for Operation { client, connection, outcome, .. } in &self.operations {
+            let Some(connection) = connection else { continue };
+            let (at, added) = match outcome {
+                Outcome::Appended(_, length) => (Some(*length as usize), 1),
+                Outcome::Unknown(value) => (position(value), 1),
+                Outcome::Read(value) => (position(value).or(Some(0)), 0),
+            };
+            let Some(at) = at else { continue };
+            count += usize::from(at < latest.insert((client, connection), at).unwrap_or(0) + added);
+        }
+        count
+    }
+}
+
 /// The counts of one episode or of several.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Tally {
@@ -50,6 +74,7 @@ pub struct Tally {
     pub acknowledged: usize,
     pub unknown: usize,
     pub lost: usize,
+    pub reordered: usize,
     /// Episodes that Porcupine rejected.
     pub illegal: usize,
     pub failed: usize,
@@ -57,7 +82,7 @@ pub struct Tally {
 
 impl Tally {
     /// Each count with its title in the report.
-    pub fn columns(&mut self) -> [(&'static str, &mut usize); 10] {
+    pub fn columns(&mut self) -> [(&'static str, &mut usize); 11] {
         [
             ("episodes", &mut self.episodes),
             ("failovers", &mut self.failovers),
@@ -67,6 +92,7 @@ impl Tally {
             ("acknowledged", &mut self.acknowledged),
             ("unknown", &mut self.unknown),
             ("  lost", &mut self.lost),
+            ("reordered", &mut self.reordered),
             ("non-linearizable", &mut self.illegal),
             ("failed", &mut self.failed),
         ]
@@ -91,7 +117,7 @@ pub fn checker(args: &Args) -> Result<PathBuf, Failure> {
 
 /// Writes the checker's input.
 pub fn save(lists: &[List], path: &Path) -> Result<(), Failure> {
-    let operation = |Operation { client, server, time, outcome }: &Operation| {
+    let operation = |Operation { client, server, time, outcome, .. }: &Operation| {
         let (kind, value, length) = match outcome {
             Outcome::Appended(value, length) => ("append", value, *length),
             Outcome::Unknown(value) => ("unknown", value, 0),
@@ -113,6 +139,7 @@ pub fn save(lists: &[List], path: &Path) -> Result<(), Failure> {
 pub fn check(args: &Args, lists: &[List], path: &Path, tally: &mut Tally) -> Result<(), Failure> {
     for list in lists {
         let before = *tally;
+        tally.reordered += list.reordered();
         for operation in &list.operations {
             match &operation.outcome {
                 Outcome::Appended(value, _) => {
@@ -135,4 +162,56 @@ pub fn check(args: &Args, lists: &[List], path: &Path, tally: &mut Tally) -> Res
         other => return Err(format!("the checker failed or timed out: {other}").into()),
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pipeline(outcomes: impl IntoIterator<Item = Outcome>, content: &str) -> List {
+        let operation = |outcome| Operation {
+            client: 0,
+            connection: Some(0),
+            server: SocketAddrV4::new([127, 0, 0, 1].into(), 1),
+            time: Duration::ZERO..Duration::ZERO,
+            outcome,
+        };
+        let content = content.split_whitespace().map(str::to_owned).collect();
+        List {
+            operations: outcomes.into_iter().map(operation).collect(),
+            content,
+            ..List::default()
+        }
+    }
+
+    #[test]
+    fn a_request_that_overtakes_another_is_counted() {
+        let write = |value: &str, length| Outcome::Appended(value.into(), length);
+        let read = |value: &str| Outcome::Read(value.into());
+        let unknown = |value: &str| Outcome::Unknown(value.into());
+        for (outcomes, expected) in [
+            ([write("a", 1), write("b", 2)], 0),
+            ([write("b", 2), write("a", 1)], 1),
+            ([write("b", 2), read("a")], 1),
+            ([read("b"), write("b", 2)], 1),
+            ([unknown("b"), write("a", 1)], 1),
+            ([read("b"), unknown("b")], 1),
+            ([unknown("c"), read("")], 0),
+        ] {
+            assert_eq!(pipeline(outcomes, "a b").reordered(), expected);
+        }
+    }
+
+    #[test]
+    fn unknown_increments_get_the_numbers_that_nobody_has_received() {
+        let unknown = || Outcome::Unknown("none".into());
+        let mut counter = pipeline([Outcome::Appended("2".into(), 2), unknown(), unknown()], "");
+        counter.count_to(2);
+        assert_eq!(counter.content, ["1", "2"]);
+        let values = counter.operations.iter().filter_map(|one| match &one.outcome {
+            Outcome::Unknown(value) => Some(value.as_str()),
+            _ => None,
+        });
+        assert_eq!(values.collect::<Vec<_>>(), ["1", "none"]);
+    }
 }

@@ -31,6 +31,18 @@ pub enum Kind {
     CutThenKill,
     /// The same with a stopped replica.
     StopThenKill,
+    /// A gateway is killed, and later restarts.
+    KillGateway,
+    /// A gateway gets SIGSTOP, and later SIGCONT.
+    StopGateway,
+    /// A node is killed and restarts while a gateway is stopped, which resumes with old routes.
+    StopGatewayAndKill,
+}
+
+impl Kind {
+    pub fn needs_gateway(self) -> bool {
+        matches!(self, Kind::KillGateway | Kind::StopGateway | Kind::StopGatewayAndKill)
+    }
 }
 
 #[derive(Debug)]
@@ -41,6 +53,8 @@ pub struct Plan {
     pub shard: usize,
     /// The node that it hits: 0 is the primary. In a shard restart, the first to return.
     pub member: usize,
+    /// The gateway that it hits.
+    pub gateway: usize,
     /// Whether the fault lasts until a failover, before `hold` begins.
     pub awaits_failover: bool,
     /// How long the fault lasts.
@@ -62,14 +76,16 @@ impl Plan {
     pub fn new(seed: u64, args: &Args) -> Self {
         let mut random = Pcg64Mcg::seed_from_u64(seed);
         let mut below = |bound: usize| random.next_u32() as usize % bound;
-        let kinds = if args.kind.is_empty() { &Kind::value_variants()[1..] } else { &args.kind };
+        let mut all = Kind::value_variants()[1..].to_vec();
+        all.retain(|kind| args.gateways > 0 || !kind.needs_gateway());
+        let kinds = if args.kind.is_empty() { &all } else { &args.kind };
         let kind = kinds[seed as usize % kinds.len()];
         let shard = below(SHARDS);
         let hits_replica = below(3) == 0 || matches!(kind, Kind::CutThenKill | Kind::StopThenKill);
         let member = if hits_replica { 1 + below(args.replicas.into()) } else { 0 };
         let awaits_failover = member == 0
             && match kind {
-                Kind::None | Kind::ShardRestart => false,
+                Kind::None | Kind::ShardRestart | Kind::KillGateway | Kind::StopGateway => false,
                 Kind::LostVolume => true,
                 _ => below(4) > 0,
             };
@@ -80,7 +96,10 @@ impl Plan {
         let migration =
             Migration { source, target, at_percent: below(150) as u32, in_handoff: below(3) > 0 };
         let migration = ((below(100) as u64) < args.migrating_percent).then_some(migration);
+        // The nodes drop the link of a gateway after 10 s. A stop ends on both sides of that too.
+        let hold_ms = if kind == Kind::StopGateway { below(13_000) } else { hold_ms };
         let hold = Duration::from_millis(hold_ms as u64);
-        Plan { seed, kind, shard, member, awaits_failover, hold, migration }
+        let gateway = below(args.gateways.max(1).into());
+        Plan { seed, kind, shard, member, gateway, awaits_failover, hold, migration }
     }
 }

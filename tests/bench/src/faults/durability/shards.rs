@@ -4,8 +4,10 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use holdfast_testkit::field;
+use holdfast_wire::resp::Value;
 use holdfast_wire::slot::key_slot;
 
+use super::gateways::{Gateway, control_password};
 use super::{Args, Subject};
 use crate::Failure;
 use crate::client::text;
@@ -15,6 +17,7 @@ use crate::nodes::{Cluster, Program, SHARDS, Server};
 pub const RECOVERY: Duration = Duration::from_secs(40);
 
 pub struct Shards {
+    pub gateways: Vec<Gateway>,
     pub cluster: Cluster,
     program: Rc<Program>,
     copies: usize,
@@ -44,12 +47,19 @@ impl Shards {
         let mut cluster = Cluster::empty()?;
         cluster.subnet = subnet;
         let (copies, is_sync) = (usize::from(args.replicas) + 1, subject == Subject::Sync);
-        Ok(Shards { cluster, program: subject.program(args), copies, is_sync })
+        let mut program = subject.program(args);
+        if args.gateways > 0 {
+            program.options.extend(control_password(&cluster)?);
+        }
+        Ok(Shards { gateways: Vec::new(), cluster, program: Rc::new(program), copies, is_sync })
     }
 
-    pub fn form(&mut self) -> Result<(), Failure> {
+    pub fn form(&mut self, args: &Args) -> Result<(), Failure> {
         for _ in 0..SHARDS * self.copies {
             self.cluster.add(&self.program)?;
+        }
+        for number in 0..args.gateways {
+            self.gateways.push(Gateway::new(&args.ours, &self.cluster, number)?);
         }
         self.cluster.join()
     }
@@ -111,6 +121,21 @@ impl Shards {
             return Err(format!("{} shards serve {key}", found.len()).into());
         }
         Ok(found.remove(0))
+    }
+
+    /// The value of a counter whose key has a hash tag.
+    pub fn count(&self, key: &str) -> Result<i64, Failure> {
+        let (shard, _) = self.read(&format!("{key}:absent"))?;
+        Ok(match self.primary(shard)?.ask(&format!("GET {key}"))? {
+            Value::Null => 0,
+            reply => text(&reply).parse()?,
+        })
+    }
+
+    /// Succeeds if every gateway serves every key.
+    pub fn check_gateways(&self, keys: &[String]) -> Result<(), Failure> {
+        keys.iter()
+            .try_for_each(|key| self.gateways.iter().try_for_each(|one| one.check_serves(key)))
     }
 
     /// Starts an atomic migration of the keys' slots. Returns when it was requested.
