@@ -43,6 +43,29 @@ suite_through_replica() {
     --server "$SUITES/relayed $1 {port} {dir} $FOR_REDIS" "${@:2}"
 }
 
+# gateway_suite RUNNER NODE FILE...: Valkey's suite through a gateway, to three shards and to a standalone cluster
+# at once. RUNNER is redis-tcl or redis-tcl-spawn.
+gateway_suite() {
+  local mode out job tags options jobs=() rc=0 server=$SUITES/gateway
+  for mode in cluster standalone; do
+    out=$OUT/gateway-$1-$mode tags=-slow
+    [ $mode = standalone ] || tags+=" -cluster:skip"
+    if [ "$1" = redis-tcl ]; then
+      options=(--server "$server --port {port} --dir {dir} --cluster-databases 16 --repl-diskless-sync-delay 0 $FOR_VALKEY")
+    else
+      # One block sends REPLICAOF outside any test, so it cannot be excused by name.
+      options=(--server "$server" --config cluster-databases 16) tags+=" -repl"
+    fi
+    cat tests/compat/conformance/excused-{valkey,gateway,gateway-$mode}.txt >"$out.excused"
+    HOLDFAST_NODE=$(realpath "$2") HOLDFAST_MODE=$mode "$SUITES/$1" --suite valkey --tries 3 --file-timeout 300 \
+      --tags="$tags" --skip-file "$out.excused" --out "$out" "${options[@]}" --only "${@:3}" >"$out.log" 2>&1 &
+    jobs+=($!)
+  done
+  for job in "${jobs[@]}"; do wait "$job" || rc=$?; done
+  tail -n 50 "$OUT/gateway-$1"-{cluster,standalone}.log
+  return $rc
+}
+
 # suite_spawning NODE FILE...: the suite starts, stops and restarts the nodes itself.
 suite_spawning() {
   HOLDFAST_NODE=$1 "$SUITES/redis-tcl-spawn" --server "$ROOT/tests/compat/conformance/as-redis-7.0" \

@@ -18,6 +18,7 @@ def new_result(unit: str) -> Result:
         "passed": 0,
         "failed": 0,
         "skipped": 0,
+        "excused": 0,
         "aborted": None,
         "seconds": 0.0,
         "failing": [],
@@ -36,6 +37,7 @@ def parse_helper(unit: str, text: str, why: str | None) -> Result:
             res["failing"].append(re.sub(r" in tests/\S+\.tcl.*", "", m[1]))
         elif line.startswith(("[skip]: ", "[ignore]: ")):
             res["skipped"] += 1
+            res["excused"] += line.startswith("[skip]: ")
         elif m := re.match(r"\[exception\]: (.*)$", line):
             res["aborted"] = m[1].replace("Executing test client: ", "")
         elif line.startswith("[TIMEOUT]"):
@@ -146,5 +148,7 @@ def report(suite: str, results: list[Result], out: Path, ref_name: str, record: 
             for r in results
         )
         print(f"{same} of {len(results)} files as good as the reference; details in {out}")
+    if excused := sum(r["excused"] for r in results):
+        print(f"{excused} of the skipped tests are excused by name, and the others by their tags")
     print(f"{total['passed']} passed, {total['failed']} failed, {total['skipped']} skipped")
     return 1 if total["failed"] else 0
