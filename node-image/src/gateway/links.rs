@@ -131,8 +131,8 @@ impl Links {
             ended.extend(connection.read(cx, *link).err().map(|error| (*link, error)));
         }
         for (link, error) in ended {
-            let is_complete =
-                matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
+            // A reset may have discarded the node's last frames.
+            let is_complete = error.kind() == ErrorKind::UnexpectedEof;
             self.close(cx, link, is_complete, &error.to_string());
         }
     }
