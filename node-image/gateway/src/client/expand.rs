@@ -107,6 +107,15 @@ impl Client {
     pub(super) fn join(&mut self, cx: &mut Shared) {
         let mut parts = std::mem::take(&mut self.parts);
         self.reply_bytes -= parts.iter().map(Vec::len).sum::<usize>();
+        if self
+            .queue
+            .front()
+            .is_some_and(|one| matches!(one.target, Target::Everywhere(Scope::Nodes, _)))
+        {
+            // A replica would invalidate tracked keys a second time.
+            let primaries: Vec<_> = cx.links.routing.primaries().iter().map(|one| one.0).collect();
+            self.close_streams(cx, |one| !one.is_listener && !primaries.contains(&one.link));
+        }
         let Some(request) = self.queue.front_mut() else { return };
         let Some(mut join) = request.extras().join.take() else { return };
         join.is_complete &= parts.iter().all(|part| !part.is_empty());

@@ -201,6 +201,18 @@ fn tracked_keys_are_invalidated_and_a_lost_node_flushes_the_cache() {
 }
 
 #[test]
+fn a_replica_does_not_repeat_an_invalidation() {
+    let cluster = Cluster::create(1, 1, &[]);
+    let gateway = Gateway::start(&cluster, &[]);
+    let mut client = gateway.open();
+    client.text("HELLO 3");
+    run(&mut client, &[("CONFIG SET hz 10", "OK"), ("CLIENT TRACKING on BCAST", "OK")]);
+    run(&mut gateway.open(), &[("SET a 1", "OK"), ("WAIT 1 0", "1"), ("SET b 1", "OK")]);
+    let keys = [(); 2].map(|()| text(&client.receive().unwrap().as_array().unwrap()[1]));
+    assert_eq!(keys, ["[a]", "[b]"]);
+}
+
+#[test]
 fn a_wrong_control_password_is_logged_and_the_gateway_stays_unready() {
     let cluster = Cluster::create(1, 0, &[]);
     let gateway = Gateway::launch(&cluster.nodes[0], "wrong", &["--request-timeout", "1"]);
