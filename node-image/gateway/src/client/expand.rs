@@ -205,18 +205,27 @@ impl Client {
 
 /// The error for requests that cannot be divided. A hash tag does not help one for all shards.
 fn refusal(cx: &mut Shared, bytes: &[u8]) -> Vec<u8> {
-    let needs_all = |args: &Vec<&[u8]>| {
-        (cx.describe)(args, &mut Vec::new()).is_ok_and(|command| command.needs_all_shards())
-    };
-    let Some(args) = split::requests(bytes).into_iter().find(needs_all) else {
-        return cx.cross_slot_error();
-    };
-    cx.stats.cross_slot += 1;
-    let name = String::from_utf8_lossy(args.first().copied().unwrap_or_default()).to_uppercase();
-    reply::error(&format!(
-        "CROSSSLOT {name} concerns all shards, and cannot run on them atomically. Use no \
-         transaction for it, or use standalone mode."
-    ))
+    let requests = split::requests(bytes);
+    for args in &requests {
+        let Ok(command) = (cx.describe)(args, &mut Vec::new()) else { continue };
+        let name = String::from_utf8_lossy(args.first().copied().unwrap_or_default());
+        if command.needs_all_shards() {
+            cx.stats.cross_slot += 1;
+            return reply::error(&format!(
+                "CROSSSLOT {} concerns all shards, and cannot run on them atomically. Use no \
+                 transaction for it, or use standalone mode.",
+                name.to_uppercase()
+            ));
+        }
+        // Only a missing argument keeps such a command from being divided.
+        if requests.len() == 1
+            && matches!(command.handling, Handling::Split(one) if !one.is_counted)
+        {
+            let name = name.to_lowercase();
+            return reply::error(&format!("ERR wrong number of arguments for '{name}' command"));
+        }
+    }
+    cx.cross_slot_error()
 }
 
 fn divide_command(cx: &mut Shared, bytes: &[u8]) -> Option<(Division, Merge)> {

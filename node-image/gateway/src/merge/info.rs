@@ -7,11 +7,14 @@ use crate::reply;
 /// The beginnings of the names of amounts.
 const AMOUNTS: &str = "\
     blocked_clients used_memory mem_clients_ mem_not_counted lazyfree used_cpu_ \
-    rdb_changes_since_last_save rdb_bgsave_in_progress aof_rewrite_in_progress \
-    aof_rewrite_scheduled total_commands total_net_ total_error total_blocking_keys \
+    rdb_changes_since_last_save total_commands total_net_ total_error total_blocking_keys \
     instantaneous_ expired_keys expired_fields expired_subkeys evicted_ keyspace_ acl_access_ \
     client_query_buffer_limit_ client_output_buffer_limit_ watching_clients \
     tracking_total_keys tracking_total_items cmdstat_ errorstat_ db";
+
+/// These are 1 if they are on any shard.
+const FLAGS: [&str; 3] =
+    ["rdb_bgsave_in_progress", "aof_rewrite_in_progress", "aof_rewrite_scheduled"];
 
 type Section = (String, Vec<(String, String)>);
 
@@ -48,6 +51,7 @@ fn add(sections: &mut Vec<Section>, text: &str) {
         let is_amount = name == "maxmemory" || AMOUNTS.split(' ').any(|one| name.starts_with(one));
         match fields.iter_mut().find(|(known, _)| known == name) {
             Some((_, total)) if is_amount => *total = sum(total, value),
+            Some((_, flag)) if value == "1" && FLAGS.contains(&name) => value.clone_into(flag),
             None if is_first || is_amount => fields.push((name.to_owned(), value.to_owned())),
             _ => {}
         }

@@ -66,5 +66,8 @@ fn info_adds_amounts_and_counts_no_keys_while_a_shard_is_down() {
     let all = info(1536, "1.50K", "db0:keys=3,avg_ttl=7\r\ndb1:keys=4,avg_ttl=0\r\n");
     assert_eq!(merged(Merge::Info, "info", &[&one, &other], true), all);
     assert_eq!(merged(Merge::Info, "info", &[&one], false), bulk(&memory(1024, "1.00K")));
+    let [off, on] =
+        [0, 1].map(|n| bulk(&format!("# Persistence\r\nrdb_bgsave_in_progress:{n}\r\n")));
+    assert_eq!(merged(Merge::Info, "info", &[&off, &on, &on], true), on);
     assert!(merged(Merge::Info, "info keyspace", &[&one], false).starts_with("-CLUSTERDOWN"));
 }

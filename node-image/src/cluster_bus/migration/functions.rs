@@ -29,6 +29,8 @@ pub(super) struct LibraryCopy {
     loaded: Libraries,
     /// True if the target has not been compared with `source` yet.
     is_due: bool,
+    /// The target has the source's keyspace events, which are copied at the same moment.
+    has_events: bool,
 }
 
 impl LibraryCopy {
@@ -40,6 +42,10 @@ impl LibraryCopy {
 
     /// Brings the target up to date, unless it is. After [`JobError::Peer`] it can be tried again.
     pub(super) fn update_target(&mut self, job: &Job, road: &Channels) -> Result<(), JobError> {
+        if !self.has_events {
+            super::events::add_to_target(job, road)?;
+            self.has_events = true;
+        }
         if !self.is_due {
             return Ok(());
         }

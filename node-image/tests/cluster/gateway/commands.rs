@@ -32,6 +32,7 @@ fn keys_in_any_slots_work_unless_they_are_needed_atomically() {
             ("CLUSTER SLOTS", "-ERR This instance has cluster support disabled"),
             ("SHUTDOWN", "-ERR This command is not available through the gateway*"),
             ("ZUNIONSTORE a 0 b", "-ERR at least 1 input key*"),
+            ("MSET a 1 b", "-ERR wrong number of arguments for 'mset'*"),
             ("NOSUCH x", "-ERR unknown command 'NOSUCH'*"),
         ],
     );
@@ -137,6 +138,17 @@ fn a_subscriber_gets_each_message_and_event_once_wherever_it_arises() {
     assert_eq!(subscriber.read().unwrap(), "[smessage, a, x]");
     run(&mut subscriber, &[("UNSUBSCRIBE", "[unsubscribe, news, 1]"), ("PING", "[pong, ]")]);
     assert_eq!(client.text("PUBLISH news 1"), "0");
+}
+
+#[test]
+fn keyspace_events_follow_their_slots_to_a_shard_that_had_none() {
+    let (cluster, gateway) = three_shards(0, &[]);
+    assert_eq!(cluster.nodes[0].ask("CONFIG SET notify-keyspace-events E$"), "OK");
+    let mut subscriber = gateway.open();
+    run(&mut subscriber, &[("SUBSCRIBE __keyevent@0__:set", "[subscribe*")]);
+    super::continuity::move_slots(&cluster, (0, 2), "3000 4000");
+    assert_eq!(gateway.open().text("SET b 1"), "OK");
+    assert_eq!(subscriber.read().unwrap(), "[message, __keyevent@0__:set, b]");
 }
 
 #[test]
