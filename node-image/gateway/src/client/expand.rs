@@ -211,9 +211,10 @@ fn refusal(cx: &mut Shared, bytes: &[u8]) -> Vec<u8> {
         let name = String::from_utf8_lossy(args.first().copied().unwrap_or_default());
         if command.needs_all_shards() {
             cx.stats.cross_slot += 1;
+            let remedy = if requests.len() > 1 { "no transaction for it, or " } else { "" };
             return reply::error(&format!(
-                "CROSSSLOT {} concerns all shards, and cannot run on them atomically. Use no \
-                 transaction for it, or use standalone mode.",
+                "CROSSSLOT {} concerns all shards, and cannot run on them atomically. Use \
+                 {remedy}standalone mode.",
                 name.to_uppercase()
             ));
         }

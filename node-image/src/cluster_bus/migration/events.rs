@@ -7,7 +7,7 @@ use holdfast_wire::resp::Value;
 
 use super::job::{Channels, JobError, connect};
 use super::stream::TIMEOUT;
-use crate::config::{Name, TABLE};
+use crate::config::table;
 use crate::messages::migration::progress::Job;
 use crate::net::peer::{Peer, PeerError};
 
@@ -15,7 +15,7 @@ const DIRECTIVE: &str = "notify-keyspace-events";
 
 /// A refusal is only logged. After [`JobError::Peer`] it can be tried again.
 pub(super) fn add_to_target(job: &Job, road: &Channels) -> Result<(), JobError> {
-    let directive = TABLE.iter().find(|row| row.id == Name::NotifyKeyspaceEvents);
+    let directive = table::find(DIRECTIVE);
     let classes = directive.map(|row| road.shared.config.load().shown(row)).unwrap_or_default();
     if classes.is_empty() {
         return Ok(());
