@@ -209,9 +209,12 @@ impl Port {
                 continue;
             }
             if self.connections.len() >= limit {
-                let all = self.connections.iter();
-                let idlest =
-                    all.min_by_key(|(_, connection)| connection.rank(context.now)).map(|it| *it.0);
+                // A quarter is kept for queries, or each new client would displace the one before.
+                let ranks = || self.connections.iter().map(|(token, one)| (one.rank(), *token));
+                let subscribers = || ranks().filter(|((is_subscribed, _), _)| *is_subscribed);
+                let is_crowded = subscribers().count() > limit - limit / 4;
+                let idlest = if is_crowded { subscribers().min() } else { ranks().min() };
+                let idlest = idlest.map(|(_, token)| token);
                 idlest.and_then(|token| self.connections.remove(&token));
             }
             self.last_id += 1;

@@ -146,12 +146,9 @@ impl Connection {
         is_in_time && (self.is_new || self.has_client_port(config))
     }
 
-    /// The lowest is closed to make room. Subscribers are idle by nature, and go last, with those
-    /// that have had no time to ask yet.
-    pub(super) fn rank(&self, now: Millis) -> (bool, Millis) {
-        const NEW_MS: u64 = 1000;
-        let is_spared = self.session.is_subscribed() || now.since(self.opened) < NEW_MS;
-        (is_spared, self.session.last_request.unwrap_or(self.opened))
+    /// The lowest is closed to make room. Subscribers are idle by nature, and go last.
+    pub(super) fn rank(&self) -> (bool, Millis) {
+        (self.session.is_subscribed(), self.session.last_request.unwrap_or(self.opened))
     }
 
     fn has_client_port(&self, config: &Config) -> bool {
