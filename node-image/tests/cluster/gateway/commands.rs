@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_testkit::{eventually, field, text};
+use holdfast_testkit::{eventually, field, text, until};
 
 use super::{Gateway, block, run, three_shards};
 use crate::nodes::Cluster;
@@ -189,8 +189,10 @@ fn the_nodes_check_every_user_and_can_disconnect_it() {
 fn a_blocked_client_can_be_found_and_unblocked_by_its_id() {
     let (cluster, gateway) = three_shards(0, &[]);
     let mut worker = block(&gateway, &cluster.nodes[2], "BLPOP a 0");
-    let listed = gateway.open().text("CLIENT LIST");
-    let line = listed.lines().find(|line| line.contains("cmd=blpop")).expect(&listed);
+    let line = until("it is listed", || {
+        let listed = gateway.open().text("CLIENT LIST");
+        listed.lines().find(|line| line.contains("flags=b")).map(str::to_owned)
+    });
     let id = line.split([' ', '=']).nth(1).unwrap();
     assert_eq!(gateway.open().text(&format!("CLIENT UNBLOCK {id}")), "1");
     assert_eq!(worker.read().unwrap(), "(nil)");
