@@ -13,7 +13,7 @@ use super::{Observation, ObserveError};
 use crate::api::{ANNOTATION_APPLIED, LABEL_CLUSTER, RedisCluster};
 use crate::facts::{Observed, TakenName};
 use crate::plan::{Plan, Step};
-use crate::resources::{Kind, is_child_name};
+use crate::resources::{Kind, gateway_name, is_child_name, sentinel_name};
 use crate::runtime::OperatorContext;
 
 const LOOKUPS_AT_ONCE: usize = 8;
@@ -28,10 +28,14 @@ pub(super) fn is_own(kind: Kind, object: &impl ResourceExt, cluster: &RedisClust
     let label = |key: &str| object.labels().get(key).map(String::as_str);
     let is_owned = object.owner_references().iter().any(|o| Some(&o.uid) == cluster.uid().as_ref());
     let is_applied = object.annotations().contains_key(ANNOTATION_APPLIED);
+    // Earlier releases left these names to users, and `kubectl expose` copies the labels.
+    let was_free = [gateway_name(&name), sentinel_name(&name)].contains(&object.name_any());
     let is_marked = match label(LABEL_CLUSTER) {
         Some(other) if other != name => false,
-        Some(_) => is_applied || label("app.kubernetes.io/managed-by") == Some("holdfast"),
-        None => is_applied,
+        Some(_) if !was_free => {
+            is_applied || label("app.kubernetes.io/managed-by") == Some("holdfast")
+        }
+        _ => is_applied,
     };
     (is_owned || is_marked) && is_child_name(&name, kind, &object.name_any())
 }
@@ -159,5 +163,24 @@ mod tests {
         assert!(!is_own("a", Some("a"), false, None), "a user's that selects the cluster");
         assert!(!is_own("a-nodes", Some("a-nodes"), true, Some("other")), "another cluster's");
         assert!(!is_own("a-copy", Some("a"), true, Some("u")), "a copy");
+    }
+
+    #[test]
+    fn a_service_that_a_user_has_exposed_as_the_gateway_is_foreign() {
+        let cluster = json!({"metadata": {"name": "a", "uid": "u"}, "spec": {"shards": 1}});
+        let cluster: RedisCluster = serde_json::from_value(cluster).unwrap();
+        let labels = json!({LABEL_CLUSTER: "a", "app.kubernetes.io/managed-by": "holdfast"});
+        for name in ["a-gateway", "a-sentinel"] {
+            let is_own = |annotations| {
+                let metadata = json!({"name": name, "labels": labels, "annotations": annotations});
+                let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata});
+                is_own(
+                    Kind::Service,
+                    &serde_json::from_value::<Service>(service).unwrap(),
+                    &cluster,
+                )
+            };
+            assert!(!is_own(json!({})) && is_own(json!({ANNOTATION_APPLIED: "hash"})), "{name}");
+        }
     }
 }

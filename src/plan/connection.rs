@@ -25,6 +25,7 @@ pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
         let is_intact = is_within(entries, &fact.live["stringData"]);
         (fact.applied_hash != desired.object.hash || !is_intact)
             && (entries["port"] == fact.live["stringData"]["port"]
+                || entries["password"] != fact.live["stringData"]["password"]
                 || !gateway::may_lack_tls(context))
             && !context.topology.members.is_empty()
             && context.topology.members.values().all(|member| accepts(member.state))

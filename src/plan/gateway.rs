@@ -52,11 +52,24 @@ pub(super) fn what_delays_tls(observed: &Observed, next: TlsStage) -> Option<Str
         .then(|| format!("waiting until the gateway's pods are replaced{cause}"))
 }
 
-/// Whether a gateway pod may lack the TLS port that the spec asks for.
+/// Whether a gateway pod may lack the TLS port that the spec asks for. Once the nodes have closed
+/// their plaintext port, that no longer counts: direct clients need the new one.
 pub(super) fn may_lack_tls(context: &Context<'_>) -> bool {
     let lacks =
         |live: GatewayFact<'_>| live.directive("tls-port").is_none() || live.is_rolling_out();
-    context.cluster.tls.is_some() && context.observed.gateway().is_some_and(lacks)
+    context.cluster.tls.as_ref().is_some_and(|tls| tls.plaintext_port)
+        && context.observed.gateway().is_some_and(lacks)
+}
+
+/// Whether the step applies one of the gateway's objects, which may be refused indefinitely.
+pub(super) fn is_its_step(context: &Context<'_>, step: &Step) -> bool {
+    matches!(step, Step::Apply(object) if object.name == gateway_name(&context.cluster.name))
+}
+
+/// Whether the wait is for the name of one of the gateway's objects.
+pub(super) fn is_its_wait(context: &Context<'_>, waiting: &super::waiting::Waiting) -> bool {
+    matches!(waiting.reason, WaitingFor::NameConflict | WaitingFor::NameLookup)
+        && waiting.about.ends_with(&format!(" {}", gateway_name(&context.cluster.name)))
 }
 
 /// Adds what the gateway and Sentinel wait for.

@@ -102,8 +102,11 @@ pub(super) fn takes_over(context: &Context<'_>, plan: &mut Plan) -> bool {
 pub(super) fn begin(context: &Context<'_>, plan: &mut Plan) {
     let can_last = [WaitingFor::ExternalAddress, WaitingFor::Protected, WaitingFor::Resize];
     if stage(context.cluster, context.observed) != Stage::Preparing
-        || !plan.steps.is_empty()
-        || plan.waiting_on.iter().any(|waiting| !can_last.contains(&waiting.reason))
+        || plan.steps.iter().any(|step| !gateway::is_its_step(context, step))
+        || plan
+            .waiting_on
+            .iter()
+            .any(|it| !can_last.contains(&it.reason) && !gateway::is_its_wait(context, it))
     {
         return;
     }

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use super::step::{FailoverMode, Step};
 use super::topology::{Leader, Member};
 use super::waiting::{Waiting, WaitingFor};
-use super::{Context, Plan, relocation};
+use super::{Context, Plan, gateway, relocation};
 use crate::api::Failback;
 
 pub(super) fn spread(context: &Context<'_>, plan: &mut Plan) {
@@ -27,7 +27,8 @@ pub(super) fn spread(context: &Context<'_>, plan: &mut Plan) {
     let is_idle = |waiting: &Waiting| lasting.contains(&waiting.reason);
     // An add-on can also be missing indefinitely.
     let is_aside = |step: &Step| matches!(step, Step::Apply(o) if o.kind.comes_with().is_some());
-    let is_at_rest = plan.steps.iter().all(is_aside) && plan.waiting_on.iter().all(is_idle);
+    let is_at_rest = plan.steps.iter().all(|it| is_aside(it) || gateway::is_its_step(context, it))
+        && plan.waiting_on.iter().all(|it| is_idle(it) || gateway::is_its_wait(context, it));
     if context.cluster.failback == Failback::Never || !is_at_rest {
         return;
     }
