@@ -120,6 +120,8 @@ fn a_standalone_cluster_switches_over_and_becomes_sharded_under_its_clients() {
     run(&mut client, &[("MSETNX x 1 y 2", "1"), ("SELECT 3", "OK"), ("SET x 3", "OK")]);
     cluster.nodes[1].switch_over();
     run(&mut client, &[("GETDEL x", "3"), ("SELECT 0", "OK"), ("GET x", "1")]);
+    // The replica must have emptied database 3 too. The 0 is for the write before the switchover.
+    run(&mut client, &[("WAIT 1 0", "0"), ("WAIT 1 0", "1")]);
     for mode in ["transition", "cluster"] {
         assert_eq!(client.text(&format!("CONFIG SET holdfast-mode {mode}")), "OK");
         counter.wait_for_progress();
