@@ -11,7 +11,8 @@
 //! Invariants:
 //!
 //! - G1: A client's replies keep their order, and so do its effects on one slot, across retries.
-//! - G2: A request that may have run is sent again only if it changes nothing.
+//! - G2: A request that may have run is sent again only if it changes nothing. The exception is a
+//!   blocked pop whose link is cut off: see [`Gateway::remove_link`].
 //! - G3: A client that has gone takes no more jobs.
 //! - G4: A client's memory is bounded, and one that does not read delays no other.
 

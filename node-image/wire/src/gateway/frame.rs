@@ -23,7 +23,7 @@ pub enum Frame<'a> {
     /// From either side: the next bytes of requests, or of replies.
     Bytes(u64, &'a [u8]),
     /// From the node: a request has changed the session. This comes before its reply.
-    /// From the gateway: take over this session. No request is outstanding on the stream.
+    /// From the gateway: give the stream's client this state. No request is outstanding on it.
     Session(u64, Session),
 
     /// The gateway's first frame.
