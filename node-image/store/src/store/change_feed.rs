@@ -104,6 +104,11 @@ impl Store {
         swaps.chain(tables).chain(slots.map(Change::Visibility)).chain(keys).collect()
     }
 
+    /// A key, even if it is hidden or has expired. This changes nothing, and is no access.
+    pub fn stored_key(&self, db: usize, key: &[u8]) -> Option<KeyView<'_>> {
+        self.entry(db, self.locate(key), key).map(KeyView::from)
+    }
+
     /// A key that is not hidden, even if it has expired. This changes nothing, and is no access.
     pub fn visible_key(&self, db: usize, key: &[u8]) -> Option<KeyView<'_>> {
         let location = self.locate(key);

@@ -74,6 +74,27 @@ impl Store {
         db: usize,
         cursor: u64,
         steps: usize,
+        show: impl FnMut(KeyView<'_>),
+    ) -> u64 {
+        self.scan_where(db, (cursor, steps), |slot| !self.is_hidden(slot), show)
+    }
+
+    /// Like [`Store::scan`], but it includes the hidden slots.
+    pub fn scan_stored(
+        &self,
+        db: usize,
+        cursor: u64,
+        steps: usize,
+        show: impl FnMut(KeyView<'_>),
+    ) -> u64 {
+        self.scan_where(db, (cursor, steps), |_| true, show)
+    }
+
+    fn scan_where(
+        &self,
+        db: usize,
+        (cursor, steps): (u64, usize),
+        includes: impl Fn(usize) -> bool,
         mut show: impl FnMut(KeyView<'_>),
     ) -> u64 {
         let Some(db) = self.dbs.get(db) else { return 0 };
@@ -82,7 +103,7 @@ impl Store {
         let mut position = (cursor >> slot_bits) as u32;
         let mut left = steps;
         while slot < db.slots.len() {
-            if let Some(table) = db.table(slot).filter(|_| !self.is_hidden(slot)) {
+            if let Some(table) = db.table(slot).filter(|_| includes(slot)) {
                 if left == 0 {
                     return u64::from(position) << slot_bits | slot as u64;
                 }
