@@ -12,4 +12,6 @@ mod catalog;
 
 mod codec;
 
+mod expression;
+
 mod rows;

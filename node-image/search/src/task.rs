@@ -2,6 +2,7 @@
 
 use crate::query::Query;
 use crate::rows::Name;
+pub(crate) use crate::rows::Ranking;
 
 /// One question to an index. Its answer is [`crate::rows::Rows`].
 #[derive(Debug, Clone)]
@@ -47,17 +48,6 @@ pub(crate) enum Scorer {
     TfIdfDocNorm,
     DisMax,
     DocScore,
-}
-
-/// The order of rows. Ties go by key, so that every node gives the same order.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Ranking {
-    /// The highest score first.
-    Score,
-    /// By a field of the schema or a distance that the query names. Rows without it come last.
-    Field { name: Name, is_descending: bool },
-    /// Any order.
-    Any,
 }
 
 /// A value to return with each row.
