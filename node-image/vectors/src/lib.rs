@@ -1,1 +1,21 @@
 //! Vector distances and the HNSW graph, for search indexes and vector sets. No I/O and no clock.
+//!
+//! A [`Space`] turns bytes into [`Vector`]s and measures between them. A [`Graph`] finds the
+//! nearest ones, and is a plain value. A [`VectorIndex`] leaves the work on its graph to a
+//! [`Worker`], which another thread can run.
+
+mod cpu;
+mod element;
+mod graph;
+mod heap;
+mod index;
+mod kernels;
+mod pages;
+mod space;
+#[cfg(test)]
+mod testing;
+
+pub use element::Element;
+pub use graph::{Found, Graph, GraphError, NodeId, SavedNode};
+pub use index::{Handle, Reader, VectorIndex, Worker};
+pub use space::{Metric, Space, Storage, Vector, VectorError};

@@ -1,0 +1,153 @@
+//! The queue of a graph's work, and the worker that does it.
+//!
+//! ```text
+//!   queue --> plan, under the read lock --> planned --> commit, under the write lock
+//! ```
+//!
+//! Nobody ever waits for the write lock, because readers would then have to wait behind that thread
+//! until it is scheduled. If a reader is in the way, the change stays in `planned`, and the next
+//! step or the next reader commits it. So a reader waits at most for one commit.
+//!
+//! Invariant: at most one change is being planned or is in `planned`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Weak};
+
+use super::Handle;
+use crate::graph::{Change, Graph, NodeId, mix};
+use crate::space::{Space, Vector};
+
+/// Does the queued work of one graph. It does not keep its index alive.
+#[derive(Debug, Clone)]
+pub struct Worker(Weak<Shared>);
+
+impl Worker {
+    pub(super) fn new(shared: &Arc<Shared>) -> Self {
+        Self(Arc::downgrade(shared))
+    }
+
+    /// Does one insertion or removal. False if none is left, or the index is gone.
+    pub fn step(&self) -> bool {
+        self.0.upgrade().is_some_and(|shared| shared.step())
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Shared {
+    linked: RwLock<Linked>,
+    queue: Mutex<Queue>,
+    /// Held during a step, in case clones of the worker run on several threads.
+    turn: Mutex<()>,
+    ef_construction: usize,
+    seed: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Linked {
+    /// The key of a node is its handle.
+    pub(super) graph: Graph,
+    pub(super) unlinked_from: Handle,
+    ids: BTreeMap<Handle, NodeId>,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    insertions: BTreeMap<Handle, Vector>,
+    /// A removal stays here until it is committed.
+    removals: BTreeSet<Handle>,
+    /// An insertion has left the queue and is not committed.
+    is_inserting: bool,
+    planned: Option<(Handle, Change)>,
+}
+
+impl Shared {
+    pub(super) fn new(space: Space, m: usize, ef_construction: usize, seed: u64) -> Self {
+        let graph = Graph::new(space, m);
+        let linked = RwLock::new(Linked { graph, unlinked_from: Handle(0), ids: BTreeMap::new() });
+        Self { linked, queue: Mutex::default(), turn: Mutex::new(()), ef_construction, seed }
+    }
+
+    pub(super) fn queue_insertion(&self, handle: Handle, vector: Vector) {
+        self.queue().insertions.insert(handle, vector);
+    }
+
+    pub(super) fn queue_removal(&self, handle: Handle) {
+        let mut queue = self.queue();
+        if queue.insertions.remove(&handle).is_none() {
+            queue.removals.insert(handle);
+        }
+    }
+
+    pub(super) fn backlog(&self) -> usize {
+        let queue = self.queue();
+        queue.insertions.len() + queue.removals.len() + usize::from(queue.is_inserting)
+    }
+
+    /// The graph, and whether it may hold removed handles.
+    pub(super) fn read(&self) -> (RwLockReadGuard<'_, Linked>, bool) {
+        // Commits hold the queue's lock, so the read lock is free here.
+        let mut queue = self.queue();
+        self.try_commit(&mut queue);
+        (self.linked(), !queue.removals.is_empty())
+    }
+
+    fn step(&self) -> bool {
+        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue();
+        if queue.planned.is_none() {
+            // Removals come first, because they free memory.
+            let (handle, vector) = if let Some(handle) = queue.removals.first() {
+                (*handle, None)
+            } else if let Some((handle, vector)) = queue.insertions.pop_first() {
+                queue.is_inserting = true;
+                (handle, Some(vector))
+            } else {
+                return false;
+            };
+            drop(queue);
+            let change = self.plan(handle, vector);
+            queue = self.queue();
+            if change.is_none() {
+                queue.removals.remove(&handle);
+            }
+            queue.planned = change.map(|change| (handle, change));
+        }
+        self.try_commit(&mut queue);
+        if queue.planned.is_some() {
+            drop(queue);
+            std::thread::yield_now();
+        }
+        true
+    }
+
+    fn plan(&self, handle: Handle, vector: Option<Vector>) -> Option<Change> {
+        let Linked { graph, ids, .. } = &*self.linked();
+        let Some(vector) = vector else { return graph.plan_removal(*ids.get(&handle)?) };
+        let level = graph.seeded_level(mix(self.seed).wrapping_add(handle.0));
+        Some(graph.plan_insertion(handle.0, vector, level, self.ef_construction))
+    }
+
+    fn try_commit(&self, queue: &mut Queue) {
+        if queue.planned.is_some()
+            && let Ok(mut linked) = self.linked.try_write()
+            && let Some((handle, change)) = queue.planned.take()
+        {
+            let id = linked.graph.commit(change);
+            if std::mem::take(&mut queue.is_inserting) {
+                linked.ids.insert(handle, id);
+                linked.unlinked_from = Handle(handle.0 + 1);
+            } else {
+                linked.ids.remove(&handle);
+                queue.removals.remove(&handle);
+            }
+        }
+    }
+
+    fn linked(&self) -> RwLockReadGuard<'_, Linked> {
+        self.linked.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
