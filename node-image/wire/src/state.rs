@@ -154,6 +154,9 @@ pub struct NodeState {
     /// Absent from nodes that have no durable mode.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub durability: Option<DurabilityState>,
+    /// Its search indexes; absent from nodes that have no search.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub search: Option<SearchState>,
     /// All nodes that this node knows, except itself, arbiters and nodes in handshake.
     pub peers: Vec<PeerState>,
 }
@@ -208,6 +211,28 @@ pub struct VolumeState {
     /// Estimated size of the next snapshot or append-only base, which is written before the
     /// previous one is deleted. During a write, the size of the remainder. 0 without persistence.
     pub rewrite_bytes: u64,
+}
+
+/// The search indexes of one node, in sum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct SearchState {
+    /// The number of indexes.
+    pub indexes: u64,
+    /// Their documents. A key counts once for each index that has it.
+    pub documents: u64,
+    /// Their memory, which is part of [`NodeState::used_bytes`].
+    pub used_bytes: u64,
+    /// Indexes that are still reading the existing keys. A query of one waits, and may time out.
+    pub backfills: u64,
+    /// The progress of the slowest backfill; 100 when there is none.
+    pub backfill_percent: u8,
+    /// Vectors that are not in a graph yet. Queries find them, but more slowly.
+    pub vector_backlog: u64,
+    /// The part of that backlog that a backfill, replication or a slot import has left. Unlike the
+    /// rest, it has no upper limit.
+    pub inherited_backlog: u64,
 }
 
 /// A certificate that is in use.
