@@ -15,3 +15,13 @@ mod codec;
 mod expression;
 
 mod rows;
+
+mod query;
+
+mod schema;
+
+mod shape;
+
+mod task;
+
+mod text;

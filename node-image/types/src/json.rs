@@ -5,6 +5,7 @@
 
 mod commands;
 mod index;
+pub mod json_path;
 mod number;
 mod packed;
 mod parse;

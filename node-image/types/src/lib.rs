@@ -31,6 +31,7 @@ pub mod unshared;
 
 pub use command::{Access, Command, Error, KeyArgs, KeyUse};
 pub use format::{DecodeError, Decoder, Field, Fields, Format, Input};
+pub use json::json_path;
 pub use keyspace::Keyspace;
 pub use object::{DataType, Emit, Module, Object};
 pub use time_series::{GroupMember, Links, RuleDefinition, reduce_groups};

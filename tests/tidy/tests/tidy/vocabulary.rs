@@ -27,8 +27,9 @@ const SENTENCE_PARTS: usize = 5;
 
 /// Compounds in which those words have their ordinary meaning.
 const ORDINARY: &str = "\
-    any_order cut_off cut_over cut_torn in_place is_cut leave_ms leave_numbers leave_out leave_set \
-    let_leave look_ahead look_up may_leave order_ports own_order sort_order state_machine to_leave";
+    any_order cut_off cut_over cut_torn in_order in_place is_cut leave_ms leave_numbers leave_out \
+    leave_set let_leave look_ahead look_up may_leave order_ports own_order sort_order \
+    state_machine stop_words to_leave";
 
 /// Words that are ordinary in the files whose path contains one of these texts.
 const ORDINARY_IN: [(&str, &str); 4] = [
