@@ -53,6 +53,12 @@ enum Operator {
 
 type Get<'a> = &'a dyn Fn(&str) -> Option<Value>;
 
+impl Default for Expression {
+    fn default() -> Self {
+        Self { root: Node::Literal(Value::Null), properties: Vec::new() }
+    }
+}
+
 impl Expression {
     pub(crate) fn parse(text: &[u8]) -> Result<Self, Error> {
         Self::parse_with(text, &[])

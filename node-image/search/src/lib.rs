@@ -16,6 +16,11 @@ mod expression;
 
 mod rows;
 
+mod aggregate;
+mod command;
+mod cursor;
+pub use command::{COMMANDS, CommandInfo, MANUAL};
+
 mod query;
 
 mod schema;

@@ -1,0 +1,272 @@
+//! The pipeline of FT.AGGREGATE and FT.HYBRID: its steps, and what they need from the shards.
+//!
+//! ```text
+//!   shards ── the columns that the steps read ──> APPLY | FILTER | SORTBY, LIMIT | GROUPBY ...
+//!      └─ the first SORTBY and LIMIT, if nothing before them drops or merges rows
+//! ```
+//!
+//! The steps run on the node that got the command. Partial aggregates on each shard would send
+//! less, but a quantile or a count of distinct values could then not be exact.
+//!
+//! Invariant: rows enter in an order that does not depend on their shards, and every step is
+//! deterministic, so the result does not depend on the shards either.
+
+mod reducers;
+mod steps;
+
+use holdfast_types::Error;
+
+use crate::command::Joining;
+use crate::command::arguments::{Reader, over_limit};
+use crate::command::columns::{COLUMNS_MAX, Columns, Origin};
+use crate::expression::Expression;
+use crate::rows::{Name, Ranking, Rows};
+use crate::schema::{Field, FieldKind, Schema, shown};
+use reducers::Reducer;
+use steps::{SortKey, Step, Window};
+
+/// Steps and reducers together. It also bounds how deeply lists nest.
+const STEPS_MAX: usize = 256;
+
+#[derive(Debug, Default)]
+pub(crate) struct Pipeline {
+    /// What the rows have when they enter.
+    pub(crate) columns: Columns,
+    steps: Vec<Step>,
+    /// The texts of the APPLY and FILTER steps, until the parameters are known.
+    texts: Vec<Vec<u8>>,
+    size: usize,
+    has_load: bool,
+}
+
+impl Pipeline {
+    /// Reads the step of the last keyword. Returns false if the keyword is no step.
+    pub(crate) fn read(&mut self, keyword: &str, args: &mut Reader<'_>) -> Result<bool, Error> {
+        match keyword {
+            "LOAD" => self.read_load(args)?,
+            "APPLY" | "FILTER" => {
+                let text = args.bytes()?;
+                let (expression, name) = (Expression::default(), String::from_utf8_lossy(text));
+                self.steps.push(match keyword {
+                    "APPLY" => {
+                        Step::Apply(expression, args.alias()?.unwrap_or_else(|| name.into()))
+                    }
+                    _ => Step::Filter(expression),
+                });
+                self.texts.push(text.to_vec());
+            }
+            "GROUPBY" => {
+                let (keys, mut reducers) = (args.list(COLUMNS_MAX, Reader::property)?, Vec::new());
+                while self.size <= STEPS_MAX && args.take("REDUCE") {
+                    reducers.push(Reducer::read(args)?);
+                    self.size += 1;
+                }
+                self.steps.push(Step::Group(keys, reducers));
+            }
+            "SORTBY" => {
+                let keys = SortKey::read_list(args)?;
+                let most = args.take("MAX").then(|| args.size()).transpose()?;
+                if self.window().is_some_and(|window| !window.keys.is_empty()) {
+                    self.steps.push(Step::Window(Window::default()));
+                }
+                self.edit_window(|window| {
+                    window.keys = keys;
+                    window.count = most.filter(|most| *most > 0).unwrap_or(window.count);
+                });
+            }
+            "LIMIT" => {
+                let (offset, count) = read_limit(args)?;
+                self.edit_window(|window| (window.offset, window.count) = (offset, count));
+            }
+            _ => return Ok(false),
+        }
+        self.size += 1;
+        if self.size > STEPS_MAX {
+            return Err(over_limit(format!("A pipeline may have {STEPS_MAX} steps and reducers")));
+        }
+        Ok(true)
+    }
+
+    pub(crate) fn has_load(&self) -> bool {
+        self.has_load
+    }
+
+    pub(crate) fn has_steps(&self) -> bool {
+        !self.steps.is_empty()
+    }
+
+    /// Ends the pipeline with the default window, unless it has one there.
+    pub(crate) fn ensure_window(&mut self) {
+        self.edit_window(|_| ());
+    }
+
+    /// Parses the expressions, and adds the columns that the steps read without a LOAD. Returns
+    /// whether the steps read any column.
+    pub(crate) fn resolve(
+        &mut self,
+        schema: &Schema,
+        params: &[(Vec<u8>, Vec<u8>)],
+    ) -> Result<bool, Error> {
+        let mut texts = std::mem::take(&mut self.texts).into_iter();
+        let (mut computed, mut is_grouped, mut reads_columns) = (Vec::new(), false, false);
+        for step in &mut self.steps {
+            if let Step::Apply(expression, _) | Step::Filter(expression) = step {
+                *expression = Expression::parse_with(&texts.next().unwrap_or_default(), params)?;
+            }
+            for name in step.inputs().into_iter().filter(|name| !computed.contains(name)) {
+                reads_columns = true;
+                let is_loaded = self.columns.origin(&name).is_some();
+                match implicit_origin(schema, &name, self.columns.has_all) {
+                    Some(origin) if !is_grouped => self.columns.add(name, origin)?,
+                    _ if !is_grouped && is_loaded => {}
+                    _ => return Err(no_property(&name)),
+                }
+            }
+            match step {
+                Step::Apply(_, name) => computed.push(name.clone()),
+                Step::Group(keys, reducers) => {
+                    computed.clear();
+                    for name in keys.iter().chain(reducers.iter().map(|it| &it.name)) {
+                        if computed.contains(name) {
+                            return Err(Error::text(format!(
+                                "SEARCH_FIELD_DUP Property `{name}` specified more than once"
+                            )));
+                        }
+                        computed.push(name.clone());
+                    }
+                    is_grouped = true;
+                }
+                Step::Filter(_) | Step::Window(_) => {}
+            }
+        }
+        Ok(reads_columns)
+    }
+
+    /// Whether the result depends on the documents' scores.
+    pub(crate) fn reads_scores(&self) -> bool {
+        let takes_best = |step: &Step| match step {
+            Step::Group(_, reducers) => reducers.iter().any(Reducer::takes_first_row),
+            _ => false,
+        };
+        self.columns.has(&Origin::Score) || self.steps.iter().any(takes_best)
+    }
+
+    /// Leaves the first window's sort to the shards, if they would rank the same rows first.
+    /// Returns the ranking, unless any will do, and the number of rows that the window needs.
+    pub(crate) fn delegate(
+        &mut self,
+        schema: &Schema,
+        distances: &[Name],
+    ) -> Option<(Option<Ranking>, usize)> {
+        let mut computed = Vec::new();
+        let window = self.steps.iter_mut().find_map(|step| match step {
+            Step::Apply(_, name) => {
+                computed.push(name.clone());
+                None
+            }
+            Step::Window(window) => Some(Some(window)),
+            Step::Filter(_) | Step::Group(..) => Some(None),
+        })??;
+        let ranking = match window.keys.as_slice() {
+            [] => None,
+            [SortKey { name, is_descending }] if !computed.contains(name) => {
+                let is_number = |name: &Name| {
+                    let kind = schema.field(&**name).map(|field| &field.kind);
+                    distances.contains(name) || !schema.is_json && kind == Some(&FieldKind::Numeric)
+                };
+                let field = |name: &Name| Ranking::Field {
+                    name: name.clone(),
+                    is_descending: *is_descending,
+                };
+                Some(match self.columns.origin(name)? {
+                    Origin::Score if *is_descending => Ranking::Score,
+                    Origin::Typed(source) if is_number(source) => field(source),
+                    Origin::Normalized(source) if !schema.is_json => field(source),
+                    _ => return None,
+                })
+            }
+            _ => return None,
+        };
+        window.keys.clear();
+        Some((ranking, window.offset.saturating_add(window.count)))
+    }
+
+    /// The total is the number of rows before the last window.
+    pub(crate) fn run(&self, mut rows: Rows, joining: &Joining<'_>) -> Result<Rows, Error> {
+        self.columns.fill(&mut rows.rows, joining)?;
+        for step in &self.steps {
+            step.run(&mut rows, joining)?;
+            joining.spend(0)?;
+        }
+        Ok(rows)
+    }
+
+    fn read_load(&mut self, args: &mut Reader<'_>) -> Result<(), Error> {
+        if self.steps.iter().any(|step| matches!(step, Step::Group(..))) {
+            return Err(args.invalid("LOAD cannot be applied after projectors or reducers"));
+        }
+        self.has_load = true;
+        if args.take("*") {
+            self.columns.has_all = true;
+            return Ok(());
+        }
+        for (source, alias) in args.list(COLUMNS_MAX, |it| Ok((it.property()?, it.alias()?)))? {
+            let origin = special_origin(&source).unwrap_or_else(|| Origin::Typed(source.clone()));
+            self.columns.add(alias.unwrap_or(source), origin)?;
+        }
+        Ok(())
+    }
+
+    /// The last window since the last GROUPBY. As in Redis, a SORTBY and a LIMIT form one step
+    /// where the first of them is, in whichever order they come.
+    fn window(&mut self) -> Option<&mut Window> {
+        let steps = self.steps.iter_mut().rev().take_while(|it| !matches!(it, Step::Group(..)));
+        steps.into_iter().find_map(|it| if let Step::Window(it) = it { Some(it) } else { None })
+    }
+
+    fn edit_window(&mut self, edit: impl FnOnce(&mut Window)) {
+        if self.window().is_none() {
+            self.steps.push(Step::Window(Window::default()));
+        }
+        self.window().map(edit);
+    }
+}
+
+/// The offset and the count of a LIMIT.
+pub(crate) fn read_limit(args: &mut Reader<'_>) -> Result<(usize, usize), Error> {
+    match (args.size()?, args.size()?) {
+        (1.., 0) => Err(args.invalid("The `offset` of the LIMIT must be 0 when `num` is 0")),
+        limit => Ok(limit),
+    }
+}
+
+pub(crate) fn no_property(name: &str) -> Error {
+    let name = shown(name.as_bytes());
+    Error::text(format!("SEARCH_PROP_NOT_FOUND Property `{name}` not loaded nor in schema"))
+}
+
+fn special_origin(name: &str) -> Option<Origin> {
+    match name {
+        "__key" => Some(Origin::Key),
+        "__score" => Some(Origin::Score),
+        _ => None,
+    }
+}
+
+/// Where a property comes from that no LOAD names.
+fn implicit_origin(schema: &Schema, name: &Name, loads_all: bool) -> Option<Origin> {
+    let field = schema.field(&**name);
+    special_origin(name).or_else(|| match field {
+        Some(field) if is_normalized(field) && !loads_all => Some(Origin::Normalized(name.clone())),
+        _ => (field.is_some() || loads_all).then(|| Origin::Typed(name.clone())),
+    })
+}
+
+/// Whether Redis would give the field's sort key in place of its value.
+fn is_normalized(field: &Field) -> bool {
+    let is_folded = matches!(
+        field.kind,
+        FieldKind::Text { .. } | FieldKind::Tag { is_case_sensitive: false, .. }
+    );
+    is_folded && field.is_sortable && !field.is_unnormalized
+}

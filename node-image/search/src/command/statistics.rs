@@ -1,0 +1,157 @@
+//! FT.INFO: an index's definition, and its numbers over all shards.
+
+use holdfast_types::Error;
+
+use super::reply::Item::{self, Double, Integer, List, Status};
+use super::{Action, Progress, Request, Target};
+use crate::cursor::CURSORS_MAX;
+use crate::rows::{Name, Row, Value};
+use crate::schema::{Algorithm, Field, FieldKind, Schema, VectorOptions};
+use crate::task::Task;
+use crate::text::Language;
+
+const FAILURES: &str = "indexing failures";
+
+type Entries = Vec<(&'static str, Item)>;
+
+pub(super) fn plan(request: &mut Request<'_>, target: Target<'_>) -> Result<Action, Error> {
+    let Target { key, schema, .. } = target;
+    Ok(request.read(key.clone(), vec![Task::Statistics], None, move |mut answers, joining| {
+        let numbers = add_up(answers.pop().unwrap_or_default().rows);
+        let label = |(name, item)| (Status(name), item);
+        let mut entries = vec![label(("index_name", Item::bulk(&key.name)))];
+        entries.extend(definition(&schema).into_iter().map(label));
+        for (name, value) in numbers.fields.iter().filter(|(name, _)| **name != *FAILURES) {
+            let Value::Number(number) = *value else { continue };
+            let item = if name.ends_with("_mb") { Double(number) } else { Integer(number as u64) };
+            entries.push((Item::bulk(&**name), item));
+        }
+        entries.extend(state(&numbers, joining.progress).into_iter().map(label));
+        Ok(joining.reply(&Item::Map(entries)))
+    }))
+}
+
+/// The sum of each number. The texts are those of the first row that has a failure.
+fn add_up(rows: Vec<Row>) -> Row {
+    let mut sums = Row::default();
+    for (name, value) in rows.into_iter().flat_map(|row| row.fields) {
+        match (sums.fields.iter_mut().find(|(known, _)| *known == name), value) {
+            (Some((_, Value::Number(sum))), Value::Number(number)) => *sum += number,
+            (Some((_, known)), value) if *known == Value::text("N/A") => *known = value,
+            (Some(_), _) => {}
+            (None, value) => sums.fields.push((name, value)),
+        }
+    }
+    sums
+}
+
+fn definition(schema: &Schema) -> Entries {
+    let field = |label, name: &Option<Name>| name.as_deref().map(|name| (label, Item::bulk(name)));
+    let language = schema.language.name();
+    let rule = [
+        Some(("key_type", Status(if schema.is_json { "JSON" } else { "HASH" }))),
+        Some(("prefixes", List(schema.prefixes.iter().map(Item::bulk).collect()))),
+        schema.filter.as_ref().map(|(text, _)| ("filter", Item::bulk(text))),
+        (schema.language != Language::default()).then_some(("default_language", Status(language))),
+        field("language_field", &schema.language_field),
+        Some(("default_score", Double(schema.score))),
+        field("score_field", &schema.score_field),
+        field("payload_field", &schema.payload_field),
+    ];
+    let mut entries = vec![
+        ("index_options", List(schema.flags.iter().copied().map(Status).collect())),
+        ("index_definition", Item::record(rule.into_iter().flatten())),
+        ("attributes", List(schema.fields.iter().map(attribute).collect())),
+    ];
+    let stopped = schema.stop_words.as_ref().map(|terms| terms.iter().map(Item::bulk).collect());
+    entries.extend(stopped.map(|terms| ("stopwords_list", List(terms))));
+    entries
+}
+
+/// In RESP2, the flags follow the pairs without a label.
+fn attribute(field: &Field) -> Item {
+    let mut entries = vec![
+        ("identifier", Item::bulk(&*field.identifier)),
+        ("attribute", Item::bulk(&*field.name)),
+        ("type", Status(field.kind.name())),
+    ];
+    match &field.kind {
+        FieldKind::Text { weight, .. } => entries.push(("WEIGHT", Double(*weight))),
+        FieldKind::Tag { separator, .. } => {
+            entries.push(("SEPARATOR", Item::bulk(separator.as_slice())));
+        }
+        FieldKind::Shape => entries.push(("coord_system", Status("FLAT"))),
+        FieldKind::Vector(options) => entries.extend(vector(options)),
+        FieldKind::Numeric | FieldKind::Geo => {}
+    }
+    let flags = [
+        ("CASESENSITIVE", matches!(field.kind, FieldKind::Tag { is_case_sensitive: true, .. })),
+        ("SORTABLE", field.is_sortable),
+        ("UNF", field.is_unnormalized || field.is_sortable && field.kind == FieldKind::Numeric),
+        ("NOSTEM", matches!(field.kind, FieldKind::Text { is_stemmed: false, .. })),
+        ("NOINDEX", !field.is_indexed),
+        ("WITHSUFFIXTRIE", field.has_suffix_trie),
+        ("INDEXEMPTY", field.indexes_empty),
+        ("INDEXMISSING", field.indexes_missing),
+    ];
+    let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| Status(flag));
+    let pairs = entries.iter().flat_map(|(name, item)| [Status(name), item.clone()]);
+    let flat = List(pairs.chain(flags.clone()).collect());
+    entries.push(("flags", List(flags.collect())));
+    Item::either(flat, Item::record(entries))
+}
+
+fn vector(options: &VectorOptions) -> Entries {
+    let count = |name, count: usize| (name, Integer(count as u64));
+    let mut entries = vec![
+        ("algorithm", Status(options.algorithm.name())),
+        ("data_type", Status(options.element)),
+        count("dim", options.dimensions),
+        ("distance_metric", Status(options.metric)),
+    ];
+    match options.algorithm {
+        Algorithm::Flat => {}
+        Algorithm::Hnsw => entries.extend([
+            count("M", options.degree),
+            count("ef_construction", options.ef_construction),
+        ]),
+        Algorithm::Vamana => {
+            entries.extend([
+                count("graph_max_degree", options.degree),
+                count("construction_window_size", options.ef_construction),
+                ("compression", Status(options.compression.unwrap_or("NO_COMPRESSION"))),
+            ]);
+            entries.extend(options.training_threshold.map(|it| count("training_threshold", it)));
+            entries.extend(options.reduce.map(|it| count("reduced_dim", it)));
+        }
+    }
+    entries
+}
+
+fn state(numbers: &Row, progress: Progress) -> Entries {
+    let number = |name| numbers.get(name).and_then(Value::to_number).unwrap_or(0.0);
+    let text = |name| Item::Value(numbers.get(name).cloned().unwrap_or(Value::text("N/A")));
+    let cursors = Integer(progress.cursors as u64);
+    vec![
+        ("records_per_doc_avg", Double(number("num_records") / number("num_docs"))),
+        ("indexing", Integer((progress.indexed < 1.0).into())),
+        ("percent_indexed", Double(progress.indexed)),
+        (
+            "cursor_stats",
+            Item::record([
+                ("global_idle", cursors.clone()),
+                ("global_total", cursors.clone()),
+                ("index_capacity", Integer(CURSORS_MAX as u64)),
+                ("index_total", cursors),
+            ]),
+        ),
+        (
+            "Index Errors",
+            Item::record([
+                (FAILURES, Integer(number(FAILURES) as u64)),
+                ("last indexing error", text("last indexing error")),
+                ("last indexing error key", text("last indexing error key")),
+            ]),
+        ),
+    ]
+}

@@ -1,0 +1,206 @@
+//! The open cursors of a node.
+//!
+//! ```text
+//!   id ──> the index, the rows that are left, and when it was last read
+//! ```
+//!
+//! A cursor holds finished rows. A position in the index would need less memory, but a failover or
+//! a moved slot would then repeat or skip documents.
+//!
+//! Invariants:
+//!
+//! - A cursor is removed with its last page.
+//! - `bytes` is the sum of the cursors' `bytes`, and at most [`BYTES_MAX`].
+
+use std::collections::{BTreeMap, VecDeque};
+
+use holdfast_types::Error;
+use holdfast_wire::resp::Protocol;
+
+use crate::catalog::Key;
+use crate::command::arguments::{Reader, over_limit};
+use crate::command::reply::{self, Item};
+use crate::rows::{Row, Rows};
+
+pub(crate) const CURSORS_MAX: usize = 1024;
+const BYTES_MAX: usize = 256 << 20;
+const IDLE_MS_MAX: i64 = 300_000;
+
+/// Distinguishes the id of FT.HYBRID's second cursor. The low bits of an id name its node.
+const SECOND_BIT: u64 = 1 << 52;
+
+/// The options of WITHCURSOR, and whose cursor it is.
+#[derive(Debug, Clone)]
+pub(crate) struct Paging {
+    index: Key,
+    /// What the command called the index.
+    alias: Box<[u8]>,
+    protocol: Protocol,
+    count: usize,
+    idle_ms: i64,
+}
+
+/// A result that has no id yet.
+#[derive(Debug)]
+pub(crate) struct Cursor {
+    pub(crate) paging: Paging,
+    pub(crate) rows: Rows,
+    /// FT.HYBRID has a second cursor, for its vector query.
+    pub(crate) second: Option<Rows>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Cursors {
+    open: BTreeMap<u64, Open>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Open {
+    paging: Paging,
+    total: u64,
+    rows: VecDeque<Row>,
+    bytes: usize,
+    read_ms: i64,
+}
+
+impl Paging {
+    /// Reads what follows WITHCURSOR.
+    pub(crate) fn read(
+        args: &mut Reader<'_>,
+        (index, alias): (&Key, &[u8]),
+        protocol: Protocol,
+    ) -> Result<Self, Error> {
+        let (mut count, mut idle_ms) = (1000, IDLE_MS_MAX);
+        loop {
+            if args.take("COUNT") {
+                count = args.parse("an integer of at least 1", |count| *count > 0)?;
+            } else if args.take("MAXIDLE") {
+                let given: f64 = args.parse("at least 1 millisecond", |ms| *ms >= 1.0)?;
+                idle_ms = (given as i64).min(IDLE_MS_MAX);
+            } else {
+                return Ok(Self {
+                    index: index.clone(),
+                    alias: alias.into(),
+                    protocol,
+                    count,
+                    idle_ms,
+                });
+            }
+        }
+    }
+}
+
+impl Cursors {
+    /// Returns the first page, or for FT.HYBRID the two ids.
+    pub(crate) fn open(&mut self, cursor: Cursor, id: u64, now_ms: i64) -> Result<Vec<u8>, Error> {
+        self.expire(now_ms);
+        let Cursor { paging, rows, second } = cursor;
+        let protocol = paging.protocol;
+        let mut first = Open::new(paging.clone(), rows, now_ms);
+        let Some(second) = second else {
+            let page = first.page(id, protocol);
+            return if first.rows.is_empty() {
+                Ok(page)
+            } else {
+                self.keep([(id, first)]).map(|()| page)
+            };
+        };
+        let second_id = id ^ SECOND_BIT;
+        self.keep([(id, first), (second_id, Open::new(paging, second, now_ms))])?;
+        let ids = [("SEARCH", Item::Integer(id)), ("VSIM", Item::Integer(second_id))];
+        Ok(Item::record(ids).encode(protocol))
+    }
+
+    /// The next page. A count also applies to later pages.
+    pub(crate) fn read(
+        &mut self,
+        id: u64,
+        index: &[u8],
+        db: usize,
+        count: Option<usize>,
+        protocol: Protocol,
+        now_ms: i64,
+    ) -> Result<Vec<u8>, Error> {
+        let open = self.remove(id, index, db).filter(|open| !open.is_expired(now_ms));
+        let mut open = open.ok_or_else(|| {
+            Error::text(format!("SEARCH_CURSOR_NOT_FOUND Cursor not found, id: {id}"))
+        })?;
+        open.paging.count = count.filter(|count| *count > 0).unwrap_or(open.paging.count);
+        open.read_ms = now_ms;
+        let page = open.page(id, protocol);
+        if !open.rows.is_empty() {
+            self.keep([(id, open)])?;
+        }
+        Ok(page)
+    }
+
+    pub(crate) fn delete(&mut self, id: u64, index: &[u8], db: usize) -> Result<Vec<u8>, Error> {
+        let open = self.remove(id, index, db);
+        let open = open.ok_or(Error::new("SEARCH_CURSOR_NOT_FOUND Cursor does not exist"))?;
+        Ok(Item::OK.encode(open.paging.protocol))
+    }
+
+    pub(crate) fn expire(&mut self, now_ms: i64) {
+        let expired = self.open.extract_if(.., |_, open| open.is_expired(now_ms));
+        self.bytes -= expired.map(|(_, open)| open.bytes).sum::<usize>();
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.open.len()
+    }
+
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Keeps all of them, or none.
+    fn keep<const N: usize>(&mut self, cursors: [(u64, Open); N]) -> Result<(), Error> {
+        let bytes = self.bytes + cursors.iter().map(|(_, open)| open.bytes).sum::<usize>();
+        if self.open.len() + N > CURSORS_MAX || bytes > BYTES_MAX {
+            return Err(over_limit(format!(
+                "A node holds at most {CURSORS_MAX} cursors, with 256 MiB of rows. Load fewer \
+                 fields, or free cursors with FT.CURSOR DEL"
+            )));
+        }
+        if cursors.iter().any(|(id, _)| self.open.contains_key(id)) {
+            return Err(Error::new("TRYAGAIN The cursor's random id is in use"));
+        }
+        self.bytes = bytes;
+        self.open.extend(cursors);
+        Ok(())
+    }
+
+    /// The name must match, because the user's permissions were checked for that index.
+    fn remove(&mut self, id: u64, name: &[u8], db: usize) -> Option<Open> {
+        let Paging { index, alias, .. } = &self.open.get(&id)?.paging;
+        let is_named = index.db == db && (*index.name == *name || **alias == *name);
+        let open = is_named.then(|| self.open.remove(&id))??;
+        self.bytes -= open.bytes;
+        Some(open)
+    }
+}
+
+impl Open {
+    fn new(paging: Paging, Rows { total, mut rows }: Rows, now_ms: i64) -> Self {
+        rows.shrink_to_fit();
+        let own = size_of::<Self>() + size_of_val(&*rows);
+        let bytes = own + rows.iter().map(heap_bytes).sum::<usize>();
+        Self { paging, total, rows: rows.into(), bytes, read_ms: now_ms }
+    }
+
+    fn page(&mut self, id: u64, protocol: Protocol) -> Vec<u8> {
+        let rows: Vec<_> = self.rows.drain(..self.paging.count.min(self.rows.len())).collect();
+        self.bytes -= rows.iter().map(heap_bytes).sum::<usize>();
+        reply::page(protocol, self.total, &rows, if self.rows.is_empty() { 0 } else { id })
+    }
+
+    fn is_expired(&self, now_ms: i64) -> bool {
+        now_ms.saturating_sub(self.read_ms) > self.paging.idle_ms
+    }
+}
+
+fn heap_bytes(row: &Row) -> usize {
+    let values = row.fields.iter().map(|(_, value)| value).chain([&row.sort_key]);
+    row.key.len() + values.map(|value| value.bytes()).sum::<usize>()
+}
