@@ -30,3 +30,7 @@ mod shape;
 mod task;
 
 mod text;
+
+mod index;
+
+mod run;

@@ -268,6 +268,11 @@ impl Schema {
             has_suffix_trie: false,
         };
         while field.read_option(args)? {}
+        field.is_unnormalized |= field.is_sortable
+            && matches!(
+                field.kind,
+                FieldKind::Numeric | FieldKind::Tag { is_case_sensitive: true, .. }
+            );
         if !field.is_indexed && field.indexes_missing {
             let name = field.name;
             return Err(Error::text(format!(

@@ -66,6 +66,11 @@ impl Language {
         let stem = Stemmer::create(*algorithm).stem(term);
         (stem != term && !stem.is_empty()).then(|| stem.into_owned())
     }
+
+    /// Like [`Language::stem`], but a short term in a document has none, as in Redis.
+    pub(crate) fn indexed_stem(self, term: &str) -> Option<String> {
+        if term.len() < 4 { None } else { self.stem(term) }
+    }
 }
 
 pub(crate) fn is_stopped_by_default(term: &str) -> bool {

@@ -1,6 +1,7 @@
 //! The parameters of a VECTOR field.
 
 use holdfast_types::Error;
+use holdfast_vectors::{Element, Metric, Space, VectorIndex};
 
 use super::{Args, NOT_CONVERTED, bad_argument, shown};
 use crate::text;
@@ -103,6 +104,33 @@ impl VectorOptions {
                 "FLOAT16" | "BFLOAT16" => 2,
                 _ => 1,
             }
+    }
+
+    pub(crate) fn space(&self) -> Space {
+        let element = match self.element {
+            "FLOAT64" => Element::Float64,
+            "FLOAT16" => Element::Float16,
+            "BFLOAT16" => Element::BFloat16,
+            "INT8" => Element::Int8,
+            "UINT8" => Element::Uint8,
+            _ => Element::Float32,
+        };
+        let metric = match self.metric {
+            "IP" => Metric::InnerProduct,
+            "COSINE" => Metric::Cosine,
+            _ => Metric::L2,
+        };
+        let space = Space::new(element, self.dimensions, metric);
+        if self.compression.is_some() { space.quantized() } else { space }
+    }
+
+    pub(crate) fn new_index(&self, seed: u64) -> VectorIndex {
+        let m = match self.algorithm {
+            Algorithm::Flat => return VectorIndex::flat(self.space()),
+            Algorithm::Hnsw => self.degree,
+            Algorithm::Vamana => self.degree.div_ceil(2),
+        };
+        VectorIndex::hnsw(self.space(), m, self.ef_construction, seed)
     }
 
     fn set(&mut self, given: &[u8], value: &[u8]) -> Result<(), Error> {

@@ -1,0 +1,349 @@
+//! One index: its documents, and the structures that lead from a value to them.
+//!
+//! ```text
+//!   key ──> id ──> document: where each term occurs, and the values of the other fields
+//!            ^
+//!            ├── term or stem ──> postings
+//!            └── one column a field: tag ──> postings, (number, id), or vector handle ──> id
+//! ```
+//!
+//! Postings hold only ids. They yield candidates, and the document decides what matches. A removal
+//! needs the document's terms anyway, because the key's former value is gone by then.
+//!
+//! A key keeps its id while it is rewritten. So a write touches only the fields that differ, and a
+//! query that takes many steps meets each key once, without a snapshot.
+//!
+//! Invariants:
+//!
+//! - A document is in exactly the postings and columns that its terms and entries name.
+//! - A document that enters the index has a higher `serial` than all before it.
+//! - Each change of an existing document's terms or entries appends its id to `rewrites`.
+
+mod column;
+mod dictionary;
+mod document;
+mod postings;
+mod record;
+mod slab;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use holdfast_store::{Store, heap};
+use holdfast_vectors::Worker;
+use holdfast_wire::slot::{Slot, SlotSet, key_slot};
+use roaring::RoaringBitmap;
+
+use crate::rows::{Row, Value};
+use crate::schema::{Schema, shown};
+pub(crate) use column::{Column, Vectors, sortable_bits};
+pub(crate) use dictionary::Dictionary;
+pub(crate) use document::{Document, Occurrence, Terms};
+pub(crate) use postings::Postings;
+use record::Extract;
+pub(crate) use record::Record;
+use slab::Slab;
+
+/// How many rewrites a run may miss between two steps, before it must look at every document.
+const REWRITES_KEPT: usize = if cfg!(test) { 64 } else { 8192 };
+
+/// The documents that one call of [`Index::refresh_due`] reads again.
+const DUE_PER_STEP: usize = 16;
+
+/// Identifies a document in its index. The id of a removed one is used again.
+pub(crate) type Id = u32;
+
+/// Where the keys of an index are.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Source<'a> {
+    pub(crate) store: &'a Store,
+    pub(crate) db: usize,
+    pub(crate) now_ms: i64,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Index {
+    schema: Schema,
+    seed: u64,
+    documents: Slab<Document>,
+    ids: BTreeMap<Arc<[u8]>, Id>,
+    terms: Dictionary,
+    /// One for each field.
+    columns: Vec<Column>,
+    /// The documents that change when that time has passed.
+    due: BTreeSet<(i64, Id)>,
+    slot_lens: BTreeMap<Slot, u32>,
+    next_serial: u64,
+    /// The latest of `rewrite_count` rewrites.
+    rewrites: VecDeque<Id>,
+    rewrite_count: u64,
+    totals: Totals,
+    failures: u64,
+    /// The reason and the key.
+    last_failure: Option<(String, String)>,
+}
+
+/// Sums over the documents.
+#[derive(Debug, Default)]
+struct Totals {
+    heap_bytes: usize,
+    length: usize,
+    records: usize,
+    dormant: usize,
+}
+
+impl Totals {
+    fn count(&mut self, document: &Document, operation: fn(usize, usize) -> usize) {
+        self.heap_bytes = operation(self.heap_bytes, document.heap_bytes());
+        self.length = operation(self.length, document.length() as usize);
+        self.records = operation(self.records, document.records());
+        self.dormant = operation(self.dormant, document.is_dormant.into());
+    }
+}
+
+impl Index {
+    pub(crate) fn new(schema: Schema, seed: u64) -> Self {
+        Self {
+            columns: schema.fields.iter().map(|field| Column::new(field, seed)).collect(),
+            schema,
+            seed,
+            documents: Slab::default(),
+            ids: BTreeMap::new(),
+            terms: Dictionary::default(),
+            due: BTreeSet::new(),
+            slot_lens: BTreeMap::new(),
+            next_serial: 0,
+            rewrites: VecDeque::new(),
+            rewrite_count: 0,
+            totals: Totals::default(),
+            failures: 0,
+            last_failure: None,
+        }
+    }
+
+    /// Makes the index reflect a key, whatever has happened to it.
+    pub(crate) fn refresh(&mut self, source: &Source<'_>, key: &[u8]) {
+        if !self.schema.prefixes.iter().any(|prefix| key.starts_with(prefix)) {
+            return;
+        }
+        let stored = source.store.stored_key(source.db, key);
+        let stored = stored.filter(|stored| !stored.is_expired(source.now_ms));
+        let value = stored.as_ref().map(|stored| stored.value());
+        let record = value.as_deref().and_then(|it| Record::of(it, &self.schema, source.now_ms));
+        let expiry_ms = stored.and_then(|stored| stored.expiry_ms);
+        let id = self.ids.get(key).copied();
+        let Some(record) = record else { return self.remove(id, key) };
+        let extract = match record.passes(&self.schema, key) {
+            true => record.extract(&self.schema).map_err(|reason| self.fail(reason, key)).ok(),
+            false => None,
+        };
+        let due_ms = record.due_ms(&self.schema);
+        let Some(extract) = extract.or_else(|| due_ms.map(|_| Extract::dormant())) else {
+            return self.remove(id, key);
+        };
+        match id.or_else(|| self.add(key)) {
+            Some(id) => self.update(id, extract, due_ms.into_iter().chain(expiry_ms).min()),
+            None => self.fail("The index is limited to 4294967295 documents".into(), key),
+        }
+    }
+
+    /// Refreshes some of the documents whose key or field has expired. True if none is left.
+    pub(crate) fn refresh_due(&mut self, source: &Source<'_>) -> bool {
+        let first = |index: &Self| {
+            let (_, id) = index.due.first().filter(|(due_ms, _)| *due_ms < source.now_ms)?;
+            Some(Arc::clone(&index.documents.get(*id)?.key))
+        };
+        for _ in 0..DUE_PER_STEP {
+            let Some(key) = first(self) else { break };
+            self.refresh(source, &key);
+        }
+        first(self).is_none()
+    }
+
+    /// Takes a schema that only appends fields. Every key must then be refreshed.
+    pub(crate) fn extend(&mut self, schema: Schema) -> bool {
+        let mut former = schema.clone();
+        let added = former.fields.split_off(self.columns.len().min(schema.fields.len()));
+        let is_extension = former == self.schema;
+        if is_extension {
+            self.columns.extend(added.iter().map(|field| Column::new(field, self.seed)));
+            self.schema = schema;
+        }
+        is_extension
+    }
+
+    pub(crate) fn schema(&self) -> &Schema {
+        &self.schema
+    }
+
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
+        self.id(key).and_then(|id| self.document(id)).is_some()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.ids.len() - self.totals.dormant
+    }
+
+    pub(crate) fn failures(&self) -> u64 {
+        self.failures
+    }
+
+    /// The vectors that are not in a graph yet.
+    pub(crate) fn backlog(&self) -> usize {
+        self.vectors().map(|vectors| vectors.index.backlog()).sum()
+    }
+
+    pub(crate) fn workers(&self) -> Vec<Worker> {
+        self.vectors().filter_map(|vectors| vectors.index.worker()).collect()
+    }
+
+    /// Its time does not depend on the number of documents.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        heap::array::<Column>(self.columns.capacity())
+            + self.columns.iter().map(Column::heap_bytes).sum::<usize>()
+            + self.terms.heap_bytes()
+            + self.table_bytes()
+            + heap::tree::<Arc<[u8]>, Id>(self.ids.len())
+    }
+
+    pub(crate) fn id(&self, key: &[u8]) -> Option<Id> {
+        self.ids.get(key).copied()
+    }
+
+    pub(crate) fn document(&self, id: Id) -> Option<&Document> {
+        self.documents.get(id).filter(|document| !document.is_dormant)
+    }
+
+    pub(crate) fn all_ids(&self) -> RoaringBitmap {
+        self.documents.ids()
+    }
+
+    pub(crate) fn terms(&self) -> &Dictionary {
+        &self.terms
+    }
+
+    pub(crate) fn column(&self, field: usize) -> Option<&Column> {
+        self.columns.get(field)
+    }
+
+    /// The average of [`Document::length`].
+    pub(crate) fn average_length(&self) -> f64 {
+        self.totals.length as f64 / self.len().max(1) as f64
+    }
+
+    /// Above the serial of every document so far.
+    pub(crate) fn next_serial(&self) -> u64 {
+        self.next_serial
+    }
+
+    pub(crate) fn rewrite_count(&self) -> u64 {
+        self.rewrite_count
+    }
+
+    /// What was rewritten after [`Index::rewrite_count`] was `count`, unless that is forgotten.
+    pub(crate) fn rewrites_since(&self, count: u64) -> Option<impl Iterator<Item = Id>> {
+        let missed = self.rewrite_count.checked_sub(count)? as usize;
+        Some(self.rewrites.range(self.rewrites.len().checked_sub(missed)?..).copied())
+    }
+
+    /// The numbers of FT.INFO. Each is a sum over shards. Only `num_docs` depends on the slots.
+    pub(crate) fn statistics(&self, slots: &SlotSet) -> Row {
+        let documents = self.slot_lens.iter().filter(|(slot, _)| slots.contains(**slot));
+        let mb = |bytes: usize| bytes as f64 / f64::from(1 << 20);
+        let columns: usize = self.columns.iter().map(Column::heap_bytes).sum();
+        let vectors: usize = self.vectors().map(Vectors::heap_bytes).sum();
+        let numbers = [
+            ("num_docs", documents.map(|(_, len)| f64::from(*len)).sum::<f64>() + 0.0),
+            ("max_doc_id", self.next_serial as f64),
+            ("num_terms", self.terms.len() as f64),
+            ("num_records", self.totals.records as f64),
+            ("inverted_sz_mb", mb(self.terms.heap_bytes() + columns - vectors)),
+            ("vector_index_sz_mb", mb(vectors)),
+            ("doc_table_size_mb", mb(self.table_bytes())),
+            ("key_table_size_mb", mb(heap::tree::<Arc<[u8]>, Id>(self.ids.len()))),
+            ("total_index_memory_sz_mb", mb(self.heap_bytes())),
+            ("hash_indexing_failures", self.failures as f64),
+            ("indexing failures", self.failures as f64),
+        ];
+        let numbers = numbers.map(|(name, number)| (name.into(), Value::Number(number)));
+        let texts = self.last_failure.iter().flat_map(|(reason, key)| {
+            [("last indexing error", reason), ("last indexing error key", key)]
+        });
+        let texts = texts.map(|(name, text)| (name.into(), Value::text(text)));
+        Row { fields: numbers.into_iter().chain(texts).collect(), ..Row::default() }
+    }
+
+    fn vectors(&self) -> impl Iterator<Item = &Vectors> {
+        self.columns.iter().filter_map(Column::vectors)
+    }
+
+    fn table_bytes(&self) -> usize {
+        self.totals.heap_bytes
+            + self.documents.heap_bytes()
+            + heap::tree::<(i64, Id), ()>(self.due.len())
+            + heap::tree::<Slot, u32>(self.slot_lens.len())
+            + heap::array::<Id>(self.rewrites.capacity())
+    }
+
+    fn fail(&mut self, reason: String, key: &[u8]) {
+        self.failures += 1;
+        self.last_failure = Some((reason, shown(key)));
+    }
+
+    /// Adds a dormant document.
+    fn add(&mut self, key: &[u8]) -> Option<Id> {
+        let key: Arc<[u8]> = key.into();
+        let id = self.documents.insert(Document::new(Arc::clone(&key), key_slot(&key)))?;
+        self.totals.count(self.documents.get(id)?, usize::wrapping_add);
+        self.ids.insert(key, id);
+        Some(id)
+    }
+
+    fn remove(&mut self, id: Option<Id>, key: &[u8]) {
+        let Some(id) = id else { return };
+        self.update(id, Extract::dormant(), None);
+        self.ids.remove(key);
+        if let Some(document) = self.documents.remove(id) {
+            self.totals.count(&document, usize::wrapping_sub);
+        }
+        if self.ids.is_empty() {
+            self.rewrites = VecDeque::new();
+        }
+    }
+
+    fn update(&mut self, id: Id, extract: Extract<'_>, due_ms: Option<i64>) {
+        let Some(document) = self.documents.get_mut(id) else { return };
+        let was_dormant = document.is_dormant;
+        self.totals.count(document, usize::wrapping_sub);
+        let is_changed =
+            document.update(id, extract, &self.schema, &mut self.terms, &mut self.columns);
+        self.totals.count(document, usize::wrapping_add);
+        if document.due_ms != due_ms {
+            if let Some(former_ms) = document.due_ms {
+                self.due.remove(&(former_ms, id));
+            }
+            self.due.extend(due_ms.map(|due_ms| (due_ms, id)));
+            document.due_ms = due_ms;
+        }
+        match (was_dormant, document.is_dormant) {
+            (true, false) => {
+                document.serial = self.next_serial;
+                self.next_serial += 1;
+                *self.slot_lens.entry(document.slot).or_default() += 1;
+            }
+            (false, true) => match self.slot_lens.get_mut(&document.slot) {
+                Some(len @ 2..) => *len -= 1,
+                _ => _ = self.slot_lens.remove(&document.slot),
+            },
+            (false, false) if is_changed => {
+                if self.rewrites.len() == REWRITES_KEPT {
+                    self.rewrites.pop_front();
+                }
+                self.rewrites.push_back(id);
+                self.rewrite_count += 1;
+            }
+            _ => {}
+        }
+    }
+}

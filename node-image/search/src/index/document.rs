@@ -1,0 +1,252 @@
+//! What an index knows about one key: enough to match it, to score it and to remove it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use holdfast_store::string::Text;
+use holdfast_types::heap;
+use holdfast_wire::slot::Slot;
+use xxhash_rust::xxh3::xxh3_128_with_seed;
+
+use super::Id;
+use super::column::Column;
+use super::dictionary::Dictionary;
+use super::record::{Extract, Item};
+use crate::query::STEM_MARK;
+use crate::schema::{FieldKind, Schema};
+use crate::text;
+
+/// The positions between two values of a field, so that no phrase spans them. As in Redis.
+const VALUE_GAP: u32 = 100;
+
+/// The part of a field's weight that a stem gets. As in Redis.
+const STEM_WEIGHT: f32 = 0.2;
+
+#[derive(Debug)]
+pub(crate) struct Document {
+    pub(crate) key: Arc<[u8]>,
+    pub(crate) slot: Slot,
+    /// Counts the documents that entered the index before it.
+    pub(crate) serial: u64,
+    pub(crate) score: f64,
+    /// About the size of the key's value, which decides the cost of returning it.
+    pub(crate) value_bytes: u32,
+    pub(crate) terms: Option<Box<Terms>>,
+    /// The key is not in the index, but may enter it when one of its hash fields expires.
+    pub(super) is_dormant: bool,
+    pub(super) due_ms: Option<i64>,
+    /// Sorted by field.
+    entries: Box<[Entry]>,
+}
+
+/// A value of a field that is not text.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Entry {
+    pub(super) field: u16,
+    pub(super) is_missing: bool,
+    /// A tag's id, a vector's handle, or the bits of a number, a geohash or a coordinate.
+    pub(super) bits: u64,
+}
+
+/// The text of all fields. Positions count through the fields, and skip stop words.
+#[derive(Debug)]
+pub(crate) struct Terms {
+    /// Of the text that this was made from, so that a write to another field costs little.
+    digest: u128,
+    /// Sorted.
+    occurrences: Box<[Occurrence]>,
+    spans: Box<[Span]>,
+    length: u32,
+    pub(crate) frequency_max: u32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Occurrence {
+    pub(crate) term: u32,
+    pub(crate) position: u32,
+}
+
+/// The positions of a text field.
+#[derive(Debug, Clone, Copy)]
+struct Span {
+    end: u32,
+    weight: f32,
+    /// The number of the field's bit.
+    bit: u32,
+}
+
+impl Document {
+    /// See [`Entry::bits`].
+    pub(crate) fn values(&self, field: usize) -> impl Iterator<Item = u64> {
+        self.entries(field).iter().filter(|entry| !entry.is_missing).map(|entry| entry.bits)
+    }
+
+    pub(crate) fn numbers(&self, field: usize) -> impl Iterator<Item = f64> {
+        self.values(field).map(f64::from_bits)
+    }
+
+    pub(crate) fn lacks(&self, field: usize) -> bool {
+        self.entries(field).first().is_some_and(|entry| entry.is_missing)
+    }
+
+    /// Its tokens, each counted by the weight of its field.
+    pub(crate) fn length(&self) -> u32 {
+        self.terms.as_ref().map_or(0, |terms| terms.length)
+    }
+
+    pub(super) fn new(key: Arc<[u8]>, slot: Slot) -> Self {
+        Self {
+            key,
+            slot,
+            serial: 0,
+            score: 0.0,
+            value_bytes: 0,
+            terms: None,
+            is_dormant: true,
+            due_ms: None,
+            entries: Box::default(),
+        }
+    }
+
+    pub(super) fn records(&self) -> usize {
+        self.entries.len() + self.terms.as_ref().map_or(0, |terms| terms.occurrences.len())
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        let terms = self.terms.as_ref().map_or(0, |terms| {
+            heap::boxed::<Terms>()
+                + heap::array::<Occurrence>(terms.occurrences.len())
+                + heap::array::<Span>(terms.spans.len())
+        });
+        heap::shared(self.key.len()) + heap::array::<Entry>(self.entries.len()) + terms
+    }
+
+    /// Takes new contents, and returns whether its terms or entries have changed.
+    pub(super) fn update(
+        &mut self,
+        id: Id,
+        extract: Extract<'_>,
+        schema: &Schema,
+        dictionary: &mut Dictionary,
+        columns: &mut [Column],
+    ) -> bool {
+        (self.is_dormant, self.score) = (extract.is_dormant, extract.score);
+        self.value_bytes = extract.value_bytes.try_into().unwrap_or(u32::MAX);
+        let digest = digest(&extract);
+        let has_other_text = self.terms.as_ref().map(|terms| terms.digest) != digest;
+        if has_other_text {
+            for occurrences in self.terms.iter().flat_map(|terms| terms.by_term()) {
+                occurrences.iter().take(1).for_each(|it| dictionary.remove(it.term, id));
+            }
+            self.terms = digest.map(|it| Terms::new(it, &extract, schema, dictionary, id).into());
+        }
+        self.update_entries(id, extract.items, columns) || has_other_text
+    }
+
+    fn entries(&self, field: usize) -> &[Entry] {
+        let start = self.entries.partition_point(|entry| usize::from(entry.field) < field);
+        let rest = self.entries.get(start..).unwrap_or_default();
+        rest.split_at(rest.partition_point(|entry| usize::from(entry.field) == field)).0
+    }
+
+    fn update_entries(&mut self, id: Id, items: Vec<Vec<Item>>, columns: &mut [Column]) -> bool {
+        let mut entries = Vec::with_capacity(items.iter().map(Vec::len).sum());
+        let (mut items, mut is_changed) = (items.into_iter(), false);
+        for (field, column) in columns.iter_mut().enumerate() {
+            let (former, items) = (self.entries(field), items.next().unwrap_or_default());
+            let mut pairs = former.iter().zip(&items);
+            if former.len() == items.len() && pairs.all(|(entry, item)| column.holds(*entry, item))
+            {
+                entries.extend(former);
+                continue;
+            }
+            is_changed = true;
+            former.iter().for_each(|entry| column.remove(*entry, id));
+            entries.extend(items.into_iter().filter_map(|it| column.insert(field as u16, it, id)));
+        }
+        self.entries = entries.into();
+        is_changed
+    }
+}
+
+fn digest(extract: &Extract<'_>) -> Option<u128> {
+    let language = xxh3_128_with_seed(extract.language.name().as_bytes(), 0);
+    let mix = |digest: u128, (field, text): &(usize, Text<'_>)| {
+        digest.rotate_left(64)
+            ^ xxh3_128_with_seed(text, (digest as u64).wrapping_add(*field as u64))
+    };
+    (!extract.texts.is_empty()).then(|| extract.texts.iter().fold(language, mix))
+}
+
+impl Terms {
+    /// The occurrences of each term and stem.
+    pub(crate) fn by_term(&self) -> impl Iterator<Item = &[Occurrence]> {
+        self.occurrences.chunk_by(|left, right| left.term == right.term)
+    }
+
+    pub(crate) fn of_term(&self, term: u32) -> &[Occurrence] {
+        let start = self.occurrences.partition_point(|it| it.term < term);
+        let rest = self.occurrences.get(start..).unwrap_or_default();
+        rest.split_at(rest.iter().take_while(|it| it.term == term).count()).0
+    }
+
+    /// The bit of the field at a position, and what an occurrence there adds to a frequency.
+    pub(crate) fn field_at(&self, position: u32, is_stem: bool) -> (u128, u32) {
+        let span = self.spans.get(self.spans.partition_point(|span| span.end <= position));
+        span.map_or((0, 1), |span| (1 << span.bit, span.frequency(is_stem)))
+    }
+
+    fn new(
+        digest: u128,
+        extract: &Extract<'_>,
+        schema: &Schema,
+        dictionary: &mut Dictionary,
+        id: Id,
+    ) -> Self {
+        // The ids of a term and of its stem, so that each is looked up and stemmed once.
+        let mut known: BTreeMap<(String, bool), [Option<u32>; 2]> = BTreeMap::new();
+        let mut frequencies: BTreeMap<u32, u32> = BTreeMap::new();
+        let (mut occurrences, mut spans) = (Vec::new(), Vec::new());
+        let (mut position, mut length) = (0u32, 0u32);
+        for values in extract.texts.chunk_by(|left, right| left.0 == right.0) {
+            let field = values.first().and_then(|(field, _)| schema.fields.get(*field));
+            let Some(field) = field else { continue };
+            let FieldKind::Text { weight, is_stemmed, bit } = field.kind else { continue };
+            let span = Span { end: 0, weight: weight as f32, bit: bit.trailing_zeros() };
+            for (count, (_, value)) in values.iter().enumerate() {
+                position = position.saturating_add(if count > 0 { VALUE_GAP } else { 0 });
+                let terms = text::tokens(value).map(|(_, term)| term);
+                let empty = (value.is_empty() && field.indexes_empty).then(String::new);
+                for term in terms.filter(|term| !schema.is_stopped(term)).chain(empty) {
+                    let ids = known.entry((term, is_stemmed)).or_insert_with_key(|(term, _)| {
+                        let stem =
+                            is_stemmed.then(|| extract.language.indexed_stem(term)).flatten();
+                        let stem = stem.map(|stem| [&[STEM_MARK], stem.as_bytes()].concat());
+                        [Some(term.as_bytes()), stem.as_deref()]
+                            .map(|it| dictionary.insert(it?, id))
+                    });
+                    for (term, is_stem) in ids.iter().zip([false, true]) {
+                        let Some(term) = *term else { continue };
+                        occurrences.push(Occurrence { term, position });
+                        let frequency = frequencies.entry(term).or_default();
+                        *frequency = frequency.saturating_add(span.frequency(is_stem));
+                    }
+                    position = position.saturating_add(1);
+                    length = length.saturating_add(span.frequency(false));
+                }
+            }
+            spans.push(Span { end: position, ..span });
+        }
+        occurrences.sort_unstable();
+        heap::shrink(&mut occurrences);
+        heap::shrink(&mut spans);
+        let frequency_max = frequencies.into_values().max().unwrap_or(0);
+        Self { digest, occurrences: occurrences.into(), spans: spans.into(), length, frequency_max }
+    }
+}
+
+impl Span {
+    fn frequency(self, is_stem: bool) -> u32 {
+        ((self.weight * if is_stem { STEM_WEIGHT } else { 1.0 }) as u32).max(1)
+    }
+}

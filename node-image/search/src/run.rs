@@ -1,0 +1,158 @@
+//! Answers a task in short steps, between which the index may change.
+//!
+//! ```text
+//!   postings and columns ── gather ──┐
+//!   the graph, or a scan of vectors ─┼─> pending ids ── match, score ──> best rows ── load
+//!   documents rewritten meanwhile ───┘
+//! ```
+//!
+//! A snapshot of an index would make writes copy it. Instead, a run looks at each document once,
+//! as it is at that moment. A row that is among the best at the end of a step gets its fields in
+//! that step, so they are from the version that matched.
+//!
+//! Invariants:
+//!
+//! - A document that entered the index after the first step is left out. So a key has one id for
+//!   the whole run, no key appears twice, and the run ends however many writes there are.
+//! - A document that matches throughout becomes pending. While it is unchanged, it stays where the
+//!   gathering will find it. Otherwise it is among the index's rewrites.
+
+mod best;
+mod gather;
+mod listing;
+mod load;
+mod markup;
+mod matcher;
+mod scoring;
+mod select;
+#[cfg(test)]
+mod tests;
+
+use holdfast_types::Error;
+use holdfast_wire::slot::SlotSet;
+
+use crate::index::{Index, Source};
+use crate::rows::{Ranking, Rows};
+use crate::task::Task;
+use best::Best;
+use listing::Listing;
+use select::Select;
+
+/// The work of a step. A unit is about 25 nanoseconds, such as one comparison of short strings.
+const STEP_WORK: usize = 4000;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Run {
+    task: Task,
+    step_work: usize,
+    /// Those of the former step.
+    slots: Option<SlotSet>,
+    stage: Stage,
+    best: Best,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// The rows of an earlier attempt may be left.
+    New,
+    Selecting(Box<Select>),
+    Listing(Listing),
+    /// The rows move into one list. With the total.
+    Finishing(u64),
+}
+
+/// What a step may still do.
+#[derive(Debug)]
+struct Work {
+    allowed: usize,
+    spent: usize,
+}
+
+impl Work {
+    fn new(allowed: usize) -> Self {
+        Self { allowed, spent: 0 }
+    }
+
+    fn spend(&mut self, units: usize) {
+        self.spent += units;
+    }
+
+    fn left(&self) -> usize {
+        self.allowed.saturating_sub(self.spent)
+    }
+
+    fn is_spent(&self) -> bool {
+        self.spent >= self.allowed
+    }
+}
+
+impl Run {
+    pub(crate) fn new(task: Task) -> Self {
+        let best = match &task {
+            Task::Select(selection) => match selection.query.knn() {
+                Some((k, _)) => Best::new(None, k),
+                None => Best::new(Some(selection.ranking.clone()), selection.limit),
+            },
+            _ => Best::new(Some(Ranking::Any), usize::MAX),
+        };
+        Self { task, step_work: STEP_WORK, slots: None, stage: Stage::New, best }
+    }
+
+    /// Returns the answer after its last step. It starts again if the slots differ from before.
+    ///
+    /// The index must be the same in each step, and must reflect the source.
+    pub(crate) fn step(
+        &mut self,
+        index: &Index,
+        source: &Source<'_>,
+        slots: &SlotSet,
+    ) -> Result<Option<Rows>, Error> {
+        if self.slots.take_if(|former| former != slots).is_some() {
+            self.stage = Stage::New;
+        }
+        let rows = self.advance(index, source, slots, &mut Work::new(self.step_work))?;
+        if rows.is_none() {
+            self.slots.get_or_insert_with(|| slots.clone());
+        }
+        Ok(rows)
+    }
+
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let select =
+            if let Stage::Selecting(select) = &self.stage { select.heap_bytes() } else { 0 };
+        self.best.heap_bytes() + select
+    }
+
+    fn advance(
+        &mut self,
+        index: &Index,
+        source: &Source<'_>,
+        slots: &SlotSet,
+        work: &mut Work,
+    ) -> Result<Option<Rows>, Error> {
+        if matches!(self.stage, Stage::New) && self.best.clear_some(work) {
+            self.stage = match &self.task {
+                Task::Select(selection) => Stage::Selecting(Select::new(selection, index)?.into()),
+                Task::Statistics => {
+                    return Ok(Some(Rows { total: 1, rows: vec![index.statistics(slots)] }));
+                }
+                _ => Stage::Listing(Listing::default()),
+            };
+        }
+        let best = &mut self.best;
+        let total = match (&mut self.stage, &self.task) {
+            (Stage::Selecting(select), Task::Select(selection)) => {
+                select.advance(selection, index, source, slots, best, work)?
+            }
+            (Stage::Listing(listing), task) => {
+                listing.advance(task, index, slots, best, work).then(|| best.len() as u64)
+            }
+            (Stage::Finishing(total), _) => Some(*total),
+            _ => None,
+        };
+        let Some(total) = total else { return Ok(None) };
+        self.stage = Stage::Finishing(total);
+        Ok(best.finish_some(work).map(|rows| Rows { total, rows }))
+    }
+}

@@ -1,0 +1,71 @@
+//! The tasks that list terms: the values of a tag field, and the terms near a misspelt one.
+
+use holdfast_wire::slot::SlotSet;
+
+use super::Work;
+use super::best::Best;
+use super::gather::Walk;
+use crate::index::Index;
+use crate::rows::Row;
+use crate::task::Task;
+use crate::text::Pattern;
+
+/// That of FT.SPELLCHECK.
+const DISTANCE_MAX: usize = 4;
+
+const DOCUMENT_WORK: usize = 4;
+const ROW_WORK: usize = 16;
+
+#[derive(Debug, Default)]
+pub(super) struct Listing {
+    walk: Walk,
+    /// The documents of the current term so far.
+    count: u64,
+}
+
+impl Listing {
+    /// Returns true when it is done.
+    pub(super) fn advance(
+        &mut self,
+        task: &Task,
+        index: &Index,
+        slots: &SlotSet,
+        best: &mut Best,
+        work: &mut Work,
+    ) -> bool {
+        let (dictionary, pattern) = match task {
+            Task::TagValues(field) => (index.column(*field).and_then(|it| it.tags()), None),
+            Task::SimilarTerms { term, distance } => {
+                let pattern = Pattern::Fuzzy(term.clone(), DISTANCE_MAX.min(*distance));
+                (Some(index.terms()), Some(pattern))
+            }
+            _ => (None, None),
+        };
+        let Some(dictionary) = dictionary else { return true };
+        let count = &mut self.count;
+        self.walk.advance(dictionary, pattern.is_some(), &[], work, |text, term, first, work| {
+            if let Some(pattern) = &pattern {
+                work.spend(pattern.cost(text));
+                (!text.is_empty() && pattern.matches(text)).then_some(())?;
+            }
+            if first == 0 {
+                *count = 0;
+            }
+            for (seen, id) in dictionary.postings(term)?.from(first).enumerate() {
+                if *count > 0 && pattern.is_none() {
+                    break;
+                }
+                if seen > 0 && work.is_spent() {
+                    return Some(id);
+                }
+                work.spend(DOCUMENT_WORK);
+                *count += u64::from(index.document(id).is_some_and(|it| slots.contains(it.slot)));
+            }
+            if *count > 0 {
+                work.spend(ROW_WORK);
+                best.add(Row { key: text.into(), score: *count as f64, ..Row::default() });
+            }
+            None
+        })
+    }
+}

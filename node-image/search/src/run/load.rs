@@ -1,0 +1,232 @@
+//! Reads the fields and the sort key of a row from the store.
+
+use holdfast_types::Error;
+use holdfast_types::json_path::Node;
+
+use super::Work;
+use super::markup::Marker;
+use super::matcher::Probe;
+use crate::index::{Document, Record, Source};
+use crate::query::Query;
+use crate::rows::{Name, Ranking, Row, Value, format_number};
+use crate::schema::{FieldKind, Schema};
+use crate::task::{Load, Markup, Selection};
+
+const ROW_WORK: usize = 12;
+const KEY_WORK: usize = 24;
+const FIELD_WORK: usize = 6;
+const COPIED_BYTES_PER_WORK: usize = 64;
+const MARKED_WORK_PER_BYTE: usize = 4;
+
+/// The most that one row may hold. A query can ask for the same large value many times.
+pub(super) const ROW_BYTES_MAX: usize = 1 << 30;
+const ROW_TOO_LARGE: Error = Error::new("A row is larger than the limit of 1 GB");
+
+#[derive(Debug)]
+pub(super) struct Loader {
+    sort: Option<Origin>,
+    /// For each load.
+    origins: Vec<Origin>,
+    reads_key: bool,
+    marker: Option<Marker>,
+}
+
+/// What a name stands for.
+#[derive(Debug)]
+enum Origin {
+    /// The position of a vector clause.
+    Distance(usize),
+    Field(usize),
+    /// A hash field or a JSON path.
+    Other(Name),
+}
+
+impl Origin {
+    fn of(name: &Name, query: &Query, schema: &Schema) -> Self {
+        let distance = query.vectors.iter().position(|clause| clause.name.as_ref() == Some(name));
+        let known =
+            distance.map(Self::Distance).or_else(|| schema.position(&**name).map(Self::Field));
+        let payload = schema.payload_field.as_ref().filter(|_| &**name == "__payload");
+        known.unwrap_or_else(|| Self::Other(payload.unwrap_or(name).clone()))
+    }
+}
+
+impl Loader {
+    pub(super) fn new(selection: &Selection, schema: &Schema) -> Result<Self, Error> {
+        let origin = |name| Origin::of(name, &selection.query, schema);
+        let origins: Vec<_> = selection.loads.iter().map(|load| origin(&load.source)).collect();
+        let has_markup = selection.markup != Markup::default();
+        if has_markup && schema.flags.iter().any(|flag| ["NOOFFSETS", "NOHL"].contains(flag)) {
+            return Err(Error::new(
+                "Cannot use highlight/summarize because NOOFSETS was specified at index level",
+            ));
+        }
+        let is_stored = |origin: &Origin| !matches!(origin, Origin::Distance(_));
+        Ok(Self {
+            sort: match &selection.ranking {
+                Ranking::Field { name, .. } => Some(origin(name)),
+                _ => None,
+            },
+            reads_key: selection.loads_all || origins.iter().any(is_stored),
+            origins,
+            marker: has_markup.then(|| Marker::new(&selection.query)),
+        })
+    }
+
+    /// About the work of [`Loader::load`].
+    pub(super) fn work(&self, document: &Document) -> usize {
+        let bytes = document.value_bytes as usize;
+        let read = if self.reads_key { KEY_WORK + bytes / COPIED_BYTES_PER_WORK } else { 0 };
+        let marked = if self.marker.is_some() { bytes * MARKED_WORK_PER_BYTE } else { 0 };
+        ROW_WORK + self.origins.len() * FIELD_WORK + read + marked
+    }
+
+    pub(super) fn sort_key(
+        &self,
+        document: &Document,
+        probe: &Probe<'_>,
+        source: &Source<'_>,
+        work: &mut Work,
+    ) -> Value {
+        let schema = probe.index.schema();
+        let field = |position: &usize| schema.fields.get(*position);
+        let value = match &self.sort {
+            None => None,
+            Some(Origin::Distance(at)) => probe.distance(*at, document, work).map(Value::Number),
+            Some(Origin::Field(at))
+                if field(at).is_some_and(|it| it.is_indexed && it.kind == FieldKind::Numeric) =>
+            {
+                document.numbers(*at).next().map(Value::Number)
+            }
+            Some(origin) => {
+                let value = with_record(document, schema, source, |record| match origin {
+                    Origin::Other(name) => record.get(name, true),
+                    Origin::Field(at) | Origin::Distance(at) => record.sort_key(field(at)?),
+                });
+                let value = value.flatten();
+                work.spend(
+                    KEY_WORK + value.as_ref().map_or(0, Value::bytes) / COPIED_BYTES_PER_WORK,
+                );
+                value
+            }
+        };
+        value.unwrap_or_default()
+    }
+
+    /// Completes a row.
+    pub(super) fn load(
+        &self,
+        row: &mut Row,
+        document: &Document,
+        selection: &Selection,
+        probe: &Probe<'_>,
+        source: &Source<'_>,
+    ) -> Result<(), Error> {
+        let (schema, work) = (probe.index.schema(), &mut Work::new(0));
+        // A KNN query has ranked by its distance so far.
+        let known = row.distance.map(|distance| (probe.query.vectors.len() - 1, distance));
+        match known {
+            Some(_) => row.sort_key = self.sort_key(document, probe, source, work),
+            None => row.distance = probe.distance(0, document, work),
+        }
+        let mut distance = |position| match known {
+            Some((knn, distance)) if knn == position => Some(distance),
+            _ => probe.distance(position, document, work),
+        };
+        let mut fill = |record: Option<Record<'_>>| {
+            let mut fields =
+                record.filter(|_| selection.loads_all).map(|it| all(it, selection, schema));
+            let (fields, mut bytes) = (fields.get_or_insert_default(), 0);
+            let whole = fields.len();
+            for (load, origin) in selection.loads.iter().zip(&self.origins) {
+                let value = match origin {
+                    Origin::Distance(position) => distance(*position).map(|it| number(it, load)),
+                    origin => {
+                        record.map_or(Ok(None), |it| read(it, origin, load, selection, schema))?
+                    }
+                };
+                let Some(value) = value else { continue };
+                bytes += value.bytes();
+                if bytes > ROW_BYTES_MAX {
+                    return Err(ROW_TOO_LARGE);
+                }
+                match fields.iter_mut().take(whole).find(|(name, _)| *name == load.name) {
+                    Some((_, former)) => *former = value,
+                    None => fields.push((load.name.clone(), value)),
+                }
+            }
+            Ok(std::mem::take(fields))
+        };
+        let filled =
+            self.reads_key.then(|| with_record(document, schema, source, |it| fill(Some(it))));
+        row.fields = filled.flatten().unwrap_or_else(|| fill(None))?;
+        if let Some(marker) = &self.marker {
+            marker.apply(&mut row.fields, selection, schema).ok_or(ROW_TOO_LARGE)?;
+        }
+        Ok(())
+    }
+}
+
+fn with_record<T>(
+    document: &Document,
+    schema: &Schema,
+    source: &Source<'_>,
+    read: impl FnOnce(Record<'_>) -> T,
+) -> Option<T> {
+    let value = source.store.stored_key(source.db, &document.key)?.value();
+    Record::of(&value, schema, source.now_ms).map(read)
+}
+
+fn number(number: f64, load: &Load) -> Value {
+    if load.is_typed { Value::Number(number) } else { Value::text(format_number(number)) }
+}
+
+/// As in Redis, a hash's fields for the language, the score and the payload are left out.
+fn all(record: Record<'_>, selection: &Selection, schema: &Schema) -> Vec<(Name, Value)> {
+    let hash = match record {
+        Record::Hash(hash, _) => hash,
+        Record::Json(root) if selection.loads_all_matches => {
+            return vec![("$".into(), array(vec![root]))];
+        }
+        Record::Json(root) => return vec![("$".into(), Value::Text(root.text().into()))],
+    };
+    let special = [&schema.language_field, &schema.score_field, &schema.payload_field];
+    let fields =
+        hash.iter().map(|(name, value)| (Name::from(String::from_utf8_lossy(&name)), value));
+    let fields = fields.filter(|(name, _)| !special.iter().any(|it| it.as_ref() == Some(name)));
+    fields.map(|(name, value)| (name, Value::text(value))).collect()
+}
+
+fn read(
+    record: Record<'_>,
+    origin: &Origin,
+    load: &Load,
+    selection: &Selection,
+    schema: &Schema,
+) -> Result<Option<Value>, Error> {
+    let (field, identifier) = match origin {
+        Origin::Other(name) => (None, name),
+        Origin::Field(at) | Origin::Distance(at) => match schema.fields.get(*at) {
+            Some(field) => (Some(field), &field.identifier),
+            None => return Ok(None),
+        },
+    };
+    Ok(match (record, field) {
+        (Record::Json(_), None) if !identifier.starts_with('$') => None,
+        (Record::Json(root), _) if selection.loads_all_matches => {
+            let nodes = root.select(identifier.as_bytes()).unwrap_or_default();
+            if nodes.iter().map(|node| node.text_len()).sum::<usize>() > ROW_BYTES_MAX {
+                return Err(ROW_TOO_LARGE);
+            }
+            (!nodes.is_empty()).then(|| array(nodes))
+        }
+        (_, Some(field)) => record.field(field, load.is_typed),
+        (_, None) => record.get(identifier, load.is_typed),
+    })
+}
+
+/// The text of a JSON array of these values.
+fn array(nodes: Vec<Node<'_>>) -> Value {
+    let texts: Vec<_> = nodes.into_iter().map(Node::text).collect();
+    Value::Text([b"[", texts.join(&b',').as_slice(), b"]"].concat().into())
+}

@@ -1,0 +1,166 @@
+//! HIGHLIGHT and SUMMARIZE: marks the terms of a query in a text, and cuts out their surroundings.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use super::load::ROW_BYTES_MAX;
+use crate::query::{Clause, Query, STEM_MARK};
+use crate::rows::{Name, Value};
+use crate::schema::{FieldKind, Schema};
+use crate::task::{Highlight, Selection, Summary};
+use crate::text::{self, Language, Pattern, is_separator};
+
+/// Redis measures the context of a fragment in bytes, with this many for a token.
+const TOKEN_BYTES: usize = 6;
+
+/// A match that is further than this many tokens from the former one starts a fragment.
+const GAP_MAX: usize = 8;
+
+/// The terms that a query asks for.
+#[derive(Debug, Default)]
+pub(super) struct Marker {
+    terms: BTreeSet<Vec<u8>>,
+    patterns: Vec<Pattern>,
+}
+
+struct Match {
+    bytes: Range<usize>,
+    /// The number of tokens before it.
+    position: usize,
+    term: String,
+}
+
+impl Marker {
+    pub(super) fn new(query: &Query) -> Self {
+        let mut marker = Self::default();
+        query.root.visit(&mut |node| {
+            match &node.clause {
+                Clause::Term { text, .. } => _ = marker.terms.insert(text.clone()),
+                Clause::Pattern(pattern) => marker.patterns.push(pattern.clone()),
+                _ => {}
+            }
+            !matches!(node.clause, Clause::Not(_))
+        });
+        marker
+    }
+
+    /// Returns `None` if the row would be too large.
+    pub(super) fn apply(
+        &self,
+        fields: &mut [(Name, Value)],
+        selection: &Selection,
+        schema: &Schema,
+    ) -> Option<()> {
+        let mut room = ROW_BYTES_MAX;
+        for (name, value) in fields {
+            let load = selection.loads.iter().find(|load| load.name == *name);
+            let source = load.map_or(&*name, |load| &load.source);
+            let field = schema.fields.iter().find_map(|field| match field.kind {
+                FieldKind::Text { is_stemmed, .. }
+                    if [&field.name, &field.identifier].contains(&source) =>
+                {
+                    Some((&field.name, is_stemmed))
+                }
+                _ => None,
+            });
+            let (Some((field, is_stemmed)), Value::Text(text)) = (field, value) else { continue };
+            let covers =
+                |names: &[Name]| names.is_empty() || names.contains(field) || names.contains(name);
+            let highlight = selection.markup.highlight.as_ref().filter(|it| covers(&it.fields));
+            let summary = selection.markup.summary.as_ref().filter(|it| covers(&it.fields));
+            if highlight.is_none() && summary.is_none() {
+                continue;
+            }
+            let matches = self.matches(text, schema, is_stemmed.then_some(schema.language));
+            let added = highlight.map_or(0, |it| it.open.len() + it.close.len())
+                + summary.map_or(0, |it| it.separator.len());
+            room = room.checked_sub(added.checked_mul(matches.len())?)?;
+            let mut out = Vec::new();
+            match summary {
+                Some(summary) => summarize(text, &matches, summary, highlight, &mut out),
+                None => mark(text, 0..text.len(), &matches, highlight, &mut out),
+            }
+            *text = out.into();
+        }
+        Some(())
+    }
+
+    fn matches(&self, text: &[u8], schema: &Schema, language: Option<Language>) -> Vec<Match> {
+        let is_wanted = |term: &str| {
+            let stem = || language.and_then(|language| language.indexed_stem(term));
+            self.terms.contains(term.as_bytes())
+                || self.patterns.iter().any(|pattern| pattern.matches(term.as_bytes()))
+                || stem()
+                    .is_some_and(|it| self.terms.contains(&[&[STEM_MARK], it.as_bytes()].concat()))
+        };
+        let tokens = text::tokens(text).filter(|(_, term)| !schema.is_stopped(term)).enumerate();
+        let wanted = tokens.filter(|(_, (_, term))| is_wanted(term));
+        wanted.map(|(position, (bytes, term))| Match { bytes, position, term }).collect()
+    }
+}
+
+/// Copies a part of the text, which contains the matches.
+fn mark(
+    text: &[u8],
+    part: Range<usize>,
+    matches: &[Match],
+    highlight: Option<&Highlight>,
+    out: &mut Vec<u8>,
+) {
+    let slice = |range: Range<usize>| text.get(range).unwrap_or_default();
+    let mut start = part.start;
+    if let Some(Highlight { open, close, .. }) = highlight {
+        for Match { bytes, .. } in matches {
+            out.extend([slice(start..bytes.start), open, slice(bytes.clone()), close].concat());
+            start = bytes.end;
+        }
+    }
+    out.extend(slice(start..part.end));
+}
+
+/// The fragments with the most distinct terms, in the order of the text. Without a match, the start
+/// of the text.
+fn summarize(
+    text: &[u8],
+    matches: &[Match],
+    summary: &Summary,
+    highlight: Option<&Highlight>,
+    out: &mut Vec<u8>,
+) {
+    let separates = |at: &usize| text.get(*at).is_some_and(|byte| is_separator(*byte));
+    if matches.is_empty() {
+        let tokens = summary.length.saturating_mul(summary.fragments);
+        let len = tokens.saturating_mul(TOKEN_BYTES).saturating_add(summary.separator.len());
+        let end =
+            if len < text.len() { (0..=len).rfind(separates).unwrap_or(0) } else { text.len() };
+        return mark(text, 0..end, &[], None, out);
+    }
+    let fragments = matches.chunk_by(|left, right| right.position - left.position <= GAP_MAX);
+    let mut fragments: Vec<_> =
+        fragments.filter_map(|it| Some((it.first()?, it.last()?, it))).collect();
+    fragments.sort_by_cached_key(|(.., matches)| {
+        std::cmp::Reverse(matches.iter().map(|it| &it.term).collect::<BTreeSet<_>>().len())
+    });
+    fragments.truncate(summary.fragments);
+    fragments.sort_by_key(|(first, ..)| first.position);
+    let mut floor = 0;
+    for (at, (first, last, matches)) in fragments.iter().enumerate() {
+        let ceiling = fragments.get(at + 1).map_or(text.len(), |(next, ..)| next.bytes.start);
+        let between = last.position - first.position + 1 - matches.len();
+        let context = (summary.length.saturating_sub(between) / 2).saturating_mul(TOKEN_BYTES);
+        let (start, end) = (first.bytes.start, last.bytes.end);
+        // Redis drops the token at each end of the context, even a whole one.
+        let before =
+            (start.saturating_sub(context).max(floor)..start).skip_while(|it| !separates(it));
+        let start = before.into_iter().find(|it| !separates(it)).unwrap_or(start);
+        let reach = end.saturating_add(context).min(ceiling.saturating_sub(1));
+        let after = (end..=reach).rev().skip_while(|it| !separates(it));
+        let end = match after.into_iter().find(|it| !separates(it)) {
+            Some(at) => at + 1,
+            None => end + usize::from(context > 0 && end < reach),
+        };
+        mark(text, start..end, matches, highlight, out);
+        out.extend(&summary.separator);
+        floor = end;
+    }
+}

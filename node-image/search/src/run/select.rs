@@ -1,0 +1,366 @@
+//! The course of a selection: which documents are looked at, and how a KNN query finds its own.
+//!
+//! A KNN query measures its filter's candidates if they are few. Otherwise it walks the graph and
+//! scans the vectors that are not in it yet. If there is no graph, or the walk is too long or finds
+//! too few, it is exact: it measures the candidates or scans all vectors, whichever costs less.
+
+use holdfast_types::Error;
+use holdfast_vectors::{Handle, Vector};
+use holdfast_wire::slot::SlotSet;
+use roaring::RoaringBitmap;
+
+use super::Work;
+use super::best::Best;
+use super::gather::{Cursor, GRAPH_VISITS, SCANNED_VECTORS_MAX, Scan, is_bounded};
+use super::load::Loader;
+use super::matcher::{Matcher, Probe, Resolved, distance_work};
+use super::scoring::Scoring;
+use crate::index::{Document, Id, Index, Source};
+use crate::query::{Clause, Reach};
+use crate::rows::{Ranking, Row, compare_numbers};
+use crate::task::Selection;
+
+const DOCUMENT_WORK: usize = 4;
+const OFFER_WORK: usize = 3;
+const INSERT_WORK: usize = 12;
+
+/// Loading rows may take this many times the work of a step, so that a page fits into one.
+const LOAD_FACTOR: usize = 2;
+
+/// The widest beam in the graph. A larger `k` or EF_RUNTIME gets an exact answer.
+const BEAM_MAX: usize = 2048;
+
+/// For each node of the beam: the distances that a walk may take, and the work of gathering that
+/// makes a filter too wide for measuring its candidates.
+const VISITS_PER_BEAM_NODE: usize = 48;
+const GATHER_WORK_PER_BEAM_NODE: usize = 16;
+
+/// A scan measures this many vectors before it tightens its bound.
+const SCAN_BATCH: usize = 64;
+
+#[derive(Debug)]
+pub(super) struct Select {
+    stage: Stage,
+    /// The documents from this serial on are left out.
+    serial_end: u64,
+    rewrites_seen: u64,
+    cursor: Cursor,
+    gathered: RoaringBitmap,
+    gather_work: usize,
+    pending: RoaringBitmap,
+    /// Only for KNN, which can meet a document several times.
+    visited: RoaringBitmap,
+    total: u64,
+    /// The position of the KNN clause.
+    knn: Option<usize>,
+    /// The vector of each vector clause.
+    targets: Vec<Vector>,
+    terms: Vec<Resolved>,
+    scoring: Option<Scoring>,
+    loader: Loader,
+}
+
+/// What adds to the pending documents, once none is left.
+#[derive(Debug, Clone, Copy)]
+enum Stage {
+    /// A KNN query gives up after `work_max`, and then walks with this beam or else scans.
+    Gather {
+        work_max: usize,
+        beam: Option<usize>,
+    },
+    /// A lax walk applies no filter until it has its result.
+    Walk {
+        beam: usize,
+        is_lax: bool,
+    },
+    Scan {
+        scan: Scan,
+        is_exact: bool,
+    },
+    Done {
+        is_exact: bool,
+    },
+}
+
+/// What a step works with.
+struct Step<'a> {
+    probe: Probe<'a>,
+    selection: &'a Selection,
+    source: &'a Source<'a>,
+    slots: &'a SlotSet,
+}
+
+impl Select {
+    pub(super) fn new(selection: &Selection, index: &Index) -> Result<Self, Error> {
+        const OTHER_SCHEMA: Error = Error::new("The query is for another definition of the index");
+        let query = &selection.query;
+        let targets = query.vectors.iter().map(|clause| {
+            let vectors = index.column(clause.field).and_then(|column| column.vectors());
+            vectors
+                .and_then(|it| it.index.space().from_bytes(&clause.blob).ok())
+                .ok_or(OTHER_SCHEMA)
+        });
+        let is_knn =
+            |clause: &crate::query::VectorClause| matches!(clause.reach, Reach::Nearest(_));
+        let mut select = Self {
+            stage: Stage::Gather { work_max: usize::MAX, beam: None },
+            serial_end: index.next_serial(),
+            rewrites_seen: index.rewrite_count(),
+            cursor: Cursor::default(),
+            gathered: RoaringBitmap::new(),
+            gather_work: 0,
+            pending: RoaringBitmap::new(),
+            visited: RoaringBitmap::new(),
+            total: 0,
+            knn: query.vectors.iter().position(is_knn),
+            targets: targets.collect::<Result<_, _>>()?,
+            terms: vec![Resolved::default(); query.term_count],
+            scoring: selection.scorer.map(|scorer| Scoring::new(scorer, index)),
+            loader: Loader::new(selection, index.schema())?,
+        };
+        if let Some(clause) = query.vectors.last()
+            && let Reach::Nearest(k) = clause.reach
+            && let Some(vectors) = index.column(clause.field).and_then(|column| column.vectors())
+        {
+            let (beam, len) = (k.max(clause.ef), vectors.index.len());
+            let walks = vectors.has_graph && !clause.is_exact && beam <= BEAM_MAX;
+            select.stage = match k {
+                0 => Stage::Done { is_exact: true },
+                _ if walks && len > SCANNED_VECTORS_MAX.max(beam) => {
+                    let work_max = SCANNED_VECTORS_MAX / 2 + beam * GATHER_WORK_PER_BEAM_NODE;
+                    Stage::Gather { work_max, beam: Some(beam) }
+                }
+                _ => Stage::exact(len),
+            };
+        } else if selection.limit == 0 {
+            select.scoring = None;
+        }
+        Ok(select)
+    }
+
+    /// The parts of an intersection hold at most an id for each unit of their work.
+    pub(super) fn heap_bytes(&self) -> usize {
+        let bitmaps = [&self.gathered, &self.pending, &self.visited];
+        let racing = if matches!(self.stage, Stage::Gather { .. }) { self.gather_work } else { 0 };
+        bitmaps.into_iter().map(RoaringBitmap::serialized_size).sum::<usize>() + racing / 8
+    }
+
+    /// Returns the total when it is done.
+    pub(super) fn advance(
+        &mut self,
+        selection: &Selection,
+        index: &Index,
+        source: &Source<'_>,
+        slots: &SlotSet,
+        best: &mut Best,
+        work: &mut Work,
+    ) -> Result<Option<u64>, Error> {
+        let probe = Probe::new(index, &selection.query, &self.targets);
+        let step = Step { probe, selection, source, slots };
+        self.follow_rewrites(&step);
+        let is_done = loop {
+            match self.stage {
+                _ if !self.pending.is_empty() => self.visit_pending(&step, best, work),
+                Stage::Done { is_exact } if is_exact || best.len() == best.limit() => break true,
+                Stage::Done { .. } => self.stage = self.scan_from(Handle(0), &step),
+                Stage::Gather { work_max, beam } => self.gather(work_max, beam, &step, work),
+                Stage::Walk { beam, is_lax } => self.walk(beam, is_lax, best.limit(), &step, work),
+                Stage::Scan { scan, is_exact } => self.scan(scan, is_exact, &step, best, work),
+            }
+            if is_full(best, work) {
+                break self.pending.is_empty()
+                    && matches!(self.stage, Stage::Done { is_exact: true });
+            }
+        };
+        work.spend(best.fresh_work());
+        best.settle(|row, id| match index.document(id) {
+            Some(document) => self.loader.load(row, document, selection, &step.probe, source),
+            None => Ok(()),
+        })?;
+        Ok(is_done.then(|| if self.knn.is_some() { best.len() as u64 } else { self.total }))
+    }
+
+    /// A rewritten document may have moved to where the gathering or the scan has already been.
+    /// This work is not counted, so that the step makes progress. The writes have cost far more.
+    fn follow_rewrites(&mut self, step: &Step<'_>) {
+        let index = step.probe.index;
+        let seen = std::mem::replace(&mut self.rewrites_seen, index.rewrite_count());
+        if matches!(self.stage, Stage::Done { .. }) {
+            return;
+        }
+        let Some(ids) = index.rewrites_since(seen) else {
+            self.pending = index.all_ids();
+            self.stage = Stage::Done { is_exact: true };
+            return;
+        };
+        let is_due = |id: &Id| !self.visited.contains(*id) && self.document(*id, step).is_some();
+        let ids: Vec<_> = ids.filter(is_due).collect();
+        match self.stage {
+            Stage::Scan { .. } => self.pending.extend(ids),
+            _ => self.gathered.extend(ids),
+        }
+    }
+
+    /// A document that is part of this run.
+    fn document<'a>(&self, id: Id, step: &Step<'a>) -> Option<&'a Document> {
+        let document = step.probe.index.document(id)?;
+        (document.serial < self.serial_end && step.slots.contains(document.slot))
+            .then_some(document)
+    }
+
+    fn gather(&mut self, work_max: usize, beam: Option<usize>, step: &Step<'_>, work: &mut Work) {
+        let Probe { index, query, .. } = step.probe;
+        let mut turn = Work::new(work.left().min(work_max.saturating_sub(self.gather_work)));
+        let is_done = if !query.in_keys.is_empty() {
+            self.cursor.keys(&query.in_keys, index, &mut self.gathered, &mut turn)
+        } else if is_bounded(&query.root) {
+            self.cursor.advance(&query.root, &step.probe, &mut self.gathered, &mut turn)
+        } else if self.knn.is_none() {
+            self.gathered = index.all_ids();
+            true
+        } else {
+            self.gather_work = work_max;
+            false
+        };
+        work.spend(turn.spent);
+        self.gather_work += turn.spent;
+        if is_done {
+            self.pending = std::mem::take(&mut self.gathered);
+            self.stage = Stage::Done { is_exact: true };
+        } else if self.gather_work >= work_max {
+            let is_lax = query.root.clause == Clause::All && query.in_keys.is_empty();
+            self.stage = match beam {
+                Some(beam) => Stage::Walk { beam, is_lax },
+                None => self.scan_from(Handle(0), step),
+            };
+        }
+    }
+
+    fn walk(&mut self, beam: usize, is_lax: bool, k: usize, step: &Step<'_>, work: &mut Work) {
+        let Some((_, vectors, reader)) = self.knn.and_then(|it| step.probe.vector(it)) else {
+            self.stage = Stage::Done { is_exact: true };
+            return;
+        };
+        let visits_max = GRAPH_VISITS + beam * VISITS_PER_BEAM_NODE;
+        // Its length is unknown. Leave enough of the step for the rows of a small query.
+        let mut uncounted = Work::new(0);
+        let found = reader.nearest(beam, beam, visits_max, &mut |handle| {
+            is_lax || {
+                let document = vectors.owner(handle).and_then(|id| self.document(id, step));
+                document.and_then(|it| self.score(it, None, step, &mut uncounted)).is_some()
+            }
+        });
+        let Some(found) = found else {
+            work.spend(work.left());
+            self.stage = Stage::exact(vectors.index.len());
+            return;
+        };
+        work.spend((uncounted.spent + beam * distance_work(vectors)).min(work.allowed / 2));
+        let (has_more, mut ids, mut count) = (found.len() == beam, RoaringBitmap::new(), 0);
+        for id in found.into_iter().filter_map(|(handle, _)| vectors.owner(handle)) {
+            count += usize::from(self.document(id, step).is_some() && ids.insert(id));
+            if count == k {
+                break;
+            }
+        }
+        // Some were in other slots, or were vectors of the same document.
+        if count < k && has_more && beam < BEAM_MAX {
+            self.stage = Stage::Walk { beam: BEAM_MAX.min(beam * 4), is_lax: false };
+        } else {
+            self.pending = ids;
+            self.stage = self.scan_from(reader.unlinked_from(), step);
+        }
+    }
+
+    fn scan_from(&self, next: Handle, step: &Step<'_>) -> Stage {
+        let vectors = self.knn.and_then(|position| step.probe.vector(position));
+        let end = vectors.map_or(next, |(_, vectors, _)| vectors.end);
+        let is_exact = next == Handle(0);
+        if next < end {
+            Stage::Scan { scan: Scan { next, end }, is_exact }
+        } else {
+            Stage::Done { is_exact }
+        }
+    }
+
+    fn scan(
+        &mut self,
+        mut scan: Scan,
+        is_exact: bool,
+        step: &Step<'_>,
+        best: &Best,
+        work: &mut Work,
+    ) {
+        let bound = best.worst().and_then(|row| row.distance).unwrap_or(f64::NAN);
+        let accepts = |distance| compare_numbers(distance, bound).is_le();
+        let vector = self.knn.and_then(|position| step.probe.vector(position));
+        let is_done = vector.is_none_or(|(_, vectors, reader)| {
+            let count = (work.left() / distance_work(vectors)).clamp(1, SCAN_BATCH);
+            scan.advance(vectors, reader, count, accepts, &mut self.pending, work)
+        });
+        self.stage =
+            if is_done { Stage::Done { is_exact } } else { Stage::Scan { scan, is_exact } };
+    }
+
+    /// Goes down for a descending sort. That is often by time, and later documents mostly have
+    /// higher ids, so fewer rows enter the best and are loaded in vain.
+    fn visit_pending(&mut self, step: &Step<'_>, best: &mut Best, work: &mut Work) {
+        let is_descending =
+            matches!(step.selection.ranking, Ranking::Field { is_descending: true, .. });
+        let mut pending = std::mem::take(&mut self.pending);
+        let (mut ids, mut last) = (pending.iter(), 0);
+        while let Some(id) = if is_descending { ids.next_back() } else { ids.next() } {
+            last = id;
+            self.visit(id, step, best, work);
+            if is_full(best, work) {
+                break;
+            }
+        }
+        pending.remove_range(if is_descending { last..=Id::MAX } else { 0..=last });
+        self.pending = pending;
+    }
+
+    fn visit(&mut self, id: Id, step: &Step<'_>, best: &mut Best, work: &mut Work) -> Option<()> {
+        work.spend(DOCUMENT_WORK);
+        let document = self.document(id, step)?;
+        (self.knn.is_none() || self.visited.insert(id)).then_some(())?;
+        let score = self.score(document, self.scoring, step, work)?;
+        self.total += 1;
+        (best.limit() > 0).then_some(())?;
+        let distance = match self.knn {
+            Some(position) => Some(step.probe.distance(position, document, work)?),
+            None => None,
+        };
+        let mut row = Row { key: (*document.key).into(), score, distance, ..Row::default() };
+        if self.knn.is_none() {
+            row.sort_key = self.loader.sort_key(document, &step.probe, step.source, work);
+        }
+        let is_taken = best.offer(row, id, self.loader.work(document));
+        work.spend(if is_taken { INSERT_WORK } else { OFFER_WORK });
+        Some(())
+    }
+
+    fn score(
+        &mut self,
+        document: &Document,
+        scoring: Option<Scoring>,
+        step: &Step<'_>,
+        work: &mut Work,
+    ) -> Option<f64> {
+        // In Redis, the `*` before a KNN clause is no clause.
+        let is_bare = self.knn.is_some() && step.probe.query.root.clause == Clause::All;
+        let scoring = scoring.filter(|_| !is_bare);
+        Matcher { probe: &step.probe, document, scoring, terms: &mut self.terms, work }.score()
+    }
+}
+
+impl Stage {
+    /// A candidate costs several times what a scanned vector does.
+    fn exact(vectors: usize) -> Self {
+        Self::Gather { work_max: vectors / 4, beam: None }
+    }
+}
+
+fn is_full(best: &Best, work: &Work) -> bool {
+    work.is_spent() || best.fresh_work() >= LOAD_FACTOR * work.allowed
+}
