@@ -19,12 +19,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_types::Error;
+use holdfast_wire::resp::Protocol;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::codec::{Reader, Writer};
+use crate::codec::{MALFORMED, Reader, Writer};
+use crate::command::{Action, Settings, plan};
 
 /// The first number of an encoded catalog.
 const FORMAT: u64 = 1;
+
+/// The auxiliary field of a snapshot that has the encoded catalog, in hexadecimal.
+const AUX_KEY: &str = "holdfast-search";
 
 const REMOVALS_KEPT_MS: u64 = 7 * 24 * 3600 * 1000;
 
@@ -119,6 +124,42 @@ impl Catalog {
         Ok(Self::of(entries))
     }
 
+    /// Its auxiliary field in a snapshot, unless it is empty. Other servers ignore that field.
+    pub fn to_aux(&self) -> Option<(&'static str, String)> {
+        let digit = |value: u8| char::from_digit(value.into(), 16);
+        let digits = |byte: u8| [digit(byte >> 4), digit(byte & 15)].into_iter().flatten();
+        (!self.is_empty()).then(|| (AUX_KEY, self.encode().into_iter().flat_map(digits).collect()))
+    }
+
+    /// The definitions in an auxiliary field, or `None` if it is about something else.
+    pub fn from_aux(key: &[u8], value: &[u8]) -> Option<Result<Self, Error>> {
+        let byte = |pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok();
+        (key == AUX_KEY.as_bytes()).then(|| {
+            let bytes: Option<Vec<u8>> = value.chunks(2).map(byte).collect();
+            Self::decode(&bytes.ok_or(MALFORMED)?)
+        })
+    }
+
+    /// The command that merges an encoded catalog into a node's, or that replaces the node's.
+    pub fn command(encoded: &[u8], replaces: bool) -> [&[u8]; 4] {
+        [b"HOLDFAST", b"SEARCH-DEFINE", if replaces { b"REPLACE" } else { b"MERGE" }, encoded]
+    }
+
+    /// The change that a command in another server's log makes. It depends on no clock, so every
+    /// replica gets the same. `None` if the command does more or less than change definitions.
+    pub fn replay(&self, db: usize, args: &[&[u8]]) -> Result<Option<Self>, Error> {
+        let settings = Settings {
+            default_dialect: 1,
+            results_max: 0,
+            timeout_ms: 0,
+            protocol: Protocol::Resp2,
+        };
+        Ok(match plan(self, db, args, &settings)?.action {
+            Action::Change { edits, deletes: None, .. } => Some(self.change(edits, 0, 0)),
+            _ => None,
+        })
+    }
+
     /// Takes the entries of `other` that are greater than its own, and returns those.
     pub fn merge(&mut self, other: &Self) -> Self {
         let news = other.newer_than(self);
@@ -167,6 +208,11 @@ impl Catalog {
     /// Whether it has exactly these entries, among others.
     pub(crate) fn contains(&self, change: &Self) -> bool {
         change.entries.iter().all(|(key, entry)| self.entries.get(key) == Some(entry))
+    }
+
+    /// Whether the two have no name in common.
+    pub(crate) fn is_apart_from(&self, other: &Self) -> bool {
+        other.entries.keys().all(|key| !self.entries.contains_key(key))
     }
 
     pub(crate) fn get(&self, key: &Key) -> Option<&Arguments> {

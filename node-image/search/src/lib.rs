@@ -8,29 +8,28 @@
 
 #![deny(clippy::indexing_slicing)]
 
-mod catalog;
-
-mod codec;
-
-mod expression;
-
-mod rows;
-
 mod aggregate;
+mod catalog;
+mod cluster;
+mod codec;
 mod command;
 mod cursor;
-pub use command::{COMMANDS, CommandInfo, MANUAL};
-
+mod expression;
+mod index;
+mod indexes;
 mod query;
-
+mod rows;
+mod run;
 mod schema;
-
 mod shape;
-
 mod task;
-
 mod text;
 
-mod index;
-
-mod run;
+pub use catalog::Catalog;
+pub use cluster::{
+    Call, Cluster, Job, Limits, MayAccess, Node, Request, Response, SharedCursors, Step,
+    coordinate, spread, too_large,
+};
+pub use command::{COMMANDS, CommandInfo, MANUAL};
+pub use holdfast_vectors::Worker;
+pub use indexes::{Indexes, Summary};

@@ -18,6 +18,8 @@ pub struct Module {
 }
 
 impl Module {
+    /// The module that has the commands of `holdfast-search`.
+    pub const SEARCH: Self = Self { name: "search", version: 80_800 };
     pub(crate) const JSON: Self = Self { name: "ReJSON", version: 80_800 };
     pub(crate) const BLOOM: Self = Self { name: "bf", version: 80_800 };
     pub(crate) const TIME_SERIES: Self = Self { name: "timeseries", version: 80_800 };

@@ -1,0 +1,349 @@
+//! The coordinator's side: takes one command to the shards, and makes its reply.
+
+use std::collections::BTreeMap;
+
+use holdfast_types::Error;
+use holdfast_wire::id::NodeId;
+use holdfast_wire::slot::{Slot, SlotSet};
+
+use super::call::{Call, may_hold};
+use super::message::{Answer, Ask, Part, Request, Response};
+use super::shard::timeout;
+use crate::catalog::{Catalog, Edit};
+use crate::command::{Action, Joined, Progress, Read};
+
+/// The first and the longest pause before slots are asked for again.
+const PAUSE_MS_MIN: u64 = 1;
+const PAUSE_MS_MAX: u64 = 100;
+
+/// How long a command without a timeout waits for a slot that nobody serves.
+const UNSERVED_MS_MAX: u64 = 30_000;
+
+/// How long [`spread`] and a read of another node's cursor wait for an answer.
+const NODE_WAIT_MS: u64 = 5000;
+
+/// The nodes, as a coordinator reaches them. Calls may block.
+pub trait Cluster {
+    /// The node that coordinates.
+    fn own_id(&self) -> NodeId;
+
+    /// Every node that can be asked, with the slots that it seems to own. No slot has two owners.
+    fn nodes(&self) -> Vec<(NodeId, SlotSet)>;
+
+    /// Sends the requests, and returns a response for each, in order.
+    fn exchange(&mut self, requests: Vec<(NodeId, Request)>) -> Vec<Response>;
+
+    /// Lets this time pass. Returns false if the command cannot wait.
+    fn pause(&mut self, ms: u64) -> bool;
+
+    /// The time since the command began.
+    fn elapsed_ms(&self) -> f64;
+
+    /// Unix time in milliseconds.
+    fn now_ms(&self) -> i64;
+}
+
+/// Runs a command, and returns its reply. If [`Cluster::exchange`] has cut it short with an error
+/// before it changed the catalog, it may be run again.
+pub fn coordinate(call: &mut Call, cluster: &mut dyn Cluster) -> Result<Vec<u8>, Error> {
+    let timeout_ms = call.command.timeout_ms;
+    let mut coordinator = Coordinator {
+        call,
+        cluster,
+        timeout_ms,
+        known: BTreeMap::new(),
+        has_agreed: false,
+        proposed: None,
+        is_in_doubt: false,
+    };
+    loop {
+        let error = match coordinator.attempt() {
+            Ok(reply) => return Ok(reply),
+            Err(Stop::Failed(error)) => Some(error),
+            Err(Stop::Outdated) => coordinator.check_time().err(),
+        };
+        if let Some(error) = error {
+            return Err(coordinator.explain(error));
+        }
+    }
+}
+
+/// Gives these nodes what they lack of a catalog. Returns false if some may still lack something.
+pub fn spread(catalog: &Catalog, nodes: &[NodeId], cluster: &mut dyn Cluster) -> bool {
+    let request = |news| Request {
+        digest: catalog.digest(),
+        news,
+        is_own_change: false,
+        slots: SlotSet::new(),
+        wait_ms: NODE_WAIT_MS,
+        ask: Ask::Agree,
+    };
+    let requests = nodes.iter().map(|node| (*node, request(Catalog::default()))).collect();
+    let (mut requests, mut responses) = (Vec::new(), cluster.exchange(requests));
+    for (node, response) in nodes.iter().zip(&responses) {
+        if let Answer::Differs(theirs) = &response.0 {
+            requests.push((*node, request(catalog.newer_than(theirs))));
+        }
+    }
+    responses.extend(cluster.exchange(requests));
+    responses.iter().all(|response| matches!(response.0, Answer::Part(_) | Answer::Differs(_)))
+}
+
+enum Stop {
+    /// The catalog has learned something, so the plan may no longer hold.
+    Outdated,
+    Failed(Error),
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+struct Coordinator<'a> {
+    call: &'a mut Call,
+    cluster: &'a mut dyn Cluster,
+    /// From the start of the command. 0 is no limit.
+    timeout_ms: u64,
+    /// The catalogs of the nodes that were behind when they last answered.
+    known: BTreeMap<NodeId, Catalog>,
+    /// The catalog has every change that was acknowledged before the command began.
+    has_agreed: bool,
+    proposed: Option<Proposal>,
+    /// A node may have accepted a proposal without saying so.
+    is_in_doubt: bool,
+}
+
+/// A change that may have been accepted.
+struct Proposal {
+    change: Catalog,
+    /// The catalog that it was checked against.
+    base: Catalog,
+    reply: Vec<u8>,
+}
+
+impl Coordinator<'_> {
+    fn attempt(&mut self) -> Result<Vec<u8>, Stop> {
+        if self.is_accepted() {
+            return Ok(self.complete()?);
+        }
+        let catalog = &self.call.catalog;
+        let is_overtaken = |it: &Proposal| !catalog.newer_than(&it.base).is_apart_from(&it.change);
+        if self.is_in_doubt && self.proposed.as_ref().is_some_and(is_overtaken) {
+            // Made again, it could undo a change that came after it.
+            return Err(Error::new("ERR Another client has changed the same name").into());
+        }
+        match self.call.plan() {
+            // Each shard compares the catalogs before it answers.
+            Ok(Action::Read(read)) => self.read(read),
+            Ok(Action::Cursor { id, count, deletes }) => Ok(self.use_cursor(id, count, deletes)?),
+            _ if !self.has_agreed => {
+                self.cover(SlotSet::full(), &Ask::Agree)?;
+                self.has_agreed = true;
+                Err(Stop::Outdated)
+            }
+            Ok(Action::Reply(reply)) => Ok(reply),
+            Ok(Action::Change { edits, reply, .. }) if edits.is_empty() => Ok(reply),
+            Ok(Action::Change { edits, reply, deletes }) => {
+                if deletes.is_some() {
+                    self.delete_documents()?;
+                }
+                self.change(edits, reply)
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn read(&mut self, read: Read) -> Result<Vec<u8>, Stop> {
+        self.timeout_ms = read.timeout_ms;
+        let ask = Ask::Run { command: self.call.command.clone(), writes: false };
+        let parts = self.cover(SlotSet::full(), &ask)?;
+        if parts.iter().any(|part| part.rows.len() != read.tasks.len()) {
+            return Err(crate::codec::MALFORMED.into());
+        }
+        let percent = parts.iter().filter_map(|part| part.backfill_percent).min().unwrap_or(100);
+        let only_reports = matches!(read.tasks[..], [crate::task::Task::Statistics]);
+        let cursors = if only_reports { self.call.cursors.lock().len() } else { 0 };
+        let progress = Progress { indexed: f64::from(percent) / 100.0, cursors };
+        let (rows, cluster) = (parts.into_iter().map(|part| part.rows).collect(), &*self.cluster);
+        Ok(match read.join(rows, progress, &|| cluster.elapsed_ms())? {
+            Joined::Reply(reply) => reply,
+            Joined::Cursor(cursor) => self.call.open(cursor, cluster.own_id(), cluster.now_ms())?,
+        })
+    }
+
+    /// The index goes last, so that the command can be repeated if this fails halfway.
+    fn delete_documents(&mut self) -> Result<(), Stop> {
+        self.timeout_ms = 0;
+        let ask = Ask::Run { command: self.call.command.clone(), writes: true };
+        self.cover(SlotSet::full(), &ask).map(drop)
+    }
+
+    fn change(&mut self, edits: Vec<Edit>, reply: Vec<u8>) -> Result<Vec<u8>, Stop> {
+        let base = self.call.catalog.clone();
+        let change = base.change(edits, self.cluster.now_ms(), self.call.nonce);
+        self.proposed = Some(Proposal { change: change.clone(), base, reply });
+        self.cover([Slot(0)].into_iter().collect(), &Ask::Propose(change.clone()))?;
+        self.call.catalog.merge(&change);
+        Ok(self.complete()?)
+    }
+
+    /// Takes an accepted change to every shard.
+    fn complete(&mut self) -> Result<Vec<u8>, Error> {
+        if let Some(proposal) = &self.proposed {
+            let nodes = self.cluster.nodes().into_iter();
+            self.known = nodes.map(|(node, _)| (node, proposal.base.clone())).collect();
+        }
+        self.is_in_doubt = true;
+        loop {
+            match self.cover(SlotSet::full(), &Ask::Agree) {
+                Ok(_) => return Ok(self.proposed.take().map(|it| it.reply).unwrap_or_default()),
+                Err(Stop::Outdated) => self.check_time()?,
+                Err(Stop::Failed(error)) => return Err(error),
+            }
+        }
+    }
+
+    fn is_accepted(&self) -> bool {
+        self.proposed.as_ref().is_some_and(|it| self.call.catalog.contains(&it.change))
+    }
+
+    /// A plain error says that nothing has changed.
+    fn explain(&self, error: Error) -> Error {
+        let outcome = match self.is_in_doubt {
+            _ if self.is_accepted() => "was made, but has not reached every shard",
+            true => "may have been made",
+            false => return error,
+        };
+        Error::text(format!("UNKNOWN The change {outcome}; check with FT.INFO. Cause: {}", error.0))
+    }
+
+    /// Asks until each of the slots is in one part.
+    fn cover(&mut self, mut missing: SlotSet, ask: &Ask) -> Result<Vec<Part>, Stop> {
+        let (mut parts, mut bytes) = (Vec::new(), 0);
+        let (mut pause_ms, mut stalled_since_ms) = (PAUSE_MS_MIN, None);
+        while let Some(first) = missing.next_from(Slot(0)) {
+            let requests = self.requests(&missing, ask);
+            let asked: Vec<_> = requests.iter().map(|(id, it)| (*id, it.slots.clone())).collect();
+            let (mut is_outdated, mut has_progress) = (false, false);
+            let mut reason = format!("no node serves slot {first}");
+            for ((node, slots), response) in asked.into_iter().zip(self.cluster.exchange(requests))
+            {
+                self.is_in_doubt |= matches!(ask, Ask::Propose(_))
+                    && matches!(response.0, Answer::Part(_) | Answer::Unavailable(_));
+                match response.0 {
+                    Answer::Part(part) if part.slots.is_empty() => {}
+                    Answer::Part(part) if part.slots.is_subset(&slots) => {
+                        (missing, has_progress) = (missing.difference(&part.slots), true);
+                        bytes += part.heap_bytes();
+                        parts.push(part);
+                        self.known.remove(&node);
+                    }
+                    Answer::Differs(theirs) => {
+                        is_outdated |= !self.call.catalog.merge(&theirs).is_empty();
+                        has_progress |= self.known.get(&node) != Some(&theirs);
+                        self.known.insert(node, theirs);
+                    }
+                    Answer::Unavailable(why) => reason = format!("node {node}: {why}"),
+                    Answer::Failed(error) => return Err(error.into()),
+                    Answer::Part(_) | Answer::Reply(_) => {
+                        return Err(crate::codec::MALFORMED.into());
+                    }
+                }
+            }
+            if bytes > self.call.bytes_max {
+                return Err(too_large(self.call.bytes_max).into());
+            } else if is_outdated {
+                return Err(Stop::Outdated);
+            } else if has_progress {
+                (pause_ms, stalled_since_ms) = (PAUSE_MS_MIN, None);
+                self.check_time().or_else(|late| missing.is_empty().then_some(()).ok_or(late))?;
+            } else {
+                let elapsed_ms = self.cluster.elapsed_ms() as u64;
+                let stalled_ms = elapsed_ms - *stalled_since_ms.get_or_insert(elapsed_ms);
+                let is_late = self.timeout_ms == 0 && stalled_ms >= UNSERVED_MS_MAX;
+                if is_late || !self.cluster.pause(pause_ms) || self.check_time().is_err() {
+                    return Err(unserved(missing.len(), &reason).into());
+                }
+                pause_ms = (2 * pause_ms).min(PAUSE_MS_MAX);
+            }
+        }
+        Ok(parts)
+    }
+
+    fn requests(&self, missing: &SlotSet, ask: &Ask) -> Vec<(NodeId, Request)> {
+        let (catalog, wait_ms) = (&self.call.catalog, self.left_ms().max(1));
+        let is_own_change = self.is_accepted();
+        let nodes = self.cluster.nodes().into_iter().filter(|(_, slots)| slots.intersects(missing));
+        let request = |(node, slots): (NodeId, SlotSet)| {
+            let news = self.known.get(&node).map(|theirs| catalog.newer_than(theirs));
+            let request = Request {
+                digest: catalog.digest(),
+                is_own_change,
+                news: news.unwrap_or_default(),
+                slots: slots.intersection(missing),
+                wait_ms,
+                ask: ask.clone(),
+            };
+            (node, request)
+        };
+        nodes.map(request).collect()
+    }
+
+    /// A read moves the cursor on, so it is sent only once.
+    fn use_cursor(
+        &mut self,
+        id: u64,
+        count: Option<usize>,
+        deletes: bool,
+    ) -> Result<Vec<u8>, Error> {
+        let request = Request {
+            digest: 0,
+            news: Catalog::default(),
+            is_own_change: false,
+            slots: SlotSet::new(),
+            wait_ms: NODE_WAIT_MS,
+            ask: Ask::Cursor { command: self.call.command.clone(), id, count, deletes },
+        };
+        let (own, nodes) = (self.cluster.own_id(), self.cluster.nodes());
+        let mut answer = request.answer_for_cursor(&self.call.cursors, self.cluster.now_ms()).0;
+        for (node, _) in nodes.into_iter().filter(|(node, _)| *node != own && may_hold(*node, id)) {
+            if !matches!(answer, Answer::Reply(_)) {
+                let response = self.cluster.exchange(vec![(node, request.clone())]).pop();
+                answer = response.map_or(answer, |response| response.0);
+            }
+        }
+        match answer {
+            Answer::Reply(reply) => Ok(reply),
+            Answer::Failed(error) => Err(error),
+            _ => Err(Error::new(
+                "ERR The node that holds the cursor did not answer; run the query again",
+            )),
+        }
+    }
+
+    fn left_ms(&self) -> u64 {
+        let limit_ms = if self.timeout_ms == 0 { u64::MAX } else { self.timeout_ms };
+        limit_ms.saturating_sub(self.cluster.elapsed_ms() as u64)
+    }
+
+    fn check_time(&self) -> Result<(), Error> {
+        if self.left_ms() == 0 { Err(timeout("")) } else { Ok(()) }
+    }
+}
+
+/// The error of a command whose rows take more memory than this.
+pub fn too_large(bytes_max: usize) -> Error {
+    Error::text(format!(
+        "ERR The rows of this query need more than {} MB; narrow the query, load fewer fields, \
+         or lower its LIMIT",
+        bytes_max >> 20
+    ))
+}
+
+fn unserved(slots: u16, reason: &str) -> Error {
+    Error::text(format!(
+        "CLUSTERDOWN Search needs every slot, but {slots} did not answer ({reason}). Try again."
+    ))
+}

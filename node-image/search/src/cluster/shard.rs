@@ -1,0 +1,245 @@
+//! A shard's side: answers one request, in steps between which the node serves other clients.
+
+use holdfast_store::store::Store;
+use holdfast_types::Error;
+use holdfast_wire::slot::{SlotSet, key_slot};
+
+use super::call::SharedCursors;
+use super::message::{Answer, Ask, Part, Request, Response};
+use crate::catalog::{Catalog, Key};
+use crate::codec::MALFORMED;
+use crate::command::{Action, plan};
+use crate::index::Source;
+use crate::indexes::Indexes;
+use crate::query::{Query, QueryOptions};
+use crate::rows::Rows;
+use crate::run::Run;
+use crate::task::{Markup, Ranking, Selection, Task};
+
+/// The keys that one step deletes.
+const DELETED_KEYS: usize = 32;
+
+/// The parts of a node that a step uses.
+pub struct Node<'a> {
+    /// Its indexes.
+    pub indexes: &'a mut Indexes,
+    /// Its keys.
+    pub store: &'a mut Store,
+    /// The slots of which it now has every acknowledged write.
+    pub served: &'a SlotSet,
+    /// Unix time in milliseconds.
+    pub now_ms: i64,
+}
+
+/// The outcome of a step.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Step {
+    /// There is more to do.
+    Working,
+    /// The catalog has taken these entries. Log them, and go on.
+    Defined(Catalog),
+    /// Delete these keys of this database, and go on.
+    Delete(usize, Vec<Box<[u8]>>),
+    /// Send this once the writes so far are as safe as a reply needs them.
+    Done(Response),
+}
+
+/// One request that is being answered.
+pub struct Job {
+    slots: SlotSet,
+    state: State,
+}
+
+enum State {
+    New(Request),
+    Running(Running),
+    Done,
+}
+
+struct Running {
+    index: Key,
+    /// That of the index when the tasks were planned.
+    generation: Option<u64>,
+    tasks: Vec<Task>,
+    run: Option<Run>,
+    /// The answers to the first tasks.
+    rows: Vec<Rows>,
+    /// The rows are keys to delete.
+    deletes: bool,
+}
+
+impl Job {
+    /// A request for a cursor is not for a job; see [`Request::answer_for_cursor`].
+    pub fn new(request: Request) -> Self {
+        Self { slots: request.slots.clone(), state: State::New(request) }
+    }
+
+    /// Does about 100 microseconds of work.
+    pub fn step(&mut self, node: &mut Node<'_>) -> Step {
+        node.indexes.follow(node.store, node.now_ms);
+        if !self.slots.is_subset(node.served) {
+            self.slots = self.slots.intersection(node.served);
+            if let State::Running(running) = &mut self.state
+                && !running.deletes
+                && !running.rows.is_empty()
+            {
+                // Those rows are for other slots than the rest would be.
+                (running.rows, running.run) = (Vec::new(), None);
+            }
+        }
+        let step = match &mut self.state {
+            State::New(_) => self.begin(node),
+            State::Running(running) => running.step(node, &self.slots),
+            State::Done => Ok(done(Part { slots: self.slots.clone(), ..Part::default() })),
+        };
+        step.unwrap_or_else(|error| Step::Done(Response::failed(error)))
+    }
+
+    /// Whether it may take many more steps.
+    pub fn is_long(&self) -> bool {
+        matches!(self.state, State::Running(_))
+    }
+
+    /// The memory of its rows so far.
+    pub fn heap_bytes(&self) -> usize {
+        match &self.state {
+            State::Running(Running { run: Some(run), .. }) => run.heap_bytes(),
+            _ => 0,
+        }
+    }
+
+    /// The error if its time is up.
+    pub fn timeout(&self, indexes: &Indexes) -> Error {
+        let State::Running(running) = &self.state else { return timeout("") };
+        match indexes.get(&running.index).and_then(|built| built.backfill_percent()) {
+            Some(percent) => timeout(&format!(
+                ": the index is still being built ({percent} %), and a result would be incomplete"
+            )),
+            None => timeout(""),
+        }
+    }
+
+    fn begin(&mut self, node: &mut Node<'_>) -> Result<Step, Error> {
+        let State::New(request) = &mut self.state else { return Ok(Step::Working) };
+        if !request.news.is_empty() {
+            let news = std::mem::take(&mut request.news);
+            return Ok(Step::Defined(if request.is_own_change {
+                node.indexes.apply(&news, node.store, node.now_ms)
+            } else {
+                node.indexes.catalog_mut().merge(&news)
+            }));
+        }
+        let catalog = node.indexes.catalog();
+        let is_repeated = matches!(&request.ask, Ask::Propose(change) if catalog.contains(change));
+        if catalog.digest() != request.digest && !is_repeated {
+            return Ok(Step::Done(Response(Answer::Differs(catalog.clone()))));
+        }
+        let ask = std::mem::replace(&mut request.ask, Ask::Agree);
+        self.state = State::Done;
+        match ask {
+            _ if self.slots.is_empty() => {}
+            Ask::Agree | Ask::Cursor { .. } => {}
+            Ask::Propose(change) => {
+                return Ok(Step::Defined(node.indexes.apply(&change, node.store, node.now_ms)));
+            }
+            Ask::Run { command, writes } => {
+                let planned = plan(catalog, command.db, &command.args(), &command.settings())?;
+                let (index, tasks) = match planned.action {
+                    Action::Read(read) if !writes => (read.index, read.tasks),
+                    Action::Change { deletes: Some(index), .. } if writes => (index, Vec::new()),
+                    _ => return Err(MALFORMED),
+                };
+                let generation = node.indexes.get(&index).map(|built| built.generation);
+                let (run, rows, deletes) = (None, Vec::new(), writes);
+                self.state =
+                    State::Running(Running { index, generation, tasks, run, rows, deletes });
+            }
+        }
+        Ok(Step::Working)
+    }
+}
+
+impl Running {
+    fn step(&mut self, node: &mut Node<'_>, slots: &SlotSet) -> Result<Step, Error> {
+        let source = Source { store: node.store, db: self.index.db, now_ms: node.now_ms };
+        let is_ready = node.indexes.prepare(&self.index, &source);
+        let built = node.indexes.get(&self.index);
+        let Some(built) = built.filter(|built| Some(built.generation) == self.generation) else {
+            return Ok(Step::Done(Response::unavailable("the index has changed")));
+        };
+        let backfill_percent = built.backfill_percent();
+        let only_reports = matches!(self.tasks[..], [Task::Statistics]);
+        if !(is_ready || only_reports && backfill_percent.is_some() || slots.is_empty()) {
+            return Ok(Step::Working);
+        }
+        if self.deletes && self.tasks.is_empty() {
+            let query = Query::parse(b"*", built.index.schema(), &QueryOptions::default())?;
+            self.tasks.push(Task::Select(Box::new(all_keys(query))));
+        }
+        if let Some(task) = self.tasks.get(self.rows.len()).filter(|_| !slots.is_empty()) {
+            let run = self.run.get_or_insert_with(|| Run::new(task.clone()));
+            let Some(rows) = run.step(&built.index, &source, slots)? else {
+                return Ok(Step::Working);
+            };
+            self.run = None;
+            self.rows.push(rows);
+            if self.rows.len() < self.tasks.len() {
+                return Ok(Step::Working);
+            }
+        }
+        if let Some(Rows { rows, .. }) = self.rows.first_mut().filter(|_| self.deletes)
+            && !rows.is_empty()
+        {
+            let keys = rows.drain(rows.len().saturating_sub(DELETED_KEYS)..).map(|row| row.key);
+            let keys =
+                keys.filter(|key| slots.contains(key_slot(key)) && built.index.contains(key));
+            return Ok(Step::Delete(self.index.db, keys.collect()));
+        }
+        let rows = std::mem::take(&mut self.rows);
+        Ok(done(Part { slots: slots.clone(), rows, backfill_percent }))
+    }
+}
+
+impl Request {
+    /// Answers a request for which [`Request::is_for_cursor`] holds.
+    pub fn answer_for_cursor(&self, cursors: &SharedCursors, now_ms: i64) -> Response {
+        let Ask::Cursor { command, id, count, deletes } = &self.ask else {
+            return Response::failed(MALFORMED);
+        };
+        let (index, db) = (command.args.get(2).map_or(&[][..], Vec::as_slice), command.db);
+        let reply = if *deletes {
+            cursors.lock().delete(*id, index, db)
+        } else {
+            cursors.lock().read(*id, index, db, *count, command.protocol, now_ms)
+        };
+        match reply {
+            Ok(reply) => Response(Answer::Reply(reply)),
+            Err(error) => Response::failed(error),
+        }
+    }
+}
+
+pub(super) fn timeout(detail: &str) -> Error {
+    Error::text(format!(
+        "SEARCH_TIMEOUT Timeout limit was reached{detail}. Try again, or raise TIMEOUT or \
+         search-timeout."
+    ))
+}
+
+fn done(part: Part) -> Step {
+    Step::Done(Response(Answer::Part(part)))
+}
+
+fn all_keys(query: Query) -> Selection {
+    Selection {
+        query,
+        scorer: None,
+        ranking: Ranking::Any,
+        limit: usize::MAX,
+        loads_all: false,
+        loads: Vec::new(),
+        loads_all_matches: false,
+        markup: Markup::default(),
+    }
+}
