@@ -51,6 +51,8 @@ pub(crate) enum Handling {
     ScriptBySha,
     ScriptFlush,
     Scan,
+    /// Any primary asks all shards. It must see the client's earlier writes, and no later ones.
+    Search,
     Debug,
     Ping,
     Monitor,
@@ -133,7 +135,8 @@ impl Command {
             Handling::Split(_)
             | Handling::Everywhere(Scope::Available, _)
             | Handling::Everywhere(_, Merge::Wait) => false,
-            handling => handling == Handling::Unsharded || self.is_fanned_out(),
+            Handling::Unsharded | Handling::Search => true,
+            _ => self.is_fanned_out(),
         }
     }
 
@@ -200,6 +203,8 @@ fn of_command(name: &str) -> Option<Handling> {
         }
         "sync" | "psync" | "replconf" | "replicaof" | "slaveof" | "failover" | "shutdown"
         | "migrate" | "restore-asking" | "holdfast" => Handling::Refused(NODE_ONLY),
+        "ft.config" => Handling::Everywhere(Scope::Nodes, Merge::First),
+        _ if name.starts_with("ft.") => Handling::Search,
         _ => return None,
     })
 }

@@ -22,7 +22,10 @@ pub(super) fn describe() -> Describe {
 fn for_gateway(command: &Command) -> holdfast_gateway::Command {
     let has = |flag| command.flags.has(flag);
     let only_reports = matches!(command.name, "get" | "list" | "len" | "getuser" | "users");
-    let effect = if has(Flags::READONLY) {
+    let effect = if command.name == "ft.cursor" {
+        // Sent again, it would skip a page.
+        Effect::Admin
+    } else if has(Flags::READONLY) {
         Effect::Read
     } else if has(Flags::WRITE) || has(Flags::MAY_REPLICATE) {
         Effect::Write

@@ -141,6 +141,7 @@ impl Client {
             | Handling::Transaction(Transaction::Watch)
             | Handling::Script(2)
             | Handling::ScriptFlush
+            | Handling::Search
             | Handling::Debug
             | Handling::Monitor
             | Handling::Reset
@@ -189,6 +190,8 @@ impl Client {
             Handling::Everywhere(scope, merge) => (Target::Everywhere(scope, merge), Kind::Plain),
             Handling::Unsharded => (Target::Slots, Kind::Plain),
             Handling::Scan => (Target::Slot(slot_of_cursor(args)), Kind::Plain),
+            // Clients are spread over the coordinators.
+            Handling::Search => (Target::Slot(key_slot(&self.index.to_le_bytes())), Kind::Plain),
             Handling::Debug => (debug_target(args).unwrap_or(primaries), Kind::Plain),
             Handling::Subscribe(channels) => (listeners, Kind::Subscribe(channels)),
             Handling::Unsubscribe(channels) if self.subscriptions.is_none() => {
