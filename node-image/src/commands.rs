@@ -51,6 +51,7 @@ pub mod pubsub;
 pub mod replication;
 mod sample;
 pub mod scripting;
+mod search;
 pub mod server;
 pub mod set;
 pub mod sorted_set;

@@ -15,6 +15,7 @@
 //! | [`replication`] | Serves replicas and follows a primary |
 //! | [`migration`] | Exports and imports the keys of migrating slots |
 //! | [`scripting`] | EVAL and functions |
+//! | `search` | Search indexes, and queries across shards |
 //! | `standalone` | Presents one shard as a plain server |
 //! | `gateway` | Serves the clients of gateways |
 //! | [`stats`] | Latency, slow log, and statistics per command and slot |
@@ -35,6 +36,7 @@ pub mod persistence;
 pub mod reconfigure;
 pub mod replication;
 pub mod scripting;
+pub(crate) mod search;
 pub mod shutdown;
 pub(crate) mod standalone;
 pub mod stats;

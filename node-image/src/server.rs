@@ -34,7 +34,9 @@ use crate::engine::dispatch::{self, write_lease};
 use crate::engine::keyspace::{defrag, eviction};
 use crate::engine::persistence::{self, disk_events, snapshot};
 use crate::engine::stats::latency::Stopwatch;
-use crate::engine::{cluster, durability, gateway, migration, replication, shutdown, time_budget};
+use crate::engine::{
+    cluster, durability, gateway, migration, replication, search, shutdown, time_budget,
+};
 use crate::messages::ToCore;
 use crate::net::io_threads::{Connection, Ready};
 use crate::net::tokens::{CLIENT_TOKENS, GATEWAY_TOKENS, LISTENERS, REPLICATION_TOKENS};
@@ -167,6 +169,7 @@ impl EventLoop {
             || replication::wants_turn(core)
             || migration::wants_turn(core)
             || eviction::wants_turn(core)
+            || search::wants_turn(core)
             || core.pubsub.batches.has_more()
             || core.store.has_buried()
             || core.store.is_copying();
@@ -176,6 +179,7 @@ impl EventLoop {
         let now_ms = unix_ms() as i64;
         let due_ms = core.blocked.next_deadline_ms().unwrap_or(i64::MAX).min(self.next_tick_ms);
         let due_ms = due_ms.min(migration::recheck_ms(core)).min(core.memory.defrag.due_ms());
+        let due_ms = due_ms.min(search::recheck_ms(core));
         let retry_ms =
             if snapshot::waits_for_time(core) { now_ms + time_budget::RETRY_MS } else { i64::MAX };
         let due_ms = due_ms.min(retry_ms);
@@ -268,6 +272,7 @@ impl EventLoop {
         shutdown::on_turn(core);
         migration::on_turn(core, watch);
         core.end_unit();
+        search::on_turn(core, watch);
         persistence::on_turn(core);
         snapshot::on_turn(core, watch);
         watch.passed("files");
@@ -279,6 +284,7 @@ impl EventLoop {
         core.log.end_turn();
         core.broadcast_changes();
         persistence::held_output::end_turn(core);
+        search::jobs::release(core);
         gateway::view::announce(core);
         // Close connections before sending a reply that says they are closed.
         Self::drop_closed(core);

@@ -495,4 +495,12 @@ directives! {
         "With `holdfast-mode standalone`, a port that serves the Sentinel protocol, in plaintext while `port` is open and with TLS while `tls-port` is; 0 disables it.";
     SentinelMasterName "sentinel-master-name" "" K::Checked(kinds::master_name), "mymaster", Live,
         "The name under which `sentinel-port` reports the primary.";
+    SearchTimeout "search-timeout" "" K::Number { min: 0, max: I64 }, "10000", Live,
+        "Milliseconds after which a search command without `TIMEOUT` fails; 0 means no limit.";
+    SearchOnTimeout "search-on-timeout" "" K::Word(&["fail"]), "fail", Live,
+        "What a search does at its timeout. Holdfast never returns a partial result.";
+    SearchDefaultDialect "search-default-dialect" "" K::Number { min: 1, max: 4 }, "1", Live,
+        "The syntax of a query without `DIALECT`.";
+    SearchMaxSearchResults "search-max-search-results" "" K::Number { min: 1, max: I64 }, "1000000", Live,
+        "Maximum of the offset plus the count of a search's `LIMIT`.";
 }

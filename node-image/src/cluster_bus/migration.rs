@@ -1,5 +1,6 @@
 //! Slot migration jobs. The bus thread keeps the list, and each job runs on its own thread.
 
+mod definitions;
 pub(crate) mod drain;
 mod events;
 pub(crate) mod functions;

@@ -342,7 +342,7 @@ fn list(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
                     names.retain(|(_, c)| c.categories().iter().any(|name| *name == category));
                 }
                 b"module" => names.retain(|(_, command)| {
-                    let module = command.data_type().and_then(|data_type| data_type.module);
+                    let module = command.module();
                     module.is_some_and(|module| module.name.as_bytes() == *value)
                 }),
                 _ => return Err(CommandError::SYNTAX),

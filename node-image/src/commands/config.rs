@@ -101,7 +101,7 @@ fn get(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 /// The error for changes that are not allowed while the dataset is loading.
 const LOADING: &str = "LOADING Redis is loading the dataset in memory";
 
-fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
+pub(super) fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let pairs = args.get(2..).unwrap_or_default();
     if !pairs.len().is_multiple_of(2) {
         return Err(CommandError::SYNTAX);

@@ -92,6 +92,32 @@ const SUBCOMMANDS: &[Command] = &[
         ..SUB
     },
     Command {
+        name: "search",
+        arity: 4,
+        flags: SUB.flags.and(Flags::SKIP_SLOWLOG),
+        complexity: "Depends on the search command.",
+        summary: "Answers this shard's part of a search command that another node coordinates.",
+        handler: super::search::answer,
+        ..SUB
+    },
+    Command {
+        name: "search-catalog",
+        arity: 2,
+        complexity: "O(N) where N is the number of definitions",
+        summary: "Returns this node's definitions of search indexes, encoded.",
+        handler: super::search::catalog,
+        ..SUB
+    },
+    Command {
+        name: "search-define",
+        arity: 4,
+        flags: Flags::ADMIN.and(Flags::NOSCRIPT).and(Flags::WRITE),
+        complexity: "O(N) where N is the number of definitions",
+        summary: "Merges encoded definitions into this node's, or replaces them.",
+        handler: super::search::define,
+        ..SUB
+    },
+    Command {
         name: "position",
         arity: 2,
         complexity: "O(1)",

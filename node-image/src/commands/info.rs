@@ -10,6 +10,7 @@ use crate::base::clock;
 use crate::base::proc_file;
 use crate::config::Name;
 use crate::engine::core::Core;
+use crate::engine::search;
 use crate::engine::{dispatch, persistence, replication};
 use crate::net::tls;
 use crate::{REDIS_VERSION, VERSION};
@@ -55,6 +56,7 @@ const SECTIONS: &[Section] = &[
     },
     Section { name: "cpu", title: "CPU", default: true, write: cpu },
     Section { name: "modules", title: "Modules", default: true, write: modules },
+    Section { name: "search", title: "Search", default: false, write: search::append_info },
     Section { name: "commandstats", title: "Commandstats", default: false, write: stats::commands },
     Section { name: "errorstats", title: "Errorstats", default: true, write: stats::errors },
     Section {

@@ -68,14 +68,16 @@ pub fn page(command: &Command) -> &'static Page {
 
 /// The name of a command's group or type.
 pub(super) fn family(command: &Command) -> &'static str {
-    command.data_type().map_or(command.group.name(), |one| one.category.trim_start_matches('@'))
+    command.own_category().map_or(command.group.name(), |name| name.trim_start_matches('@'))
 }
 
 /// Parses the pages. Anything invalid is skipped and reported to `complain`.
 fn read(mut complain: impl FnMut(String)) -> Pages {
     let mut pages = Pages::new();
     let mut name = "";
-    let texts = std::iter::once(TEXT).chain(holdfast_types::TYPES.iter().map(|one| one.manual));
+    let texts = [TEXT, holdfast_search::MANUAL]
+        .into_iter()
+        .chain(holdfast_types::TYPES.iter().map(|one| one.manual));
     let lines: Vec<&str> =
         texts.flat_map(str::lines).filter(|line| !line.starts_with('#')).collect();
     let mut at = 0;

@@ -11,6 +11,7 @@ use crate::base::clock::unix_us;
 use crate::config::Name;
 use crate::engine::migration;
 use crate::engine::persistence::save;
+use crate::engine::search::definitions;
 use crate::engine::shutdown::{self, ShutdownOptions, Snapshot};
 
 const SERVER: Command = Command { group: Group::Server, ..Command::BLANK };
@@ -203,6 +204,7 @@ fn check_flush_options(args: &[&[u8]]) -> Result<(), CommandError> {
 fn flushall(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     check_flush_options(args)?;
     migration::before_flush(ctx.core)?;
+    definitions::on_flush(ctx.core, ctx.origin, None);
     ctx.core.flush_keys(None);
     give_back_some(ctx, args);
     ctx.core.invalidate_all();
@@ -217,6 +219,7 @@ fn flushdb(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     check_flush_options(args)?;
     migration::before_flush(ctx.core)?;
     let db = ctx.db;
+    definitions::on_flush(ctx.core, ctx.origin, Some(db));
     ctx.core.flush_keys(Some(db));
     give_back_some(ctx, args);
     ctx.core.invalidate_all();

@@ -43,8 +43,10 @@ const FAMILIES: &[&[Command]] = &[
     super::wait::COMMANDS,
 ];
 
-static TABLE: LazyLock<CommandTable> =
-    LazyLock::new(|| CommandTable::new(&[FAMILIES, &[&super::types::commands()]].concat()));
+static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {
+    let (types, search) = (super::types::commands(), super::search::commands());
+    CommandTable::new(&[FAMILIES, &[&types, &search]].concat())
+});
 
 /// The table, built on first use.
 pub fn get() -> &'static CommandTable {

@@ -104,10 +104,11 @@ pub(super) fn arrived(ctx: &mut Ctx<'_>, db: usize, key: &[u8], renamed_from: Op
     }
 }
 
-/// The modules that have these types in Redis.
+/// The modules that have these types, and search, in Redis.
 pub(super) fn modules() -> Vec<Module> {
     let mut modules: Vec<Module> = TYPES.iter().filter_map(|data_type| data_type.module).collect();
     modules.dedup();
+    modules.push(Module::SEARCH);
     modules
 }
 

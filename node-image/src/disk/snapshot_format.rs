@@ -4,6 +4,7 @@
 //! In the second, each value becomes one RESTORE. That cannot lose any detail of the value, and
 //! every server has the command.
 
+use holdfast_search::Catalog;
 use holdfast_store::Usage;
 use holdfast_store::aof::write_command;
 use holdfast_store::limits::Limits;
@@ -38,6 +39,11 @@ impl Output {
         }
         for source in &head.libraries {
             write_command(&mut bytes, &[&b"FUNCTION"[..], b"LOAD", source]);
+        }
+        let of_aux =
+            |(key, value): &(&str, String)| Catalog::from_aux(key.as_bytes(), value.as_bytes());
+        if let Some(Ok(catalog)) = head.aux.iter().find_map(of_aux) {
+            write_command(&mut bytes, &Catalog::command(&catalog.encode(), false));
         }
         Output::Commands { bytes, limits }
     }

@@ -6,13 +6,16 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use holdfast_cluster::{CommandFacts, Millis, Pause, Published, RoleChange, SlotMap};
+use holdfast_search::Catalog;
 use holdfast_wire::slot::Slot;
 use holdfast_wire::state::BootState;
 
 use crate::config::Name;
 use crate::engine::clients::pubsub::Publisher;
 use crate::engine::core::Core;
+use crate::engine::dispatch::context::Origin;
 use crate::engine::dispatch::{self, write_lease};
+use crate::engine::search;
 use crate::engine::{
     durability, gateway, migration, persistence, reconfigure, replication, shutdown, standalone,
 };
@@ -24,6 +27,7 @@ pub fn on_message(core: &mut Core, message: FromBus) {
         FromBus::Routing(map) => on_routing(core, map),
         FromBus::Leave { is_needed } => write_lease::on_news(core, is_needed),
         FromBus::Role(role) => {
+            search::jobs::void_all(core);
             durability::on_role(core, &role);
             if matches!(role, RoleChange::ReplicaOf { .. }) {
                 write_lease::on_successor(core);
@@ -92,6 +96,7 @@ fn on_routing(core: &mut Core, map: Arc<SlotMap>) {
     }
     replication::marks::on_routing(core);
     migration::on_routing(core);
+    search::jobs::on_routing(core);
     if !core.routing.ok {
         write_lease::give_up(core);
     }
@@ -137,6 +142,7 @@ fn on_pause(core: &mut Core, pause: Pause) {
 /// a replica of this node must not keep them.
 fn flush_all(core: &mut Core) {
     core.flush_keys(None);
+    search::definitions::replace(core, Origin::Client, Catalog::default());
     core.replication.held.flushed();
     core.invalidate_all();
     core.record_own_flush();

@@ -48,7 +48,9 @@ use crate::engine::stats::command_log::CommandLog;
 use crate::engine::stats::command_stats::CommandStats;
 use crate::engine::stats::latency::Latency;
 use crate::engine::stats::slot_stats::SlotStats;
-use crate::engine::{acl, config_reload, gateway, migration, oom_score, shutdown, standalone};
+use crate::engine::{
+    acl, config_reload, gateway, migration, oom_score, search, shutdown, standalone,
+};
 use crate::messages::bus::ToBus;
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore};
@@ -100,6 +102,7 @@ pub struct Core {
     /// The mode that clients see, and relayed connections (owner: standalone).
     pub(crate) standalone: standalone::Standalone,
     pub(crate) gateways: gateway::Gateways,
+    pub(crate) search: search::Search,
     pub(crate) io_threads: IoThreads,
     /// The Lua interpreter and its cached scripts (owner: scripts).
     pub scripts: scripting::Scripts,
@@ -228,6 +231,7 @@ impl Core {
             shutdown: shutdown::Shutdown::default(),
             standalone: standalone::Standalone::default(),
             gateways: gateway::Gateways::default(),
+            search: search::Search::default(),
             io_threads: IoThreads::default(),
             scripts: scripting::Scripts::default(),
             functions: functions::Functions::default(),

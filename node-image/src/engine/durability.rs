@@ -67,6 +67,11 @@ impl Durability {
         self.applies() && (!self.may_serve || self.blocked_since_ms.is_some())
     }
 
+    /// False while this primary cannot confirm that it has every acknowledged write.
+    pub(crate) fn may_serve(&self) -> bool {
+        !self.has_lost_tail && (self.may_serve || !self.applies())
+    }
+
     /// True while clients get errors instead of waiting.
     pub(crate) fn is_failing(&self) -> bool {
         self.is_failing
@@ -123,7 +128,7 @@ pub(crate) fn check_files(core: &mut Core) -> std::io::Result<()> {
 /// After loading: reports where the log ends. `has_offset` is false if no file recorded that, which
 /// proves nothing where the base has no header, or is from another server.
 pub(crate) fn on_loaded(core: &mut Core, has_offset: bool) {
-    if has_offset || core.store.is_empty() && !persistence::names(&core.config).plain_base {
+    if has_offset || core.is_empty() && !persistence::names(&core.config).plain_base {
         core.durability.commit.note_loaded(core.log.end());
     }
     replication::report(core);

@@ -175,7 +175,7 @@ fn fresh_id() -> StreamId {
 /// Applies a role change from the cluster protocol.
 pub fn on_role(core: &mut Core, role: RoleChange) {
     core.replication.is_role_known = true;
-    if core.replication.held.take_role(&role, !core.store.is_empty()) {
+    if core.replication.held.take_role(&role, !core.is_empty()) {
         // Anything still arriving on the link is not the new primary's stream.
         link::drop_link(core);
     }

@@ -433,7 +433,7 @@ fn give_up(core: &mut Core) {
 fn stop_disk(core: &mut Core) {
     // After a discard the files hold data that memory does not: they stay as they are.
     if !core.memory.has_discarded {
-        if core.store.is_empty() && core.persistence.mark.may_be_cleared() {
+        if core.is_empty() && core.persistence.mark.may_be_cleared() {
             core.to_disk.send(ToDisk::Mark { has_data: false });
         }
         replication::resume::close_log(core);

@@ -4,8 +4,10 @@
 
 pub(crate) mod bus_view;
 pub(crate) mod lease;
+pub(crate) mod peers;
 pub mod report;
 pub(crate) mod resharding;
+pub(crate) mod search;
 pub(crate) mod sentinel;
 
 use std::sync::Arc;
@@ -59,6 +61,7 @@ pub struct Shared {
     /// Open slots and misplaced keys, as the command thread last reported them.
     pub resharding: resharding::Resharding,
     pub(crate) sentinel: sentinel::SentinelState,
+    pub(crate) search: search::SearchState,
     /// The highest database that has keys.
     pub(crate) highest_database: Gauge,
     /// The reply of `HOLDFAST TRAFFIC`.
@@ -93,6 +96,7 @@ impl Shared {
             migration_held_at: AtomicU8::new(0),
             resharding: resharding::Resharding::default(),
             sentinel: sentinel::SentinelState::default(),
+            search: search::SearchState::default(),
             highest_database: Gauge::default(),
             traffic: ArcSwap::default(),
             boot: AtomicU8::new(0),

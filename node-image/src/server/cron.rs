@@ -64,6 +64,7 @@ impl EventLoop {
         persistence::cron(core);
         replication::cron(core);
         migration::cron(core);
+        crate::engine::search::cron(core);
         core.end_unit();
         dispatch::unblock::retry_claimers(core);
     }

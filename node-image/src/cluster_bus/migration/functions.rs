@@ -31,6 +31,8 @@ pub(super) struct LibraryCopy {
     is_due: bool,
     /// The target has the source's keyspace events, which are copied at the same moment.
     has_events: bool,
+    /// So are the search definitions. This is the digest of those that the target has got.
+    definitions: u64,
 }
 
 impl LibraryCopy {
@@ -46,6 +48,7 @@ impl LibraryCopy {
             super::events::add_to_target(job, road)?;
             self.has_events = true;
         }
+        super::definitions::add_to_target(job, road, &mut self.definitions)?;
         if !self.is_due {
             return Ok(());
         }

@@ -17,15 +17,13 @@ use holdfast_wire::slot::SlotSet;
 
 use super::functions::LibraryCopy;
 use super::transfer::Transfer;
-use crate::base::clock::unix_ms;
 use crate::config::Name;
-use crate::config::secrets::peer_password;
 use crate::messages::bus::{Asker, FromBus, ToBus};
 use crate::messages::migration::KeyRequest;
 use crate::messages::migration::progress::{Job, JobState};
-use crate::messages::shared::{Shared, cluster_tls};
+use crate::messages::shared::{Shared, peers};
 use crate::messages::{Outbox, ToCore};
-use crate::net::peer::{Credentials, Peer, PeerError};
+use crate::net::peer::{Peer, PeerError};
 
 /// Timeout for a reply from the target.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -220,19 +218,7 @@ fn is_replaced(job: &Job, road: &Channels) -> bool {
 
 /// Connects to the target's client port, at the address that the cluster knows now.
 pub(super) fn connect(road: &Channels, id: NodeId, timeout: Duration) -> Result<Peer, PeerError> {
-    let unknown =
-        |reason: &str| PeerError::Connect { address: id.to_string(), reason: reason.to_owned() };
-    let state = road.shared.bus.state();
-    let target = id.to_string();
-    let known = state.peers.iter().find(|peer| peer.node_id == target);
-    let known = known.ok_or_else(|| unknown("the node is no longer in the cluster"))?;
-    if known.fail {
-        return Err(unknown("the node is marked as failed"));
-    }
-    let contexts = cluster_tls(&road.shared);
-    let names = (known.address.as_str(), known.hostname.as_str());
-    let timeout = timeout.min(ANSWER_TIMEOUT);
-    Peer::open(names, known.port, contexts.as_deref(), &credentials(&road.shared), timeout)
+    peers::connect(&road.shared, id, timeout.min(ANSWER_TIMEOUT))
 }
 
 /// The arguments of a `HOLDFAST` command that takes slot ranges.
@@ -313,16 +299,4 @@ fn is_gone(job: &Job, road: &Channels, since: &mut Option<Instant>) -> bool {
     let timeout_ms = road.shared.config.load().int(Name::ClusterNodeTimeout).max(0) as u64;
     let enough = Duration::from_millis(1000 + timeout_ms / 2);
     since.get_or_insert_with(Instant::now).elapsed() >= enough
-}
-
-/// The credentials with which this node authenticates on other nodes' client ports.
-pub(crate) fn credentials(shared: &Shared) -> Credentials {
-    let config = shared.config.load();
-    let (user, password) = (config.text(Name::Masteruser), config.text(Name::Masterauth));
-    let own = (!password.is_empty()).then(|| password.as_bytes().to_vec());
-    let peer = peer_password(&config, unix_ms() as i64).map(String::into_bytes);
-    // Only the peer password exempts a connection from the limits for clients.
-    let (password, second) =
-        if user.is_empty() && peer.is_some() { (peer, own) } else { (own, peer) };
-    Credentials { user: user.as_bytes().to_vec(), password, second }
 }

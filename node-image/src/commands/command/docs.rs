@@ -26,7 +26,7 @@ fn write_command(reply: &mut ReplyBuf, command: &Command) {
     let page = manual::page(command);
     reply.bulk_str(&full_name(command));
     let doc_flags = doc_flags(page);
-    let module = command.data_type().and_then(|data_type| data_type.module);
+    let module = command.module();
     let fields = 4
         + usize::from(module.is_some())
         + usize::from(!doc_flags.is_empty())

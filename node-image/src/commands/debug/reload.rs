@@ -21,18 +21,20 @@ pub(super) fn reload(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Comma
         saved.map_err(|error| CommandError::text(format!("ERR {error}")))?;
     }
     let core = &mut *ctx.core;
-    let mut libraries = None;
+    let mut former = None;
     if flushes {
         core.flush_keys(None);
-        libraries = Some(std::mem::take(&mut core.functions));
+        let catalog = core.replace_search_catalog(holdfast_search::Catalog::default());
+        former = Some((std::mem::take(&mut core.functions), catalog));
         over = LoadTarget::Nothing;
     } else {
         core.touched_all(None);
     }
     core.invalidate_all();
     if let Err(error) = boot::reload_snapshot(core, over) {
-        if let Some(libraries) = libraries {
+        if let Some((libraries, catalog)) = former {
             core.functions = libraries;
+            core.replace_search_catalog(catalog);
         }
         return Err(CommandError::text(format!(
             "ERR Error trying to load the RDB dump, check server logs: {error}"

@@ -45,7 +45,7 @@ pub const CATEGORIES: [&str; 21] = [
 /// All categories, in the order of ACL CAT.
 pub(crate) fn categories() -> Vec<&'static str> {
     let of_types = holdfast_types::TYPES.iter().map(|one| one.category.trim_start_matches('@'));
-    let mut all: Vec<_> = CATEGORIES.into_iter().chain(of_types).collect();
+    let mut all: Vec<_> = CATEGORIES.into_iter().chain(of_types).chain(["search"]).collect();
     all.dedup();
     all
 }

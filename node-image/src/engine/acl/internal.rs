@@ -26,6 +26,8 @@ pub(super) fn reach(command: &Command) -> Reach {
         | ("", "flushall" | "flushdb" | "swapdb")
         | ("function", _) => Reach::NamedKeys,
         ("holdfast", _) => Reach::WritesAll,
+        // Checked against the prefixes of the index.
+        _ if command.is_search() => Reach::NamedKeys,
         _ if command.keys.is_empty() && command.is_write() => Reach::WritesAll,
         _ => Reach::NamedKeys,
     }
@@ -68,7 +70,9 @@ mod tests {
     fn a_user_without_all_keys_changes_no_others_except_as_in_redis() {
         for keys in ["~app:*", "%R~*", "%W~*", "resetkeys"] {
             assert_eq!(
-                allowed(&format!("+@all {keys}"), |one| one.is_write() || is_internal(one)),
+                allowed(&format!("+@all {keys}"), |one| {
+                    one.is_write() && !one.is_search() || is_internal(one)
+                }),
                 "flushall flushdb function|delete function|flush function|load function|restore \
                  holdfast|command-clock holdfast|nodes holdfast|position holdfast|replicas \
                  holdfast|wait-replica swapdb",

@@ -236,6 +236,20 @@ impl Selector {
         (self.all_keys || self.allows_key(key, KeyUse::Read)) && self.check(command, args).is_ok()
     }
 
+    /// Whether it may read, and perhaps write, every key that has a prefix.
+    pub(super) fn covers_prefix(&self, prefix: &[u8], writes: bool) -> bool {
+        let covers = |known: &KeyPattern| {
+            // Only a final wildcard lets a match survive any suffix. In a class, `*` is none.
+            known.reads
+                && (known.writes || !writes)
+                && known.pattern.ends_with(b"*")
+                && !known.pattern.contains(&b'[')
+                && !known.pattern.ends_with(b"\\*")
+                && glob::matches(&known.pattern, prefix)
+        };
+        self.all_keys || self.keys.iter().any(covers)
+    }
+
     /// Its commands as rules.
     pub fn shown_commands(&self) -> String {
         self.commands.shown()

@@ -181,6 +181,20 @@ impl User {
             .any(|one| one.allows_db(db, command, args) && one.reads_key(command, args, key))
     }
 
+    /// Whether a request may run if it reads, and perhaps writes, every key that has a prefix.
+    pub(crate) fn covers_prefix(
+        &self,
+        db: usize,
+        (command, args): (&Command, &[&[u8]]),
+        prefix: &[u8],
+        writes: bool,
+    ) -> bool {
+        let allowed = self.selectors().filter(|one| one.allows_db(db, command, args));
+        allowed
+            .filter(|one| one.check(command, args).is_ok())
+            .any(|one| one.covers_prefix(prefix, writes))
+    }
+
     /// Whether a subscription may stay.
     pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         self.selectors().any(|selector| selector.allows_channel(channel, is_pattern))

@@ -47,6 +47,11 @@ impl Core {
         self.want_flush(id);
     }
 
+    /// False once the client has disconnected.
+    pub(crate) fn awaits_answer(&self, token: AnswerToken) -> bool {
+        self.answers.clients.contains_key(&token)
+    }
+
     /// Drops the deferred replies of a client that has disconnected.
     pub(crate) fn forget_answers(&mut self, id: ClientId) {
         self.answers.clients.retain(|_, client| *client != id);

@@ -8,6 +8,7 @@
 //!   too many effects await the disk            writers
 //!   the AOF's first base is being written      writers that need durability
 //!   a large string is shared with readers      writers that would have to copy it
+//!   too many vectors await a search graph      writers of the keys of its index
 //!   a host name is being resolved              CONFIG SET that would listen on it
 //! ```
 //!
@@ -49,7 +50,8 @@ pub fn must_stream_wait(core: &Core) -> bool {
 
 fn must_not_add(core: &Core, id: ClientId, command: &'static Command, args: &[&[u8]]) -> bool {
     let backlogged = persistence::holds_writers(core);
-    if !backlogged && !retained::holds_writers(core) {
+    let is_indexing = core.search.holds_writers();
+    if !backlogged && !is_indexing && !retained::holds_writers(core) {
         return false;
     }
     let Some(client) = core.clients.get(id) else { return false };
@@ -68,7 +70,10 @@ fn must_not_add(core: &Core, id: ClientId, command: &'static Command, args: &[&[
         }
         let needs_memory = command.flags.has(Flags::DENYOOM) || runs_a_script(command);
         let mut hit = backlogged || (is_short && needs_memory);
-        keys::visit(command, args, |at, _| hit |= args.get(at).is_some_and(retains_more));
+        let is_held = |key: &&[u8]| {
+            retains_more(key) || is_indexing && needs_memory && core.search.holds(client.db, key)
+        };
+        keys::visit(command, args, |at, _| hit |= args.get(at).is_some_and(is_held));
         hit
     };
     match &client.multi {

@@ -451,7 +451,7 @@ impl Command {
         let of_collections = extra.has(Categories::COLLECTIONS);
         let group = match self.group.category() {
             Some(_) if is_container || of_collections => None,
-            group => self.data_type().map(|data_type| data_type.category).or(group),
+            group => self.own_category().or(group),
         };
         if self.flags.has(Flags::WRITE) {
             names.push("@write");

@@ -29,7 +29,7 @@ pub(crate) fn on_routing(core: &mut Core, before: &SlotMap) {
 }
 
 /// Whether this node serves any slot now.
-pub(super) fn serves(core: &Core) -> bool {
+pub(crate) fn serves(core: &Core) -> bool {
     core.gateways.announced.owns_any
         && core.routing.ok
         && !core.routing.lame

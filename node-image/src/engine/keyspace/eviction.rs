@@ -21,6 +21,7 @@ use crate::config::Name;
 use crate::engine::core::Core;
 use crate::engine::migration::lost_slots;
 use crate::engine::persistence::snapshot;
+use crate::engine::search;
 
 /// Steps (lazy frees or evictions) between two checks of the clock.
 const STEPS: usize = 16;
@@ -83,6 +84,7 @@ fn make_room(core: &mut Core) {
         // No key is evicted during a script, and the out-of-memory state stays as it began.
         return;
     }
+    search::follow(core);
     let counted = core.counted_bytes();
     let before = core.memory.counted_before.replace(counted);
     let added = before.map_or(0, |before| counted.saturating_sub(before));
@@ -136,9 +138,9 @@ fn may_remove(core: &Core) -> bool {
     !obeys && core.shared.stats.loading.get() == 0 && core.pauses.stops(core.now_ms).is_none()
 }
 
-/// The store's memory, including pending lazy frees.
+/// The memory of the keys and their indexes, including pending lazy frees.
 fn held_bytes(core: &Core) -> usize {
-    core.store.used_bytes() + core.store.buried_bytes()
+    core.store.used_bytes() + core.store.buried_bytes() + core.search.heap_bytes()
 }
 
 /// Evicts the excess over `maxmemory` as usual. For the reduction, evicts at most `owed` bytes or
@@ -186,6 +188,7 @@ fn remove_some(core: &mut Core, surplus: usize, owed: usize, began: Instant) -> 
                 Victim::Nobody => return EvictionResult::None,
             }
         }
+        search::follow(core);
         let freed = held.saturating_sub(held_bytes(core));
         if freed >= surplus {
             return EvictionResult::Enough;

@@ -231,7 +231,7 @@ impl Usage {
         }
         Usage {
             startup: core.store.empty_bytes() + LOOP_BYTES,
-            data: core.store.used_bytes(),
+            data: core.store.used_bytes() + core.search.heap_bytes(),
             buried: core.store.buried_bytes(),
             side: core.store.retained_bytes(),
             backlog: core.log.room_bytes(),
@@ -288,6 +288,7 @@ impl Core {
     pub fn counted_bytes(&self) -> usize {
         self.store.used_bytes()
             + self.store.buried_bytes()
+            + self.search.heap_bytes()
             + self.clients.counted_bytes.saturating_sub(self.memory.exempt_client_bytes())
             + self.tracking.bytes()
             + self.memory.others

@@ -4,6 +4,7 @@
 //! may extend its TTL later in the stream. One connection loads at a time. Once clients are
 //! admitted, no agent can change the data, however stale its view is.
 
+use holdfast_search::Catalog;
 use holdfast_store::store::ExpiryRule;
 use holdfast_wire::resp::request::Parser;
 
@@ -13,6 +14,7 @@ use crate::engine::core::Core;
 use crate::engine::dispatch::context::Origin;
 use crate::engine::dispatch::{Stream, replay_with};
 use crate::engine::replication::refusal;
+use crate::engine::search::definitions;
 use crate::engine::{persistence, reconfigure};
 use crate::messages::reply::CommandError;
 
@@ -44,9 +46,11 @@ pub(crate) fn take_over(core: &mut Core, client: ClientId) -> Result<(), Command
     Ok(())
 }
 
-/// Also deletes all keys and functions.
+/// Also deletes all keys, functions and search definitions.
 pub(crate) fn begin(core: &mut Core, client: ClientId) -> Result<(), CommandError> {
     take_over(core, client)?;
+    definitions::replace(core, Origin::Client, Catalog::default());
+    core.end_unit();
     feed(core, client, b"FLUSHALL ASYNC\r\nFUNCTION FLUSH\r\n")
 }
 

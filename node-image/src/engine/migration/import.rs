@@ -100,6 +100,10 @@ impl Imports {
         self.running.iter().any(|import| import.client == client)
     }
 
+    pub(crate) fn is_any(&self) -> bool {
+        !self.running.is_empty()
+    }
+
     /// The slots.
     pub(super) fn slots(&self) -> SlotSet {
         self.running.iter().fold(SlotSet::new(), |all, import| all.union(&import.slots))

@@ -25,6 +25,7 @@ use crate::engine::core::Core;
 use crate::engine::databases;
 use crate::engine::dispatch::context::Origin;
 use crate::engine::scripting::functions::Existing;
+use crate::engine::search::{self, definitions};
 use crate::engine::standalone::is_unavailable_to;
 use crate::engine::{durability, replication};
 use crate::messages::bus::ToBus;
@@ -88,6 +89,8 @@ enum ItemError {
     Command { name: String, error: CommandError },
     #[error("failed to load a function library: {}", .0.as_str())]
     Library(CommandError),
+    #[error("failed to load the search definitions: {0}")]
+    Search(std::borrow::Cow<'static, str>),
 }
 
 /// From now until the files are loaded, nothing writes them or schedules that.
@@ -121,6 +124,7 @@ pub fn load(core: &mut Core, turn: &mut dyn FnMut(&mut Core)) -> Result<(), Boot
         return Ok(());
     }
     core.persistence.boot.is_loading = false;
+    search::publish(core);
     if let Some(end) = &mut end
         && manifest.is_some()
         && !core.config.yes(Name::Appendonly)
@@ -312,7 +316,10 @@ fn take(core: &mut Core, loaded: Loaded, over: LoadTarget) -> Result<(), ItemErr
                 loader.db = db.unwrap_or(0);
             }
         }
-        Loaded::Aux(..) => {}
+        Loaded::Aux(key, value) => {
+            definitions::load_aux(core, &key, &value)
+                .map_err(|error| ItemError::Search(error.0))?;
+        }
     }
     Ok(())
 }
@@ -405,7 +412,7 @@ fn finish(
         }
     }
     core.changes_since_save = 0;
-    if found && !core.store.is_empty() {
+    if found && !core.is_empty() {
         core.replication.held.loaded();
     }
     announce(core, found);

@@ -112,7 +112,7 @@ pub(super) fn on_turn(core: &mut Core) {
     core.persistence.mark.lived = true;
     match core.persistence.mark.state {
         State::Unset => on_data(core),
-        State::Set if core.store.is_empty() && was_flushed(core) => {
+        State::Set if core.is_empty() && was_flushed(core) => {
             core.persistence.mark.state = State::Unset;
             core.to_disk.send(ToDisk::Mark { has_data: false });
         }

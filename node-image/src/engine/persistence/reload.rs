@@ -37,9 +37,11 @@ pub(super) fn reload(core: &mut Core, asked: Vec<AnswerToken>) {
     } else if written.recv_timeout(TIMEOUT) == Ok(true) {
         core.flush_keys(None);
         let libraries = std::mem::take(&mut core.functions);
+        let catalog = core.replace_search_catalog(holdfast_search::Catalog::default());
         let result = boot::reload_set(core).map_err(|error| error.to_string());
         if result.is_err() {
             core.functions = libraries;
+            core.replace_search_catalog(catalog);
         }
         result
     } else {

@@ -297,7 +297,7 @@ fn saved(core: &mut Core, changes: u64, result: Result<(), String>) {
 pub(crate) fn soon(core: &mut Core) {
     // A node that finds no file knows that it lost its data. One that finds an empty snapshot would
     // serve it and wipe its replicas, so write an empty one only to replace an older one.
-    let is_worth_it = || !core.store.is_empty() || snapshot_path(&core.config).exists();
+    let is_worth_it = || !core.is_empty() || snapshot_path(&core.config).exists();
     core.persistence.save.is_due = core.config.yes(Name::FollowConfigFile) && is_worth_it();
     core.persistence.save.is_owed = core.persistence.save.is_due;
 }

@@ -131,6 +131,7 @@ pub fn head(core: &Core, aux: Vec<(&'static str, String)>) -> Head {
         ("used-mem", core.store.used_bytes().to_string()),
     ];
     facts.extend(position_in_log(core));
+    facts.extend(core.search_catalog().to_aux());
     facts.extend(aux);
     Head {
         aux: facts,

@@ -45,7 +45,7 @@ impl Feature {
         let store = &core.store;
         match self {
             Self::Valkey9 => false,
-            Self::Types => store.has_objects(),
+            Self::Types => store.has_objects() || core.search.is_used(),
             Self::Databases => core.is_sharded() && store.total_len() > store.len(0),
             Self::FieldExpiry => store.has_expiring_fields(),
             Self::Redis8 => {
@@ -79,7 +79,7 @@ impl Feature {
                 "commands of Valkey 9 are in use, which require a replica of Holdfast or Valkey 9"
             }
             Self::Types => {
-                "JSON, probabilistic types, time series, arrays or commands of Redis 8.10 are in use, \
+                "JSON, probabilistic types, time series, arrays, search or commands of Redis 8.10 are in use, \
                  which require a replica of Holdfast 0.3.0 or later"
             }
             Self::Databases => {
@@ -107,10 +107,15 @@ pub(super) struct Use {
     until: u64,
 }
 
+/// Records that the effects of this turn need a feature.
+pub(crate) fn note_use(core: &mut Core, feature: Feature) {
+    core.replication.feed.uses[feature as usize].is_recent = true;
+}
+
 impl Ctx<'_> {
     /// Records that this command's effects need a feature.
     pub(crate) fn effect_needs(&mut self, feature: Feature) {
-        self.core.replication.feed.uses[feature as usize].is_recent = true;
+        note_use(self.core, feature);
     }
 
     /// Records that this request needs a feature, although its effects do not. A replayed
@@ -125,7 +130,12 @@ impl Ctx<'_> {
 /// Refuses a client's write of a new type while the shard has a replica of an older Holdfast.
 /// Disconnecting it would not be enough: it could still win a failover, without the key.
 pub(crate) fn check_types(ctx: &Ctx<'_>) -> Result<(), CommandError> {
-    match old_member(ctx.core).filter(|_| !ctx.is_replay()) {
+    if ctx.is_replay() { Ok(()) } else { check_members(ctx.core) }
+}
+
+/// The same for a write that no client of this node makes.
+pub(crate) fn check_members(core: &Core) -> Result<(), CommandError> {
+    match old_member(core) {
         None => Ok(()),
         Some(id) => Err(CommandError::text(format!(
             "NOREPLICAS The replica {id} is older than Holdfast 0.3.0 and cannot hold this type; \

@@ -463,10 +463,12 @@ fn exchange(core: &mut Core) {
     let Some(following) = &mut core.replication.following else { return };
     let stage = std::mem::replace(&mut following.stage, Stage::Streaming);
     let Stage::Receiving { id, offset, receive } = stage else { return };
+    let catalog = receive.catalog.clone();
     let (store, functions, db, keys) = receive.into_data();
     core.end_unit();
     core.store.adopt(store);
     core.functions = functions;
+    crate::engine::search::definitions::on_full_sync(core, catalog);
     core.touched_all(None);
     core.invalidate_all();
     core.restart_log(offset);

@@ -11,6 +11,7 @@ pub(crate) mod memory_limit;
 
 use std::sync::Arc;
 
+use holdfast_search::Catalog;
 use holdfast_store::rdb::{AUX_SKIPPED, Item, Reader};
 use holdfast_store::{ExpiryRule, Store};
 use holdfast_wire::state::{ClientMode, STANDALONE_DATABASES_MAX};
@@ -33,6 +34,8 @@ enum SnapshotError {
     InvalidMark,
     #[error("the snapshot does not end with its EOF mark")]
     MissingMark,
+    #[error("failed to load the search definitions: {0}")]
+    Search(std::borrow::Cow<'static, str>),
     #[error("received data after the end of the snapshot")]
     Trailing,
     #[error(
@@ -77,6 +80,7 @@ pub struct Receive {
     keys: u64,
     libraries: Vec<Vec<u8>>,
     functions: Functions,
+    pub(super) catalog: Catalog,
     config: Arc<Config>,
 }
 
@@ -96,6 +100,7 @@ impl Receive {
             keys: 0,
             libraries: Vec::new(),
             functions: Functions::default(),
+            catalog: Catalog::default(),
             config,
         }
     }
@@ -222,7 +227,12 @@ impl Receive {
                 tracing::warn!("The primary's snapshot: {}.", String::from_utf8_lossy(&value));
             }
             Item::Library(source) => self.libraries.push(source),
-            Item::Aux { .. } | Item::Sizes { .. } | Item::Empty { .. } | Item::End => {}
+            Item::Aux { key, value } => {
+                if let Some(catalog) = Catalog::from_aux(&key, &value) {
+                    self.catalog.merge(&catalog.map_err(|error| SnapshotError::Search(error.0))?);
+                }
+            }
+            Item::Sizes { .. } | Item::Empty { .. } | Item::End => {}
         }
         Ok(())
     }

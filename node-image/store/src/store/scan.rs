@@ -69,13 +69,7 @@ impl Store {
     /// Visits the keys in up to `steps` buckets from a cursor, and returns the next cursor, or 0 at
     /// the end. Start with 0. Every key that exists throughout the scan is visited at least once.
     /// Expired keys are visited too.
-    pub fn scan(
-        &self,
-        db: usize,
-        cursor: u64,
-        steps: usize,
-        show: impl FnMut(KeyView<'_>),
-    ) -> u64 {
+    pub fn scan(&self, db: usize, cursor: u64, steps: usize, show: impl FnMut(KeyView<'_>)) -> u64 {
         self.scan_where(db, (cursor, steps), |slot| !self.is_hidden(slot), show)
     }
 

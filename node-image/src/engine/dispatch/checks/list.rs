@@ -290,6 +290,8 @@ const REPLICATION: Check = Check {
         let applies = request.is_external()
             && request.some_have.has(Flags::WRITE)
             && !request.awaits_failover(core)
+            // The primaries make the change, whichever node coordinates it.
+            && !(request.command.is_search() && core.is_sharded() && core.replication.is_replica())
             // A load waits for the replicas at its end.
             && (core.replication.is_replica() || !core.config.yes(Name::HoldfastBootstrap));
         if applies { refuse_with(replication::refuse_write(core)) } else { Ok(()) }
@@ -393,6 +395,7 @@ const BACKPRESSURE: Check = Check {
     is_idle: |core, _| {
         core.migrations.locks.is_empty()
             && !persistence::holds_writers(core)
+            && !core.search.holds_writers()
             && core.migrations.exports.lets_pass(core.now_ms)
     },
     passes: Some(|core, request| {

@@ -1,0 +1,195 @@
+//! Search on the node: keeps the indexes current, and runs FT.* commands (ADR 55).
+//!
+//! ```text
+//!   command thread                          other threads
+//!   FT.* ── short, all slots here ──> reply
+//!        └─ otherwise ────────────────────> a coordinator (`remote.rs`) ──> reply
+//!   jobs: this shard's part, in steps <──── the coordinators of any node
+//!   indexes <── the store's change feed     the graph thread inserts their vectors
+//! ```
+//!
+//! `holdfast-search` has the indexes and the protocol. This module gives them time, threads and
+//! connections, and decides when the node may vouch for its slots.
+
+pub(crate) mod definitions;
+pub(crate) mod inline;
+pub(crate) mod jobs;
+mod remote;
+mod threads;
+
+use std::fmt::Write;
+use std::sync::Arc;
+use std::time::Instant;
+
+use holdfast_search::{Indexes, Limits, SharedCursors};
+
+use crate::config::Name;
+use crate::engine::core::Core;
+use crate::engine::persistence::boot;
+use crate::engine::stats::latency::Stopwatch;
+use crate::engine::time_budget::{self, TimeBudget};
+
+/// The memory for the rows of queries is a quarter of `maxmemory`, within these bounds.
+const ROW_BYTES_MIN: usize = 64 << 20;
+const ROW_BYTES_MAX: usize = 1 << 30;
+
+/// How often idle cursors are dropped.
+const CURSOR_CHECK_MS: i64 = 1000;
+
+/// The command thread's state for search.
+#[derive(Default)]
+pub(crate) struct Search {
+    indexes: Indexes,
+    cursors: SharedCursors,
+    cursors_checked_ms: i64,
+    jobs: jobs::Jobs,
+    spreading: definitions::Spreading,
+    threads: threads::Threads,
+    connections: Arc<remote::Connections>,
+    pace: TimeBudget,
+    /// The graphs are behind, so that writes which add to them wait.
+    holds_writers: bool,
+}
+
+impl Search {
+    /// The memory of the indexes, which counts against `maxmemory`.
+    #[inline]
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.indexes.heap_bytes()
+    }
+
+    /// Whether an index is defined.
+    pub(crate) fn is_used(&self) -> bool {
+        !self.indexes.is_unused()
+    }
+
+    /// True if [`Search::holds`] is for some key.
+    #[inline]
+    pub(crate) fn holds_writers(&self) -> bool {
+        self.holds_writers
+    }
+
+    /// Whether a write to this key must wait.
+    pub(crate) fn holds(&self, db: usize, key: &[u8]) -> bool {
+        self.indexes.holds(db, key)
+    }
+
+    fn has_work(&self) -> bool {
+        self.jobs.has_work() || self.indexes.has_backfill()
+    }
+}
+
+/// Brings the indexes up to date with the keys. A load is indexed at its end, by a backfill.
+#[inline]
+pub(crate) fn follow(core: &mut Core) {
+    let indexes = &core.search.indexes;
+    if !indexes.is_unused() && (!boot::is_loading(core) || indexes.has_index()) {
+        core.search.indexes.follow(&mut core.store, core.now_ms);
+    }
+}
+
+/// True if there is work for another turn at once.
+pub(crate) fn wants_turn(core: &Core) -> bool {
+    core.search.has_work() && !core.search.pace.is_spent()
+}
+
+/// When the event loop must next wake up for work that waits for time, a graph or a lease.
+pub(crate) fn recheck_ms(core: &Core) -> i64 {
+    let search = &core.search;
+    let waits = search.has_work() || search.holds_writers || search.jobs.is_any();
+    if waits { core.now_ms + time_budget::RETRY_MS } else { i64::MAX }
+}
+
+/// Indexes the writes of this turn, and gives queries and backfills their share of it.
+pub(crate) fn on_turn(core: &mut Core, watch: &Stopwatch) {
+    jobs::accept(core);
+    let search = &core.search;
+    if search.indexes.is_unused()
+        && !search.jobs.is_any()
+        && search.threads.is_current(&search.indexes)
+    {
+        return;
+    }
+    follow(core);
+    if core.search.has_work() {
+        let (began, served) = (Instant::now(), time_budget::served(core, watch.elapsed()));
+        let slice = core.search.pace.slice(began, served);
+        while began.elapsed() < slice && step(core) {}
+        core.search.pace.spend(began.elapsed());
+    }
+    jobs::release(core);
+    // Slowing a replica or an import would put data at risk, and queries are exact anyway.
+    let is_inherited = core.replication.is_replica()
+        || core.migrations.imports.is_any()
+        || core.config.yes(Name::HoldfastBootstrap);
+    let search = &mut core.search;
+    search.holds_writers = search.indexes.review_backlog(is_inherited);
+    search.threads.build_graphs(&search.indexes);
+    if let Some(dropped) = search.indexes.take_dropped() {
+        search.threads.in_background(move || drop(dropped));
+    }
+}
+
+/// Returns false if nothing is left to do.
+fn step(core: &mut Core) -> bool {
+    let has_run = jobs::step(core);
+    !boot::is_loading(core) && core.search.indexes.backfill(&core.store, core.now_ms) || has_run
+}
+
+/// Publishes the state of the indexes, and does the periodic work.
+pub(crate) fn cron(core: &mut Core) {
+    publish(core);
+    definitions::cron(core);
+    let search = &mut core.search;
+    search.connections.close_idle();
+    let shared = Arc::clone(&core.shared);
+    let is_used = !search.indexes.is_unused() || shared.search.cursors.get() > 0;
+    if is_used && core.now_ms.abs_diff(search.cursors_checked_ms) >= CURSOR_CHECK_MS as u64 {
+        search.cursors_checked_ms = core.now_ms;
+        let (cursors, now_ms) = (search.cursors.clone(), core.now_ms);
+        search.threads.in_background(move || {
+            let (count, bytes) = cursors.expire(now_ms);
+            shared.search.cursors.set(count as i64);
+            shared.search.cursor_bytes.set(bytes as i64);
+        });
+    }
+}
+
+/// Lets other threads see the state of the indexes. Call it before the node reports that it has
+/// new data, so that nobody takes the indexes of the former data for complete.
+pub(crate) fn publish(core: &mut Core) {
+    follow(core);
+    let summary = core.search.indexes.summary();
+    if **core.shared.search.summary.load() != summary {
+        core.shared.search.summary.store(Arc::new(summary));
+    }
+}
+
+/// The section `search` of INFO.
+pub(crate) fn append_info(core: &mut Core, out: &mut String) {
+    follow(core);
+    let summary = core.search.indexes.summary();
+    for (name, value) in [
+        ("number_of_indexes", summary.indexes as u64),
+        ("total_num_docs_in_indexes", summary.documents as u64),
+        ("used_memory_indexes", summary.heap_bytes as u64),
+        ("errors_indexing_failures", summary.failures),
+        ("number_of_active_indexes_indexing", summary.backfills as u64),
+        ("backfill_percent", summary.backfill_percent.into()),
+        ("vector_backlog", summary.vector_backlog as u64),
+        ("cursors", core.shared.search.cursors.get() as u64),
+        ("used_memory_cursors", core.shared.search.cursor_bytes.get() as u64),
+    ] {
+        let _ = write!(out, "search_{name}:{value}\r\n");
+    }
+}
+
+fn limits(core: &Core) -> Limits {
+    let bytes_max = if core.memory.limit == 0 { usize::MAX } else { core.memory.limit / 4 };
+    Limits {
+        default_dialect: core.config.int(Name::SearchDefaultDialect) as u32,
+        results_max: core.config.size(Name::SearchMaxSearchResults),
+        timeout_ms: core.config.int(Name::SearchTimeout) as u64,
+        bytes_max: bytes_max.clamp(ROW_BYTES_MIN, ROW_BYTES_MAX),
+    }
+}

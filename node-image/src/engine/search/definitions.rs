@@ -1,0 +1,148 @@
+//! The node's catalog of search definitions: in the effect log, in snapshots, and on its way to
+//! shards that have missed a change.
+//!
+//! A query repairs any shard that it finds behind. So spreading is not needed for exactness. It
+//! gives a new shard the time to index slots as they arrive, and keeps backups complete.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use holdfast_search::Catalog;
+use holdfast_types::Error;
+use holdfast_wire::id::NodeId;
+use holdfast_wire::slot::Slot;
+
+use super::remote::Remote;
+use crate::config::Name;
+use crate::engine::core::Core;
+use crate::engine::dispatch::context::Origin;
+use crate::engine::persistence::boot;
+use crate::engine::replication::features::{self, Feature};
+
+/// The time between two attempts to spread the catalog.
+const RETRY_MS: u64 = 500;
+
+/// What this node has last tried to spread.
+#[derive(Default)]
+pub(super) struct Spreading {
+    /// The catalog's digest, and the primaries.
+    sent: (u64, Vec<NodeId>),
+    /// This node has a change that no coordinator spreads.
+    has_flushed: bool,
+    tried_ms: u64,
+    is_running: Arc<AtomicBool>,
+    has_failed: Arc<AtomicBool>,
+}
+
+impl Core {
+    /// The definitions of the search indexes.
+    pub fn search_catalog(&self) -> &Catalog {
+        self.search.indexes.catalog()
+    }
+
+    /// Whether the node has neither a key nor a search definition to lose.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.store.is_empty() && !self.search_catalog().has_definitions()
+    }
+
+    /// Replaces the definitions, without an effect, and returns the former ones.
+    pub(crate) fn replace_search_catalog(&mut self, catalog: Catalog) -> Catalog {
+        std::mem::replace(self.search.indexes.catalog_mut(), catalog)
+    }
+}
+
+/// Shows the catalog to the jobs that export slots.
+pub(crate) fn publish(core: &Core) {
+    let (exported, catalog) = (&core.shared.search.exported, core.search_catalog());
+    if exported.load().digest() != catalog.digest() {
+        exported.store(Arc::new(catalog.clone()));
+    }
+}
+
+/// Takes what is new in a catalog.
+pub(crate) fn merge(core: &mut Core, origin: Origin, catalog: &Catalog) {
+    let news = core.search.indexes.catalog_mut().merge(catalog);
+    log(core, origin, &news);
+}
+
+/// Forgets all definitions, without the marks that would remove them from other shards.
+pub(crate) fn replace(core: &mut Core, origin: Origin, catalog: Catalog) {
+    if *core.search_catalog() != catalog {
+        record(core, origin, &Catalog::command(&catalog.encode(), true));
+        core.replace_search_catalog(catalog);
+    }
+}
+
+/// Takes the definitions that an auxiliary field of a snapshot has, if any.
+pub(crate) fn load_aux(core: &mut Core, key: &[u8], value: &[u8]) -> Result<(), Error> {
+    if let Some(catalog) = Catalog::from_aux(key, value) {
+        core.search.indexes.catalog_mut().merge(&catalog?);
+    }
+    Ok(())
+}
+
+/// A snapshot of the primary has replaced the keys.
+pub(crate) fn on_full_sync(core: &mut Core, catalog: Catalog) {
+    core.replace_search_catalog(catalog);
+    super::publish(core);
+}
+
+/// Logs entries that the catalog has taken.
+pub(super) fn log(core: &mut Core, origin: Origin, news: &Catalog) {
+    if !news.is_empty() {
+        record(core, origin, &Catalog::command(&news.encode(), false));
+    }
+}
+
+fn record(core: &mut Core, origin: Origin, args: &[&[u8]]) {
+    features::note_use(core, Feature::Types);
+    let slot = core.current_slot.take();
+    core.record_effect(origin, 0, args);
+    core.current_slot = slot;
+}
+
+/// FLUSHALL and FLUSHDB remove indexes, as in Redis. A client's flush logs that before itself, so
+/// a replayed one finds something only if it comes from another server.
+pub(crate) fn on_flush(core: &mut Core, origin: Origin, db: Option<usize>) {
+    let now_ms = if origin == Origin::Client { core.now_ms } else { 0 };
+    let change = core.search_catalog().flush(db, now_ms);
+    core.search.spreading.has_flushed |= origin == Origin::Client && !change.is_empty();
+    merge(core, origin, &change);
+}
+
+/// Spreads the catalog after it or the set of primaries has changed. That is the job of the owner
+/// of slot 0, which sees every change first, and of a node that has flushed or that moves a slot
+/// key by key.
+pub(super) fn cron(core: &mut Core) {
+    let (routing, state) = (&core.routing, &core.search.spreading);
+    let is_first = routing.owner(Slot(0)).is_some_and(|owner| owner.id == routing.my_id);
+    let has_failed = state.has_failed.load(Relaxed);
+    let now_ms = core.shared.clock.now_ms();
+    if core.search_catalog().is_empty()
+        || !(is_first || state.has_flushed || has_failed || routing.migrating().next().is_some())
+        || !core.is_sharded()
+        || core.replication.is_replica()
+        || boot::is_loading(core)
+        || core.config.yes(Name::HoldfastBootstrap)
+        || state.is_running.load(Relaxed)
+        || has_failed && now_ms < state.tried_ms + RETRY_MS
+    {
+        return;
+    }
+    let others = routing.nodes.iter().filter(|node| node.id != routing.my_id && !node.failed);
+    let primaries = others.filter(|node| node.primary.is_none()).map(|node| node.id);
+    let (catalog, nodes) = (core.search_catalog().clone(), primaries.collect::<Vec<_>>());
+    let state = &mut core.search.spreading;
+    let sent = (catalog.digest(), nodes.clone());
+    if std::mem::replace(&mut state.sent, sent) == state.sent && !has_failed {
+        return;
+    }
+    (state.has_flushed, state.tried_ms) = (false, now_ms);
+    let (is_running, has_failed) = (Arc::clone(&state.is_running), Arc::clone(&state.has_failed));
+    is_running.store(true, Relaxed);
+    let mut cluster = Remote::new(core, None, false);
+    core.search.threads.coordinate(move || {
+        has_failed.store(!holdfast_search::spread(&catalog, &nodes, &mut cluster), Relaxed);
+        is_running.store(false, Relaxed);
+    });
+}

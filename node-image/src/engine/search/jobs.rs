@@ -1,0 +1,295 @@
+//! This shard's parts of search commands, for the coordinators of any node.
+//!
+//! ```text
+//!   running, a step at a time ── done ──> held until its turn is released, under a lease ──> sent
+//! ```
+//!
+//! An answer vouches that it has every acknowledged write of its slots, and none that may still be
+//! lost. So it is void if the node's role changes before it is sent.
+
+use std::collections::VecDeque;
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+use holdfast_search::{Job, Node, Request, Response, Step};
+use holdfast_types::Error;
+use holdfast_wire::slot::{SlotSet, key_slot};
+
+use super::definitions;
+use crate::config::Name;
+use crate::engine::core::Core;
+use crate::engine::dispatch::context::Origin;
+use crate::engine::dispatch::{backpressure, write_lease};
+use crate::engine::gateway;
+use crate::engine::keyspace::eviction::removal_verb;
+use crate::engine::keyspace::notify::EventClass;
+use crate::engine::persistence::{self, boot};
+use crate::engine::replication::{self, features};
+use crate::messages::ToCore;
+use crate::messages::reply::AnswerToken;
+
+/// More rows than this are encoded, joined and dropped on another thread.
+pub(super) const FEW_ROWS: usize = 256;
+
+/// Who waits for an answer.
+pub(crate) enum Asker {
+    /// A coordinator of this node. It waits for as long as it holds the other end.
+    Thread(Sender<Response>, std::sync::Weak<()>),
+    /// A coordinator of another node.
+    Client(AnswerToken),
+}
+
+/// A request that is being answered.
+pub(crate) struct Task {
+    pub(super) job: Job,
+    is_write: bool,
+    /// A replica answers from its own copy, because the client has asked a replica.
+    reads_copy: bool,
+    wait_ms: u64,
+    asker: Asker,
+}
+
+impl Task {
+    pub(crate) fn new(request: Request, reads_copy: bool, asker: Asker) -> Self {
+        let (is_write, wait_ms) = (request.is_write(), request.wait_ms());
+        Self { job: Job::new(request), is_write, reads_copy, wait_ms, asker }
+    }
+}
+
+struct Running {
+    task: Task,
+    /// On the steady clock.
+    deadline_ms: u64,
+}
+
+struct Held {
+    running: Running,
+    response: Response,
+    turn: u64,
+}
+
+pub(super) struct Jobs {
+    running: VecDeque<Running>,
+    held: Vec<Held>,
+    pub(super) inbox: (Sender<Task>, Receiver<Task>),
+    /// Until then, a turn need not check the inbox.
+    pub(super) is_inbox_used: bool,
+    /// The slots of which the routing says that this node has all keys.
+    whole: SlotSet,
+}
+
+impl Default for Jobs {
+    fn default() -> Self {
+        let (running, held, whole) = Default::default();
+        Self { running, held, inbox: channel(), is_inbox_used: false, whole }
+    }
+}
+
+impl Jobs {
+    pub(super) fn has_work(&self) -> bool {
+        !self.running.is_empty()
+    }
+
+    pub(super) fn is_any(&self) -> bool {
+        self.has_work() || !self.held.is_empty()
+    }
+}
+
+/// The routing has changed.
+pub(crate) fn on_routing(core: &mut Core) {
+    let mut whole = core.routing.slots_of(core.routing.my_id);
+    core.routing.migrating().for_each(|(slot, _)| _ = whole.remove(slot));
+    core.search.jobs.whole = whole;
+}
+
+/// The node's role is about to change, or its data to be replaced.
+pub(crate) fn void_all(core: &mut Core) {
+    let jobs = &mut core.search.jobs;
+    let (held, running) = (std::mem::take(&mut jobs.held), std::mem::take(&mut jobs.running));
+    for running in held.into_iter().map(|held| held.running).chain(running) {
+        send(core, running.task, Response::unavailable("its role has changed"));
+    }
+}
+
+/// The slots that this node can vouch for now, or why there are none.
+pub(super) fn served(core: &Core, reads_copy: bool) -> Result<SlotSet, &'static str> {
+    if boot::is_loading(core) || core.config.yes(Name::HoldfastBootstrap) {
+        Err("it is loading")
+    } else if !core.is_cluster() || reads_copy && core.replication.is_replica() {
+        Ok(SlotSet::full())
+    } else if !gateway::view::serves(core) || !core.durability.may_serve() {
+        Err("it serves no slots")
+    } else if core.migrations.exports.closes_any() {
+        // Their target may have taken writes already.
+        let whole = core.search.jobs.whole.iter();
+        Ok(whole.filter(|slot| !core.migrations.exports.closes(*slot)).collect())
+    } else {
+        Ok(core.search.jobs.whole.clone())
+    }
+}
+
+/// Answers a request, beginning at the end of this turn.
+pub(crate) fn enqueue(core: &mut Core, task: Task) {
+    core.search.jobs.is_inbox_used = true;
+    let _ = core.search.jobs.inbox.0.send(task);
+}
+
+fn begin(core: &mut Core, task: Task) {
+    let deadline_ms = core.shared.clock.now_ms().saturating_add(task.wait_ms);
+    core.search.jobs.running.push_front(Running { task, deadline_ms });
+    // Most are short, and should not wait for the share of background work.
+    for _ in 0..4 {
+        if let Some(running) = core.search.jobs.running.pop_front() {
+            let Some(running) = advance(core, running) else { return };
+            core.search.jobs.running.push_front(running);
+        }
+    }
+}
+
+/// Answers a request for one of this node's cursors.
+pub(crate) fn use_cursor(core: &mut Core, request: Request, token: AnswerToken) {
+    let (cursors, now_ms, to_core) =
+        (core.search.cursors.clone(), core.now_ms, core.to_core.clone());
+    core.search.threads.in_background(move || {
+        to_core.send(answer(token, &request.answer_for_cursor(&cursors, now_ms)));
+    });
+}
+
+/// Starts to answer the requests that have arrived.
+pub(super) fn accept(core: &mut Core) {
+    while core.search.jobs.is_inbox_used
+        && let Ok(task) = core.search.jobs.inbox.1.try_recv()
+    {
+        begin(core, task);
+    }
+}
+
+/// Gives the next job a step. Returns false if there is none.
+pub(super) fn step(core: &mut Core) -> bool {
+    let Some(running) = core.search.jobs.running.pop_front() else { return false };
+    if let Some(running) = advance(core, running) {
+        core.search.jobs.running.push_back(running);
+    }
+    true
+}
+
+/// Returns the job if it goes on.
+fn advance(core: &mut Core, mut running: Running) -> Option<Running> {
+    let Running { task, deadline_ms } = &mut running;
+    let others = core.search.jobs.running.iter().map(|other| other.task.job.heap_bytes());
+    let (own, bytes_max) = (task.job.heap_bytes(), super::limits(core).bytes_max);
+    let is_largest = others.clone().all(|bytes| bytes <= own);
+    let is_abandoned = match &task.asker {
+        Asker::Thread(_, waits) => waits.strong_count() == 0,
+        Asker::Client(token) => !core.awaits_answer(*token),
+    };
+    let response = if is_abandoned || core.shared.clock.now_ms() >= *deadline_ms {
+        Response::failed(task.job.timeout(&core.search.indexes))
+    } else if is_largest && own + others.sum::<usize>() > bytes_max {
+        Response::failed(holdfast_search::too_large(bytes_max))
+    } else if let Some(refusal) = refusal(core, task.is_write) {
+        refusal
+    } else {
+        // An empty node must take definitions before it has slots.
+        let served = served(core, task.reads_copy).unwrap_or_default();
+        let response = run_step(core, &mut task.job, &served, Origin::Client);
+        core.end_unit();
+        let Some(response) = response else { return Some(running) };
+        let turn = if task.is_write || core.durability.applies() { core.reply_after() } else { 0 };
+        core.search.jobs.held.push(Held { running, response, turn });
+        return None;
+    };
+    send(core, running.task, response);
+    None
+}
+
+/// Why a job cannot go on. A coordinator's requests are not admitted like those of clients, because
+/// they run over many turns.
+fn refusal(core: &Core, is_write: bool) -> Option<Response> {
+    let failed = |text: &str| Response::failed(Error::text(text));
+    if boot::is_loading(core) || core.config.yes(Name::HoldfastBootstrap) {
+        Some(Response::unavailable("it is loading"))
+    } else if !is_write {
+        None
+    } else if core.is_cluster() && (core.replication.is_replica() || core.routing.lame) {
+        Some(Response::unavailable("it is not a primary"))
+    } else if core.pauses.stops(core.now_ms).is_some()
+        || core.durability.is_blocked()
+        || backpressure::must_stream_wait(core)
+    {
+        Some(Response::unavailable("its writes are paused"))
+    } else {
+        let error = persistence::refuse_write(core).or_else(|| replication::refuse_write(core));
+        error.or_else(|| features::check_members(core).err()).map(|error| failed(error.as_str()))
+    }
+}
+
+/// Does one step with its effects, and returns the response after the last.
+pub(super) fn run_step(
+    core: &mut Core,
+    job: &mut Job,
+    served: &SlotSet,
+    origin: Origin,
+) -> Option<Response> {
+    let (indexes, store) = (&mut core.search.indexes, &mut core.store);
+    match job.step(&mut Node { indexes, store, served, now_ms: core.now_ms }) {
+        Step::Done(response) => return Some(response),
+        Step::Defined(news) => definitions::log(core, origin, &news),
+        Step::Delete(db, keys) => keys.iter().for_each(|key| delete(core, origin, db, key)),
+        _ => {}
+    }
+    None
+}
+
+fn delete(core: &mut Core, origin: Origin, db: usize, key: &[u8]) {
+    if core.store.remove(db, key, core.now_ms) {
+        let slot = core.is_cluster().then(|| key_slot(key));
+        let former = std::mem::replace(&mut core.current_slot, slot);
+        let verb = removal_verb(core, Name::LazyfreeLazyUserDel);
+        core.record_effect(origin, db, &[verb.as_bytes(), key]);
+        core.current_slot = former;
+        core.touched(db, key);
+        core.notify(db, EventClass::Generic, "del", key);
+    }
+}
+
+/// At the end of a turn, sends the answers that may leave.
+pub(crate) fn release(core: &mut Core) {
+    if core.search.jobs.held.is_empty() {
+        return;
+    }
+    let (has_lease, now_ms) = (write_lease::has_lease(core), core.shared.clock.now_ms());
+    for held in std::mem::take(&mut core.search.jobs.held) {
+        if !has_lease {
+            // A successor may have acknowledged writes since.
+            send(core, held.running.task, Response::unavailable("it has no write lease"));
+        } else if held.turn <= core.released_turn() {
+            send(core, held.running.task, held.response);
+        } else if now_ms >= held.running.deadline_ms {
+            send(core, held.running.task, Response::unavailable("its writes are not safe yet"));
+        } else {
+            core.search.jobs.held.push(held);
+        }
+    }
+}
+
+fn send(core: &mut Core, task: Task, response: Response) {
+    let Task { job, asker, .. } = task;
+    match asker {
+        Asker::Thread(sender, _) => _ = sender.send(response),
+        Asker::Client(token) if response.row_count() <= FEW_ROWS => {
+            core.answer(token, |out| out.bulk(&response.encode()));
+        }
+        Asker::Client(token) => {
+            let to_core = core.to_core.clone();
+            core.search.threads.in_background(move || to_core.send(answer(token, &response)));
+        }
+    }
+    if job.heap_bytes() > 1 << 20 {
+        core.search.threads.in_background(move || drop(job));
+    }
+}
+
+fn answer(token: AnswerToken, response: &Response) -> ToCore {
+    let bytes = response.encode();
+    ToCore::Answer { token, reply: Ok(Box::new(move |out| out.bulk(&bytes))) }
+}

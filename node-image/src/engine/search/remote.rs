@@ -1,0 +1,220 @@
+//! The cluster as a coordinator's thread reaches it: its own node through the jobs' inbox, and
+//! the others on their client ports, with the credentials of replication.
+
+use std::collections::HashMap;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwapOption;
+use holdfast_cluster::SlotMap;
+use holdfast_search::{Cluster, Request, Response};
+use holdfast_types::Error;
+use holdfast_wire::id::NodeId;
+use holdfast_wire::resp::Value;
+use holdfast_wire::resp::request::encode;
+use holdfast_wire::slot::SlotSet;
+
+use super::inline::Unfinished;
+use super::jobs::{Asker, Task};
+use crate::base::clock::unix_ms;
+use crate::engine::core::Core;
+use crate::messages::shared::{Shared, peers};
+use crate::messages::{Outbox, ToCore};
+use crate::net::peer::{Peer, PeerError, is_disabled};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often a wait for a node checks whether that node has failed or been replaced.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A node reports its own timeout, with the reason. It gets this much longer to do so.
+const GRACE: Duration = Duration::from_millis(500);
+/// A connection is closed once it has not been used for this long.
+const IDLE_MAX: Duration = Duration::from_secs(30);
+
+/// The connections that no coordinator is using, each with the time of its last use.
+type Idle = HashMap<NodeId, Vec<(Peer, Instant)>>;
+
+/// What the coordinators of a node share.
+#[derive(Default)]
+pub(super) struct Connections {
+    idle: Mutex<Idle>,
+    owners: ArcSwapOption<Owners>,
+}
+
+/// The slots of each node by one routing. Listing them takes longer than a short query.
+struct Owners {
+    routing: Arc<SlotMap>,
+    slots: Vec<(NodeId, SlotSet)>,
+}
+
+impl Connections {
+    pub(super) fn close_idle(&self) {
+        self.lock().retain(|_, peers| {
+            peers.retain(|(_, used)| used.elapsed() < IDLE_MAX);
+            !peers.is_empty()
+        });
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Idle> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(super) struct Remote {
+    shared: Arc<Shared>,
+    to_core: Outbox<ToCore>,
+    inbox: Sender<Task>,
+    connections: Arc<Connections>,
+    own_id: NodeId,
+    is_sharded: bool,
+    reads_copy: bool,
+    unfinished: Option<Unfinished>,
+    began: Instant,
+    /// Its jobs on this node end when it is dropped.
+    waits: Arc<()>,
+}
+
+/// A request that is on its way.
+enum Sent {
+    Here(Receiver<Response>),
+    There(NodeId, Peer),
+    Failed(Response),
+}
+
+impl Remote {
+    pub(super) fn new(core: &mut Core, unfinished: Option<Unfinished>, reads_copy: bool) -> Self {
+        core.search.jobs.is_inbox_used = true;
+        Self {
+            shared: Arc::clone(&core.shared),
+            to_core: core.to_core.clone(),
+            inbox: core.search.jobs.inbox.0.clone(),
+            connections: Arc::clone(&core.search.connections),
+            own_id: core.routing.my_id,
+            is_sharded: core.is_sharded(),
+            reads_copy,
+            unfinished,
+            began: Instant::now(),
+            waits: Arc::default(),
+        }
+    }
+
+    fn send(&mut self, node: NodeId, request: Request) -> Sent {
+        if node == self.own_id {
+            let (sender, receiver) = channel();
+            let unfinished = self.unfinished.take_if(|(first, _)| request.repeats(first));
+            let asker = Asker::Thread(sender, Arc::downgrade(&self.waits));
+            let mut task = Task::new(request, self.reads_copy, asker);
+            if let Some((_, job)) = unfinished {
+                task.job = job;
+            }
+            let _ = self.inbox.send(task);
+            self.to_core.wake();
+            return Sent::Here(receiver);
+        }
+        let idle = self.connections.lock().get_mut(&node).and_then(Vec::pop);
+        let peer = idle.map_or_else(
+            || peers::connect(&self.shared, node, CONNECT_TIMEOUT),
+            |(peer, _)| Ok(peer),
+        );
+        let bytes = encode(&[&b"HOLDFAST"[..], b"SEARCH", node.as_bytes(), &request.encode()]);
+        match peer.and_then(|mut peer| peer.send(&bytes).map(|()| peer)) {
+            Ok(peer) => Sent::There(node, peer),
+            Err(error) => Sent::Failed(self.failure(node, &error)),
+        }
+    }
+
+    fn receive(&self, sent: Sent, until: Option<Instant>) -> Response {
+        let is_late = || until.is_some_and(|until| Instant::now() >= until);
+        match sent {
+            Sent::Failed(response) => response,
+            Sent::Here(receiver) => loop {
+                match receiver.recv_timeout(POLL_INTERVAL) {
+                    Ok(response) => return response,
+                    Err(RecvTimeoutError::Timeout) if !is_late() => {}
+                    Err(_) => return Response::unavailable("it is busy"),
+                }
+            },
+            Sent::There(node, mut peer) => {
+                let former = self.shared.bus.routing().node(node).and_then(|node| node.primary);
+                let is_replaced = || {
+                    let routing = self.shared.bus.routing();
+                    routing.node(node).is_none_or(|node| node.failed || node.primary != former)
+                };
+                let error = loop {
+                    match peer.answer_until(Instant::now() + POLL_INTERVAL) {
+                        Ok(Some(Value::Error(text))) => {
+                            break PeerError::Refused(String::from_utf8_lossy(&text).into_owned());
+                        }
+                        Ok(Some(value)) => {
+                            let mut idle = self.connections.lock();
+                            idle.entry(node).or_default().push((peer, Instant::now()));
+                            drop(idle);
+                            let response = Response::decode(value.as_bytes().unwrap_or_default());
+                            return response.unwrap_or_else(Response::failed);
+                        }
+                        Ok(None) if !is_late() && !is_replaced() => {}
+                        Ok(None) => break PeerError::Broken("no answer".to_owned()),
+                        Err(error) => break error,
+                    }
+                };
+                self.failure(node, &error)
+            }
+        }
+    }
+
+    fn failure(&self, node: NodeId, error: &PeerError) -> Response {
+        // Its other connections have probably ended too.
+        self.connections.lock().remove(&node);
+        match error {
+            PeerError::Refused(text) if is_disabled(text) => {
+                Response::failed(Error::text(format!(
+                    "ERR Node {node} does not take part in search ({text}). Every node must run \
+                 Holdfast 0.3.0 or later, and allow HOLDFAST SEARCH to the user of masteruser."
+                )))
+            }
+            PeerError::Refused(reason) | PeerError::Broken(reason) => Response::unavailable(reason),
+            PeerError::Connect { .. } => Response::unavailable(error.to_string()),
+        }
+    }
+}
+
+impl Cluster for Remote {
+    fn own_id(&self) -> NodeId {
+        self.own_id
+    }
+
+    fn nodes(&self) -> Vec<(NodeId, SlotSet)> {
+        if !self.is_sharded {
+            return vec![(self.own_id, SlotSet::full())];
+        }
+        let routing = self.shared.bus.routing();
+        let cached = self.connections.owners.load_full();
+        if let Some(owners) = cached.filter(|owners| Arc::ptr_eq(&owners.routing, &routing)) {
+            return owners.slots.clone();
+        }
+        let slots: Vec<_> =
+            routing.nodes.iter().map(|it| (it.id, routing.slots_of(it.id))).collect();
+        self.connections.owners.store(Some(Arc::new(Owners { routing, slots: slots.clone() })));
+        slots
+    }
+
+    fn exchange(&mut self, requests: Vec<(NodeId, Request)>) -> Vec<Response> {
+        let wait_ms = requests.iter().map(|(_, request)| request.wait_ms()).max().unwrap_or(0);
+        let until = Instant::now().checked_add(Duration::from_millis(wait_ms) + GRACE);
+        let sent: Vec<_> = requests.into_iter().map(|(node, it)| self.send(node, it)).collect();
+        sent.into_iter().map(|sent| self.receive(sent, until)).collect()
+    }
+
+    fn pause(&mut self, ms: u64) -> bool {
+        std::thread::sleep(Duration::from_millis(ms));
+        true
+    }
+
+    fn elapsed_ms(&self) -> f64 {
+        self.began.elapsed().as_secs_f64() * 1000.0
+    }
+
+    fn now_ms(&self) -> i64 {
+        unix_ms() as i64
+    }
+}

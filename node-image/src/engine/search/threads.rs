@@ -1,0 +1,120 @@
+//! The threads of search. None starts before it is needed.
+//!
+//! Coordinators wait for other nodes, whose answers may need the background thread. So the two
+//! must not share a pool.
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::thread::{Builder, Thread};
+use std::time::Duration;
+
+use holdfast_search::{Indexes, Worker};
+
+/// More commands than this wait for a coordinator.
+const COORDINATORS_MAX: usize = 32;
+
+/// A thread of a pool ends once it has had no work for this long.
+const IDLE_MAX: Duration = Duration::from_secs(30);
+
+type Work = Box<dyn FnOnce() + Send>;
+
+#[derive(Default)]
+pub(super) struct Threads {
+    coordinators: Pool,
+    background: Pool,
+    graphs: Option<Thread>,
+    workers: Arc<Mutex<Arc<[Worker]>>>,
+    /// That of the indexes which `workers` are for.
+    generation: u64,
+}
+
+impl Threads {
+    /// Runs work that waits for nodes.
+    pub(super) fn coordinate(&self, work: impl FnOnce() + Send + 'static) {
+        self.coordinators.run("search", COORDINATORS_MAX, Box::new(work));
+    }
+
+    /// Runs work that only takes long.
+    pub(super) fn in_background(&self, work: impl FnOnce() + Send + 'static) {
+        self.background.run("search-rows", 1, Box::new(work));
+    }
+
+    pub(super) fn is_current(&self, indexes: &Indexes) -> bool {
+        self.generation == indexes.generation()
+    }
+
+    /// Has the graph thread do the queued work of these indexes.
+    pub(super) fn build_graphs(&mut self, indexes: &Indexes) {
+        if !self.is_current(indexes) {
+            self.generation = indexes.generation();
+            *lock(&self.workers) = indexes.workers().into();
+        }
+        if self.graphs.is_none() && !lock(&self.workers).is_empty() {
+            let workers = Arc::downgrade(&self.workers);
+            match Builder::new().name("search-graph".into()).spawn(move || build(&workers)) {
+                Ok(handle) => self.graphs = Some(handle.thread().clone()),
+                Err(error) => tracing::warn!("failed to start the graph thread: {error}"),
+            }
+        }
+        if indexes.has_backlog() {
+            self.graphs.iter().for_each(Thread::unpark);
+        }
+    }
+}
+
+fn build(workers: &Weak<Mutex<Arc<[Worker]>>>) {
+    while let Some(workers) = workers.upgrade().map(|workers| Arc::clone(&lock(&workers))) {
+        if workers.iter().filter(|worker| worker.step()).count() == 0 {
+            std::thread::park_timeout(Duration::from_secs(1));
+        }
+    }
+}
+
+#[derive(Default)]
+struct Pool(Arc<(Mutex<Queue>, Condvar)>);
+
+#[derive(Default)]
+struct Queue {
+    work: VecDeque<Work>,
+    threads: usize,
+    idle: usize,
+}
+
+impl Pool {
+    fn run(&self, name: &str, threads_max: usize, work: Work) {
+        let mut queue = lock(&self.0.0);
+        queue.work.push_back(work);
+        if queue.work.len() > queue.idle && queue.threads < threads_max {
+            let pool = Self(Arc::clone(&self.0));
+            match Builder::new().name(name.into()).spawn(move || pool.serve()) {
+                Ok(_) => queue.threads += 1,
+                // The work stays queued, and the next call tries again.
+                Err(error) => tracing::warn!("failed to start a thread for search: {error}"),
+            }
+        }
+        drop(queue);
+        self.0.1.notify_one();
+    }
+
+    fn serve(&self) {
+        loop {
+            let mut queue = lock(&self.0.0);
+            queue.idle += 1;
+            let waited = self.0.1.wait_timeout_while(queue, IDLE_MAX, |it| it.work.is_empty());
+            queue = waited.unwrap_or_else(PoisonError::into_inner).0;
+            queue.idle -= 1;
+            let Some(work) = queue.work.pop_front() else {
+                queue.threads -= 1;
+                return;
+            };
+            drop(queue);
+            // Whoever waits for the work notices that it has ended.
+            let _ = catch_unwind(AssertUnwindSafe(work));
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
