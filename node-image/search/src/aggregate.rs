@@ -198,6 +198,7 @@ impl Pipeline {
             step.run(&mut rows, joining)?;
             joining.spend(0)?;
         }
+        joining.spend_on_names(&rows.rows)?;
         Ok(rows)
     }
 

@@ -165,7 +165,9 @@ impl Value {
                 Self::Null | Self::Number(_) => 0,
                 Self::Text(text) => text.len(),
                 Self::List(items) => items.iter().map(Self::bytes).sum(),
-                Self::Map(entries) => entries.iter().map(|(_, value)| value.bytes()).sum(),
+                Self::Map(entries) => {
+                    entries.iter().map(|(name, it)| name.len() + it.bytes()).sum()
+                }
             }
     }
 }

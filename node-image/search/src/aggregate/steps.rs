@@ -148,7 +148,10 @@ fn group(
             let bytes = size_of::<Row>() + key.iter().map(|it| it.0.bytes()).sum::<usize>();
             let members = groups.entry(key).or_default();
             joining.spend(if members.is_empty() { bytes } else { 0 })?;
-            members.push(row);
+            // Once, even if a list repeats an item. So no reducer builds more than the rows have.
+            if members.last().is_none_or(|last| !std::ptr::eq(*last, row)) {
+                members.push(row);
+            }
         }
     }
     let rows = groups.into_iter().map(|(key, members)| {

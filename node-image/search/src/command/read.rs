@@ -11,7 +11,7 @@ use super::{Action, Request};
 use crate::catalog::Key;
 use crate::codec::MALFORMED;
 use crate::cursor::Cursor;
-use crate::rows::Rows;
+use crate::rows::{Row, Rows, Value};
 use crate::task::Task;
 
 /// Of all the values that a join builds, beyond those that the shards have sent.
@@ -117,6 +117,12 @@ impl Joining<'_> {
         self.room_bytes.set(self.room_bytes.get().checked_sub(bytes).ok_or(TOO_LARGE)?);
         let is_late = self.timeout_ms > 0 && (self.elapsed_ms)() > self.timeout_ms as f64;
         if is_late { Err(TIMEOUT) } else { Ok(()) }
+    }
+
+    /// Accounts for the names that rows share, and that a reply repeats. Short ones are free.
+    pub(crate) fn spend_on_names(&self, rows: &[Row]) -> Result<(), Error> {
+        let names = rows.iter().flat_map(|row| &row.fields).map(|(name, _)| name.len());
+        self.spend(names.map(|len| len.saturating_sub(size_of::<Value>())).sum())
     }
 
     pub(super) fn reply(&self, item: &Item) -> Joined {

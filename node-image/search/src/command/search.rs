@@ -125,6 +125,7 @@ pub(super) fn search(request: &mut Request<'_>, target: Target<'_>) -> Result<Ac
         let mut found = merger.merge(answers.pop())?;
         let rows = found.rows.get_mut(offset..).unwrap_or_default();
         columns.fill(rows, joining)?;
+        joining.spend_on_names(rows)?;
         let parts = Vec::from_iter(parts);
         Ok(Joined::Reply(reply::results(joining.protocol, found.total, rows, &parts)))
     }))
@@ -248,11 +249,6 @@ fn read_array<const N: usize>(args: &mut Reader<'_>) -> Result<[Vec<u8>; N], Err
 }
 
 fn read_marked_fields(args: &mut Reader<'_>, schema: &Schema) -> Result<Vec<Name>, Error> {
-    if schema.flags.iter().any(|flag| matches!(*flag, "NOHL" | "NOOFFSETS")) {
-        return Err(args.invalid(
-            "Cannot use highlight/summarize because NOOFFSETS or NOHL was specified at index level",
-        ));
-    }
     let fields = args.take("FIELDS").then(|| args.list(COLUMNS_MAX, Reader::property));
     let fields = fields.transpose()?.unwrap_or_default();
     match fields.iter().find(|name| schema.field(&***name).is_none()) {

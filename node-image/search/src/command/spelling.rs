@@ -20,8 +20,8 @@ const TERMS_MAX: usize = 128;
 #[derive(Default)]
 struct Check {
     distance: usize,
-    included: BTreeSet<Arguments>,
-    excluded: BTreeSet<Arguments>,
+    included: BTreeMap<Vec<u8>, Arguments>,
+    excluded: BTreeMap<Vec<u8>, Arguments>,
 }
 
 pub(super) fn plan(request: &mut Request<'_>, target: Target<'_>) -> Result<Action, Error> {
@@ -40,8 +40,10 @@ pub(super) fn plan(request: &mut Request<'_>, target: Target<'_>) -> Result<Acti
                 };
                 let name = args.bytes()?;
                 let missing = || Error::text(format!("Dict does not exist: {}", shown(name)));
-                dictionaries
-                    .insert(request.entry(Kind::DICTIONARY, name).ok_or_else(missing)?.clone());
+                dictionaries.insert(
+                    name.to_vec(),
+                    request.entry(Kind::DICTIONARY, name).ok_or_else(missing)?.clone(),
+                );
             }
             _ => return Err(args.unknown()),
         }
@@ -72,7 +74,11 @@ impl Check {
         joining: &Joining<'_>,
     ) -> Result<Vec<reply::Correction>, Error> {
         let [included, excluded] = [&self.included, &self.excluded].map(|dictionaries| {
-            dictionaries.iter().flat_map(|it| it.iter()).map(|it| fold(it)).collect::<BTreeSet<_>>()
+            dictionaries
+                .values()
+                .flat_map(|it| it.iter())
+                .map(|it| fold(it))
+                .collect::<BTreeSet<_>>()
         });
         let mut corrections = Vec::new();
         for (term, similar) in terms {

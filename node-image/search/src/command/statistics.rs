@@ -37,7 +37,6 @@ fn add_up(rows: Vec<Row>) -> Row {
     for (name, value) in rows.into_iter().flat_map(|row| row.fields) {
         match (sums.fields.iter_mut().find(|(known, _)| *known == name), value) {
             (Some((_, Value::Number(sum))), Value::Number(number)) => *sum += number,
-            (Some((_, known)), value) if *known == Value::text("N/A") => *known = value,
             (Some(_), _) => {}
             (None, value) => sums.fields.push((name, value)),
         }

@@ -37,6 +37,7 @@ const MATCHES: &str = "O(N) where N is the number of documents that match";
 const SCAN: &str = "O(N) in the background, where N is the number of keys";
 const DELETION: &str = "O(1), or O(N) where N is the number of documents that are deleted";
 const ENTRY: &str = "O(N) where N is the number of terms";
+const LOGGED: &str = "The name that Redis 8 logs for the command without the first underscore.";
 
 /// Every FT.* command except FT.CONFIG, which is the node's.
 #[rustfmt::skip]
@@ -103,6 +104,26 @@ pub static COMMANDS: &[CommandInfo] = &[
         .about("Adds terms to a dictionary."),
     write("ft.dictdel", -3, "1.4.0", ENTRY, |it| edit_dictionary(it, false))
         .about("Removes terms from a dictionary."),
+    grow("_ft._aliasaddifnx", 3, "2.0.0", "O(1)", |it| add_alias(it, Idempotent))
+        .about(LOGGED),
+    write("_ft._aliasdelifx", 2, "2.0.0", "O(1)", |it| delete_alias(it, Idempotent))
+        .about(LOGGED),
+    grow("_ft._alterifnx", -6, "2.0.0", SCAN, |it| alter(it, Idempotent))
+        .about(LOGGED),
+    grow("_ft._createifnx", -5, "2.0.0", SCAN, |it| create(it, Idempotent))
+        .about(LOGGED),
+    write("_ft._dropifx", -2, "2.0.0", DELETION, |it| drop_index(it, Idempotent, true))
+        .about(LOGGED),
+    write("_ft._dropindexifx", -2, "2.0.0", DELETION, |it| drop_index(it, Idempotent, false))
+        .about(LOGGED),
+    grow("_ft.aliasupdate", 3, "1.0.0", "O(1)", update_alias)
+        .about(LOGGED),
+    grow("_ft.dictadd", -3, "1.4.0", ENTRY, |it| edit_dictionary(it, true))
+        .about(LOGGED),
+    write("_ft.dictdel", -3, "1.4.0", ENTRY, |it| edit_dictionary(it, false))
+        .about(LOGGED),
+    grow("_ft.synupdate", -4, "1.2.0", ENTRY, update_synonyms)
+        .about(LOGGED),
 ];
 
 type Text = &'static str;
