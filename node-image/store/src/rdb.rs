@@ -32,6 +32,7 @@ mod writer;
 
 use thiserror::Error;
 
+pub use modules::ModuleAux;
 pub use payload::{
     dump_payload, libraries_payload, payload_libraries, restore_payload, saved_len, seal_payload,
     with_right_sum,
@@ -47,6 +48,8 @@ pub const VERSION_READ_MAX: u16 = 14;
 pub const VERSION_VALKEY: u16 = 80;
 /// The key of an [`Item::Aux`] whose value tells the user what the reader has skipped.
 pub const AUX_SKIPPED: &[u8] = b"holdfast-skipped";
+/// The key of an [`Item::Aux`] whose value is a [`ModuleAux`].
+pub const AUX_MODULE: &[u8] = b"holdfast-module";
 
 pub(crate) mod kind {
     //! Value types that we read or write.

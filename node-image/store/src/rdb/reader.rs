@@ -213,7 +213,7 @@ impl Reader {
             }
             State::Skipping(record) => {
                 if record.step(&mut cursor)? {
-                    item = record.notice();
+                    item = record.finish();
                     self.state = State::Between;
                 }
             }

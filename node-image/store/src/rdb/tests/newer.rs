@@ -100,10 +100,47 @@ fn a_payload_of_redis_8_8_may_omit_its_checksum() {
     assert!(unsummed(10).is_err() && unsummed(80).is_err());
 }
 
+/// The opcode, the id, and that the record precedes the keys.
+fn aux_start(name: &str, version: u16) -> Vec<u8> {
+    [&b"\xf7\x81"[..], &modules::id_of(name, version).to_be_bytes(), b"\x02\x01"].concat()
+}
+
+fn aux_items(name: &str, fields: &[u8], chunk: usize) -> Vec<Item> {
+    let body = [&aux_start(name, 23), fields, b"\x00"].concat();
+    read_all(&snapshot_of("REDIS0011", &body), chunk).unwrap()
+}
+
+#[test]
+fn search_definitions_are_passed_on_without_the_saved_graphs() {
+    use holdfast_types::Field::{Double, Text, Unsigned};
+    let texts = b"\x01\x05\x03\0\0\0\x3f\x05\x02\x08\x01\x05\x02\x0a\x00\x05\x00";
+    let text = |bytes: &'static [u8]| Text(bytes.into());
+    let all = [Unsigned(1), Unsigned(5), Double(0.5), text(b"\x08\x01"), text(b"\n\0"), text(b"")];
+    for (name, count, chunk) in [("ft_index0", 6, 1), ("scdtype00", 6, 999), ("Vk-Search", 4, 1)] {
+        let items = aux_items(name, texts, chunk);
+        let [Item::Aux { key, value }, Item::End] = &items[..] else { panic!("{items:?}") };
+        let record = ModuleAux::decode(value).unwrap();
+        assert_eq!((&key[..], &record.name[..], record.version), (AUX_MODULE, name.as_bytes(), 23));
+        assert_eq!(record.fields, all[..count]);
+        assert_eq!(ModuleAux::decode(&value[..value.len() - 1]), None);
+    }
+    assert_eq!(aux_items("ft_index0", b"\x02\x00", 1), [Item::End]);
+}
+
+#[test]
+fn only_what_is_kept_of_a_search_record_counts_against_its_limit() {
+    let chunk = [&b"\x05\x80\x00\x10\x00\x00"[..], &[0x0a; 1 << 20]].concat();
+    let fields = [&b"\x05\x01\x08"[..], &chunk.repeat(33)].concat();
+    for (name, expected) in [("Vk-Search", AUX_MODULE), ("ft_index0", AUX_SKIPPED)] {
+        let items = aux_items(name, &fields, 1 << 20);
+        let [Item::Aux { key, value }, Item::End] = &items[..] else { panic!("{name}") };
+        assert!(key == expected && value.len() < 100, "{name}");
+    }
+}
+
 #[test]
 fn auxiliary_data_of_modules_is_skipped_and_reported_if_it_has_content() {
-    // The id of `ft_index0`, and whether the record precedes or follows the keys.
-    let start = b"\xf7\x81\x7e\xdf\xe2\x9d\xd7\xb1\xd0\x02\x02\x01";
+    let start = &aux_start("sometype0", 2)[..];
     let unused = [start, &b"\x02\x00\x00"[..]].concat();
     let used = [start, &b"\x01\x05\x03abcd\x04abcdefgh\x05\x03idx\x05\xc0\x07\x00"[..]].concat();
     let body = [&unused, &b"\x00\x01k\x01v"[..], &used].concat();
@@ -113,7 +150,7 @@ fn auxiliary_data_of_modules_is_skipped_and_reported_if_it_has_content() {
             panic!("{items:?}");
         };
         assert_eq!(key, AUX_SKIPPED);
-        assert!(value.starts_with(b"skipped the search indexes of the module type 'ft_index0'"));
+        assert!(value.starts_with(b"skipped the auxiliary data of the module type 'sometype0'"));
     }
     let damaged = [start, &b"\x09"[..]].concat();
     assert_eq!(refusal("REDIS0011", &damaged), ": a module's data has an unknown tag");
