@@ -81,7 +81,21 @@ fn portable(layout: Layout, term: Term, a: &[Block], b: &[Block]) -> f64 {
 #[cfg(target_arch = "aarch64")]
 #[target_feature(enable = "neon")]
 fn neon(layout: Layout, term: Term, a: &[Block], b: &[Block]) -> f64 {
-    kernels::run::<true>(layout, term, a, b, kernels::portable_halves)
+    use std::arch::aarch64::{float32x4_t, vld1q_u8};
+    // SAFETY: it reads the 16 bytes, and every bit pattern is a valid `f32`.
+    let halves = |bytes: &[u8; 16]| unsafe {
+        let (low, high): (float32x4_t, float32x4_t);
+        std::arch::asm!(
+            "fcvtl {low:v}.4s, {halves:v}.4h",
+            "fcvtl2 {high:v}.4s, {halves:v}.8h",
+            halves = in(vreg) vld1q_u8(bytes.as_ptr()),
+            low = out(vreg) low,
+            high = lateout(vreg) high,
+            options(pure, nomem, nostack),
+        );
+        std::mem::transmute::<[float32x4_t; 2], [f32; 8]>([low, high])
+    };
+    kernels::run::<true>(layout, term, a, b, halves)
 }
 
 #[cfg(target_arch = "x86_64")]

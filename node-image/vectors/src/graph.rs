@@ -11,6 +11,9 @@
 //! and one is dropped only where another path remains. Each change is first planned without
 //! writing, and then committed, so that readers can go on during nearly all of it.
 //!
+//! Nodes with equal vectors, *twins*, would fill each other's lists and every beam that comes near.
+//! So only the first gets the usual links, and the others hang from it in a chain in layer 0.
+//!
 //! Invariants:
 //! - A link is in the lists of both of its nodes, once, in a layer that both have.
 //! - Each layer is connected, if it was when it was restored. A removal exceeds the limit of links
@@ -160,6 +163,7 @@ impl Graph {
     }
 
     /// Adds a node, with links chosen among the `ef` nearest. No other node may have its `key`.
+    /// If its vector is in the graph already, its level is 0.
     pub fn insert(&mut self, key: u64, vector: Vector, level: usize, ef: usize) -> NodeId {
         let change = self.plan_insertion(key, vector, level, ef);
         self.commit(change)
@@ -167,7 +171,18 @@ impl Graph {
 
     /// Removes a node and links its neighbors with each other. False if there is no such node.
     pub fn remove(&mut self, id: NodeId) -> bool {
-        self.plan_removal(id).map(|change| self.commit(change)).is_some()
+        let Some(change) = self.plan_removal(id) else { return false };
+        self.commit(change);
+        if self.is_empty() {
+            self.take();
+        }
+        true
+    }
+
+    /// Leaves a graph that holds no memory.
+    pub(crate) fn take(&mut self) -> Self {
+        let empty = Self { unshared_bytes: self.unshared_bytes, ..Self::new(self.space, self.m) };
+        std::mem::replace(self, empty)
     }
 
     /// Its memory, without the value itself. This takes constant time, and is the same for a clone.
@@ -205,6 +220,11 @@ impl Graph {
     #[inline]
     fn neighbors(&self, id: u32, layer: usize) -> &[u32] {
         self.links.get(id as usize).and_then(|links| links.layers().nth(layer)).unwrap_or_default()
+    }
+
+    /// Whether `id` is a twin of `other` that leads nowhere but along their chain.
+    fn is_chained(&self, id: u32, other: u32) -> bool {
+        self.neighbors(id, 0).len() <= 2 && self.vector(NodeId(id)) == self.vector(NodeId(other))
     }
 
     /// The entry is the greatest node by this.

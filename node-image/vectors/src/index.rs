@@ -104,7 +104,7 @@ impl VectorIndex {
         self.len() * self.bytes_each
     }
 
-    /// The insertions and removals that the graph still lacks.
+    /// The insertions that the graph still lacks. The worker may also have removals to do.
     pub fn backlog(&self) -> usize {
         self.shared.as_ref().map_or(0, |shared| shared.backlog())
     }

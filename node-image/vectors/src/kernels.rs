@@ -134,9 +134,13 @@ fn floats<const IS_FUSED: bool, const SUBTRACTS: bool>(
 /// Inlined, this makes the compiler keep the sums in narrow registers throughout the loop.
 #[inline(never)]
 fn total(sums: &[f32; 32]) -> f32 {
-    let column = |at: usize| (sums[at] + sums[at + 8]) + (sums[at + 16] + sums[at + 24]);
-    let [a, b, c, d] = [0, 1, 2, 3].map(|lane| column(lane) + column(lane + 4));
-    (a + c) + (b + d)
+    let mut four = [0.0; 4];
+    for lane in 0..4 {
+        let low = (sums[lane] + sums[lane + 8]) + (sums[lane + 16] + sums[lane + 24]);
+        let high = (sums[lane + 4] + sums[lane + 12]) + (sums[lane + 20] + sums[lane + 28]);
+        four[lane] = low + high;
+    }
+    (four[0] + four[2]) + (four[1] + four[3])
 }
 
 #[inline(always)]
@@ -150,7 +154,13 @@ fn doubles<const IS_FUSED: bool, const SUBTRACTS: bool>(a: &[Block], b: &[Block]
             *sum = if IS_FUSED { a.mul_add(b, *sum) } else { a * b + *sum };
         }
     }
-    sums.iter().sum()
+    total_of_doubles(&sums)
+}
+
+/// Not inlined, as [`total`].
+#[inline(never)]
+fn total_of_doubles([a, b, c, d, e, f, g, h]: &[f64; 8]) -> f64 {
+    ((a + e) + (c + g)) + ((b + f) + (d + h))
 }
 
 #[inline(always)]

@@ -80,7 +80,8 @@ struct Stored {
     blocks: Box<[Block]>,
     /// The dot product of the blocks with themselves.
     square: f64,
-    /// If quantized, the value of 127. If split, the square of the upper halves.
+    /// If quantized, the value of 127. If split, the square of the upper halves, or under the
+    /// cosine the inverse of their length.
     extra: f64,
 }
 
@@ -237,7 +238,8 @@ impl Space {
     }
 
     /// Nearly the distance, for less memory traffic.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "a walk does little else")]
     pub(crate) fn estimate(&self, a: &Vector, b: &Vector) -> f64 {
         if !self.has_estimates() {
             return self.distance(a, b);
@@ -249,11 +251,11 @@ impl Space {
             Metric::L2 => (sum, sum > squares * ESTIMATE_GAP_MIN),
             Metric::InnerProduct => (1.0 - sum, squares - 2.0 * sum > squares * ESTIMATE_GAP_MIN),
             Metric::Cosine => {
-                let estimate = cosine(sum, a.0.extra, b.0.extra);
+                let estimate = 1.0 - sum * (a.0.extra * b.0.extra);
                 (estimate, estimate > ESTIMATE_GAP_MIN)
             }
         };
-        if is_apart { estimate } else { self.distance(a, b) }
+        if is_apart && estimate.is_finite() { estimate } else { self.distance(a, b) }
     }
 
     fn term(&self) -> Term {
@@ -269,8 +271,10 @@ impl Space {
     fn store(&self, bytes: &[u8], range: f64) -> Vector {
         let blocks = if self.layout == Layout::Split { split(bytes) } else { padded(bytes) };
         let square = |layout, blocks| self.cpu.sum(layout, Term::Product, blocks, blocks);
+        let upper = || square(Layout::BFloat16, &blocks[..blocks.len() / 2]);
         let extra = match self.layout {
-            Layout::Split => square(Layout::BFloat16, &blocks[..blocks.len() / 2]),
+            Layout::Split if self.metric == Metric::Cosine => upper().sqrt().recip(),
+            Layout::Split => upper(),
             _ => range,
         };
         let square = if range.is_nan() { range } else { square(self.layout, &blocks) };

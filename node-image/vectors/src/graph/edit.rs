@@ -126,9 +126,6 @@ impl Graph {
         }
         self.first_free = Some(id);
         self.len -= 1;
-        if self.len == 0 {
-            *self = Self { unshared_bytes: self.unshared_bytes, ..Self::new(self.space, self.m) };
-        }
     }
 
     fn set_slot(&mut self, id: u32, slot: Slot) -> Slot {

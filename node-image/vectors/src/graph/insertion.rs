@@ -2,7 +2,7 @@
 
 use super::edit::{Change, Edit};
 use super::search::{Near, Walk};
-use super::{Graph, Node};
+use super::{Graph, Node, NodeId};
 use crate::space::Vector;
 
 /// How many of a full node's longest links are considered for dropping.
@@ -17,13 +17,22 @@ impl Graph {
         ef: usize,
     ) -> Change {
         let level = level.min(Self::LEVEL_MAX);
-        let mut edit = Edit::inserting(self, Node { vector: vector.clone(), key }, level);
         let top = self.entry().and_then(|entry| self.level(entry).zip(self.key(entry)));
         let mut walk = Walk::new(self, &vector);
-        let mut candidates = walk.descend(level);
+        // The candidates of each layer, from the highest.
+        let (starts, mut layers) = (walk.descend(level), Vec::new());
         for layer in (0..top.map_or(0, |(top, _)| top.min(level) + 1)).rev() {
-            candidates = walk.layer(&candidates, layer, ef.max(self.m), &mut |_| true);
-            edit.connect(&candidates, layer);
+            let starts = layers.last().unwrap_or(&starts);
+            layers.push(walk.layer(starts, layer, ef.max(self.m), &mut |_| true));
+        }
+        let own = self.space.estimate(&vector, &vector).to_bits();
+        let ties = layers.last().into_iter().flatten().filter(|it| it.distance.to_bits() == own);
+        let twin = ties.copied().find(|it| self.vector(NodeId(it.id)) == Some(&vector));
+        let level = if twin.is_some() { 0 } else { level };
+        let mut edit = Edit::inserting(self, Node { vector, key }, level);
+        match twin {
+            Some(twin) => edit.chain(twin),
+            None => layers.iter().rev().zip(0..).for_each(|(near, at)| edit.connect(near, at)),
         }
         let is_entry = top.is_none_or(|(top, first)| level > top || level == top && key < first);
         let entry = if is_entry { Some(edit.id) } else { self.entry };
@@ -55,13 +64,28 @@ impl Edit<'_> {
         }
     }
 
+    fn chain(&mut self, twin: Near) {
+        let graph = self.graph;
+        let next = graph.neighbors(twin.id, 0).iter().find(|id| graph.is_chained(**id, twin.id));
+        if next.is_some() || self.make_room(twin, 0) {
+            self.put_between(twin.id, next.copied(), 0);
+        } else {
+            self.splice(twin.id, 0);
+        }
+    }
+
     /// Puts the new node into the middle of one of the links of `full`.
     fn splice(&mut self, full: u32, layer: usize) {
-        if let Some(other) = self.sorted(self.id, self.neighbors(full, layer)).first() {
-            self.unlink(full, other.id, layer);
-            self.link(self.id, other.id, layer);
+        let other = self.sorted(self.id, self.neighbors(full, layer)).first().map(|it| it.id);
+        self.put_between(full, other, layer);
+    }
+
+    fn put_between(&mut self, a: u32, b: Option<u32>, layer: usize) {
+        if let Some(b) = b {
+            self.unlink(a, b, layer);
+            self.link(self.id, b, layer);
         }
-        self.link(self.id, full, layer);
+        self.link(self.id, a, layer);
     }
 
     /// If the candidate is full, drops its longest link that has a detour of two links. A detour

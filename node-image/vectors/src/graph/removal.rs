@@ -15,6 +15,11 @@ impl Graph {
             let neighbors = edit.sorted(id, self.neighbors(id, layer));
             let neighbors: Vec<_> = neighbors.iter().map(|near| near.id).collect();
             neighbors.iter().for_each(|neighbor| edit.unlink(id, *neighbor, layer));
+            if let Some(twin) = neighbors.iter().find(|it| layer == 0 && self.is_chained(**it, id))
+            {
+                edit.inherit(*twin, &neighbors);
+                continue;
+            }
             for start in (0..neighbors.len()).step_by(GROUP_MAX - 1) {
                 edit.repair(&neighbors[start..neighbors.len().min(start + GROUP_MAX)], layer);
             }
@@ -46,6 +51,15 @@ impl Graph {
 }
 
 impl Edit<'_> {
+    /// The next twin of a chain takes over the links.
+    fn inherit(&mut self, twin: u32, neighbors: &[u32]) {
+        for neighbor in neighbors {
+            if *neighbor != twin && !self.graph.neighbors(twin, 0).contains(neighbor) {
+                self.link(twin, *neighbor, 0);
+            }
+        }
+    }
+
     /// Gives each node of the group one link for the one that it lost, the shortest first. Then
     /// adds the links without which the group might fall apart.
     fn repair(&mut self, group: &[u32], layer: usize) {

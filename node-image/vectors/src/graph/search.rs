@@ -71,6 +71,7 @@ impl Graph {
         let mut walk = Walk::new(self, query);
         let starts = walk.descend(0);
         walk.visits_left = visits_max;
+        walk.twins_max = count.max(ef / 4);
         let mut beam = walk.layer(&starts, 0, ef.max(count).max(1), accepts);
         if self.space.has_estimates() {
             // Estimates swap only nodes whose distances are nearly equal.
@@ -85,6 +86,7 @@ impl Graph {
     pub fn within(&self, query: &Vector, radius: f64, epsilon: f64, visits_max: usize) -> Found {
         let mut walk = Walk::new(self, query);
         let starts = self.exactly(query, &walk.descend(0));
+        walk.twins_max = usize::MAX;
         walk.radius = Some(radius.max(radius + radius.abs() * epsilon));
         walk.visits_left = visits_max;
         let beam = walk.layer(&starts, 0, RANGE_EF, &mut |_| true);
@@ -161,13 +163,22 @@ pub(super) struct Walk<'a> {
     query: &'a Vector,
     /// All nodes up to this distance stay in the beam. It needs exact distances.
     radius: Option<f64>,
+    /// How many accepted nodes of one chain of twins it needs.
+    twins_max: usize,
     visits_left: usize,
     is_complete: bool,
 }
 
 impl<'a> Walk<'a> {
     pub(super) fn new(graph: &'a Graph, query: &'a Vector) -> Self {
-        Self { graph, query, radius: None, visits_left: usize::MAX, is_complete: true }
+        Self {
+            graph,
+            query,
+            radius: None,
+            twins_max: 0,
+            visits_left: usize::MAX,
+            is_complete: true,
+        }
     }
 
     /// Where to start in `layer`.
@@ -194,18 +205,17 @@ impl<'a> Walk<'a> {
         let mut beam = Beam { nodes, width: ef, radius: self.radius };
         let mut open = BinaryHeap::with_capacity(2 * ef.min(graph.len));
         let mut offer = |near: Near, beam: &mut Beam, open: &mut BinaryHeap<_>| {
-            if beam.admits(near) {
-                graph.links.get(near.id as usize).into_iter().for_each(prefetch);
-                open.push(Reverse(near));
-                if accepts(NodeId(near.id)) {
-                    beam.push(near);
-                }
-            }
+            graph.links.get(near.id as usize).into_iter().for_each(prefetch);
+            open.push(Reverse(near));
+            accepts(NodeId(near.id)).then(|| beam.push(near)).is_some()
         };
         for start in starts {
             visited.add(&[start.id]);
-            offer(*start, &mut beam, &mut open);
+            if beam.admits(*start) {
+                offer(*start, &mut beam, &mut open);
+            }
         }
+        let (mut twins, mut twins_distance) = (0, 0);
         while let Some(Reverse(next)) = open.pop().filter(|next| beam.admits(next.0)) {
             let fresh = visited.add(graph.neighbors(next.id, layer));
             let Some(visits_left) = self.visits_left.checked_sub(fresh.len()) else {
@@ -216,8 +226,20 @@ impl<'a> Walk<'a> {
             if let Some(links) = open.peek().and_then(|it| graph.links.get(it.0.id as usize)) {
                 links.prefetch();
             }
-            let is_exact = self.radius.is_some();
-            graph.measure(self.query, fresh, is_exact, |near| offer(near, &mut beam, &mut open));
+            let distance = next.distance.to_bits();
+            if std::mem::replace(&mut twins_distance, distance) != distance {
+                twins = 0;
+            }
+            graph.measure(self.query, fresh, self.radius.is_some(), |near| {
+                if !beam.admits(near) {
+                    return;
+                }
+                if near.distance.to_bits() != distance || !graph.is_chained(near.id, next.id) {
+                    offer(near, &mut beam, &mut open);
+                } else if twins < self.twins_max {
+                    twins += usize::from(offer(near, &mut beam, &mut open));
+                }
+            });
         }
         visited.give_back();
         let mut nodes = beam.nodes.into_vec();

@@ -111,14 +111,32 @@ fn equal_vectors_form_no_island() {
         let vector = equal.get(key % 4).cloned().unwrap_or_else(|| random.vector(&space));
         add(&mut graph, key as u64, vector);
     }
+    for start in [0, 2000] {
+        (0..start).for_each(|id| assert!(graph.remove(NodeId(id))));
+        check(&graph);
+        let each = graph.len() / 4;
+        assert_eq!(graph.within(&equal[0], 0.0, 0.01, usize::MAX).nodes.len(), each);
+        let last = graph.nearest(&equal[0], 1, 10, usize::MAX, &mut |id| id.0 == start + 400);
+        assert_eq!(last.nodes, [(NodeId(start + 400), 0.0)]);
+        let is_found = |id: &u32| {
+            let query = graph.vector(NodeId(*id)).unwrap();
+            graph.nearest(query, 1, 30, 500, &mut |_| true).nodes[0].0 == NodeId(*id)
+        };
+        assert_eq!((start + 3..4000).step_by(4).filter(is_found).count(), each);
+        assert!(recall(&graph) > 0.99, "{}", recall(&graph));
+    }
+}
+
+#[test]
+fn vectors_of_zeros_do_not_hide_the_others_under_the_cosine() {
+    let (mut random, space) = (Random(1), floats(64, Metric::Cosine));
+    let mut graph = Graph::new(space, 8);
+    for key in 0..4000 {
+        let is_zero = key < 100 || key % 2 == 0;
+        add(&mut graph, key, if is_zero { raw(&space, &[0.0; 64]) } else { random.vector(&space) });
+    }
     check(&graph);
-    assert_eq!(graph.within(&equal[0], 0.0, 0.01, usize::MAX).nodes.len(), 1000);
-    let is_found = |id: &u32| {
-        let query = graph.vector(NodeId(*id)).unwrap();
-        graph.nearest(query, 1, 30, usize::MAX, &mut |_| true).nodes[0].0 == NodeId(*id)
-    };
-    let found = (3..4000).step_by(4).filter(is_found).count();
-    assert!(found >= 970 && recall(&graph) > 0.95, "{found} {}", recall(&graph));
+    assert!(recall(&graph) > 0.97, "{}", recall(&graph));
 }
 
 #[test]

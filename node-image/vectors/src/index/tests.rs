@@ -45,9 +45,21 @@ fn every_live_vector_is_seen_once_however_far_the_worker_is() {
     churn(&mut index, |random| (0..random.below(4)).for_each(|_| _ = worker.step()));
     (0..1000).for_each(|handle| index.remove(Handle(handle)));
     assert_eq!((index.len(), index.heap_bytes()), (0, 0));
-    let backlog = index.backlog();
-    assert_eq!(std::iter::repeat_with(|| worker.step()).take_while(|it| *it).count(), backlog);
-    assert!(backlog > 0 && index.shared.as_ref().unwrap().read().0.graph.is_empty());
+    while worker.step() {}
+    assert_eq!(index.shared.as_ref().unwrap().read().0.graph.heap_bytes(), 0);
+}
+
+#[test]
+fn insertions_and_removals_take_turns() {
+    let (space, mut random) = (floats(8, Metric::L2), Random(1));
+    let mut index = VectorIndex::hnsw(space, 4, 20, 1);
+    let worker = index.worker().unwrap();
+    (0..200).for_each(|_| _ = index.add(random.vector(&space)));
+    (0..100).for_each(|_| assert!(worker.step()));
+    (0..100).for_each(|handle| index.remove(Handle(handle)));
+    assert_eq!(index.backlog(), 100);
+    (0..20).for_each(|_| assert!(worker.step()));
+    assert_eq!(index.backlog(), 90);
 }
 
 #[test]
@@ -79,7 +91,7 @@ fn a_change_that_a_reader_holds_up_is_committed_by_the_next_reader() {
     drop(reader);
     index.remove(handle);
     assert_eq!(index.reader(&vector).unlinked_from(), Handle(1));
-    assert_eq!((everything(&index, &vector), index.backlog()), (vec![], 1));
+    assert_eq!((everything(&index, &vector), index.backlog()), (vec![], 0));
     drop(index);
     assert!(!worker.step());
 }

@@ -57,6 +57,7 @@ struct Queue {
     removals: BTreeSet<Handle>,
     /// An insertion has left the queue and is not committed.
     is_inserting: bool,
+    has_just_removed: bool,
     planned: Option<(Handle, Change)>,
 }
 
@@ -80,7 +81,7 @@ impl Shared {
 
     pub(super) fn backlog(&self) -> usize {
         let queue = self.queue();
-        queue.insertions.len() + queue.removals.len() + usize::from(queue.is_inserting)
+        queue.insertions.len() + usize::from(queue.is_inserting)
     }
 
     /// The graph, and whether it may hold removed handles.
@@ -95,13 +96,19 @@ impl Shared {
         let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
         let mut queue = self.queue();
         if queue.planned.is_none() {
-            // Removals come first, because they free memory.
-            let (handle, vector) = if let Some(handle) = queue.removals.first() {
-                (*handle, None)
+            // Writers wait for insertions, and removals free memory, so they take turns.
+            let may_remove = queue.insertions.is_empty() || !queue.has_just_removed;
+            let removal = queue.removals.first().copied().filter(|_| may_remove);
+            queue.has_just_removed = removal.is_some();
+            let (handle, vector) = if let Some(handle) = removal {
+                (handle, None)
             } else if let Some((handle, vector)) = queue.insertions.pop_first() {
                 queue.is_inserting = true;
                 (handle, Some(vector))
             } else {
+                let unused = self.take_if_empty();
+                drop(queue);
+                drop(unused);
                 return false;
             };
             drop(queue);
@@ -141,6 +148,12 @@ impl Shared {
                 queue.removals.remove(&handle);
             }
         }
+    }
+
+    /// The pages of a graph that was large take too long to free under a lock.
+    fn take_if_empty(&self) -> Option<Graph> {
+        let mut linked = self.linked.try_write().ok()?;
+        linked.graph.is_empty().then(|| linked.graph.take())
     }
 
     fn linked(&self) -> RwLockReadGuard<'_, Linked> {
