@@ -20,8 +20,11 @@
 
 mod call;
 mod coordinator;
+pub mod harness;
 mod message;
 mod shard;
+#[cfg(test)]
+mod tests;
 
 pub use call::{Call, Limits, MayAccess, SharedCursors};
 pub use coordinator::{Cluster, coordinate, spread, too_large};

@@ -7,6 +7,7 @@ mod connection;
 pub mod content;
 mod process;
 pub mod programs;
+pub mod search;
 mod server;
 pub mod types;
 pub mod writes;

@@ -1,0 +1,6 @@
+//! Inline FT.* commands and HSET, one on each line, on a small index.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|data: &[u8]| holdfast_search::harness::commands(data));
