@@ -49,6 +49,7 @@ fn store_and_cluster_do_not_know_each_other_nor_any_io() {
     assert_none("holdfast-store", &store, &IO);
     assert_none("holdfast-cluster", &cluster, &IO);
     assert_none("holdfast-gateway", &tree("holdfast-gateway", &[]), &IO);
+    assert_none("holdfast-search", &tree("holdfast-search", &[]), &IO);
     assert_none("holdfast-types", &tree("holdfast-types", &[]), &IO);
 }
 
@@ -78,9 +79,8 @@ fn there_is_one_copy_of_kube_and_of_k8s_openapi() {
 
 #[test]
 fn the_cores_ban_clocks_files_sockets_and_random_maps() {
-    for core in ["node-image/store", "node-image/types", "node-image/cluster", "node-image/gateway"]
-    {
-        let path = root().join(core).join("clippy.toml");
+    for core in ["store", "types", "vectors", "search", "cluster", "gateway"] {
+        let path = root().join("node-image").join(core).join("clippy.toml");
         let text = std::fs::read_to_string(&path).unwrap_or_default();
         for banned in ["Instant::now", "SystemTime::now", "std::fs", "std::net", "HashMap"] {
             assert!(text.contains(banned), "{core}/clippy.toml does not ban {banned}");
