@@ -6,10 +6,11 @@
 mod facts;
 pub mod health;
 mod metrics;
+mod search;
 
 use std::convert::Infallible;
 use std::net::TcpListener;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use holdfast_wire::state::{NodeRole, VolumeState};
@@ -21,6 +22,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 
 use self::health::Verdict;
+use self::search::SearchFacts;
 use crate::base::stats::Durations;
 use crate::config::{Config, Name};
 use crate::messages::shared::Shared;
@@ -88,13 +90,27 @@ impl Facts {
     }
 }
 
+/// [`Facts`], which is public and cannot gain a field, and the rest.
+#[derive(Debug, Clone, Default)]
+struct AllFacts {
+    node: Facts,
+    search: SearchFacts,
+}
+
+impl AllFacts {
+    fn ready(&self) -> Verdict {
+        self.node.health.ready().and_then(|()| self.search.ready())
+    }
+}
+
 /// The response for a path, unless there is no such route.
 type Routes = dyn Fn(&str) -> Option<Response<Full<Bytes>>> + Send + Sync;
 
 /// Serves at `admin-port`, when there is one.
 pub fn start_for(shared: &Arc<Shared>) -> std::io::Result<()> {
     let (config, shared) = (shared.config.load(), Arc::clone(shared));
-    serve(&config, move |path| route(path, &|| facts::of(&shared)))
+    let first_build = Mutex::default();
+    serve(&config, move |path| route(path, &|| facts::all(&shared, &first_build)))
 }
 
 /// The same with other routes.
@@ -161,13 +177,16 @@ fn answer(request: &Request<Incoming>, routes: &Routes) -> Response<Full<Bytes>>
     routes(request.uri().path()).unwrap_or_else(not_found)
 }
 
-fn route(path: &str, facts: &impl Fn() -> Facts) -> Option<Response<Full<Bytes>>> {
+fn route(path: &str, facts: &impl Fn() -> AllFacts) -> Option<Response<Full<Bytes>>> {
     Some(match path {
-        "/metrics" => metrics_response(metrics::render(facts())),
-        "/livez" => verdict(facts().health.alive()),
-        "/readyz" => readiness(&facts().health),
-        "/readyz/writes" => verdict(facts().health.ready_for_writes()),
-        "/startupz" => verdict(facts().health.started()),
+        "/metrics" => metrics_response(render_metrics(facts())),
+        "/livez" => verdict(facts().node.health.alive()),
+        "/readyz" => readiness(&facts()),
+        "/readyz/writes" => {
+            let facts = facts();
+            verdict(facts.ready().and_then(|()| facts.node.health.ready_for_writes()))
+        }
+        "/startupz" => verdict(facts().node.health.started()),
         _ => return None,
     })
 }
@@ -187,8 +206,8 @@ pub(crate) fn metrics_response(text: Result<String, std::fmt::Error>) -> Respons
     }
 }
 
-fn readiness(health: &Health) -> Response<Full<Bytes>> {
-    match (health.ready(), health.degraded()) {
+fn readiness(facts: &AllFacts) -> Response<Full<Bytes>> {
+    match (facts.ready(), facts.node.health.degraded()) {
         (Ok(()), Some(reason)) => plain(StatusCode::OK, format!("degraded: {reason}\n")),
         (ready, _) => verdict(ready),
     }
@@ -228,8 +247,8 @@ mod tests {
     fn each_path_answers_with_its_verdict_and_the_reason() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let mut facts = Facts::default();
-        facts.health.boot = BootState::Lame;
+        let mut facts = AllFacts::default();
+        facts.node.health.boot = BootState::Lame;
         start(listener, Arc::new(move |path| route(path, &|| facts.clone()))).unwrap();
         assert!(get(address, "/livez").starts_with("HTTP/1.1 200 "));
         assert!(get(address, "/startupz").starts_with("HTTP/1.1 200 "));
@@ -241,5 +260,26 @@ mod tests {
         );
         assert!(get(address, "/metrics").contains("\nredis_up 1\n"));
         assert!(get(address, "/nothing").starts_with("HTTP/1.1 404 "));
+    }
+
+    #[test]
+    fn a_replica_that_builds_its_indexes_is_in_sync_but_not_ready() {
+        let mut facts = AllFacts::default();
+        let health = &mut facts.node.health;
+        (health.boot, health.role) = (BootState::Ready, NodeRole::Replica);
+        (health.cluster_enabled, health.replica_in_sync) = (true, true);
+        assert_eq!(facts.ready(), Ok(()));
+        (facts.search.summary.backfills, facts.search.summary.backfill_percent) = (1, 42);
+        facts.search.is_awaited = true;
+        for path in ["/readyz", "/readyz/writes"] {
+            let status = route(path, &|| facts.clone()).unwrap().status();
+            assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
+        }
+        let text = render_metrics(facts).unwrap();
+        for line in
+            ["holdfast_ready 0", "redis_master_link_up 1", "holdfast_search_backfill_ratio 0.42"]
+        {
+            assert!(text.lines().any(|found| found == line), "{line} is missing in\n{text}");
+        }
     }
 }

@@ -1,9 +1,13 @@
 //! Collects the data for the HTTP endpoints from the counters that other threads publish.
 
+use std::sync::{Mutex, PoisonError};
+
+use holdfast_search::Summary;
 use holdfast_wire::durability::DurabilityState;
 use holdfast_wire::state::{BootState, ClientMode, NodeRole, NodeState};
 
-use super::{Facts, Health};
+use super::search::{FirstBuild, SearchFacts};
+use super::{AllFacts, Facts, Health};
 use crate::base::clock::unix_ms;
 use crate::base::proc_file::{kernel_bytes, system_bytes};
 use crate::base::stats::Gauge;
@@ -11,7 +15,17 @@ use crate::config::Name;
 use crate::messages::shared::Shared;
 
 /// Collects the current values.
-pub(super) fn of(shared: &Shared) -> Facts {
+pub(super) fn all(shared: &Shared, first_build: &Mutex<FirstBuild>) -> AllFacts {
+    // In this order, because the indexes of new data are published before the link is reported up.
+    let node = of(shared);
+    let summary = Summary::clone(&shared.search.summary.load());
+    let mut first_build = first_build.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_awaited = first_build.update(&node.health, &summary, shared.clock.now_ms());
+    let cursors = u64::try_from(shared.search.cursors.get()).unwrap_or(0);
+    AllFacts { node, search: SearchFacts { summary, cursors, is_awaited } }
+}
+
+fn of(shared: &Shared) -> Facts {
     let (stats, now_ms) = (&shared.stats, unix_ms());
     let size = |gauge: &Gauge| u64::try_from(gauge.get()).unwrap_or(0);
     let state = shared.bus.state();

@@ -13,7 +13,8 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
-use crate::admin::Facts;
+use crate::admin::search::SearchFacts;
+use crate::admin::{AllFacts, Facts};
 
 /// Renders all metrics as OpenMetrics text.
 pub fn render(facts: Facts) -> Result<String, fmt::Error> {
@@ -46,6 +47,12 @@ impl MetricsText<'_> {
         metric.encode(encoder)
     }
 
+    /// A gauge from 0 to 1.
+    pub(super) fn ratio(&mut self, name: &str, help: &str, value: f64) -> fmt::Result {
+        let metric = ConstGauge::new(value);
+        metric.encode(self.0.encode_descriptor(name, help, None, metric_type(&metric))?)
+    }
+
     /// A family of gauges that differ by their labels.
     fn labelled<const N: usize>(
         &mut self,
@@ -69,20 +76,31 @@ fn metric_type(metric: &impl EncodeMetric) -> prometheus_client::metrics::Metric
 
 impl Collector for Facts {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        self.encode_with(&SearchFacts::default(), encoder)
+    }
+}
+
+impl Collector for AllFacts {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        self.node.encode_with(&self.search, encoder)
+    }
+}
+
+impl Facts {
+    fn encode_with(&self, search: &SearchFacts, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let mut sheet = MetricsText(encoder);
-        self.server(&mut sheet)?;
+        self.server(search, &mut sheet)?;
         self.memory(&mut sheet)?;
         self.traffic(&mut sheet)?;
         self.keyspace(&mut sheet)?;
         self.disk(&mut sheet)?;
         self.replication(&mut sheet)?;
+        search.encode(&mut sheet)?;
         report::encode(&self.report, &mut sheet)?;
         if self.health.cluster_enabled { self.cluster(&mut sheet) } else { Ok(()) }
     }
-}
 
-impl Facts {
-    fn server(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
+    fn server(&self, search: &SearchFacts, sheet: &mut MetricsText<'_>) -> fmt::Result {
         let is_up = u64::from(self.health.alive().is_ok());
         sheet.gauge("redis_up", "1 if the node responds, 0 if /livez finds it stuck", is_up)?;
         let version = env!("CARGO_PKG_VERSION").to_owned();
@@ -110,7 +128,7 @@ impl Facts {
             "1 while the dataset is being loaded from disk",
             u64::from(loading),
         )?;
-        let ready = self.health.ready().is_ok();
+        let ready = self.health.ready().is_ok() && !search.is_awaited;
         sheet.gauge("holdfast_ready", "1 if /readyz reports the node as ready", u64::from(ready))
     }
 

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use holdfast_cluster::PacketCounters;
-use holdfast_wire::state::{BootState, NodeState};
+use holdfast_search::Summary;
+use holdfast_wire::state::{BootState, NodeState, SearchState};
 
 use super::event_loop::{self, Bus};
 use crate::base::stats::Gauge;
@@ -84,8 +85,21 @@ impl Bus {
         state.migrations = self.jobs.states();
         state.open_slots = resharding::state(shared);
         state.slot_sizes = Some(resharding::sizes(shared));
+        state.search = Some(search_state(&shared.search.summary.load()));
         state
     }
+}
+
+fn search_state(summary: &Summary) -> SearchState {
+    let mut state = SearchState::default();
+    state.indexes = summary.indexes as u64;
+    state.documents = summary.documents as u64;
+    state.used_bytes = summary.heap_bytes as u64;
+    state.backfills = summary.backfills as u64;
+    state.backfill_percent = if summary.backfills > 0 { summary.backfill_percent } else { 100 };
+    state.vector_backlog = summary.vector_backlog as u64;
+    state.inherited_backlog = summary.inherited_backlog as u64;
+    state
 }
 
 fn total(counters: &PacketCounters) -> u64 {
