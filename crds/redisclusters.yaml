@@ -1413,6 +1413,26 @@ spec:
                     enum:
                     - none (set spec.persistence.mode instead)
                     x-kubernetes-preserve-unknown-fields: true
+                  search-default-dialect:
+                    description: The syntax of a query without `DIALECT`.
+                    maximum: 4.0
+                    minimum: 1.0
+                    pattern: ^-?[0-9]+$
+                    x-kubernetes-int-or-string: true
+                  search-max-search-results:
+                    description: Maximum of the offset plus the count of a search's `LIMIT`.
+                    minimum: 1.0
+                    pattern: ^-?[0-9]+$
+                    x-kubernetes-int-or-string: true
+                  search-on-timeout:
+                    description: What a search does at its timeout. Holdfast never returns a partial result.
+                    pattern: ^(fail)$|[A-Z]
+                    type: string
+                  search-timeout:
+                    description: Milliseconds after which a search command without `TIMEOUT` fails; 0 means no limit.
+                    minimum: 0.0
+                    pattern: ^-?[0-9]+$
+                    x-kubernetes-int-or-string: true
                   sentinel-master-name:
                     description: Not allowed.
                     enum:
@@ -5853,6 +5873,35 @@ spec:
                   restarts no pod for a drain or an edit before this time, so that an upgrade restarts none.
                 format: int64
                 type: integer
+              indexing:
+                description: The nodes that are building search indexes, up to 16, primaries first. Absent if none is.
+                items:
+                  description: A node that is building search indexes.
+                  properties:
+                    backfillPercent:
+                      default: 0
+                      description: Progress of the slowest of them, in steps of 10. It is 100 if there is none.
+                      format: int32
+                      type: integer
+                    backfills:
+                      default: 0
+                      description: Number of indexes that are still reading the existing keys. Queries of these wait.
+                      format: int32
+                      type: integer
+                    pod:
+                      default: ''
+                      description: Pod name.
+                      type: string
+                    vectorBacklog:
+                      default: 0
+                      description: |-
+                        Vectors that a backfill, replication or a slot migration has queued for an HNSW graph.
+                        Queries find them, but more slowly. Small changes do not update the status.
+                      format: int64
+                      type: integer
+                  type: object
+                maxItems: 16
+                type: array
               lastServed:
                 description: |-
                   The process that last served each shard. The operator compares the next one with it to

@@ -6,6 +6,7 @@
 
 mod backup;
 mod gateway;
+mod indexing;
 mod irregular;
 mod placement;
 mod set_state;
@@ -30,6 +31,7 @@ pub(crate) use backup::too_old;
 #[cfg(feature = "client")]
 pub(crate) use gateway::GATEWAY_PODS;
 pub(crate) use gateway::GatewayFact;
+pub(crate) use indexing::{BACKLOG_TOLERATED, building, describe_build};
 pub(crate) use irregular::misattributed;
 pub(crate) use placement::LostHost;
 pub(crate) use voters::{Domain, Voters};

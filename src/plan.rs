@@ -21,6 +21,7 @@ mod fence;
 mod formation;
 pub(crate) mod gateway;
 pub(crate) mod hibernation;
+mod indexes;
 mod join;
 mod liveness;
 mod lost_node;

@@ -1,10 +1,10 @@
 //! The report stage: a pure function that computes the status, the conditions and the events.
 //!
-//! The same input gives the same report, so the status of an idle cluster is never rewritten. Seven
+//! The same input gives the same report, so the status of an idle cluster is never rewritten. Eight
 //! things come from the previous status: the transition times of conditions, the start of an
 //! operation, past incidents, a pause of autoscaling, an open TLS transition, the durability in
-//! force, and figures that every client command changes. Small changes of those figures are written
-//! only together with another change.
+//! force, whether a backfill began in a ready cluster, and figures that every client command
+//! changes. Small changes of those figures are written only together with another change.
 
 mod agreement;
 mod autoscaling;
@@ -18,6 +18,7 @@ mod events;
 mod gitops;
 mod in_force;
 mod incidents;
+mod indexing;
 mod lifecycle;
 mod migration;
 mod operation;
@@ -89,6 +90,7 @@ pub fn report(
     let memory = memory::settings(cluster, observed);
     let history = IncidentLog::new(object, observed, &topology, outcome);
     let facts = Facts::new(&memory, &history, observed, plan, outcome, &topology, carried.formed);
+    let facts = facts.awaiting_backfills(&standing);
     let facts = Facts { overdue: facts.overdue_wait(&standing), ..facts };
     let mut status = RedisClusterStatus {
         observed_generation: cluster.generation,
@@ -108,6 +110,7 @@ pub fn report(
         slots: slot_counts(&topology),
         durability: facts.durability_status(),
         gateway: gateway_status(cluster, observed),
+        indexing: facts.indexing(&standing),
         endpoints: Some(endpoints(cluster, &topology)),
         volume_size: volume_size(cluster, observed),
         certificate: facts.certificate_status(),
@@ -243,6 +246,7 @@ pub fn report_invalid(
             status.durability = facts.durability_status();
         }
         status.slots = slot_counts(&topology);
+        status.indexing = facts.indexing(&standing);
         status.gateway = observed.gateway().map(GatewayFact::counts);
         autoscaling::write(object, &facts, outcome, &mut status);
         incidents = history.write(&mut status);

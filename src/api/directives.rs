@@ -6,7 +6,7 @@
 //!
 //! All pods share one configuration file, and a node does not start with a directive that it does
 //! not know. Pods may run the oldest release, so every newer directive must be listed as owned
-//! or as [`NEWER`].
+//! or as [`NEWER`], or be one of search.
 
 use std::collections::BTreeMap;
 
@@ -26,6 +26,11 @@ pub const NEWER: [&str; 5] = [
     "stream-idmp-duration",
     "stream-idmp-maxsize",
 ];
+
+/// Whether a directive is one of search. These are like [`NEWER`], but 0.2.0 lacks them too.
+pub(crate) fn is_of_search(name: &str) -> bool {
+    name.starts_with("search-")
+}
 
 /// Lines of a configuration file that are not in the table.
 const OTHER_LINES: [(&str, &str); 3] = [

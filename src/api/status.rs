@@ -86,6 +86,10 @@ pub struct RedisClusterStatus {
     /// The gateway's pods. Absent without `spec.gateway`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gateway: Option<GatewayStatus>,
+    /// The nodes that are building search indexes, up to 16, primaries first. Absent if none is.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    pub indexing: Vec<IndexingStatus>,
     /// The operation in progress, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<Operation>,
@@ -242,6 +246,22 @@ pub struct GatewayStatus {
     pub ready_replicas: i32,
     /// Number of pods with the latest template.
     pub updated_replicas: i32,
+}
+
+/// A node that is building search indexes.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct IndexingStatus {
+    /// Pod name.
+    pub pod: String,
+    /// Number of indexes that are still reading the existing keys. Queries of these wait.
+    pub backfills: i32,
+    /// Progress of the slowest of them, in steps of 10. It is 100 if there is none.
+    pub backfill_percent: i32,
+    /// Vectors that a backfill, replication or a slot migration has queued for an HNSW graph.
+    /// Queries find them, but more slowly. Small changes do not update the status.
+    pub vector_backlog: i64,
 }
 
 /// Slot counts.

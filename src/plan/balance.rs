@@ -40,10 +40,18 @@ const IN_PROGRESS_MS: u64 = 10_000;
 struct Range {
     first: u16,
     last: u16,
+    /// The memory of their keys.
     bytes: u64,
+    /// Their share of the node's search indexes. It needs room, but is not part of the weight: it
+    /// is an estimate that changes when they move, which could make them move back.
+    index_bytes: u64,
 }
 
 impl Range {
+    fn needed_bytes(self) -> u64 {
+        self.bytes + self.index_bytes
+    }
+
     fn slots(self) -> u16 {
         self.last - self.first + 1
     }
@@ -94,18 +102,23 @@ fn ranges<'m>(member: &'m Member<'_>) -> impl Iterator<Item = Range> + 'm {
     let all = member.state.slot_sizes.iter().flat_map(|sizes| &sizes.ranges);
     let all = all.filter(|(first, last, bytes)| first <= last && *last < SLOTS && *bytes < 1 << 46);
     let owned = all.filter(|(first, ..)| member.slots.contains(Slot(*first)));
-    owned.map(|&(first, last, bytes)| Range { first, last, bytes })
+    let of_indexes = member.state.search.map_or(0, |search| search.used_bytes.min(1 << 46));
+    let of_keys: u128 = owned.clone().map(|(.., bytes)| u128::from(*bytes)).sum();
+    owned.map(move |&(first, last, bytes)| {
+        let index_bytes = (u128::from(of_indexes) * u128::from(bytes) / of_keys.max(1)) as u64;
+        Range { first, last, bytes, index_bytes }
+    })
 }
 
 fn slots_of(ranges: impl Iterator<Item = Range>) -> SlotSet {
     SlotSet::from_ranges(&ranges.map(|range| (range.first, range.last)).collect::<Vec<_>>())
 }
 
-/// An estimate of the bytes in these slots of the member; 0 if it does not measure them.
+/// An estimate of the memory that these slots of the member need; 0 if it does not measure them.
 pub(super) fn bytes_in(member: &Member<'_>, slots: &SlotSet) -> u64 {
     let part = |range: Range| {
         let within = (range.first..=range.last).filter(|slot| slots.contains(Slot(*slot)));
-        range.bytes * within.count() as u64 / u64::from(range.slots())
+        range.needed_bytes() * within.count() as u64 / u64::from(range.slots())
     };
     ranges(member).map(part).sum()
 }
@@ -168,7 +181,8 @@ fn what_fits_nowhere<'s, 't, 'a>(
 ) -> Option<(&'s Shard<'t, 'a>, Range)> {
     let most = shards.iter().filter(|shard| shard.stays).map(|shard| shard.free_bytes).max()?;
     let mut leaving = shards.iter().filter(|shard| !shard.stays);
-    leaving.find_map(|shard| Some((shard, ranges(shard.member).find(|one| one.bytes > most)?)))
+    let is_too_large = |range: &Range| range.needed_bytes() > most;
+    leaving.find_map(|shard| Some((shard, ranges(shard.member).find(is_too_large)?)))
 }
 
 /// `shards` begins with those that are being removed, and continues from the largest one down.
@@ -207,7 +221,7 @@ fn plan_round(
         }
         for range in &batch {
             shards[to].weight += range.weight();
-            shards[to].free_bytes -= range.bytes;
+            shards[to].free_bytes -= range.needed_bytes();
         }
         shards[to].takes = true;
         planned += 1;
@@ -241,9 +255,9 @@ fn batch(source: &Shard<'_, '_>, target: &Shard<'_, '_>, share: u64) -> Vec<Rang
         } else {
             weight + range.weight() <= budget && slots + range.slots() <= BATCH_SLOTS_MAX
         };
-        if fits && bytes + range.bytes <= target.free_bytes {
+        if fits && bytes + range.needed_bytes() <= target.free_bytes {
             weight += range.weight();
-            bytes += range.bytes;
+            bytes += range.needed_bytes();
             slots += range.slots();
             chosen.push(range);
         }

@@ -12,7 +12,7 @@ use super::step::{FailoverMode, Step};
 use super::switchover::is_busy;
 use super::topology::Member;
 use super::waiting::WaitingFor;
-use super::{Context, Plan};
+use super::{Context, Plan, indexes};
 use crate::api::ANNOTATION_FENCED;
 use crate::resources::parse_pod_name;
 
@@ -47,7 +47,12 @@ fn switch_over(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) {
         plan.wait(WaitingFor::HandOver, name, message);
         return;
     }
-    match successor(context, leader) {
+    let successor = successor(context, leader);
+    if let Some(build) = successor.and_then(|successor| indexes::unfinished(context, successor)) {
+        let message = format!("the primary is fenced, but its switchover waits while {build}");
+        return plan.wait(WaitingFor::Sync, name, message);
+    }
+    match successor {
         Some(successor) => plan.steps.push(Step::Failover {
             on: successor.address(),
             primary_id: leader.id,

@@ -8,7 +8,7 @@ use holdfast_wire::state::{BootState, NodeState};
 use super::waiting::WaitingFor;
 use super::{Context, Plan, Step};
 use crate::api::Carried;
-use crate::facts::{NodeView, PodFact};
+use crate::facts::{NodeView, PodFact, building, describe_build};
 use crate::resources::pod_name;
 
 /// After this much silence, polling several times a second no longer helps.
@@ -111,7 +111,11 @@ fn pod_presence(pod: &PodFact, plan: &mut Plan) {
         }
         // A node is not expected to be ready until it has slots or a primary.
         NodeView::Answered { state, .. } if !pod.ready && has_part(state) => {
-            (WaitingFor::PodReady, "the pod is not ready yet".to_owned())
+            let message = match building(state).filter(|_| state.slots.is_empty()) {
+                Some(search) => format!("the replica {}", describe_build(search)),
+                None => "the pod is not ready yet".to_owned(),
+            };
+            (WaitingFor::PodReady, message)
         }
         NodeView::Answered { .. } => return,
     };

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use super::rollout::{delete, what_cannot_be_mounted};
 use super::step::Step;
 use super::topology::{Member, Topology};
-use super::{Context, Plan};
+use super::{Context, Plan, indexes};
 use crate::api::{ANNOTATION_SPREAD_ATTEMPT, Failback, SpreadAttempt, Spreading};
 use crate::facts::{Domain, Host, HostHealth, Observed, PodFact, Voters};
 use crate::validate::{ValidatedCluster, fnv64};
@@ -55,7 +55,11 @@ pub(super) fn relocate(context: &Context<'_>, plan: &mut Plan) {
         return;
     }
     let mut replicas = distribution.movable_replicas();
-    replicas.retain(|replica| context.could_be_primary(replica));
+    replicas.retain(|replica| {
+        let (shard, ordinal) = (replica.pod.shard, replica.pod.ordinal);
+        context.could_be_primary(replica)
+            && indexes::unfinished_beside(context, shard, ordinal).is_none()
+    });
     if let Some(replica) = replicas.iter().find(|r| last.is_some_and(|l| l.pod_uid == r.pod.uid)) {
         // A drain may be about to evict the primary, and would not see this deletion in time.
         let is_drained = |pod: &PodFact| {

@@ -9,7 +9,7 @@ use super::step::{FailoverMode, Step};
 use super::storage::stateful_sets::former_pods;
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
-use super::{Context, Plan, open_slots, slots};
+use super::{Context, Plan, indexes, open_slots, slots};
 use crate::resources::shard_name;
 
 pub(super) fn replicas(context: &Context<'_>, plan: &mut Plan) {
@@ -125,6 +125,10 @@ fn what_keeps_from_shrinking(
     };
     let stays = |member: &&&Member<'_>| member.pod.ordinal < desired;
     let members = context.topology.shard_members(shard);
+    let build = members.iter().filter(stays).find_map(|one| indexes::unfinished(context, one));
+    if let Some(build) = build {
+        return Some((WaitingFor::Sync, format!("no pod is removed while {build}")));
+    }
     if leader.pod.ordinal >= desired {
         let successor = members.iter().filter(stays).find(|member| {
             member.primary_id == Some(leader.id) && context.could_be_primary(member)

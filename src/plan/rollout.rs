@@ -20,7 +20,7 @@ use super::step::{FailoverMode, Step};
 use super::storage::claims;
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
-use super::{Context, Plan, open_slots};
+use super::{Context, Plan, indexes, open_slots};
 use crate::api::{ANNOTATION_APPROVED, NoReplica};
 use crate::facts::{CertificateFact, PodFact};
 use crate::resources::shard_name;
@@ -97,7 +97,14 @@ fn replace_next(
         let Leader::Member(leader) = context.topology.leader(shard) else { continue };
         let of_shard = first.iter().filter(|pod| pod.shard == shard);
         let is_replica = |pod: &PodFact| pod.uid != leader.pod.uid;
-        match of_shard.max_by_key(|pod| (is_replica(pod), pod.ordinal)) {
+        let next = of_shard.max_by_key(|pod| (is_replica(pod), pod.ordinal));
+        let replica = next.filter(|pod| is_replica(pod));
+        let build = replica.and_then(|pod| indexes::unfinished_beside(context, shard, pod.ordinal));
+        if let Some(build) = build {
+            wait_for_indexes(context, shard, &build, plan);
+            break;
+        }
+        match next {
             Some(pod) if is_replica(pod) => match claims::why_claim_stays(context, pod, leader) {
                 None => deletions.push(claims::replace(context, pod)),
                 // A node that is too old needs the new revision first.
@@ -255,6 +262,10 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
         return true;
     }
     if let Some(successor) = successor(context, leader) {
+        if let Some(build) = indexes::unfinished(context, successor) {
+            wait_for_indexes(context, shard, &build, plan);
+            return true;
+        }
         plan.steps.push(Step::Failover {
             on: successor.address(),
             primary_id: leader.id,
@@ -294,7 +305,13 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
     false
 }
 
-/// The replica to switch over to: the eligible one with the least lag.
+fn wait_for_indexes(context: &Context<'_>, shard: u16, build: &str, plan: &mut Plan) {
+    let message = format!("the update waits while {build}");
+    plan.wait(WaitingFor::Update, &shard_name(&context.cluster.name, shard), message);
+}
+
+/// The replica to switch over to: the eligible one with the least lag, and by preference one that
+/// has built its search indexes.
 pub(super) fn successor<'t, 'a>(
     context: &'t Context<'a>,
     leader: &Member<'a>,
@@ -304,6 +321,9 @@ pub(super) fn successor<'t, 'a>(
         .replicas_of(leader.id)
         .filter(|replica| context.could_be_primary(replica))
         .collect();
-    replicas.sort_by_key(|replica| (replica.state.lag_bytes, replica.pod.ordinal));
+    replicas.sort_by_key(|replica| {
+        let is_building = indexes::unfinished(context, replica).is_some();
+        (is_building, replica.state.lag_bytes, replica.pod.ordinal)
+    });
     replicas.first().copied()
 }

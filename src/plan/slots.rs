@@ -15,7 +15,7 @@ use super::open_slots::is_resharded_by_hand;
 use super::step::Step;
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
-use super::{Context, Plan, balance, memory};
+use super::{Context, Plan, balance, indexes, memory};
 use crate::api::{ANNOTATION_REBALANCE, RebalancePolicy};
 
 /// The maximum number of slots in one batch.
@@ -63,6 +63,11 @@ pub(super) fn slots(context: &Context<'_>, plan: &mut Plan) {
                 .to_owned(),
         );
         return;
+    }
+    let is_limited = || memory::room_now_bytes(context.cluster, context.observed).is_some();
+    if let Some(build) = indexes::unmeasured(context).filter(|_| is_draining && is_limited()) {
+        let message = format!("the scale-in cannot check the memory while {build}");
+        return plan.wait(WaitingFor::Loading, &context.cluster.name, message);
     }
     if balance::applies(context.cluster, &context.topology) {
         if running == 0 {

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use super::step::{FailoverMode, Step};
 use super::topology::{Leader, Member};
 use super::waiting::{Waiting, WaitingFor};
-use super::{Context, Plan, gateway, relocation};
+use super::{Context, Plan, gateway, indexes, relocation};
 use crate::api::Failback;
 
 pub(super) fn spread(context: &Context<'_>, plan: &mut Plan) {
@@ -49,6 +49,10 @@ pub(super) fn spread(context: &Context<'_>, plan: &mut Plan) {
     let switch_over =
         crowded.filter_map(|(kube_node, _)| relieve(context, &leaders, &primaries, kube_node));
     if let Some((leader, successor)) = switch_over.into_iter().next() {
+        if let Some(build) = indexes::unfinished(context, successor) {
+            let message = format!("a switchover to spread the primaries waits while {build}");
+            return plan.wait(WaitingFor::Sync, &leader.pod.name, message);
+        }
         plan.steps.push(Step::Failover {
             on: successor.address(),
             primary_id: leader.id,

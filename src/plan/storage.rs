@@ -146,8 +146,12 @@ impl Change {
             let claim = observed.claim_of(pod).filter(|claim| self.is_outdated(observed, claim));
             pod.has_empty_dir || claim.is_some_and(|claim| claim.requested_bytes > bytes)
         };
-        let used =
-            observed.pods.iter().filter_map(|pod| Some(pod.view.state()?.used_bytes)).max()?;
+        // Search indexes are not saved.
+        let states = observed.pods.iter().filter_map(|pod| pod.view.state());
+        let saved = states.map(|state| {
+            state.used_bytes.saturating_sub(state.search.map_or(0, |search| search.used_bytes))
+        });
+        let used = saved.max()?;
         let needed = used.saturating_mul(COPIES_ON_DISK);
         (needed > bytes && observed.pods.iter().any(shrinks)).then(|| {
             format!(

@@ -6,7 +6,7 @@
 
 use super::step::{FailoverMode, Step};
 use super::waiting::WaitingFor;
-use super::{Context, Plan, open_slots};
+use super::{Context, Plan, indexes, open_slots};
 use crate::api::{ANNOTATION_CHOSEN, ANNOTATION_FAILOVER};
 use crate::resources::parse_pod_name;
 
@@ -39,6 +39,9 @@ pub(super) fn requested_switchover(context: &Context<'_>, plan: &mut Plan) {
     if let Some(why) = primary.and_then(|primary| open_slots::holds_switchover(context, primary)) {
         plan.wait(WaitingFor::HandOver, desired, why);
         return;
+    }
+    if let Some(build) = successor.and_then(|successor| indexes::unfinished(context, successor)) {
+        return plan.wait(WaitingFor::Sync, desired, format!("the switchover waits while {build}"));
     }
     match (successor, primary.filter(|primary| primary.is_serving_primary())) {
         (_, Some(primary)) if primary.slots.is_empty() => {

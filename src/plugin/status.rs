@@ -126,7 +126,7 @@ pub(super) fn whole(current: &Current, verbose: bool, colours: bool) -> String {
         let _ = writeln!(text, "{label}: {line}");
     }
     text += &super::durability::summary(&status.durability);
-    text += &conditions(status, verbose, colours);
+    text += &(indexing(status) + &conditions(status, verbose, colours));
     if let Some(endpoints) = &status.endpoints {
         let user = &cluster.spec.auth.default_user;
         let login = match endpoints.password_secret.as_str() {
@@ -164,6 +164,21 @@ pub(super) fn whole(current: &Current, verbose: bool, colours: bool) -> String {
     }
     text.push('\n');
     text + &shards(&status.shard_status, current, verbose, colours)
+}
+
+/// A line for each node that is building search indexes.
+fn indexing(status: &RedisClusterStatus) -> String {
+    let mut text = String::new();
+    for node in &status.indexing {
+        let (pod, count, percent) = (&node.pod, node.backfills, node.backfill_percent);
+        let indexes = if count == 1 { "index" } else { "indexes" };
+        let backfill = (count > 0).then(|| format!("is building {count} {indexes} ({percent}%)"));
+        let backlog = (node.vector_backlog > 0)
+            .then(|| format!("has about {} vectors queued for its graphs", node.vector_backlog));
+        let parts: Vec<String> = backfill.into_iter().chain(backlog).collect();
+        let _ = writeln!(text, "Search: {pod} {}", parts.join(" and "));
+    }
+    text
 }
 
 fn gateway_and_sentinel(
@@ -324,6 +339,21 @@ mod tests {
         current.cluster.status = serde_json::from_value(status).unwrap();
         let text = whole(&current, false, false);
         let expected = "Gateway: g:6379, 1/2 pods ready\nSentinel: s:26379, master name mymaster\n";
+        assert!(text.contains(expected), "{text}");
+    }
+
+    #[test]
+    fn each_node_that_builds_indexes_has_a_line() {
+        let mut current = cluster();
+        assert!(!whole(&current, false, false).contains("Search"));
+        let nodes = json!([
+            {"pod": "cache-0-0", "backfills": 1, "backfillPercent": 40},
+            {"pod": "cache-0-1", "backfillPercent": 100, "vectorBacklog": 52000},
+        ]);
+        current.cluster.status.as_mut().unwrap().indexing = serde_json::from_value(nodes).unwrap();
+        let text = whole(&current, false, false);
+        let expected = "Search: cache-0-0 is building 1 index (40%)\n\
+                        Search: cache-0-1 has about 52000 vectors queued for its graphs\n";
         assert!(text.contains(expected), "{text}");
     }
 

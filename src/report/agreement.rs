@@ -9,7 +9,7 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, SlotSet};
 use holdfast_wire::state::{BootState, PeerState};
 
-use crate::facts::Observed;
+use crate::facts::{Observed, building, describe_build};
 use crate::plan::topology::{Member, Topology};
 use crate::resources::pod_name;
 use crate::validate::ValidatedCluster;
@@ -45,7 +45,9 @@ fn shard_differs(
             return Some(format!("the node in {name} does not respond"));
         };
         if member.state.boot != BootState::Ready || !member.pod.ready || member.pod.deleting {
-            return Some(format!("{name} is not ready"));
+            let build = building(member.state).filter(|_| member.primary_id.is_some());
+            let why = build.map_or_else(|| "is not ready".to_owned(), describe_build);
+            return Some(format!("{name} {why}"));
         }
     }
     let (owners, others): (Vec<&Member<'_>>, Vec<&Member<'_>>) =

@@ -31,7 +31,11 @@ pub(super) fn write(
     status: &mut RedisClusterStatus,
 ) {
     let standing = object.status.as_ref().and_then(|status| status.autoscaling_pause.clone());
-    status.autoscaling_pause = match distortion(facts, outcome) {
+    // After a migration or a restart, that takes a whole CPU for longer than the cause itself.
+    let mut builds = facts.topology.owners().filter_map(|it| facts.observed.index_build(it.state));
+    let is_indexing = standing.is_some() && builds.next().is_some();
+    let indexing = is_indexing.then_some("search indexes are being built");
+    status.autoscaling_pause = match distortion(facts, outcome).or(indexing) {
         Some(cause) => Some(AutoscalingPause { cause: cause.to_owned(), until: String::new() }),
         None => standing.and_then(|pause| settle(object, pause, facts.observed.at_ms)),
     };

@@ -1,7 +1,7 @@
 //! Computes each condition's status, reason, message and transition time.
 //!
-//! Messages name pods and shards, but contain no figures that change on their own.
-//! `docs/reference/conditions.md` lists the reasons.
+//! Messages name pods and shards. Apart from the coarse progress of search indexes, they contain no
+//! figures that change on their own. `docs/reference/conditions.md` lists the reasons.
 
 use holdfast_wire::slot::SLOTS;
 use holdfast_wire::state::{ClientMode, NodeState, revision_of};

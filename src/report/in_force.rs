@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_wire::state::{CertificateState, ClientMode};
 
 use super::conditions::Facts;
-use crate::api::directives::NEWER;
+use crate::api::directives::{NEWER, is_of_search};
 use crate::api::{CertificateStatus, ConfigStatus, User, UserStatus};
 use crate::facts::CertificateFact;
 use crate::resources::users_text;
@@ -34,9 +34,10 @@ impl Facts<'_, '_> {
         let faults = self.topology.members.values().map(|member| &member.state.config_fault);
         let faults: BTreeSet<&String> = faults.filter(|fault| !fault.is_empty()).collect();
         let has_old_node = self.topology.members.values().any(|member| member.state.zone.is_none());
-        let skipped = NEWER
-            .iter()
-            .filter(|name| has_old_node && self.cluster.config.live.contains_key(**name));
+        let lacks_search = self.topology.members.values().any(|one| one.state.search.is_none());
+        let skipped = self.cluster.config.live.keys().filter(|name| {
+            has_old_node && NEWER.contains(&name.as_str()) || lacks_search && is_of_search(name)
+        });
         let skipped =
             skipped.map(|name| format!("{name}: needs a newer node version; update the image"));
         let lacks_databases = self.cluster.mode == ClientMode::Cluster

@@ -200,6 +200,12 @@ groups:
         annotations:
           summary: "{{ $labels.pod }} has been disconnected from its primary for 5 minutes."
           description: The replica is falling behind, and promoting it would lose writes. Check its log and the network path to the primary.
+      - alert: HoldfastKeysNotIndexed
+        expr: max by (namespace, holdfast_dev_cluster) (delta(holdfast_search_indexing_failures{holdfast_dev_cluster!=""}[30m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Keys of {{ $labels.namespace }}/{{ $labels.holdfast_dev_cluster }} do not fit a search index, so queries do not find them."
+          description: FT.INFO shows the last error and its key. A common cause is a vector of the wrong size.
       - alert: HoldfastRefusesConnections
         expr: increase(redis_rejected_connections_total{holdfast_dev_cluster!=""}[5m]) > 0
         labels: {severity: warning}

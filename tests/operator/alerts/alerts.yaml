@@ -168,6 +168,16 @@ tests:
       - eval_time: 8m
         expr: 'count(ALERTS{alertname="HoldfastReplicaWithoutPrimary",alertstate="firing"})'
         exp_samples: [{labels: "{}", value: 1}]
+  - name: an index with failures is dropped, then keys do not fit another
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_search_indexing_failures{pod="cache-0-0",holdfast_dev_cluster="cache"}', values: "9x20 2x160 3x20"}
+      - {series: 'holdfast_search_indexing_failures{pod="cache-0-1",holdfast_dev_cluster="cache"}', values: "9x20 2x160 3x20"}
+    promql_expr_test:
+      - {eval_time: 10m, expr: 'count(ALERTS{alertname="HoldfastKeysNotIndexed",alertstate="firing"})', exp_samples: []}
+      - eval_time: 48m
+        expr: 'count(ALERTS{alertname="HoldfastKeysNotIndexed",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
   - name: slots came back empty
     interval: 15s
     input_series:

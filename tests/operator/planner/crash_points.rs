@@ -19,6 +19,7 @@ mod gateway;
 mod healing;
 mod operator;
 mod scenarios;
+mod search;
 
 use holdfast_wire::slot::SLOTS;
 

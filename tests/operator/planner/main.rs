@@ -21,6 +21,7 @@ mod properties;
 mod random;
 mod reshards;
 mod script;
+mod search;
 mod small_clusters;
 mod stalls;
 mod status;

@@ -19,6 +19,7 @@ mod nodes;
 mod observe;
 mod placement;
 mod reshard;
+mod search;
 mod sizes;
 mod tls;
 
@@ -124,6 +125,8 @@ pub(crate) struct World {
     pub(crate) in_sync: durability::InSync,
     pub(crate) agent: agent::Agent,
     pub(crate) gateway: gateway::Gateway,
+    /// A search index is defined.
+    pub(crate) has_index: bool,
     /// Keys in database 3, the only other one that is used.
     pub(crate) other_keys: u64,
     pub(crate) kube_nodes_gone: BTreeSet<String>,
@@ -183,6 +186,7 @@ impl World {
             in_sync: durability::InSync::default(),
             agent: agent::Agent::default(),
             gateway: gateway::Gateway::default(),
+            has_index: false,
             other_keys: 0,
             kube_nodes_gone: BTreeSet::new(),
             memory: Memory::default(),
@@ -274,6 +278,7 @@ impl World {
         self.gateway_tick();
         self.nodes_tick();
         self.durability_tick();
+        self.search_tick();
     }
 
     fn remove_pods(&mut self) {

@@ -126,6 +126,9 @@ fn perform(world: &mut World, command: &str) -> String {
         }
         "owes-file" => world.node_in(rest).unwrap().owes_file = true,
         "has-file" => world.node_in(rest).unwrap().owes_file = false,
+        "create-index" => world.create_index(),
+        "slow-indexes" => world.node_in(rest).unwrap().indexes.is_slow = true,
+        "fast-indexes" => world.node_in(rest).unwrap().indexes.is_slow = false,
         "bad-image" => {
             let pod = world.pods.get_mut(rest).unwrap();
             pod.broken = true;

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::operator::Operator;
-use super::{backups, durability, gateway, healing};
+use super::{backups, durability, gateway, healing, search};
 use crate::model::World;
 
 /// A change to the world, and the number of the reconcile that it precedes.
@@ -93,6 +93,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     },
     Scenario { name: "gateway and Sentinel", before: gateway::standalone, then: gateway::STORY },
     Scenario { name: "gateway and TLS", before: gateway::standalone, then: gateway::TLS },
+    Scenario { name: "update with a search index", before: two_shards, then: search::STORY },
     Scenario { name: "restore, and take backups", before: nothing, then: backups::STORY },
     Scenario {
         name: "keep and delete backups",

@@ -406,6 +406,7 @@ impl World {
             FailoverMode::Graceful if !is_alive => return Err("the primary does not answer".into()),
             // A switchover waits until the replica has every write.
             FailoverMode::Graceful if self.nodes[&id].link_up => {
+                self.check_indexes(id, primary);
                 let all = self.nodes[&primary].keyed.clone();
                 self.nodes.get_mut(&id).unwrap().keyed = all;
             }

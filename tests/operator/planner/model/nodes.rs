@@ -69,6 +69,7 @@ pub(crate) struct Node {
     pub(crate) dead_ticks: u32,
     pub(crate) tls_stage: holdfast_wire::tls_stage::TlsStage,
     pub(crate) mode: holdfast_wire::state::ClientMode,
+    pub(crate) indexes: super::search::Indexes,
     /// `cluster-databases`, if it is set.
     pub(crate) databases: Option<u16>,
 }
@@ -114,8 +115,9 @@ impl World {
         let cluster = self.carried.cluster_id.clone().unwrap_or_default();
         let tls_stage = self.written_tls_stage().unwrap_or_default();
         let mode = self.written_mode().unwrap_or_default();
-        let databases = self.databases_at_start();
+        let (databases, indexes) = (self.databases_at_start(), self.indexes_at_start());
         let node = self.nodes.get_mut(&id).unwrap();
+        node.indexes = indexes;
         (node.tls_stage, node.mode, node.databases) = (tls_stage, mode, databases);
         let had_keys = !node.keyed.is_empty();
         if node.cluster.is_empty() {

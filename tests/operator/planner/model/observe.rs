@@ -155,7 +155,9 @@ impl World {
             role_label: pod.role_label.clone(),
             refresh: self.mounts.annotations.get(&pod.uid).cloned().unwrap_or_default(),
             deleting: pod.deleting,
-            ready: view.state().is_some_and(is_ready) && !pod.is_held_up,
+            ready: view.state().is_some_and(is_ready)
+                && !pod.is_held_up
+                && !pod.node.is_some_and(|id| self.is_building_replica(id)),
             is_held_up: pod.is_held_up,
             grace_seconds: pod.template["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap(),
             evictable_volumes: (self.patched.get(&pod.uid))
@@ -211,7 +213,8 @@ impl World {
             slots: self.ranges[&id].clone(),
             slots_assigned: assigned.len(),
             keys: if node.stays_out { 0 } else { u64::from(node.keyed.len()) },
-            used_bytes: self.bytes_of(&node.keyed),
+            used_bytes: self.bytes_of(&node.keyed) + self.index_bytes_of(node),
+            search: self.search_of(node),
             slot_sizes: self.slot_sizes_of(node),
             synced_replicas: synced.map(|(id, _)| id.to_string()).collect(),
             migrations: node
