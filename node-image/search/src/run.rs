@@ -108,20 +108,30 @@ impl Run {
         source: &Source<'_>,
         slots: &SlotSet,
     ) -> Result<Option<Rows>, Error> {
-        if self.slots.take_if(|former| former != slots).is_some() {
-            self.stage = Stage::New;
-        }
-        let rows = self.advance(index, source, slots, &mut Work::new(self.step_work))?;
-        if rows.is_none() {
-            self.slots.get_or_insert_with(|| slots.clone());
-        }
-        Ok(rows)
+        self.step_with(index, source, slots, &mut Work::new(self.step_work))
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
         let select =
             if let Stage::Selecting(select) = &self.stage { select.heap_bytes() } else { 0 };
         self.best.heap_bytes() + select
+    }
+
+    fn step_with(
+        &mut self,
+        index: &Index,
+        source: &Source<'_>,
+        slots: &SlotSet,
+        work: &mut Work,
+    ) -> Result<Option<Rows>, Error> {
+        if self.slots.take_if(|former| former != slots).is_some() {
+            self.stage = Stage::New;
+        }
+        let rows = self.advance(index, source, slots, work)?;
+        if rows.is_none() {
+            self.slots.get_or_insert_with(|| slots.clone());
+        }
+        Ok(rows)
     }
 
     fn advance(

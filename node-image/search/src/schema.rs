@@ -227,9 +227,10 @@ impl Schema {
     }
 
     fn read_field(&self, identifier: Name, args: &mut Args<'_>) -> Result<Field, Error> {
-        let name = match args.eat("AS") {
-            true => name(args.next().ok_or(Error::new("AS requires an argument"))?)?,
-            false => identifier.clone(),
+        let name = if args.eat("AS") {
+            name(args.next().ok_or(Error::new("AS requires an argument"))?)?
+        } else {
+            identifier.clone()
         };
         let kind = args.next();
         let kind =

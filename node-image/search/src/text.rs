@@ -150,7 +150,8 @@ mod tests {
 
     #[test]
     fn forms_of_a_term_share_a_stem() {
-        let cases = "english kings king,german Kindern Kinder,french chevaux cheval,greek άνθρωποι άνθρωπος";
+        let cases = "english kings king,german Kindern Kinder,french chevaux cheval,\
+                     greek άνθρωποι άνθρωπος";
         for case in cases.split(',') {
             let [name, left, right] = case.split(' ').collect::<Vec<_>>()[..] else { panic!() };
             let language = Language::parse(name.as_bytes()).unwrap();

@@ -168,7 +168,7 @@ impl<'a> Record<'a> {
         self,
         field: &Field,
         items: &mut Vec<Item>,
-        add: &mut dyn FnMut(Text<'a>, &mut Vec<Item>) -> Result<(), Failure>,
+        add: &mut impl FnMut(Text<'a>, &mut Vec<Item>) -> Result<(), Failure>,
     ) -> Result<bool, Failure> {
         let nodes = match self {
             Self::Hash(hash, _) => {

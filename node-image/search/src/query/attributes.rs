@@ -43,7 +43,8 @@ impl<'a> Parser<'a> {
         let given = self.limit()?;
         let radius = text::number(&given).filter(|radius| *radius >= 0.0).ok_or_else(|| {
             Error::text(format!(
-                "Error parsing vector similarity query: negative radius ({}) given in a range query",
+                "Error parsing vector similarity query: negative radius ({}) given in a range \
+                 query",
                 shown(&given)
             ))
         })?;

@@ -72,6 +72,7 @@ impl<'a> Parser<'a> {
                 self.input.expect(":")?;
                 return self.scoped(scope);
             }
+            self.count_clause()?;
             self.input.eat("@");
             mention = self.named(self.input)?;
         }

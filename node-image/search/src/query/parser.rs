@@ -103,11 +103,16 @@ pub(super) fn too_complex(limit: usize, what: &str) -> Error {
 
 impl<'a> Parser<'a> {
     pub(super) fn node(&mut self, clause: Clause) -> Result<Node, Error> {
+        self.count_clause()?;
+        Ok(Node { clause, weight: 1.0, scope: self.scope })
+    }
+
+    pub(super) fn count_clause(&mut self) -> Result<(), Error> {
         self.clauses += 1;
         if self.clauses > CLAUSES_MAX {
             return Err(too_complex(CLAUSES_MAX, "clauses, with stems and synonyms"));
         }
-        Ok(Node { clause, weight: 1.0, scope: self.scope })
+        Ok(())
     }
 
     /// The value of the adjacent `$name`, if there is one.
@@ -420,9 +425,12 @@ impl<'a> Parser<'a> {
         let pairs = self.options.synonyms.as_deref().filter(|_| !self.options.is_verbatim);
         let pairs = pairs.unwrap_or_default().as_chunks::<2>().0;
         self.clauses += pairs.len() / SYNONYMS_PER_CLAUSE;
-        let is_own = |other: &[u8]| match other.is_ascii() {
-            true => other.eq_ignore_ascii_case(term.as_bytes()),
-            false => !term.is_ascii() && text::fold(other) == term,
+        let is_own = |other: &[u8]| {
+            if other.is_ascii() {
+                other.eq_ignore_ascii_case(term.as_bytes())
+            } else {
+                !term.is_ascii() && text::fold(other) == term
+            }
         };
         let mut groups: Vec<_> =
             pairs.iter().filter(|[_, it]| is_own(it)).map(|[it, _]| it).collect();

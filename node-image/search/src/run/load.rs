@@ -12,10 +12,15 @@ use crate::rows::{Name, Ranking, Row, Value, format_number};
 use crate::schema::{FieldKind, Schema};
 use crate::task::{Load, Markup, Selection};
 
-const ROW_WORK: usize = 12;
+const ROW_WORK: usize = 32;
 const KEY_WORK: usize = 24;
 const FIELD_WORK: usize = 6;
 const COPIED_BYTES_PER_WORK: usize = 64;
+
+/// A small value takes a unit for this many bytes, since its fields are allocated one by one.
+const SMALL_BYTES_PER_WORK: usize = 2;
+const SMALL_BYTES_MAX: usize = 256;
+
 const MARKED_WORK_PER_BYTE: usize = 4;
 
 /// The most that one row may hold. A query can ask for the same large value many times.
@@ -76,7 +81,9 @@ impl Loader {
     /// About the work of [`Loader::load`].
     pub(super) fn work(&self, document: &Document) -> usize {
         let bytes = document.value_bytes as usize;
-        let read = if self.reads_key { KEY_WORK + bytes / COPIED_BYTES_PER_WORK } else { 0 };
+        let copied =
+            bytes.min(SMALL_BYTES_MAX) / SMALL_BYTES_PER_WORK + bytes / COPIED_BYTES_PER_WORK;
+        let read = if self.reads_key { KEY_WORK + copied } else { 0 };
         let marked = if self.marker.is_some() { bytes * MARKED_WORK_PER_BYTE } else { 0 };
         ROW_WORK + self.origins.len() * FIELD_WORK + read + marked
     }

@@ -1,4 +1,4 @@
-//! HIGHLIGHT and SUMMARIZE: marks the terms of a query in a text, and cuts out their surroundings.
+//! HIGHLIGHT and SUMMARIZE: marks the terms of a query in a text, and extracts their surroundings.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -77,7 +77,10 @@ impl Marker {
             room = room.checked_sub(added.checked_mul(matches.len())?)?;
             let mut out = Vec::new();
             match summary {
-                Some(summary) => summarize(text, &matches, summary, highlight, &mut out),
+                Some(summary) => {
+                    summarize(text, &matches, summary, highlight, &mut out);
+                    out.dedup_by(|a, b| a.is_ascii_whitespace() && b.is_ascii_whitespace());
+                }
                 None => mark(text, 0..text.len(), &matches, highlight, &mut out),
             }
             *text = out.into();

@@ -14,6 +14,9 @@ use crate::text::Pattern;
 
 const LOOKUP_WORK: usize = 8;
 
+/// Matching one document cannot pause. Beyond this work it gives up, and the run must fail.
+pub(super) const MATCH_WORK_MAX: usize = 1 << 24;
+
 /// One step's access to an index for a query. It keeps the graphs from changing.
 pub(super) struct Probe<'a> {
     pub(super) index: &'a Index,
@@ -46,7 +49,7 @@ pub(super) struct Matcher<'a, 'b> {
 type Positions<'a> = Option<&'a mut Vec<u32>>;
 
 pub(super) fn distance_work(vectors: &Vectors) -> usize {
-    2 + vectors.index.space().vector_bytes() / 256
+    4 + vectors.index.space().vector_bytes() / 256
 }
 
 impl<'a> Probe<'a> {
@@ -103,7 +106,7 @@ impl Matcher<'_, '_> {
     }
 
     fn node(&mut self, node: &Node, positions: Positions<'_>) -> Option<f64> {
-        self.work.spend(1);
+        self.spend(1)?;
         let document = self.document;
         let score = match &node.clause {
             Clause::All => self.scoring.map_or(0.0, |scoring| scoring.term(document, 1.0, 1.0)),
@@ -124,6 +127,11 @@ impl Matcher<'_, '_> {
             }
         };
         Some(node.weight * score)
+    }
+
+    fn spend(&mut self, units: usize) -> Option<()> {
+        self.work.spend(units);
+        (self.work.spent <= MATCH_WORK_MAX).then_some(())
     }
 
     /// For the clauses without terms.
@@ -181,6 +189,7 @@ impl Matcher<'_, '_> {
         }
         match (proximity, parts) {
             (Some(proximity), Some(parts)) if is_close => {
+                self.spend(parts.iter().map(Vec::len).sum::<usize>() * parts.len() / 8)?;
                 total.filter(|_| are_close(parts, proximity))
             }
             _ => total,

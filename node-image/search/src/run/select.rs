@@ -13,15 +13,15 @@ use super::Work;
 use super::best::Best;
 use super::gather::{Cursor, GRAPH_VISITS, SCANNED_VECTORS_MAX, Scan, is_bounded};
 use super::load::Loader;
-use super::matcher::{Matcher, Probe, Resolved, distance_work};
+use super::matcher::{MATCH_WORK_MAX, Matcher, Probe, Resolved, distance_work};
 use super::scoring::Scoring;
 use crate::index::{Document, Id, Index, Source};
-use crate::query::{Clause, Reach};
+use crate::query::{Clause, Reach, VectorClause};
 use crate::rows::{Ranking, Row, compare_numbers};
 use crate::task::Selection;
 
 const DOCUMENT_WORK: usize = 4;
-const OFFER_WORK: usize = 3;
+const OFFER_WORK: usize = 5;
 const INSERT_WORK: usize = 12;
 
 /// Loading rows may take this many times the work of a step, so that a page fits into one.
@@ -100,8 +100,7 @@ impl Select {
                 .and_then(|it| it.index.space().from_bytes(&clause.blob).ok())
                 .ok_or(OTHER_SCHEMA)
         });
-        let is_knn =
-            |clause: &crate::query::VectorClause| matches!(clause.reach, Reach::Nearest(_));
+        let is_knn = |clause: &VectorClause| matches!(clause.reach, Reach::Nearest(_));
         let mut select = Self {
             stage: Stage::Gather { work_max: usize::MAX, beam: None },
             serial_end: index.next_serial(),
@@ -166,6 +165,11 @@ impl Select {
                 Stage::Gather { work_max, beam } => self.gather(work_max, beam, &step, work),
                 Stage::Walk { beam, is_lax } => self.walk(beam, is_lax, best.limit(), &step, work),
                 Stage::Scan { scan, is_exact } => self.scan(scan, is_exact, &step, best, work),
+            }
+            if work.spent > MATCH_WORK_MAX {
+                return Err(Error::new(
+                    "The query is too complex for one of the documents: use fewer clauses",
+                ));
             }
             if is_full(best, work) {
                 break self.pending.is_empty()
@@ -250,7 +254,7 @@ impl Select {
                 document.and_then(|it| self.score(it, None, step, &mut uncounted)).is_some()
             }
         });
-        let Some(found) = found else {
+        let Some(found) = found.filter(|_| uncounted.spent <= MATCH_WORK_MAX) else {
             work.spend(work.left());
             self.stage = Stage::exact(vectors.index.len());
             return;
