@@ -42,6 +42,8 @@ pub(crate) fn add_to(plan: &mut Plan) {
         plan.spec["databases"] = json!(DATABASES);
         plan.others.push((Kind::Append, Access { database: 1, uses_gateway: false }));
     }
+    // So that the index has documents in two slots.
+    plan.others.push((Kind::Search, Access { database: 0, uses_gateway: true }));
     if has_sentinel && plan.spec["mode"] == "Standalone" {
         add_sentinel(&mut plan.spec);
     }

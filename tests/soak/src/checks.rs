@@ -5,6 +5,7 @@ pub(crate) mod content;
 pub(crate) mod recovery;
 pub(crate) mod resources;
 pub(crate) mod restore;
+pub(crate) mod search;
 pub(crate) mod status;
 pub(crate) mod writes;
 

@@ -45,7 +45,7 @@ impl Plan {
             random.pick(&[Kind::Append, Kind::Transaction, Kind::MoveQueue, Kind::LargeHash]);
         let workloads =
             Kind::OPTIONAL.into_iter().filter(|kind| *kind == fast || random.percent(60));
-        let workloads = workloads.chain([Kind::Types]).collect();
+        let workloads = workloads.chain([Kind::Types, Kind::Search]).collect();
         let mut plan =
             Self { seed, spec, workloads, fast, others: Vec::new(), episodes: Vec::new() };
         while plan.episodes.len() < episodes {

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::access::Access;
 use crate::checks::recovery::{self, Action};
 use crate::checks::{
-    Check, Verdict, access, content, eventually, resources, restore, status, writes,
+    Check, Verdict, access, content, eventually, resources, restore, search, status, writes,
 };
 use crate::client::Client;
 use crate::cluster::{Cluster, NAME, Pod, condition, manifest};
@@ -46,6 +46,7 @@ pub(crate) fn seed(args: &Args, seed: u64) -> ExitCode {
         workloads: &workloads,
         counts: Counts::new(),
         steps_ms: Vec::new(),
+        unindexed_ms: Vec::new(),
     };
     if let Err(violation) = run.all(&plan) {
         platform.save_evidence();
@@ -65,6 +66,8 @@ struct Run<'a> {
     workloads: &'a [Workload],
     counts: Counts,
     steps_ms: Vec<i64>,
+    /// The episodes that lost the search index, each until it was created again.
+    unindexed_ms: Vec<Range<i64>>,
 }
 
 impl Run<'_> {
@@ -74,6 +77,7 @@ impl Run<'_> {
 
     fn all(&mut self, plan: &Plan) -> Verdict {
         recovery::wait(self.cluster, &plan.spec, Guarantee::COMPLETE)?;
+        search::create(self.cluster)?;
         self.fill()?;
         self.check_at_rest(&plan.spec)?;
         let began_ms = now_ms();
@@ -86,7 +90,8 @@ impl Run<'_> {
         eventually(|| resources::check_quiet(self.cluster))?;
         let targets = restore::choose(self.cluster, history_ms, &self.steps_ms, random)?;
         for (name, target) in ["restored-a", "restored-b"].into_iter().zip(targets) {
-            restore::check(self.cluster.platform, name, &target, self.workloads, random)?;
+            let history = (self.workloads, &self.unindexed_ms[..]);
+            restore::check(self.cluster.platform, name, &target, history, random)?;
             self.count("restores", 1);
         }
         for workload in self.workloads {
@@ -143,7 +148,13 @@ impl Run<'_> {
         self.check_writes(rules, &rules.losable_ms(began_ms, step_ms))?;
         access::connections_stay(cluster, episode, self.workloads)?;
         self.check_reported_loss(rules, losses)?;
-        if rules.loss == Loss::Anything { self.fill() } else { Ok(()) }
+        if rules.loss != Loss::Anything {
+            return Ok(());
+        }
+        if search::create(cluster)? {
+            self.unindexed_ms.push(began_ms..now_ms());
+        }
+        self.fill()
     }
 
     /// Returns when every fault has ended, with the time of the last step.
@@ -204,13 +215,17 @@ impl Run<'_> {
             let (kind, tag) = (workload.kind, &workload.tag);
             let content = content::read(self.cluster, workload)?;
             let history = &mut *workload.history.lock().unwrap();
+            if kind == Kind::Search {
+                self.count("searches during episodes", history.reads.len());
+            }
             let lost = writes::check(kind, history, &content, losable_ms, rules.is_linearizable)
                 .map_err(|it| it.check.violation(format!("{tag}: {}", it.message)))?;
             self.count("writes lost where allowed", lost);
             for error in history.unexpected_errors.drain(..) {
                 let check = if error.starts_with("OOM") { Check::Memory } else { Check::Writes };
-                // The group and the function are lost with their shard.
-                let needs_filling = matches!(kind, Kind::StreamGroup | Kind::Function);
+                // The group, the function and the documents are lost with their shard.
+                let needs_filling =
+                    matches!(kind, Kind::StreamGroup | Kind::Function | Kind::Search);
                 let is_excused = rules.loss == Loss::Anything && needs_filling;
                 check.require(is_excused, || format!("{tag} got {error}"))?;
             }
@@ -238,6 +253,7 @@ impl Run<'_> {
             eventually(|| Check::Status.require(writes(), refused))?;
         }
         eventually(|| status::copies_agree(self.cluster, spec, self.workloads))?;
+        self.workloads.iter().try_for_each(|it| search::check(self.cluster, it))?;
         eventually(|| resources::check_bounds(self.cluster))
     }
 }

@@ -14,13 +14,14 @@ use holdfast_testkit::text;
 use holdfast_wire::resp::Value;
 
 use crate::access::Access;
+use crate::checks::search;
 use crate::client::{Client, Command, Failure, command};
 use crate::cluster::{Cluster, Pod};
 use crate::now_ms;
 
 /// The errors that a client must expect. Each guarantees that the request did not run.
 const REFUSALS: &str = "MOVED ASK TRYAGAIN CLUSTERDOWN LOADING NOREPLICAS MISCONF READONLY \
-                        UNBLOCKED MASTERDOWN EXECABORT";
+                        UNBLOCKED MASTERDOWN EXECABORT SEARCH_TIMEOUT";
 
 /// The longest pause between two requests of most clients.
 const PAUSE_MS: usize = 200;
@@ -84,10 +85,12 @@ pub(crate) enum Kind {
     Expiring,
     /// A key of each type of `holdfast-types`, and a compaction rule.
     Types,
+    /// The documents of an index, with readers that search them.
+    Search,
 }
 
 impl Kind {
-    /// Those that a seed chooses from. It always has [`Kind::Types`].
+    /// Those that a seed chooses from. It always has [`Kind::Types`] and [`Kind::Search`].
     pub(crate) const OPTIONAL: [Self; 9] = [
         Self::Append,
         Self::Transaction,
@@ -129,6 +132,8 @@ pub(crate) struct History {
     /// Since the last check. Each may have taken a job.
     pub(crate) reads_without_reply: usize,
     pub(crate) unexpected_errors: Vec<String>,
+    /// Search results that no loss excuses.
+    pub(crate) wrong_results: Vec<String>,
     /// The gateways that have closed a connection since the last check, and when.
     pub(crate) closes: Vec<(Pod, i64)>,
 }
@@ -228,6 +233,10 @@ impl Workload {
             Kind::Types => {
                 vec![[vec!["EVAL".into(), TYPES_SCRIPT.into()], one(TYPES_KEYS), one("#")].concat()]
             }
+            Kind::Search => {
+                let rest = one(&format!("1 @log # @ {}", search::DOCUMENTS));
+                vec![[vec!["EVAL".into(), search::WRITE.into()], rest].concat()]
+            }
             Kind::StreamGroup => vec![one("XADD @log * id #")],
             Kind::LargeHash => {
                 let value = format!("{id:08}").repeat(LARGE_FIELD_BYTES / 8);
@@ -249,6 +258,7 @@ impl Workload {
             Kind::PopQueue => "BLPOP @log 0.5",
             Kind::MoveQueue => "BLMOVE @log @done LEFT RIGHT 0.5",
             Kind::StreamGroup => "XREADGROUP GROUP workers one COUNT 1 BLOCK 500 STREAMS @log >",
+            Kind::Search => return self.search(client),
             _ => "HLEN @hash",
         };
         let sent_ms = now_ms();
@@ -284,6 +294,18 @@ impl Workload {
                 self.call(client, &[done]).ok()?;
             }
             _ => record(&reply)?,
+        }
+        Some(())
+    }
+
+    fn search(&self, client: &mut Client<'_>) -> Option<()> {
+        let (query, sent_ms) = (search::query(self, client.random.percent(50)), now_ms());
+        let reply = self.call(client, &[query]).ok()?;
+        let (history, at) = (&mut *self.history.lock().unwrap(), crate::time(sent_ms));
+        match search::parse(&reply).map(|ids| ids.last().copied()) {
+            Ok(Some(id)) => history.reads.push(Read { time_ms: sent_ms..now_ms(), id }),
+            Ok(None) => history.unexpected_errors.push(format!("no documents at {at}")),
+            Err(why) => history.wrong_results.push(format!("at {at}, {why}")),
         }
         Some(())
     }

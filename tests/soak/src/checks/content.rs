@@ -85,7 +85,7 @@ pub(crate) fn query(workload: &Workload) -> Vec<Command> {
             let pending = one("XPENDING @log workers - + 100000");
             return vec![one("XRANGE @log - +"), one("XINFO GROUPS @log"), pending];
         }
-        Kind::Append | Kind::PopQueue | Kind::MoveQueue => one("LRANGE @done 0 -1"),
+        Kind::Append | Kind::PopQueue | Kind::MoveQueue | Kind::Search => one("LRANGE @done 0 -1"),
         Kind::Transaction | Kind::Script | Kind::Function => one("GET @sum"),
         Kind::LargeHash => script(FIELD_IDS, &format!("1 @hash {LARGE_FIELDS}")),
         Kind::Expiring => script(WRONG_TTLS, "1 @log @"),
@@ -99,7 +99,10 @@ pub(crate) fn call(client: &mut Client<'_>, commands: &[Command]) -> Verdict<Val
     eventually(|| {
         client.call(commands).map_err(|failure| {
             let why = if let Failure::Refused(error) = failure { error } else { "no reply".into() };
-            Check::Status.violation(format!("Ready, but {:?} gets: {why}", &commands[0][..2]))
+            Check::Status.violation(format!(
+                "Ready, but {:?} gets: {why}",
+                &commands[0][..commands[0].len().min(2)]
+            ))
         })
     })
 }

@@ -5,7 +5,8 @@ use std::ops::Range;
 
 use serde_json::{Value, json};
 
-use super::{Check, Verdict, content, eventually, recovery, writes};
+use super::{Check, Verdict, content, eventually, recovery, search, writes};
+use crate::client::Client;
 use crate::cluster::{Cluster, items, time_ms};
 use crate::guarantee::Guarantee;
 use crate::platform::Platform;
@@ -68,11 +69,12 @@ fn backup(object: &Value) -> Option<Target> {
     (status["phase"] == "Completed").then_some(Target { recovery, time_ms })
 }
 
+/// `unindexed_ms` are the periods in which the search index was lost with its shards.
 pub(crate) fn check(
     platform: &Platform,
     name: &'static str,
     target: &Target,
-    workloads: &[Workload],
+    (workloads, unindexed_ms): (&[Workload], &[Range<i64>]),
     random: &mut Random,
 ) -> Verdict {
     let (mode, shards) = random.pick(&[("Standalone", 1), ("Cluster", 1), ("Cluster", 2)]);
@@ -88,7 +90,15 @@ pub(crate) fn check(
     log(format!("restore {spec}"));
     let cluster = Cluster::create(platform, name, &spec);
     let verdict = recovery::wait(&cluster, &spec, Guarantee::COMPLETE)
-        .and_then(|_| workloads.iter().try_for_each(|it| compare(&cluster, it, &target.time_ms)));
+        .and_then(|_| workloads.iter().try_for_each(|it| compare(&cluster, it, &target.time_ms)))
+        .and_then(|()| {
+            let Range { start, end } = target.time_ms;
+            let may_lack = unindexed_ms.iter().any(|it| it.start <= end && start <= it.end);
+            if !search::exists(&mut Client::new(&cluster, 0))? {
+                return Check::Restore.require(may_lack, || "the index is missing".to_owned());
+            }
+            workloads.iter().try_for_each(|it| search::check(&cluster, it))
+        });
     verdict.map_err(|violation| Check::Restore.violation(violation.message))
 }
 

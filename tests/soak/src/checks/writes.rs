@@ -20,6 +20,7 @@ pub(crate) fn check(
     is_linearizable: bool,
 ) -> Verdict<usize> {
     check_log(history, &content.log)?;
+    Check::Writes.require(history.wrong_results.is_empty(), || history.wrong_results.remove(0))?;
     let mut present: BTreeSet<_> = content.log.iter().copied().collect();
     let seen: BTreeSet<_> = history.reads.iter().map(|read| read.id).collect();
     let mut swallowed = std::mem::take(&mut history.reads_without_reply);
@@ -50,7 +51,9 @@ pub(crate) fn check(
     if matches!(kind, Kind::PopQueue | Kind::MoveQueue | Kind::StreamGroup) {
         check_deliveries(history, content, losable_ms)?;
     } else {
-        if kind == Kind::Append && is_linearizable {
+        // A search sees every acknowledged write, unless that may be lost.
+        let is_exact = kind == Kind::Search && (is_linearizable || losable_ms.is_empty());
+        if is_exact || kind == Kind::Append && is_linearizable {
             check_reads(history, &content.log)?;
         }
         history.reads.clear();

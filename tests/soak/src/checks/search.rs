@@ -1,0 +1,115 @@
+//! One index over the documents of every [`Kind::Search`] workload.
+//!
+//! The write at position P of a workload's log replaces its document P modulo [`DOCUMENTS`]. So
+//! whatever is lost, a result must have the last writes of some log, each once.
+
+use holdfast_testkit::text;
+use holdfast_wire::resp::Value;
+
+use super::{Check, Verdict, content, eventually, status};
+use crate::client::{Client, Command, command};
+use crate::cluster::{Cluster, Pod};
+use crate::workload::{Kind, Workload, leaves};
+
+pub(crate) const DOCUMENTS: usize = 32;
+
+/// With the key `@log`, and the arguments ID, `@` and [`DOCUMENTS`].
+pub(crate) const WRITE: &str = "\
+    local id, position = ARGV[1], redis.call('RPUSH', KEYS[1], ARGV[1]) \
+    local key = 'doc:' .. ARGV[2] .. position % ARGV[3] \
+    return redis.call('HSET', key, 'owner', ARGV[2]:sub(2, -2), 'position', position, 'id', id, \
+      'vector', struct.pack('<ff', position, 0))";
+
+const CREATE: &str = "FT._CREATEIFNX soak PREFIX 1 doc: SCHEMA owner TAG position NUMERIC \
+    vector VECTOR HNSW 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2";
+
+/// Creates the index, and returns whether it was missing.
+pub(crate) fn create(cluster: &Cluster<'_>) -> Verdict<bool> {
+    let client = &mut Client::new(cluster, 0);
+    let is_missing = !exists(client)?;
+    content::call(client, &[command(CREATE)]).map(|_| is_missing)
+}
+
+pub(crate) fn exists(client: &mut Client<'_>) -> Verdict<bool> {
+    Ok(leaves(&content::call(client, &[command("FT._LIST")])?) == ["soak"])
+}
+
+/// Asks for all of a workload's documents. It fails before the client's timeout.
+pub(crate) fn query(workload: &Workload, uses_vectors: bool) -> Command {
+    let mut query = format!("@owner:{}", workload.tag);
+    if uses_vectors {
+        query = format!("({query})=>[KNN 100 @vector $v]");
+    }
+    let options = "RETURN 2 position id SORTBY position LIMIT 0 100 PARAMS 2 v 00000000";
+    [command("FT.SEARCH soak"), vec![query], command(options), command("TIMEOUT 2000 DIALECT 2")]
+        .concat()
+}
+
+/// The IDs of a result in the order of the log, or what is wrong with it.
+pub(crate) fn parse(reply: &Value) -> Result<Vec<usize>, String> {
+    let parts = leaves(reply);
+    let rows = parts.get(1..).unwrap_or_default().chunks(5);
+    let numbers = |row: &[String]| Some((row.get(2)?.parse().ok()?, row.get(4)?.parse().ok()?));
+    let rows: Vec<(usize, usize)> = rows.map(numbers).collect::<Option<_>>().unwrap_or_default();
+    let last = rows.last().map_or(0, |(position, _)| *position);
+    let is_whole = rows.iter().map(|row| row.0).eq(last.saturating_sub(DOCUMENTS) + 1..=last);
+    if is_whole && parts.first() == Some(&rows.len().to_string()) {
+        Ok(rows.into_iter().map(|(_, id)| id).collect())
+    } else {
+        Err(format!("a search has missing, repeated or stale documents: {}", text(reply)))
+    }
+}
+
+/// The IDs that the documents have after these writes.
+fn expected(log: &[usize]) -> &[usize] {
+    &log[log.len().saturating_sub(DOCUMENTS)..]
+}
+
+/// Without writers, every node finds exactly the last writes of the log. It may fail at first, but
+/// it may not be wrong.
+pub(crate) fn check(cluster: &Cluster<'_>, workload: &Workload) -> Verdict {
+    if workload.kind != Kind::Search {
+        return Ok(());
+    }
+    let log = content::read(cluster, workload)?.log;
+    let pods = cluster.refresh().into_iter().filter(Pod::has_data);
+    for (pod, uses_vectors) in pods.flat_map(|pod| [(pod.clone(), false), (pod, true)]) {
+        let reply = eventually(|| {
+            match status::connect(cluster, &pod)?.call(&[query(workload, uses_vectors)]) {
+                Ok(reply @ Value::Array(_)) => Ok(reply),
+                other => {
+                    let (name, reply) = (&pod.name, other.map(|it| text(&it)));
+                    Err(Check::Status.violation(format!("Ready, but {name} searches: {reply:?}")))
+                }
+            }
+        })?;
+        let (found, expected) = (parse(&reply), expected(&log));
+        Check::Writes.require(found.as_deref() == Ok(expected), || {
+            format!("{}: {} finds {found:?} instead of {expected:?}", workload.tag, pod.name)
+        })?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn accepts(positions: impl IntoIterator<Item = usize>, uncounted: i64) -> bool {
+        let bulk = |text: &str| Value::Bulk(text.into());
+        let row = |position: usize| {
+            let fields = ["position", &position.to_string(), "id", "7"].map(bulk);
+            [bulk("doc"), Value::Array(fields.into())]
+        };
+        let rows: Vec<_> = positions.into_iter().flat_map(row).collect();
+        let total = Value::Integer(rows.len() as i64 / 2 - uncounted);
+        parse(&Value::Array([vec![total], rows].concat())).is_ok()
+    }
+
+    #[test]
+    fn a_missing_a_repeated_and_a_stale_document_are_violations() {
+        assert!(accepts(1..=5, 0) && accepts(9..=40, 0) && accepts([], 0));
+        assert!(!accepts(2..=5, 0) && !accepts(10..=40, 0) && !accepts(9..=40, 1));
+        assert!(!accepts((9..=40).chain([40]), 0) && !accepts([8].into_iter().chain(10..=40), 0));
+    }
+}
