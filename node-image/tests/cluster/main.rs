@@ -34,6 +34,7 @@ mod relayed;
 mod restart;
 mod rolling_restart;
 mod scan;
+mod search;
 mod self_repair;
 mod sentinel;
 mod shutdown;

@@ -18,6 +18,7 @@ mod functions;
 mod refusal;
 mod replication;
 mod restart;
+mod search;
 mod servers;
 mod slow_dns;
 mod snapshot;

@@ -21,6 +21,7 @@ mod notifications;
 mod pubsub;
 mod replicas;
 mod scripts;
+mod search;
 mod shutdown;
 mod tls;
 mod tracking;

@@ -16,8 +16,8 @@ use crate::{Connection, eventually, text};
 const TTL_MS: u64 = 400;
 
 /// The codes with which a request may fail during a fault. `!` is a broken connection.
-const FAILURES: [&str; 6] =
-    ["!", "-CLUSTERDOWN", "-SEARCH_TIMEOUT", "-LOADING", "-NOREPLICAS", "-UNKNOWN"];
+const FAILURES: [&str; 7] =
+    ["!", "-CLUSTERDOWN", "-SEARCH_TIMEOUT", "-LOADING", "-MASTERDOWN", "-NOREPLICAS", "-UNKNOWN"];
 
 /// Changes a hash in place, and returns whether it existed.
 const WRITE: &str = "\
