@@ -1,4 +1,4 @@
-//! The commands and categories of Redis 8.8 and Valkey 9.1 that the node does not have.
+//! The commands of Redis 8.8 and Valkey 9.1 that the node does not have.
 //!
 //! ACL rules may name them, so that those servers' ACL files load. Such a rule changes nothing.
 
@@ -26,12 +26,10 @@ pub const COMMANDS: &[(&str, &str)] = &[
 /// Redis 6.2 names these in the rules that it saves.
 const FORMER: &str = "post host: stralgo";
 
-const CATEGORIES: &str = "@search";
-
 /// The prefixes of the commands of the modules that come with Redis 8.
 const MODULES: &str = "ft _ft json ts bf cf cms topk tdigest";
 
-/// Whether this is such a command or `@category`, in lower case.
+/// Whether a name that the table lacks is such a command, in lower case.
 pub(super) fn is_absent(name: &str) -> bool {
     let is_in = |list: &str, name| list.split(' ').any(|known| known == name);
     match name.split_once('.') {
@@ -39,10 +37,6 @@ pub(super) fn is_absent(name: &str) -> bool {
             is_in(MODULES, module)
                 && rest.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')
         }
-        None => {
-            is_in(CATEGORIES, name)
-                || is_in(FORMER, name)
-                || COMMANDS.iter().any(|(names, _)| is_in(names, name))
-        }
+        None => is_in(FORMER, name) || COMMANDS.iter().any(|(names, _)| is_in(names, name)),
     }
 }

@@ -130,7 +130,7 @@ impl CommandSet {
                 self.set_all(allow);
                 return Ok(());
             }
-            _ if super::absent::is_absent(&what) => {}
+            None if table.find_full_name(&what).is_none() && super::absent::is_absent(&what) => {}
             Some(category) => self.apply_category(table, allow, category)?,
             None => self.apply_command(table, allow, &what)?,
         }
