@@ -6,6 +6,12 @@ use holdfast_cluster::host_and_port;
 
 use super::Value;
 
+pub(crate) const I64: i64 = i64::MAX;
+pub(crate) const I32: i64 = i32::MAX as i64;
+pub(crate) const PORT: Kind = Kind::Number { min: 0, max: 65535 };
+pub(crate) const SIZE: Kind = Kind::Bytes { min: 0, max: I64 };
+pub(crate) const ANY: Kind = Kind::Number { min: 0, max: I32 };
+
 /// The number of CPUs that an affinity mask holds.
 pub const CPUS_MAX: usize = 1024;
 

@@ -10,7 +10,7 @@
 use super::Kind as K;
 use super::When::{Asked, Live, Protected, Start};
 use super::directive::directives;
-use super::kinds::{self, Kind};
+use super::kinds::{self, ANY, I32, I64, PORT, SIZE};
 
 pub use super::directive::Directive;
 
@@ -19,12 +19,6 @@ pub fn find(name: &str) -> Option<&'static Directive> {
     let lower = name.to_ascii_lowercase();
     TABLE.iter().find(|d| d.name == lower || (!d.alias.is_empty() && d.alias == lower))
 }
-
-const I64: i64 = i64::MAX;
-const I32: i64 = i32::MAX as i64;
-const PORT: Kind = K::Number { min: 0, max: 65535 };
-const SIZE: Kind = K::Bytes { min: 0, max: I64 };
-const ANY: Kind = K::Number { min: 0, max: I32 };
 
 directives! {
     // The network.

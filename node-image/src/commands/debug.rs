@@ -274,7 +274,7 @@ fn digest_value(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandErr
 
 fn deny_unauthenticated_output(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     allowed(ctx)?;
-    ctx.core.denies_unauthenticated_output = super::parse::integer(args[2])? != 0;
+    ctx.core.clients.denies_unauthenticated_output = super::parse::integer(args[2])? != 0;
     ctx.reply.ok();
     Ok(Outcome::Done)
 }

@@ -391,6 +391,8 @@ pub struct Clients {
     pub claims: usize,
     /// When the warning about a cross-protocol request from a browser was last logged.
     pub browser_ms: i64,
+    /// Unauthenticated clients may have no pending output (DEBUG CLIENT-ENFORCE-REPLY-LIST).
+    pub(crate) denies_unauthenticated_output: bool,
 }
 
 impl Clients {

@@ -147,8 +147,6 @@ pub struct Core {
     pub exit_code: Option<u8>,
     /// Periodic tasks are suspended (DEBUG PAUSE-CRON).
     pub cron_paused: bool,
-    /// Unauthenticated clients may have no pending output (DEBUG CLIENT-ENFORCE-REPLY-LIST).
-    pub(crate) denies_unauthenticated_output: bool,
     /// The active expiry cycle runs (DEBUG SET-ACTIVE-EXPIRE).
     pub expires_by_itself: bool,
     /// RESTORE does not verify payload checksums (DEBUG).
@@ -253,7 +251,6 @@ impl Core {
             oom_score: oom_score::OomScore::default(),
             exit_code: None,
             cron_paused: false,
-            denies_unauthenticated_output: false,
             expires_by_itself: true,
             skips_checksums: false,
             rewrites_whole_config: false,

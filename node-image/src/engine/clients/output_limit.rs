@@ -23,7 +23,7 @@ pub(crate) fn check_output_size(core: &mut Core, id: ClientId) {
         core.config.output_limit(client.output_class())
     } else {
         let allowed =
-            if core.denies_unauthenticated_output { 1 } else { UNAUTHENTICATED_BYTES_MAX };
+            if core.clients.denies_unauthenticated_output { 1 } else { UNAUTHENTICATED_BYTES_MAX };
         (allowed + client.owed_bytes, 0, 0)
     };
     let over_soft = soft > 0 && waiting > soft;
