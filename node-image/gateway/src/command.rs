@@ -204,7 +204,7 @@ fn of_command(name: &str) -> Option<Handling> {
         "sync" | "psync" | "replconf" | "replicaof" | "slaveof" | "failover" | "shutdown"
         | "migrate" | "restore-asking" | "holdfast" => Handling::Refused(NODE_ONLY),
         "ft.config" => Handling::Everywhere(Scope::Nodes, Merge::First),
-        _ if name.starts_with("ft.") => Handling::Search,
+        _ if name.trim_start_matches('_').starts_with("ft.") => Handling::Search,
         _ => return None,
     })
 }

@@ -131,13 +131,22 @@ impl Catalog {
         (!self.is_empty()).then(|| (AUX_KEY, self.encode().into_iter().flat_map(digits).collect()))
     }
 
-    /// The definitions in an auxiliary field, or `None` if it is about something else.
+    /// The definitions in an auxiliary field, or `None` if it is about something else. Those
+    /// of another server never fail: [`Catalog::aux_notices`] names the ones that are left out.
     pub fn from_aux(key: &[u8], value: &[u8]) -> Option<Result<Self, Error>> {
+        if let Some((catalog, _)) = crate::foreign::translate(key, value) {
+            return Some(Ok(catalog));
+        }
         let byte = |pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok();
         (key == AUX_KEY.as_bytes()).then(|| {
             let bytes: Option<Vec<u8>> = value.chunks(2).map(byte).collect();
             Self::decode(&bytes.ok_or(MALFORMED)?)
         })
+    }
+
+    /// What the user must know about [`Catalog::from_aux`]'s result.
+    pub fn aux_notices(key: &[u8], value: &[u8]) -> Vec<String> {
+        crate::foreign::translate(key, value).map_or_else(Vec::new, |(_, notices)| notices)
     }
 
     /// The command that merges an encoded catalog into a node's, or that replaces the node's.
@@ -258,3 +267,6 @@ fn hash(key: &Key, entry: &Entry) -> u64 {
     write_entry(&mut out, (key, entry));
     xxh3_64(&out.0)
 }
+
+#[cfg(test)]
+mod tests;

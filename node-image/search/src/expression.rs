@@ -69,7 +69,7 @@ impl Expression {
         parser::parse(text, params)
     }
 
-    /// The properties that it reads, each once, without their `@`.
+    /// The properties that it reads, each once and in the order of the text, without their `@`.
     pub(crate) fn properties(&self) -> Vec<Name> {
         self.properties.clone()
     }

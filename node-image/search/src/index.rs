@@ -90,6 +90,7 @@ struct Totals {
     heap_bytes: usize,
     length: usize,
     records: usize,
+    occurrences: usize,
     dormant: usize,
 }
 
@@ -98,6 +99,7 @@ impl Totals {
         self.heap_bytes = operation(self.heap_bytes, document.heap_bytes());
         self.length = operation(self.length, document.length() as usize);
         self.records = operation(self.records, document.records());
+        self.occurrences = operation(self.occurrences, document.occurrences());
         self.dormant = operation(self.dormant, document.is_dormant.into());
     }
 }
@@ -134,9 +136,10 @@ impl Index {
         let expiry_ms = stored.and_then(|stored| stored.expiry_ms);
         let id = self.ids.get(key).copied();
         let Some(record) = record else { return self.remove(id, key) };
-        let extract = match record.passes(&self.schema, key) {
-            true => record.extract(&self.schema).map_err(|reason| self.fail(reason, key)).ok(),
-            false => None,
+        let extract = if record.passes(&self.schema, key) {
+            record.extract(&self.schema).map_err(|reason| self.fail(reason, key)).ok()
+        } else {
+            None
         };
         let due_ms = record.due_ms(&self.schema);
         let Some(extract) = extract.or_else(|| due_ms.map(|_| Extract::dormant())) else {
@@ -179,6 +182,12 @@ impl Index {
 
     pub(crate) fn contains(&self, key: &[u8]) -> bool {
         self.id(key).and_then(|id| self.document(id)).is_some()
+    }
+
+    /// The keys from this one on, in order. Those that are not [`Index::contains`] are dormant.
+    pub(crate) fn keys_from(&self, first: &[u8]) -> impl DoubleEndedIterator<Item = &Arc<[u8]>> {
+        let range = (std::ops::Bound::Included(first), std::ops::Bound::Unbounded);
+        self.ids.range::<[u8], _>(range).map(|(key, _)| key)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -258,6 +267,8 @@ impl Index {
             ("max_doc_id", self.next_serial as f64),
             ("num_terms", self.terms.len() as f64),
             ("num_records", self.totals.records as f64),
+            ("num_offsets", self.totals.occurrences as f64),
+            ("offset_vectors_sz_mb", mb(self.totals.occurrences * size_of::<Occurrence>())),
             ("inverted_sz_mb", mb(self.terms.heap_bytes() + columns - vectors)),
             ("vector_index_sz_mb", mb(vectors)),
             ("doc_table_size_mb", mb(self.table_bytes())),

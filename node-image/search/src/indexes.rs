@@ -1,8 +1,8 @@
 //! A node's indexes: one for each definition in its catalog, each following the store.
 //!
 //! ```text
-//!   catalog ── a new or altered definition ──> backfill: a scan of the database, in steps ─┐
-//!   store ──── change feed ──────────────────> each changed key ───────────────────────────┴─> index
+//!   catalog ── a new or altered definition ──> backfill: a scan in steps ─┐
+//!   store ──── change feed ──────────────────> each changed key ──────────┴─> index
 //! ```
 //!
 //! Both paths read a key's current value, so they may meet it in any order. Hidden slots are
@@ -38,6 +38,8 @@ pub struct Indexes {
     generation: u64,
     dropped: Vec<Index>,
     heap_bytes: usize,
+    /// No backfill may go on.
+    pub(crate) lacks_memory: bool,
 }
 
 /// The state of all indexes of a node.
@@ -169,7 +171,7 @@ impl Indexes {
     /// Does one step of a backfill. Returns false if there is none.
     pub fn backfill(&mut self, store: &Store, now_ms: i64) -> bool {
         let first = self.built.iter_mut().find(|(_, built)| built.backfill.is_some());
-        let Some((name, built)) = first else { return false };
+        let Some((name, built)) = first.filter(|_| !self.lacks_memory) else { return false };
         built.backfill_some(&Source { store, db: name.db, now_ms });
         self.measure();
         true
@@ -185,9 +187,14 @@ impl Indexes {
         self.built.values().any(|built| built.index.backlog() > 0)
     }
 
-    /// Whether an index has a backfill.
+    /// Stops or continues the backfills. A query that needs a stopped one fails.
+    pub fn set_lacks_memory(&mut self, lacks_memory: bool) {
+        self.lacks_memory = lacks_memory;
+    }
+
+    /// Whether an index has a backfill that can go on.
     pub fn has_backfill(&self) -> bool {
-        self.built.values().any(|built| built.backfill.is_some())
+        !self.lacks_memory && self.built.values().any(|built| built.backfill.is_some())
     }
 
     /// Reviews the queues of the graphs, and returns whether some writers must wait. With
@@ -258,7 +265,9 @@ impl Indexes {
     pub(crate) fn prepare(&mut self, name: &Key, source: &Source<'_>) -> bool {
         let Some(built) = self.built.get_mut(name) else { return true };
         let before = built.index.heap_bytes();
-        built.backfill_some(source);
+        if !self.lacks_memory {
+            built.backfill_some(source);
+        }
         let is_ready = built.backfill.is_none() && built.index.refresh_due(source);
         self.heap_bytes = (self.heap_bytes + built.index.heap_bytes()).saturating_sub(before);
         is_ready

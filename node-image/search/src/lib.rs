@@ -15,6 +15,7 @@ mod codec;
 mod command;
 mod cursor;
 mod expression;
+mod foreign;
 mod index;
 mod indexes;
 mod query;
@@ -26,10 +27,13 @@ mod task;
 mod text;
 
 pub use catalog::Catalog;
+#[doc(hidden)]
+pub use cluster::harness;
 pub use cluster::{
     Call, Cluster, Job, Limits, MayAccess, Node, Request, Response, SharedCursors, Step,
     coordinate, spread, too_large,
 };
 pub use command::{COMMANDS, CommandInfo, MANUAL};
+pub use foreign::{Definitions, Replayed};
 pub use holdfast_vectors::Worker;
 pub use indexes::{Indexes, Summary};

@@ -9,6 +9,7 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use holdfast_search::Catalog;
 use holdfast_store::aof::Manifest;
 use holdfast_store::limits::{HashSeed, Limits};
 use holdfast_store::rdb::{AUX_SKIPPED, Item, Reader, Writer, WriterOptions};
@@ -215,7 +216,14 @@ fn salvage(
             Item::Aux { key, value } if key == AUX_SKIPPED => {
                 notices.push_str(&format!("\nNote: {}.", String::from_utf8_lossy(&value)));
             }
-            Item::Aux { .. } | Item::Sizes { .. } | Item::Empty { .. } => {}
+            Item::Aux { key, value } => {
+                for notice in Catalog::aux_notices(&key, &value) {
+                    notices.push_str(&format!("\nNote: {notice}."));
+                }
+                let catalog = Catalog::from_aux(&key, &value).and_then(Result::ok);
+                catalog.iter().flat_map(Catalog::to_aux).for_each(|(key, it)| writer.aux(key, &it));
+            }
+            Item::Sizes { .. } | Item::Empty { .. } => {}
         }
     }
 }

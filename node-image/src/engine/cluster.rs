@@ -97,6 +97,7 @@ fn on_routing(core: &mut Core, map: Arc<SlotMap>) {
     replication::marks::on_routing(core);
     migration::on_routing(core);
     search::jobs::on_routing(core);
+    search::definitions::on_routing(core, &before);
     if !core.routing.ok {
         write_lease::give_up(core);
     }

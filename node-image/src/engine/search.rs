@@ -25,16 +25,18 @@ use holdfast_search::{Indexes, Limits, SharedCursors};
 
 use crate::config::Name;
 use crate::engine::core::Core;
+use crate::engine::keyspace::eviction;
 use crate::engine::persistence::boot;
 use crate::engine::stats::latency::Stopwatch;
 use crate::engine::time_budget::{self, TimeBudget};
+use crate::messages::reply::AnswerToken;
 
-/// The memory for the rows of queries is a quarter of `maxmemory`, within these bounds.
-const ROW_BYTES_MIN: usize = 64 << 20;
+/// The memory for the rows of queries is an eighth of `maxmemory`, within these bounds.
+const ROW_BYTES_MIN: usize = 16 << 20;
 const ROW_BYTES_MAX: usize = 1 << 30;
 
 /// How often idle cursors are dropped.
-const CURSOR_CHECK_MS: i64 = 1000;
+const CURSOR_CHECK_MS: u64 = 1000;
 
 /// The command thread's state for search.
 #[derive(Default)]
@@ -43,6 +45,8 @@ pub(crate) struct Search {
     cursors: SharedCursors,
     cursors_checked_ms: i64,
     jobs: jobs::Jobs,
+    /// The reads that coordinators run. One is given up once its entry is dropped.
+    coordinated: Vec<(AnswerToken, Arc<()>)>,
     spreading: definitions::Spreading,
     threads: threads::Threads,
     connections: Arc<remote::Connections>,
@@ -111,11 +115,13 @@ pub(crate) fn on_turn(core: &mut Core, watch: &Stopwatch) {
         return;
     }
     follow(core);
+    check_memory(core);
     if core.search.has_work() {
         let (began, served) = (Instant::now(), time_budget::served(core, watch.elapsed()));
         let slice = core.search.pace.slice(began, served);
         while began.elapsed() < slice && step(core) {}
         core.search.pace.spend(began.elapsed());
+        eviction::is_short(core);
     }
     jobs::release(core);
     // Slowing a replica or an import would put data at risk, and queries are exact anyway.
@@ -130,6 +136,14 @@ pub(crate) fn on_turn(core: &mut Core, watch: &Stopwatch) {
     }
 }
 
+/// A backfill stops a little above `maxmemory`. So the index of a full node can be built again
+/// after a restart, and eviction has time to make room.
+fn check_memory(core: &mut Core) {
+    let limit = core.memory.limit;
+    let lacks = limit > 0 && core.counted_bytes() > limit.saturating_add(limit / 16);
+    core.search.indexes.set_lacks_memory(lacks);
+}
+
 /// Returns false if nothing is left to do.
 fn step(core: &mut Core) -> bool {
     let has_run = jobs::step(core);
@@ -140,18 +154,17 @@ fn step(core: &mut Core) -> bool {
 pub(crate) fn cron(core: &mut Core) {
     publish(core);
     definitions::cron(core);
-    let search = &mut core.search;
+    let mut coordinated = std::mem::take(&mut core.search.coordinated);
+    coordinated.retain(|(token, _)| core.awaits_answer(*token));
+    let (search, now_ms) = (&mut core.search, core.now_ms);
+    search.coordinated = coordinated;
     search.connections.close_idle();
-    let shared = Arc::clone(&core.shared);
-    let is_used = !search.indexes.is_unused() || shared.search.cursors.get() > 0;
-    if is_used && core.now_ms.abs_diff(search.cursors_checked_ms) >= CURSOR_CHECK_MS as u64 {
-        search.cursors_checked_ms = core.now_ms;
-        let (cursors, now_ms) = (search.cursors.clone(), core.now_ms);
-        search.threads.in_background(move || {
-            let (count, bytes) = cursors.expire(now_ms);
-            shared.search.cursors.set(count as i64);
-            shared.search.cursor_bytes.set(bytes as i64);
-        });
+    core.shared.search.cursors.set(search.cursors.len() as i64);
+    core.shared.search.cursor_bytes.set(search.cursors.heap_bytes() as i64);
+    if !search.cursors.is_empty() && now_ms.abs_diff(search.cursors_checked_ms) >= CURSOR_CHECK_MS {
+        search.cursors_checked_ms = now_ms;
+        let cursors = search.cursors.clone();
+        search.threads.in_background(move || cursors.expire(now_ms));
     }
 }
 
@@ -177,15 +190,15 @@ pub(crate) fn append_info(core: &mut Core, out: &mut String) {
         ("number_of_active_indexes_indexing", summary.backfills as u64),
         ("backfill_percent", summary.backfill_percent.into()),
         ("vector_backlog", summary.vector_backlog as u64),
-        ("cursors", core.shared.search.cursors.get() as u64),
-        ("used_memory_cursors", core.shared.search.cursor_bytes.get() as u64),
+        ("cursors", core.search.cursors.len() as u64),
+        ("used_memory_cursors", core.search.cursors.heap_bytes() as u64),
     ] {
         let _ = write!(out, "search_{name}:{value}\r\n");
     }
 }
 
 fn limits(core: &Core) -> Limits {
-    let bytes_max = if core.memory.limit == 0 { usize::MAX } else { core.memory.limit / 4 };
+    let bytes_max = if core.memory.limit == 0 { usize::MAX } else { core.memory.limit / 8 };
     Limits {
         default_dialect: core.config.int(Name::SearchDefaultDialect) as u32,
         results_max: core.config.size(Name::SearchMaxSearchResults),

@@ -14,6 +14,7 @@ use crate::engine::clients::{self, ClientId};
 use crate::engine::core::Core;
 use crate::engine::keyspace::{defrag, eviction};
 use crate::engine::persistence::{self, snapshot};
+use crate::engine::search;
 use crate::engine::stats::command_stats::{Totals, full_name};
 use crate::engine::stats::latency::Stopwatch;
 use crate::engine::{config_reload, dispatch, migration, replication, standalone};
@@ -64,7 +65,7 @@ impl EventLoop {
         persistence::cron(core);
         replication::cron(core);
         migration::cron(core);
-        crate::engine::search::cron(core);
+        search::cron(core);
         core.end_unit();
         dispatch::unblock::retry_claimers(core);
     }
@@ -84,6 +85,7 @@ fn expire_keys(core: &mut Core, hz: i64) {
     let mut more = true;
     while more && began.elapsed() < share {
         more = core.store.expire_cycle(core.now_ms, EXPIRE_STEPS).more;
+        search::follow(core);
     }
     let took = began.elapsed();
     core.shared.stats.expire_cycles_us.add(u64::try_from(took.as_micros()).unwrap_or(0));

@@ -49,7 +49,8 @@ fn add(sections: &mut Vec<Section>, text: &str) {
             continue;
         };
         let is_amount = name == "maxmemory" || AMOUNTS.split(' ').any(|one| name.starts_with(one));
-        match fields.iter_mut().find(|(known, _)| known == name) {
+        // A name can repeat, as `module` does.
+        match fields.iter_mut().find(|(known, _)| !is_first && known == name) {
             Some((_, total)) if is_amount => *total = sum(total, value),
             Some((_, flag)) if value == "1" && FLAGS.contains(&name) => value.clone_into(flag),
             None if is_first || is_amount => fields.push((name.to_owned(), value.to_owned())),

@@ -71,3 +71,9 @@ fn info_adds_amounts_and_counts_no_keys_while_a_shard_is_down() {
     assert_eq!(merged(Merge::Info, "info", &[&off, &on, &on], true), on);
     assert!(merged(Merge::Info, "info keyspace", &[&one], false).starts_with("-CLUSTERDOWN"));
 }
+
+#[test]
+fn info_lists_each_module_once() {
+    let info = bulk("# Modules\r\nmodule:name=ReJSON,ver=1\r\nmodule:name=search,ver=2\r\n");
+    assert_eq!(merged(Merge::Info, "info", &[&info, &info], true), info);
+}

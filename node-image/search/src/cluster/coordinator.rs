@@ -138,8 +138,9 @@ impl Coordinator<'_> {
             // Each shard compares the catalogs before it answers.
             Ok(Action::Read(read)) => self.read(read),
             Ok(Action::Cursor { id, count, deletes }) => Ok(self.use_cursor(id, count, deletes)?),
-            _ if !self.has_agreed => {
-                self.cover(SlotSet::full(), &Ask::Agree)?;
+            ref planned if !self.has_agreed => {
+                let changes = matches!(planned, Ok(Action::Change { .. }));
+                self.cover(SlotSet::full(), if changes { &Ask::Prepare } else { &Ask::Agree })?;
                 self.has_agreed = true;
                 Err(Stop::Outdated)
             }
@@ -163,9 +164,8 @@ impl Coordinator<'_> {
             return Err(crate::codec::MALFORMED.into());
         }
         let percent = parts.iter().filter_map(|part| part.backfill_percent).min().unwrap_or(100);
-        let only_reports = matches!(read.tasks[..], [crate::task::Task::Statistics]);
-        let cursors = if only_reports { self.call.cursors.lock().len() } else { 0 };
-        let progress = Progress { indexed: f64::from(percent) / 100.0, cursors };
+        let progress =
+            Progress { indexed: f64::from(percent) / 100.0, cursors: self.call.cursors.len() };
         let (rows, cluster) = (parts.into_iter().map(|part| part.rows).collect(), &*self.cluster);
         Ok(match read.join(rows, progress, &|| cluster.elapsed_ms())? {
             Joined::Reply(reply) => reply,
@@ -252,13 +252,15 @@ impl Coordinator<'_> {
                     }
                 }
             }
-            if bytes > self.call.bytes_max {
+            if !self.call.hold(bytes) {
                 return Err(too_large(self.call.bytes_max).into());
             } else if is_outdated {
                 return Err(Stop::Outdated);
             } else if has_progress {
                 (pause_ms, stalled_since_ms) = (PAUSE_MS_MIN, None);
-                self.check_time().or_else(|late| missing.is_empty().then_some(()).ok_or(late))?;
+                if !missing.is_empty() && self.check_time().is_err() {
+                    return Err(unserved(missing.len(), &reason).into());
+                }
             } else {
                 let elapsed_ms = self.cluster.elapsed_ms() as u64;
                 let stalled_ms = elapsed_ms - *stalled_since_ms.get_or_insert(elapsed_ms);

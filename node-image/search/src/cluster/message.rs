@@ -34,6 +34,8 @@ pub struct Request {
 pub(super) enum Ask {
     /// Only compare the catalogs.
     Agree,
+    /// The same before a change. A node that could not write it refuses.
+    Prepare,
     /// Merge this change, if the catalogs are equal without it.
     Propose(Catalog),
     /// Run the tasks of a command, or delete the documents that it names.
@@ -113,7 +115,8 @@ pub(super) struct Part {
 impl Request {
     /// Whether it may change the node's data.
     pub fn is_write(&self) -> bool {
-        !self.news.is_empty() || matches!(self.ask, Ask::Propose(_) | Ask::Run { writes: true, .. })
+        !self.news.is_empty()
+            || matches!(self.ask, Ask::Prepare | Ask::Propose(_) | Ask::Run { writes: true, .. })
     }
 
     /// Whether it is for the node itself, whatever its role and its slots.
@@ -142,6 +145,7 @@ impl Request {
         write_slots(&mut out, &self.slots);
         match &self.ask {
             Ask::Agree => out.number(0),
+            Ask::Prepare => out.number(6),
             Ask::Propose(change) => {
                 out.number(1);
                 out.bytes(&change.encode());
@@ -171,6 +175,7 @@ impl Request {
             slots: read_slots(&mut input)?,
             ask: match input.number()? {
                 0 => Ask::Agree,
+                6 => Ask::Prepare,
                 1 => Ask::Propose(Catalog::decode(input.bytes()?)?),
                 kind @ (2 | 3) => {
                     Ask::Run { command: Command::read(&mut input)?, writes: kind == 3 }
@@ -205,6 +210,11 @@ impl Response {
             Answer::Part(part) => part.rows.iter().map(|rows| rows.rows.len()).sum(),
             _ => 0,
         }
+    }
+
+    /// Roughly the memory of its rows.
+    pub fn heap_bytes(&self) -> usize {
+        if let Answer::Part(part) = &self.0 { part.heap_bytes() } else { 0 }
     }
 
     /// Its form on a connection.

@@ -1,5 +1,7 @@
 //! A shard's side: answers one request, in steps between which the node serves other clients.
 
+use std::sync::Arc;
+
 use holdfast_store::store::Store;
 use holdfast_types::Error;
 use holdfast_wire::slot::{SlotSet, key_slot};
@@ -9,12 +11,11 @@ use super::message::{Answer, Ask, Part, Request, Response};
 use crate::catalog::{Catalog, Key};
 use crate::codec::MALFORMED;
 use crate::command::{Action, plan};
-use crate::index::Source;
+use crate::index::{Index, Source};
 use crate::indexes::Indexes;
-use crate::query::{Query, QueryOptions};
 use crate::rows::Rows;
 use crate::run::Run;
-use crate::task::{Markup, Ranking, Selection, Task};
+use crate::task::Task;
 
 /// The keys that one step deletes.
 const DELETED_KEYS: usize = 32;
@@ -65,8 +66,26 @@ struct Running {
     run: Option<Run>,
     /// The answers to the first tasks.
     rows: Vec<Rows>,
-    /// The rows are keys to delete.
-    deletes: bool,
+    deletion: Option<Deletion>,
+}
+
+/// A walk over the keys of an index. It ends at what was the last key at first, whatever writers add.
+#[derive(Default)]
+struct Deletion {
+    next: Vec<u8>,
+    last: Option<Arc<[u8]>>,
+}
+
+impl Deletion {
+    fn next(&mut self, index: &Index, slots: &SlotSet) -> Option<Vec<Box<[u8]>>> {
+        self.last = self.last.take().or_else(|| index.keys_from(b"").next_back().cloned());
+        let last = self.last.as_ref()?;
+        let keys = index.keys_from(&self.next).take_while(|key| *key <= last);
+        let keys: Vec<_> = keys.take(DELETED_KEYS).collect();
+        self.next = [&keys.last()?[..], b"\0"].concat();
+        let is_meant = |key: &&Arc<[u8]>| slots.contains(key_slot(key)) && index.contains(key);
+        Some(keys.into_iter().filter(is_meant).map(|key| (**key).into()).collect())
+    }
 }
 
 impl Job {
@@ -81,7 +100,6 @@ impl Job {
         if !self.slots.is_subset(node.served) {
             self.slots = self.slots.intersection(node.served);
             if let State::Running(running) = &mut self.state
-                && !running.deletes
                 && !running.rows.is_empty()
             {
                 // Those rows are for other slots than the rest would be.
@@ -109,10 +127,15 @@ impl Job {
         }
     }
 
+    /// The progress of the backfill that it waits for, if it does.
+    pub fn backfill_percent(&self, indexes: &Indexes) -> Option<u8> {
+        let State::Running(running) = &self.state else { return None };
+        indexes.get(&running.index)?.backfill_percent()
+    }
+
     /// The error if its time is up.
     pub fn timeout(&self, indexes: &Indexes) -> Error {
-        let State::Running(running) = &self.state else { return timeout("") };
-        match indexes.get(&running.index).and_then(|built| built.backfill_percent()) {
+        match self.backfill_percent(indexes) {
             Some(percent) => timeout(&format!(
                 ": the index is still being built ({percent} %), and a result would be incomplete"
             )),
@@ -139,7 +162,7 @@ impl Job {
         self.state = State::Done;
         match ask {
             _ if self.slots.is_empty() => {}
-            Ask::Agree | Ask::Cursor { .. } => {}
+            Ask::Agree | Ask::Prepare | Ask::Cursor { .. } => {}
             Ask::Propose(change) => {
                 return Ok(Step::Defined(node.indexes.apply(&change, node.store, node.now_ms)));
             }
@@ -151,9 +174,9 @@ impl Job {
                     _ => return Err(MALFORMED),
                 };
                 let generation = node.indexes.get(&index).map(|built| built.generation);
-                let (run, rows, deletes) = (None, Vec::new(), writes);
+                let (run, rows, deletion) = (None, Vec::new(), writes.then(Deletion::default));
                 self.state =
-                    State::Running(Running { index, generation, tasks, run, rows, deletes });
+                    State::Running(Running { index, generation, tasks, run, rows, deletion });
             }
         }
         Ok(Step::Working)
@@ -171,11 +194,16 @@ impl Running {
         let backfill_percent = built.backfill_percent();
         let only_reports = matches!(self.tasks[..], [Task::Statistics]);
         if !(is_ready || only_reports && backfill_percent.is_some() || slots.is_empty()) {
-            return Ok(Step::Working);
+            return match backfill_percent.filter(|_| node.indexes.lacks_memory) {
+                Some(percent) => Err(Error::text(format!(
+                    "OOM Building the index has stopped at {percent} %, because it needs more than \
+                     'maxmemory'. Raise that, delete keys, or drop the index without DD."
+                ))),
+                None => Ok(Step::Working),
+            };
         }
-        if self.deletes && self.tasks.is_empty() {
-            let query = Query::parse(b"*", built.index.schema(), &QueryOptions::default())?;
-            self.tasks.push(Task::Select(Box::new(all_keys(query))));
+        if let Some(keys) = self.deletion.as_mut().and_then(|it| it.next(&built.index, slots)) {
+            return Ok(Step::Delete(self.index.db, keys));
         }
         if let Some(task) = self.tasks.get(self.rows.len()).filter(|_| !slots.is_empty()) {
             let run = self.run.get_or_insert_with(|| Run::new(task.clone()));
@@ -187,14 +215,6 @@ impl Running {
             if self.rows.len() < self.tasks.len() {
                 return Ok(Step::Working);
             }
-        }
-        if let Some(Rows { rows, .. }) = self.rows.first_mut().filter(|_| self.deletes)
-            && !rows.is_empty()
-        {
-            let keys = rows.drain(rows.len().saturating_sub(DELETED_KEYS)..).map(|row| row.key);
-            let keys =
-                keys.filter(|key| slots.contains(key_slot(key)) && built.index.contains(key));
-            return Ok(Step::Delete(self.index.db, keys.collect()));
         }
         let rows = std::mem::take(&mut self.rows);
         Ok(done(Part { slots: slots.clone(), rows, backfill_percent }))
@@ -209,9 +229,9 @@ impl Request {
         };
         let (index, db) = (command.args.get(2).map_or(&[][..], Vec::as_slice), command.db);
         let reply = if *deletes {
-            cursors.lock().delete(*id, index, db)
+            cursors.with(|all| all.delete(*id, index, db))
         } else {
-            cursors.lock().read(*id, index, db, *count, command.protocol, now_ms)
+            cursors.with(|all| all.read(*id, index, db, *count, command.protocol, now_ms))
         };
         match reply {
             Ok(reply) => Response(Answer::Reply(reply)),
@@ -229,17 +249,4 @@ pub(super) fn timeout(detail: &str) -> Error {
 
 fn done(part: Part) -> Step {
     Step::Done(Response(Answer::Part(part)))
-}
-
-fn all_keys(query: Query) -> Selection {
-    Selection {
-        query,
-        scorer: None,
-        ranking: Ranking::Any,
-        limit: usize::MAX,
-        loads_all: false,
-        loads: Vec::new(),
-        loads_all_matches: false,
-        markup: Markup::default(),
-    }
 }

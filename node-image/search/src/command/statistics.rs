@@ -122,6 +122,8 @@ fn vector(options: &VectorOptions) -> Entries {
             ]);
             entries.extend(options.training_threshold.map(|it| count("training_threshold", it)));
             entries.extend(options.reduce.map(|it| count("reduced_dim", it)));
+            // The name under which redisvl looks for it.
+            entries.extend(options.reduce.map(|it| count("reduce", it)));
         }
     }
     entries
@@ -131,8 +133,14 @@ fn state(numbers: &Row, progress: Progress) -> Entries {
     let number = |name| numbers.get(name).and_then(Value::to_number).unwrap_or(0.0);
     let text = |name| Item::Value(numbers.get(name).cloned().unwrap_or(Value::text("N/A")));
     let cursors = Integer(progress.cursors as u64);
+    let bytes = |name| number(name) * f64::from(1 << 20);
+    let (records, offsets) = (number("num_records"), number("num_offsets"));
+    let average = |sum: f64, count: f64| Double(if count > 0.0 { sum / count } else { f64::NAN });
     vec![
-        ("records_per_doc_avg", Double(number("num_records") / number("num_docs"))),
+        ("records_per_doc_avg", average(records, number("num_docs"))),
+        ("bytes_per_record_avg", average(bytes("inverted_sz_mb"), records)),
+        ("offsets_per_term_avg", average(offsets, records)),
+        ("offset_bits_per_record_avg", average(8.0 * bytes("offset_vectors_sz_mb"), offsets)),
         ("indexing", Integer((progress.indexed < 1.0).into())),
         ("percent_indexed", Double(progress.indexed)),
         (

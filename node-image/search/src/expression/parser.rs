@@ -41,12 +41,14 @@ const OPERATORS: [(&str, Operator, u8); 14] = [
 
 pub(super) fn parse(text: &[u8], params: &[(Vec<u8>, Vec<u8>)]) -> Result<Expression, Error> {
     let room = BYTES_MAX.checked_sub(text.len()).ok_or(TOO_LONG)?;
-    let mut parser = Parser { text, rest: text, params, room, properties: BTreeSet::new() };
+    let mut parser = Parser { text, rest: text, params, room, properties: Vec::new() };
     let root = parser.chain(0, 0)?;
     if !parser.rest.is_empty() {
         return Err(parser.syntax_error());
     }
-    Ok(Expression { root, properties: parser.properties.into_iter().collect() })
+    let (mut properties, mut seen) = (parser.properties, BTreeSet::new());
+    properties.retain(|name| seen.insert(name.clone()));
+    Ok(Expression { root, properties })
 }
 
 struct Parser<'a> {
@@ -55,7 +57,7 @@ struct Parser<'a> {
     params: &'a [(Vec<u8>, Vec<u8>)],
     /// The bytes that parameters may still add.
     room: usize,
-    properties: BTreeSet<Name>,
+    properties: Vec<Name>,
 }
 
 impl<'a> Parser<'a> {
@@ -97,7 +99,7 @@ impl<'a> Parser<'a> {
         }
         if self.take("@") {
             let name: Name = self.name()?.into();
-            self.properties.insert(name.clone());
+            self.properties.push(name.clone());
             return Ok(Node::Property(name));
         }
         if self.take("$") {

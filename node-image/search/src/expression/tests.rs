@@ -113,7 +113,7 @@ fn depth_length_and_values_are_bounded() {
 }
 
 #[test]
-fn each_property_is_listed_once() {
+fn each_property_is_listed_where_it_first_appears() {
     let expression = Expression::parse(b"@b + @a * exists(@b) + '@c'").unwrap();
-    assert_eq!(expression.properties(), ["a".into(), "b".into()]);
+    assert_eq!(expression.properties(), ["b".into(), "a".into()]);
 }

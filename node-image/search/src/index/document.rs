@@ -109,7 +109,11 @@ impl Document {
     }
 
     pub(super) fn records(&self) -> usize {
-        self.entries.len() + self.terms.as_ref().map_or(0, |terms| terms.occurrences.len())
+        self.entries.len() + self.occurrences()
+    }
+
+    pub(super) fn occurrences(&self) -> usize {
+        self.terms.as_ref().map_or(0, |terms| terms.occurrences.len())
     }
 
     pub(super) fn heap_bytes(&self) -> usize {

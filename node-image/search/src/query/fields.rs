@@ -61,16 +61,22 @@ impl<'a> Parser<'a> {
             self.input.expect("]")?;
             return self.node(clause).map(Some);
         }
-        let mut scope = 0;
+        let (mut scope, mut mistake) = (0, None);
         loop {
-            if let Some((_, Field { kind: FieldKind::Text { bit, .. }, .. })) =
-                self.field_of(&mention, "TEXT")?
-            {
-                scope |= bit;
+            match self.field_of(&mention, "TEXT") {
+                Ok(Some((_, Field { kind: FieldKind::Text { bit, .. }, .. }))) => scope |= bit,
+                Ok(_) => {}
+                Err(error) => mistake = mistake.or(Some(error)),
             }
             if !self.input.eat("|") {
                 self.input.expect(":")?;
-                return self.scoped(scope);
+                // A syntax error in the operand comes first, as in Redis.
+                let node = self.scoped(scope);
+                return match (mistake, node) {
+                    (Some(error), Ok(_)) => Err(error),
+                    (Some(error), Err(other)) if other == NOT_INDEXED_EMPTY => Err(error),
+                    (_, node) => node,
+                };
             }
             self.count_clause()?;
             self.input.eat("@");

@@ -47,6 +47,7 @@ fn a_mistake_is_named() {
         ON JSON SCHEMA $.a[ TEXT => Invalid JSONPath in field `$.a[`
         SCHEMA v VECTOR FLAT 2 DIM 2 => without specifying TYPE
         SCHEMA v VECTOR FLAT 2 DIM 32769 => `DIM`: Value is outside acceptable bounds, 1 to 32768
+        SCHEMA v VECTOR SVS-VAMANA 4 COMPRESSION LVQ8 REDUCE 2 => REDUCE is irrelevant
         SCHEMA v VECTOR FLAT 2 M 2 => Bad arguments for algorithm FLAT: M
         SCHEMA v VECTOR HNSW 4 M 2 => Expected 4 parameters but got 2";
     for (line, expected) in cases.lines().map(|case| case.split_once(" => ").unwrap()) {

@@ -179,6 +179,9 @@ impl VectorOptions {
     }
 
     fn check(&self) -> Result<(), Error> {
+        if self.reduce.is_some() && !self.compression.is_some_and(|it| it.starts_with("LeanVec")) {
+            return Err(Error::new("REDUCE is irrelevant when compression is not of type LeanVec"));
+        }
         let missing = match self {
             Self { element: "", .. } => "TYPE",
             Self { dimensions: 0, .. } => "DIM",

@@ -118,10 +118,6 @@ pub(crate) fn replay_with(
     // A primary that is not Holdfast sends renamed commands as its clients spelled them.
     let translated = core.config.renamed.translated(args).unwrap_or_default();
     let args = translated.as_deref().unwrap_or(args);
-    // Redis 8 logs its search commands with an underscore in front.
-    let stripped = args.split_first().filter(|(name, _)| name.starts_with(b"_FT."));
-    let stripped = stripped.map(|(name, rest)| [&[&name[1..]], rest].concat());
-    let args = stripped.as_deref().unwrap_or(args);
     let command = match checks::find(core.commands, args) {
         // Valkey's record of a slot import. The keys come as ordinary commands.
         Err(_) if starts_with(args, "cluster syncslots") => return Ok(None),

@@ -68,8 +68,8 @@ pub(crate) fn feed(core: &mut Core, client: ClientId, bytes: &[u8]) -> Result<()
         let mut is_write = false;
         let slot = replay_with(core, client, Origin::Load, args, |command, slot| {
             // PFCOUNT caches its result in the value.
-            is_write =
-                command.is_write() && command.container != "holdfast" || command.name == "pfcount";
+            is_write = command.is_write() && command.container != "holdfast"
+                || matches!(command.name, "pfcount" | "search-define");
             (is_write || command.name == "select")
                 && slot.is_none_or(|slot| routing.owner_number(slot) == own)
         });

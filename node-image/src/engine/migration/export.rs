@@ -402,7 +402,7 @@ fn weight(entries: &[SnapshotEntry]) -> usize {
 
 /// Sends the changes since the last call: old values first, then the effects.
 fn follow(core: &mut Core, job: u64) {
-    crate::engine::search::definitions::publish(core);
+    crate::engine::search::definitions::show_to_exports(core);
     let Some(export) = core.migrations.exports.running.get_mut(&job) else { return };
     if core.functions.refresh_copy(&mut export.libraries) {
         let _ = export.feed.send(ExportChunk::Libraries(export.libraries.clone()));

@@ -155,6 +155,7 @@ pub(crate) fn on_turn(core: &mut Core, turn_took: Duration) {
     {
         let bytes = delete_some(core, slot, KEYS_PER_CHECK);
         core.migrations.lost.allowance.spend(bytes);
+        crate::engine::search::follow(core);
         if began.elapsed() >= slice {
             break;
         }

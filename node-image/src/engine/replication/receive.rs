@@ -228,7 +228,7 @@ impl Receive {
             }
             Item::Library(source) => self.libraries.push(source),
             Item::Aux { key, value } => {
-                if let Some(catalog) = Catalog::from_aux(&key, &value) {
+                if let Some(catalog) = crate::engine::search::definitions::read_aux(&key, &value) {
                     self.catalog.merge(&catalog.map_err(|error| SnapshotError::Search(error.0))?);
                 }
             }

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use holdfast_cluster::SlotMap;
 use holdfast_search::Catalog;
 use holdfast_types::Error;
 use holdfast_wire::id::NodeId;
@@ -19,7 +20,7 @@ use crate::engine::dispatch::context::Origin;
 use crate::engine::persistence::boot;
 use crate::engine::replication::features::{self, Feature};
 
-/// The time between two attempts to spread the catalog.
+/// The time before each attempt to spread the catalog.
 const RETRY_MS: u64 = 500;
 
 /// What this node has last tried to spread.
@@ -31,7 +32,7 @@ pub(super) struct Spreading {
     has_flushed: bool,
     tried_ms: u64,
     is_running: Arc<AtomicBool>,
-    has_failed: Arc<AtomicBool>,
+    is_due: Arc<AtomicBool>,
 }
 
 impl Core {
@@ -52,7 +53,7 @@ impl Core {
 }
 
 /// Shows the catalog to the jobs that export slots.
-pub(crate) fn publish(core: &Core) {
+pub(crate) fn show_to_exports(core: &Core) {
     let (exported, catalog) = (&core.shared.search.exported, core.search_catalog());
     if exported.load().digest() != catalog.digest() {
         exported.store(Arc::new(catalog.clone()));
@@ -75,10 +76,18 @@ pub(crate) fn replace(core: &mut Core, origin: Origin, catalog: Catalog) {
 
 /// Takes the definitions that an auxiliary field of a snapshot has, if any.
 pub(crate) fn load_aux(core: &mut Core, key: &[u8], value: &[u8]) -> Result<(), Error> {
-    if let Some(catalog) = Catalog::from_aux(key, value) {
+    if let Some(catalog) = read_aux(key, value) {
         core.search.indexes.catalog_mut().merge(&catalog?);
     }
     Ok(())
+}
+
+/// Decodes them, and warns about those of another server that are left out.
+pub(crate) fn read_aux(key: &[u8], value: &[u8]) -> Option<Result<Catalog, Error>> {
+    for notice in Catalog::aux_notices(key, value) {
+        tracing::warn!("The snapshot: {notice}.");
+    }
+    Catalog::from_aux(key, value)
 }
 
 /// A snapshot of the primary has replaced the keys.
@@ -110,22 +119,30 @@ pub(crate) fn on_flush(core: &mut Core, origin: Origin, db: Option<usize>) {
     merge(core, origin, &change);
 }
 
+/// A node that was reset must not bring definitions, or their removal, to its next cluster.
+pub(crate) fn on_routing(core: &mut Core, before: &SlotMap) {
+    let is_alone = before.nodes.len() > 1 && core.routing.nodes.len() == 1;
+    if is_alone && core.store.is_empty() && core.routing.slots_of(core.routing.my_id).is_empty() {
+        replace(core, Origin::Client, Catalog::default());
+    }
+}
+
 /// Spreads the catalog after it or the set of primaries has changed. That is the job of the owner
 /// of slot 0, which sees every change first, and of a node that has flushed or that moves a slot
 /// key by key.
 pub(super) fn cron(core: &mut Core) {
     let (routing, state) = (&core.routing, &core.search.spreading);
     let is_first = routing.owner(Slot(0)).is_some_and(|owner| owner.id == routing.my_id);
-    let has_failed = state.has_failed.load(Relaxed);
+    let is_due = state.is_due.load(Relaxed);
     let now_ms = core.shared.clock.now_ms();
     if core.search_catalog().is_empty()
-        || !(is_first || state.has_flushed || has_failed || routing.migrating().next().is_some())
+        || !(is_first || state.has_flushed || is_due || routing.migrating().next().is_some())
         || !core.is_sharded()
         || core.replication.is_replica()
         || boot::is_loading(core)
         || core.config.yes(Name::HoldfastBootstrap)
         || state.is_running.load(Relaxed)
-        || has_failed && now_ms < state.tried_ms + RETRY_MS
+        || is_due && now_ms < state.tried_ms + RETRY_MS
     {
         return;
     }
@@ -134,15 +151,19 @@ pub(super) fn cron(core: &mut Core) {
     let (catalog, nodes) = (core.search_catalog().clone(), primaries.collect::<Vec<_>>());
     let state = &mut core.search.spreading;
     let sent = (catalog.digest(), nodes.clone());
-    if std::mem::replace(&mut state.sent, sent) == state.sent && !has_failed {
+    if std::mem::replace(&mut state.sent, sent) != state.sent {
+        // The coordinator of a change comes first, because only it applies SKIPINITIALSCAN.
+        state.tried_ms = now_ms;
+        return state.is_due.store(true, Relaxed);
+    } else if !is_due {
         return;
     }
     (state.has_flushed, state.tried_ms) = (false, now_ms);
-    let (is_running, has_failed) = (Arc::clone(&state.is_running), Arc::clone(&state.has_failed));
+    let (is_running, is_due) = (Arc::clone(&state.is_running), Arc::clone(&state.is_due));
     is_running.store(true, Relaxed);
     let mut cluster = Remote::new(core, None, false);
     core.search.threads.coordinate(move || {
-        has_failed.store(!holdfast_search::spread(&catalog, &nodes, &mut cluster), Relaxed);
+        is_due.store(!holdfast_search::spread(&catalog, &nodes, &mut cluster), Relaxed);
         is_running.store(false, Relaxed);
     });
 }

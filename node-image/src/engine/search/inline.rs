@@ -17,17 +17,24 @@ use super::jobs::{self, FEW_ROWS};
 use super::remote::Remote;
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::{Ctx, Origin, Outcome};
-use crate::engine::replication::features;
+use crate::engine::dispatch::write_lease;
+use crate::engine::replication::{features, refusal};
 use crate::messages::reply::CommandError;
 use crate::messages::{ToCore, WriteReply};
 
 /// How long a command may hold up the other clients.
 const TIME_MAX: Duration = Duration::from_millis(1);
 
+/// How long a transaction or a script holds them up for a backfill.
+const BACKFILL_TIME_MAX: Duration = Duration::from_millis(100);
+
 const NEEDS_OTHER_SHARDS: CommandError = CommandError::new(
     "CROSSSLOT A search command in a transaction or a script needs every slot on this node; send \
      it by itself, or use standalone mode",
 );
+
+const NO_LEASE: CommandError =
+    CommandError::new("TRYAGAIN This primary cannot confirm that it has every acknowledged write");
 
 /// A job that took too long for the command thread. The coordinator asks for it again.
 pub(super) type Unfinished = (Request, Job);
@@ -41,21 +48,27 @@ pub(crate) fn run(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandE
     if ctx.is_replay()
         && let Some(change) = ctx.core.search_catalog().replay(ctx.db, args).transpose()
     {
-        definitions::merge(ctx.core, ctx.origin, &change.map_err(|error| CommandError(error.0))?);
+        match change {
+            Ok(change) => definitions::merge(ctx.core, ctx.origin, &change),
+            // Only another server logs these. What it supports beyond us must not cost its keys.
+            Err(error) => tracing::warn!("Skipped '{}': {}.", refusal::summary(args), error.0),
+        }
         ctx.reply.ok();
         return Ok(Outcome::Done);
     }
     let core = &*ctx.core;
     let can_wait = !ctx.in_exec && !ctx.is_replay() && core.scripts.running.is_none();
-    let is_alone = !core.is_sharded()
-        || ctx.is_replay()
-        || jobs::served(core, false).is_ok_and(|slots| slots.len() == SLOTS);
+    let has_every_slot =
+        !core.is_sharded() || jobs::served(core, false).is_ok_and(|slots| slots.len() == SLOTS);
+    let is_alone = ctx.is_replay() || has_every_slot && write_lease::has_lease(core);
     if !is_alone && !can_wait {
-        return Err(NEEDS_OTHER_SHARDS);
+        return Err(if has_every_slot { NO_LEASE } else { NEEDS_OTHER_SHARDS });
     }
     let (mut call, mut unfinished) = (call(ctx, args), None);
-    // Another thread may hold the cursors for long.
-    if is_alone && !(can_wait && ctx.command.name == "ft.cursor") {
+    // A pipeline can take long for few rows, and another thread may hold the cursors.
+    let may_take_long =
+        matches!(ctx.command.name, "ft.aggregate" | "ft.hybrid" | "ft.profile" | "ft.cursor");
+    if is_alone && !(can_wait && may_take_long) {
         let (core, origin, began) = (&mut *ctx.core, ctx.origin, Instant::now());
         let mut node =
             Alone { core, origin, began, can_wait, is_cut_short: false, unfinished: None };
@@ -67,8 +80,11 @@ pub(crate) fn run(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandE
         unfinished = node.unfinished;
     }
     let reads_copy = ctx.core.clients.get(ctx.client).is_some_and(|client| client.is_reader);
-    let (token, core) = (ctx.promise(), &mut *ctx.core);
+    let (token, is_read, core) = (ctx.promise(), !ctx.command.is_write(), &mut *ctx.core);
     let (mut cluster, to_core) = (Remote::new(core, unfinished, reads_copy), core.to_core.clone());
+    if is_read {
+        core.search.coordinated.push((token, cluster.make_cancellable()));
+    }
     core.search.threads.coordinate(move || {
         let reply = catch_unwind(AssertUnwindSafe(|| coordinate(&mut call, &mut cluster)));
         let reply = match reply.unwrap_or(Err(Error::new("ERR Internal error; see the log"))) {
@@ -112,6 +128,11 @@ struct Alone<'a> {
 }
 
 impl Alone<'_> {
+    fn time_for(&self, job: &Job, wait: Duration) -> Duration {
+        let waits = job.backfill_percent(&self.core.search.indexes).is_some();
+        if waits && self.origin == Origin::Client { wait.min(BACKFILL_TIME_MAX) } else { wait }
+    }
+
     fn answer(&mut self, request: Request) -> Response {
         let (began, wait) = (Instant::now(), Duration::from_millis(request.wait_ms()));
         let (mut job, served) = (Job::new(request.clone()), SlotSet::full());
@@ -125,7 +146,7 @@ impl Alone<'_> {
                     self.unfinished = Some((request, job));
                     break;
                 }
-                None if job.is_long() && began.elapsed() >= wait => {
+                None if job.is_long() && began.elapsed() >= self.time_for(&job, wait) => {
                     return Response::failed(job.timeout(&self.core.search.indexes));
                 }
                 None => {}

@@ -30,6 +30,11 @@ use crate::messages::reply::AnswerToken;
 /// More rows than this are encoded, joined and dropped on another thread.
 pub(super) const FEW_ROWS: usize = 256;
 
+/// Only so many jobs wait longer than this for a backfill. Each occupies a coordinator, which
+/// commands for other indexes need too.
+const WAITERS_MAX: usize = 8;
+const CROWDED_WAIT_MS: u64 = 1000;
+
 /// Who waits for an answer.
 pub(crate) enum Asker {
     /// A coordinator of this node. It waits for as long as it holds the other end.
@@ -58,6 +63,7 @@ impl Task {
 struct Running {
     task: Task,
     /// On the steady clock.
+    began_ms: u64,
     deadline_ms: u64,
 }
 
@@ -134,8 +140,9 @@ pub(crate) fn enqueue(core: &mut Core, task: Task) {
 }
 
 fn begin(core: &mut Core, task: Task) {
-    let deadline_ms = core.shared.clock.now_ms().saturating_add(task.wait_ms);
-    core.search.jobs.running.push_front(Running { task, deadline_ms });
+    let began_ms = core.shared.clock.now_ms();
+    let deadline_ms = began_ms.saturating_add(task.wait_ms);
+    core.search.jobs.running.push_front(Running { task, began_ms, deadline_ms });
     // Most are short, and should not wait for the share of background work.
     for _ in 0..4 {
         if let Some(running) = core.search.jobs.running.pop_front() {
@@ -174,7 +181,7 @@ pub(super) fn step(core: &mut Core) -> bool {
 
 /// Returns the job if it goes on.
 fn advance(core: &mut Core, mut running: Running) -> Option<Running> {
-    let Running { task, deadline_ms } = &mut running;
+    let Running { task, began_ms, deadline_ms } = &mut running;
     let others = core.search.jobs.running.iter().map(|other| other.task.job.heap_bytes());
     let (own, bytes_max) = (task.job.heap_bytes(), super::limits(core).bytes_max);
     let is_largest = others.clone().all(|bytes| bytes <= own);
@@ -182,7 +189,12 @@ fn advance(core: &mut Core, mut running: Running) -> Option<Running> {
         Asker::Thread(_, waits) => waits.strong_count() == 0,
         Asker::Client(token) => !core.awaits_answer(*token),
     };
-    let response = if is_abandoned || core.shared.clock.now_ms() >= *deadline_ms {
+    let (indexes, now_ms) = (&core.search.indexes, core.shared.clock.now_ms());
+    let waits = |job: &Job| job.backfill_percent(indexes).is_some();
+    let is_surplus = now_ms >= *began_ms + CROWDED_WAIT_MS
+        && waits(&task.job)
+        && core.search.jobs.running.iter().filter(|it| waits(&it.task.job)).count() >= WAITERS_MAX;
+    let response = if is_abandoned || is_surplus || now_ms >= *deadline_ms {
         Response::failed(task.job.timeout(&core.search.indexes))
     } else if is_largest && own + others.sum::<usize>() > bytes_max {
         Response::failed(holdfast_search::too_large(bytes_max))
@@ -230,6 +242,7 @@ pub(super) fn run_step(
     served: &SlotSet,
     origin: Origin,
 ) -> Option<Response> {
+    super::check_memory(core);
     let (indexes, store) = (&mut core.search.indexes, &mut core.store);
     match job.step(&mut Node { indexes, store, served, now_ms: core.now_ms }) {
         Step::Done(response) => return Some(response),

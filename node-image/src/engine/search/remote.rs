@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
@@ -72,6 +72,9 @@ pub(super) struct Remote {
     began: Instant,
     /// Its jobs on this node end when it is dropped.
     waits: Arc<()>,
+    /// Has no other owner once the client has gone.
+    client: Option<Weak<()>>,
+    bytes_max: usize,
 }
 
 /// A request that is on its way.
@@ -95,7 +98,20 @@ impl Remote {
             unfinished,
             began: Instant::now(),
             waits: Arc::default(),
+            client: None,
+            bytes_max: super::limits(core).bytes_max,
         }
+    }
+
+    /// The command gives up once the result is dropped.
+    pub(super) fn make_cancellable(&mut self) -> Arc<()> {
+        let client = Arc::default();
+        self.client = Some(Arc::downgrade(&client));
+        client
+    }
+
+    fn is_cancelled(&self) -> bool {
+        self.client.as_ref().is_some_and(|client| client.strong_count() == 0)
     }
 
     fn send(&mut self, node: NodeId, request: Request) -> Sent {
@@ -124,7 +140,7 @@ impl Remote {
     }
 
     fn receive(&self, sent: Sent, until: Option<Instant>) -> Response {
-        let is_late = || until.is_some_and(|until| Instant::now() >= until);
+        let is_late = || self.is_cancelled() || until.is_some_and(|until| Instant::now() >= until);
         match sent {
             Sent::Failed(response) => response,
             Sent::Here(receiver) => loop {
@@ -202,12 +218,23 @@ impl Cluster for Remote {
         let wait_ms = requests.iter().map(|(_, request)| request.wait_ms()).max().unwrap_or(0);
         let until = Instant::now().checked_add(Duration::from_millis(wait_ms) + GRACE);
         let sent: Vec<_> = requests.into_iter().map(|(node, it)| self.send(node, it)).collect();
-        sent.into_iter().map(|sent| self.receive(sent, until)).collect()
+        let mut bytes = 0;
+        let receive = |sent| {
+            if bytes > self.bytes_max {
+                return Response::failed(holdfast_search::too_large(self.bytes_max));
+            }
+            let response = self.receive(sent, until);
+            bytes += response.heap_bytes();
+            response
+        };
+        sent.into_iter().map(receive).collect()
     }
 
     fn pause(&mut self, ms: u64) -> bool {
         std::thread::sleep(Duration::from_millis(ms));
-        true
+        // In standalone mode, a former primary asks only itself. Its client must reconnect.
+        let asks_replica = || self.shared.bus.routing().my_primary.is_some() && !self.reads_copy;
+        !self.is_cancelled() && (self.is_sharded || !asks_replica())
     }
 
     fn elapsed_ms(&self) -> f64 {

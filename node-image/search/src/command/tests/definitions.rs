@@ -133,6 +133,7 @@ fn the_report_has_the_layout_of_redis() {
         (&resp2, "[identifier name attribute name type TEXT WEIGHT 1 SORTABLE]"),
         (&resp2, "type VECTOR algorithm FLAT data_type UINT8 dim 1 distance_metric L2]"),
         (&resp2, " num_docs 4 "),
+        (&resp2, " offset_bits_per_record_avg 64 "),
         (&resp2, " hash_indexing_failures 1 "),
         (&resp2, " indexing 0 percent_indexed 1 "),
         (&resp2, " last indexing error key p9]"),
@@ -140,4 +141,16 @@ fn the_report_has_the_layout_of_redis() {
     ] {
         assert!(report.contains(part), "{report} lacks {part}");
     }
+}
+
+#[test]
+fn the_reduced_dimensions_are_reported_under_both_names() {
+    let mut server = Server::new();
+    server.check(
+        "
+            FT.CREATE i SCHEMA v VECTOR SVS-VAMANA 10 TYPE FLOAT32 DIM 8 DISTANCE_METRIC L2
+                COMPRESSION LeanVec4x8 REDUCE 4 => OK
+        ",
+    );
+    assert!(server.say("FT.INFO i").contains(" reduced_dim 4 reduce 4]"));
 }
