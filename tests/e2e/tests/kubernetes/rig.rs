@@ -21,4 +21,5 @@ mod namespaced;
 mod operator_crash;
 mod outages;
 mod relayed_workers;
+mod search;
 mod sync;

@@ -14,7 +14,8 @@ use holdfast_e2e::{Pod, World, address, in_repository};
 use redis::{Connection, cmd};
 use serde_json::json;
 
-use plain::{PlainClients, installed, source};
+pub(super) use plain::installed;
+use plain::{PlainClients, source};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -23,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const WINDOW: Duration = Duration::from_secs(1);
 
 /// The gateway's URL, once its Service has a pod.
-fn gateway_url(world: &World) -> String {
+pub(super) fn gateway_url(world: &World) -> String {
     let (ip, password) = (world.service_ip("cache-gateway"), world.password("cache"));
     world.wait("the gateway answers", WAIT_MAX, || {
         cmd("DBSIZE").exec(&mut connect(&ip, &password, TIMEOUT).ok()?).ok()

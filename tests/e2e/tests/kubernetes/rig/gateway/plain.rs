@@ -27,7 +27,7 @@ const PAUSE: Duration = Duration::from_millis(30);
 const END: &str = "end";
 
 /// A path below the folder that tests/compat/apps/install fills.
-pub(super) fn installed(path: &str) -> String {
+pub(in crate::rig) fn installed(path: &str) -> String {
     let default = || std::env::home_dir().unwrap().join(".cache/holdfast");
     let cache = std::env::var_os("HOLDFAST_CACHE").map_or_else(default, Into::into);
     let path = cache.join("apps").join(path);
