@@ -33,7 +33,7 @@ pub static FOREIGN: &[Foreign] = &[
     ignored("locale-collate", "strings are always compared byte by byte"),
     ignored(
         "array-slice-size array-sparse-kmax array-sparse-kmin vset-force-single-threaded-execution",
-        "arrays have their own layout, and vector sets are not supported",
+        "arrays have their own layout, and vector sets use no threads",
     ),
     ignored(
         "max-new-connections-per-cycle max-new-tls-connections-per-cycle lookahead \

@@ -226,6 +226,7 @@ impl types::Keyspace for Keyspace<'_> {
         dependencies::note_key(ctx.core, key);
         invalidate_linked(ctx, key);
         match ctx.command.data_type() {
+            _ if event.is_empty() => return,
             Some(data_type) if data_type.module.is_none() => ctx.notify_array(event, key),
             _ => ctx.notify(EventClass::Module, event, key),
         }
@@ -243,5 +244,9 @@ impl types::Keyspace for Keyspace<'_> {
 
     fn now_ms(&self) -> i64 {
         self.0.now_ms
+    }
+
+    fn seed(&mut self) -> u64 {
+        self.0.core.store.random().next_u64()
     }
 }

@@ -41,7 +41,7 @@ fn values_move_with_their_slot_under_writes_and_back_key_by_key() {
     assert!(job_state(&cluster, 1).1 < 500);
     assert!(target.ask("TS.QUERYINDEX tag=e").starts_with("-CROSSSLOT"));
     run_all(client, "CONFIG SET holdfast-migration-rate 0");
-    eventually("all have moved", || job_state(&cluster, 1).1 >= 540);
+    eventually("all have moved", || job_state(&cluster, 1).1 >= 544);
     let contents = [&mut early, &mut late].map(|examples| {
         examples.write(client);
         examples.content(client)

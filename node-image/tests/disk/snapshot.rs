@@ -124,13 +124,13 @@ fn a_snapshot_with_what_we_cannot_hold_ends_the_start_with_its_key() {
     // A value of a module.
     std::fs::write(
         dump(&ours),
-        b"REDIS0010\xfe\x00\x07\x04tags\x81\xbd\xe7\x2d\xa2\xbb\x1e\xb4\x00",
+        b"REDIS0010\xfe\x00\x07\x04tags\x81\xbd\xe7\x2d\xa3\xbb\x1e\xb4\x00",
     )
     .unwrap();
     ours.launch();
     assert_eq!(ours.exit_code(), Some(1));
     let log = ours.log();
-    assert!(log.contains("'tags'") && log.contains("value type: vector set"), "{log}");
+    assert!(log.contains("'tags'") && log.contains("value type: module value"), "{log}");
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use holdfast_wire::resp::{Protocol, ReplyBuf, Value, request, value};
 
+use crate::random::Random;
 use crate::{Access, DecodeError, Error, Fields, Format, Keyspace, Object, TYPES};
 
 /// A larger reservation fails, as it would under `maxmemory`.
@@ -32,6 +33,7 @@ pub struct Memory {
     pub is_replay: bool,
     /// See [`Keyspace::is_partial`].
     pub is_partial: bool,
+    pub(crate) random: Random,
 }
 
 impl Memory {
@@ -47,6 +49,7 @@ impl Memory {
             free_bytes: RESERVE_BYTES_MAX,
             is_replay: false,
             is_partial: false,
+            random: Random::new(now_ms as u64),
         }
     }
 
@@ -127,6 +130,10 @@ impl Keyspace for Memory {
     fn now_ms(&self) -> i64 {
         self.now_ms
     }
+
+    fn seed(&mut self) -> u64 {
+        self.random.next_u64()
+    }
 }
 
 /// Decodes a value from all of its fields.
@@ -145,6 +152,17 @@ pub fn reloaded(object: &dyn Object) -> Box<dyn Object> {
     let mut fields = Fields::default();
     object.fields().for_each(|field| fields.push(field.into_owned()));
     decode(format, version, fields).unwrap()
+}
+
+/// The value that a slot migration leaves in the target, if the type has commands for that.
+pub fn recreated(object: &dyn Object) -> Option<Box<dyn Object>> {
+    let mut target = Memory { is_replay: true, ..Memory::new(99) };
+    let has_commands = object.recreate(b"k", &mut |args| {
+        let mut reply = ReplyBuf::default();
+        target.run(args, &mut reply).unwrap();
+        assert!(!reply.as_bytes().starts_with(b"-"), "the target refuses {args:?}");
+    });
+    has_commands.then(|| target.keys.remove(&b"k"[..]).unwrap())
 }
 
 /// A primary and its replica; see the module. Each command costs as much as all the data.

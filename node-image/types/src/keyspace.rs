@@ -5,6 +5,9 @@ use std::any::Any;
 use crate::command::Error;
 use crate::object::Object;
 
+/// For [`Keyspace::changed`].
+pub(crate) const NO_EVENT: &str = "";
+
 /// One database at one instant. A key that holds a string, list or other type of the store itself
 /// gives [`Error::WRONG_TYPE`].
 pub trait Keyspace {
@@ -40,7 +43,7 @@ pub trait Keyspace {
     fn reserve(&mut self, bytes: usize) -> Result<(), Error>;
 
     /// Reports a changed key to WATCH and client tracking, and publishes a keyspace event. If the
-    /// key is gone, `del` follows.
+    /// key is gone, `del` follows. With an empty `event`, neither is published.
     fn changed(&mut self, key: &[u8], event: &str);
 
     /// Replicas run these arguments. They must give the same result at any time.
@@ -52,6 +55,9 @@ pub trait Keyspace {
 
     /// Unix time in milliseconds.
     fn now_ms(&self) -> i64;
+
+    /// A random number for a read. A write must not use it, because replicas get another.
+    fn seed(&mut self) -> u64;
 }
 
 impl dyn Keyspace + '_ {

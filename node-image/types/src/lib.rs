@@ -1,4 +1,4 @@
-//! JSON, probabilistic types, time series and arrays, with their commands. No I/O and no clock.
+//! JSON, probabilistic types, time series, arrays and vector sets. No I/O and no clock.
 //!
 //! Each type is one folder and one entry of [`TYPES`]. The store keeps its values as [`Object`]s,
 //! and the node runs its commands through [`Keyspace`], so neither names a type. The crate also has
@@ -28,6 +28,7 @@ mod t_digest;
 mod time_series;
 mod top_k;
 pub mod unshared;
+mod vector_set;
 
 pub use command::{Access, Command, Error, KeyArgs, KeyUse};
 pub use format::{DecodeError, Decoder, Field, Fields, Format, Input};
@@ -37,7 +38,7 @@ pub use object::{DataType, Emit, Module, Object};
 pub use time_series::{GroupMember, Links, RuleDefinition, reduce_groups};
 
 /// Every type.
-pub static TYPES: [&DataType; 9] = [
+pub static TYPES: [&DataType; 10] = [
     &array::TYPE,
     &json::TYPE,
     &time_series::TYPE,
@@ -47,4 +48,5 @@ pub static TYPES: [&DataType; 9] = [
     &count_min::TYPE,
     &top_k::TYPE,
     &t_digest::TYPE,
+    &vector_set::TYPE,
 ];

@@ -23,6 +23,7 @@ impl Module {
     pub(crate) const JSON: Self = Self { name: "ReJSON", version: 80_800 };
     pub(crate) const BLOOM: Self = Self { name: "bf", version: 80_800 };
     pub(crate) const TIME_SERIES: Self = Self { name: "timeseries", version: 80_800 };
+    pub(crate) const VECTOR_SET: Self = Self { name: "vectorset", version: 1 };
 }
 
 /// Called with the key that now holds a value, and the key that it was renamed from, if any.

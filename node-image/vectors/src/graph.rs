@@ -21,6 +21,7 @@
 //! - The entry has the highest level, and the lowest key among such nodes.
 //! - Ties are broken by key and never by [`NodeId`], so a restored graph evolves as its original.
 
+mod append;
 mod edit;
 mod insertion;
 mod links;

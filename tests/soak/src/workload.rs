@@ -40,11 +40,11 @@ const SCRIPT: &str = "\
 
 /// The keys of [`Kind::Types`], as the arguments of a script.
 pub(crate) const TYPES_KEYS: &str =
-    "10 @log @json @bloom @cuckoo @cms @topk @tdigest @series @compacted @array";
+    "11 @log @json @bloom @cuckoo @cms @topk @tdigest @series @compacted @array @vectors";
 
 /// The filters grow by layers, and the Top-K is so narrow that its counters decay by chance.
 const TYPES_SCRIPT: &str = "\
-    local id, log, json, bloom, cuckoo, cms, topk, tdigest, series, compacted, array = \
+    local id, log, json, bloom, cuckoo, cms, topk, tdigest, series, compacted, array, vectors = \
       ARGV[1], unpack(KEYS) \
     if redis.call('RPUSH', log, id) == 1 then \
       redis.call('JSON.SET', json, '$', '{\"ids\":[]}') \
@@ -64,6 +64,7 @@ const TYPES_SCRIPT: &str = "\
     redis.call('TOPK.ADD', topk, id % 11) \
     redis.call('TDIGEST.ADD', tdigest, id) \
     redis.call('TS.ADD', series, id + 1, id) \
+    redis.call('VADD', vectors, 'VALUES', 3, id % 17, id % 29, 9, id, 'EF', 9, 'SETATTR', id) \
     return redis.call('ARINSERT', array, id)";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -78,7 +78,19 @@ fn value(client: &mut Connection, key: &str, left_out: &[&str]) -> String {
             let elements = client.text(&format!("ARSCAN {key} 0 {}", u64::MAX - 1));
             format!("{elements} {}", client.text(&format!("ARNEXT {key}")))
         }
-        // Only nodes serve the types of modules here, and they agree on every byte.
+        "vectorset" => {
+            let names = list(client, &format!("VRANGE {key} - +"));
+            let element = |name: &Value| {
+                let vector = list(client, &format!("VEMB {key} {} RAW", text(name)));
+                let attributes = client.text(&format!("VGETATTR {key} {}", text(name)));
+                // Redis sometimes prints a needless digit.
+                let scales = vector[2..].iter().map(|it| text(it).parse::<f64>().unwrap());
+                let scales: Vec<_> = scales.collect();
+                format!("\n{} {:?} {scales:?} {attributes}", text(name), &vector[..2])
+            };
+            names.iter().map(element).collect()
+        }
+        // Only nodes serve the types of other modules here, and they agree on every byte.
         name => format!("{name} {}", payload_sum(client, key)),
     }
 }

@@ -34,7 +34,7 @@ pub struct Row {
     element: &'static str,
     /// The first changes the reply to `read`.
     writes: &'static str,
-    /// What the first write publishes.
+    /// What the first write publishes, if anything.
     pub event: &'static str,
     read: &'static str,
 }
@@ -145,6 +145,19 @@ pub const ROWS: &[Row] = &[
         writes: "TDIGEST.ADD <key> <n> 0.25 -1 -2 -3 -4 -5 -6",
         event: "tdigest.add",
         read: "TDIGEST.QUANTILE <key> 0.5 1",
+    },
+    Row {
+        name: "vectorset",
+        category: "vectorset",
+        class: 'd',
+        small: "VADD <key> REDUCE 2 VALUES 3 1 2 3 a",
+        large: "VADD <key> REDUCE 2 VALUES 3 1 2 3 a<many>",
+        element: "; VADD <key> REDUCE 2 VALUES 3 <n> -5000 1 element<n> EF 8",
+        writes: r#"VADD <key> REDUCE 2 VALUES 3 <n> 7 1 new<n> SETATTR {"n":<n>};
+                   VADD <key> REDUCE 2 VALUES 3 1 <n> 2 a; VSETATTR <key> a <n>;
+                   VREM <key> element<n>"#,
+        event: "",
+        read: "VSIM <key> ELE a COUNT 100 FILTER .n>0 FILTER-EF 99999 WITHSCORES",
     },
 ];
 

@@ -126,6 +126,7 @@ mod tests {
             ("TS.ADD k 1 1", "TS.ALTER k DUPLICATE_POLICY SUM"),
             ("BF.ADD k a", "BF.ADD k b"),
             ("CF.ADD k a", "CF.ADD k a"),
+            ("VADD k VALUES 2 1 2 a", "VADD k VALUES 2 2 1 a"),
             ("CMS.INITBYDIM k 9 2", "CMS.INCRBY k a 1"),
             ("TOPK.RESERVE k 2, TOPK.ADD k a", "TOPK.ADD k a"),
             ("TDIGEST.CREATE k, TDIGEST.ADD k 1 5 9", "TDIGEST.RESET k, TDIGEST.ADD k 1 6 9"),

@@ -131,6 +131,7 @@ impl Feed for Psync {
                 rdb.feed(bytes, |item| match item {
                     Item::Entry { db, key, value, expires_at_ms, .. } if primary.owns(&key) => {
                         keys += 1;
+                        self.router.note_loaded(db as usize, &key, &value);
                         target.put(db as usize, &key, &value, expires_at_ms.map(|at| at as i64))
                     }
                     Item::Library(source) => {

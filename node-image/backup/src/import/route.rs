@@ -172,6 +172,7 @@ impl Router {
         if db.max(to_db) >= target.databases() {
             return Err(no_database(db.max(to_db)));
         }
+        self.follow_vector_sets([db, to_db], args, keys);
         let is_one_shard = keys.all.iter().all(|key| target.owner(key) == target.owner(first));
         let in_both = [db, to_db].into_iter().take(1 + usize::from(db != to_db));
         let inputs = in_both.clone().flat_map(|db| keys.all.iter().map(move |key| (db, *key)));

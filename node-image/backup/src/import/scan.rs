@@ -1,9 +1,9 @@
 //! Follows a primary that forbids PSYNC: SCAN finds its keys, and notifications their changes.
 //!
 //! The subscription precedes the scan, and a changed key is copied whole. Some changes have no
-//! notification: those of consumer groups, and all of RedisBloom. So streams, filters and sketches
-//! are copied again at the cutover. Its comparison finds a flush, and the filters and sketches that
-//! were created unnoticed. A one-time copy has no subscription.
+//! notification: those of consumer groups, and all of RedisBloom and of vector sets. So such keys
+//! are copied again at the cutover. Its comparison finds a flush, and the filters, sketches and
+//! vector sets that were created unnoticed. A one-time copy has no subscription.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -46,14 +46,15 @@ pub(super) struct Scan {
 struct Silent {
     keys: Keys,
     is_holdfast: bool,
-    /// A key of RedisBloom has been seen, so clients may create others.
+    /// A key of RedisBloom or a vector set has been seen, so clients may create others.
     has_sketches: bool,
 }
 
 impl Silent {
     fn is_sketch(&self, value: &Value) -> bool {
         let Value::Object(object) = value else { return false };
-        !self.is_holdfast && object.data_type().module.is_some_and(|module| module.name == "bf")
+        let module = object.data_type().module.map(|module| module.name);
+        module == Some("vectorset") || module == Some("bf") && !self.is_holdfast
     }
 
     fn note(&mut self, db: usize, key: &[u8], value: &Value) {

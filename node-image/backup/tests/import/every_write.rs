@@ -13,8 +13,6 @@ use crate::harness::{Import, Source};
 
 /// `stream.rs` sends these, because they need cluster mode.
 const FOR_CLUSTERS: [&str; 2] = ["trimslots", "cluster|flushslot"];
-/// Vector sets are not supported.
-const OTHER_TYPES: &str = "vadd vrem vsetattr";
 /// No server replicates these fields of XINFO exactly.
 const UNREPLICATED: [&str; 4] = ["seen-time", "active-time", "entries-read", "lag"];
 /// The snapshots of Redis 6 lack these.
@@ -97,7 +95,6 @@ pub(crate) fn send_all(source: &Source, has_databases: bool) {
     }
     unsent.retain(|name| {
         let is_excused = FOR_CLUSTERS.contains(&name.as_str())
-            || OTHER_TYPES.split(' ').any(|other| other == name)
             || name.starts_with("holdfast|")
             || name == "debug|populate"
             || name == "move" && !has_databases;

@@ -121,12 +121,15 @@ fn the_keys_of_an_unknown_command_are_copied() {
 
 #[test]
 #[ignore = "needs Redis 8.8"]
-fn a_new_key_of_another_type_is_named() {
+fn a_vector_that_redis_replaces_without_replicating_it_arrives() {
     let source = Source::release("redis-8.8.0", &[]);
-    let import = follow(&source, 1);
-    assert_eq!(source.ask("VADD vectors VALUES 2 1 2 element"), "1");
-    let message = import.until_failure("UnsupportedData");
-    assert!(message.contains("vectors"), "{message}");
+    source.fill("k", 100);
+    let add = |key: &str, last: u8| source.ask(&format!("VADD {key} VALUES 2 1 {last} element"));
+    assert_eq!([add("loaded", 1), add("old", 1)], ["1"; 2]);
+    let mut import = follow(&source, 2);
+    assert_eq!([add("streamed", 1), source.ask("RENAME old renamed")], ["1", "OK"]);
+    assert_eq!(["loaded", "streamed", "renamed"].map(|key| add(key, 2)), ["0"; 3]);
+    assert_one_equal_copy(&source, &mut import);
 }
 
 /// Two shards of a source in cluster mode, with 300 keys between them.

@@ -5,10 +5,6 @@
 /// The commands, separated by spaces, with the reason or the alternative.
 pub const COMMANDS: &[(&str, &str)] = &[
     (
-        "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim",
-        "Vector sets are not supported.",
-    ),
-    (
         "module|load module|loadex module|unload",
         "The [data types](../data-types.md) of Redis 8 are built in.",
     ),

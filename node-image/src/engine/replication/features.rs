@@ -79,8 +79,8 @@ impl Feature {
                 "commands of Valkey 9 are in use, which require a replica of Holdfast or Valkey 9"
             }
             Self::Types => {
-                "JSON, probabilistic types, time series, arrays, search or commands of Redis 8.10 are in use, \
-                 which require a replica of Holdfast 0.3.0 or later"
+                "JSON, probabilistic types, time series, arrays, vector sets, search or commands \
+                 of Redis 8.10 are in use, which require a replica of Holdfast 0.3.0 or later"
             }
             Self::Databases => {
                 "databases other than 0 are in use, which in cluster mode require a replica of \
@@ -357,7 +357,7 @@ mod tests {
         };
         let lines = ["ARSET k 0 a", "JSON.SET k $ 1", "TS.ADD k * 1", "BF.ADD k a", "CF.ADD k a"];
         let lines = lines.into_iter().chain(["CMS.INITBYDIM k 2 2", "TOPK.RESERVE k 1"]);
-        let lines = lines.chain(["TDIGEST.CREATE k"]);
+        let lines = lines.chain(["TDIGEST.CREATE k", "VADD k VALUES 1 1 a"]);
         let requests = lines.map(|line| line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
         for request in requests.chain([vec![&b"RESTORE"[..], b"k", b"0", &payload]]) {
             for is_relayed in [false, true] {

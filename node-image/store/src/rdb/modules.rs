@@ -12,7 +12,7 @@
 use holdfast_types::Field;
 
 use super::cursor::{Cursor, Stop, damaged};
-use super::{AUX_MODULE, AUX_SKIPPED, Item, Problem, kind};
+use super::{AUX_MODULE, AUX_SKIPPED, Item};
 
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
@@ -142,12 +142,6 @@ pub(super) fn skip_key_metadata(cursor: &mut Cursor<'_>) -> Result<(), Stop> {
         while read_value(cursor)? != Tagged::End {}
     }
     Ok(())
-}
-
-/// The refusal of a key of the module type `id`.
-pub(super) fn refusal(id: u64) -> Problem {
-    let name = if &name_of(id) == b"vectorset" { "vector set" } else { "module value" };
-    Problem::Type { name, code: kind::MODULE }
 }
 
 /// An id has nine characters of six bits, and a version of ten bits.

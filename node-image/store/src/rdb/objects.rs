@@ -86,7 +86,7 @@ impl PartialObject {
         let (wanted, version) = (modules::name_of(id), modules::version_of(id));
         let format = formats()
             .find(|one| matches!(one, Format::Module { name, .. } if name.as_bytes() == wanted))
-            .ok_or(Stop::Bad(modules::refusal(id)))?;
+            .ok_or(Stop::Bad(Problem::Type { name: "module value", code: kind::MODULE }))?;
         let source = Source::Module { format, version, fields: Fields::default(), left: 0 };
         Ok(Self { source, whole: None })
     }

@@ -125,6 +125,10 @@ const SKETCHES_AND_SERIES: &[(&str, Shape)] = &[
         let values = each(0..50, |at| at.to_string());
         format!("TDIGEST.CREATE k{n}; TDIGEST.ADD k{n} {values}; TDIGEST.QUANTILE k{n} 0.5")
     }),
+    ("small vector sets", |n, _| format!("VADD k{n} FP32 #512 a SETATTR #30")),
+    ("one large vector set", |n, r| {
+        format!("VADD k VALUES 2 {} 500 e{n} EF 4 M 4 SETATTR #300", within(r, 0, 1000))
+    }),
     ("short time series with labels", |n, _| format!("TS.ADD k{n} 1 1 LABELS id {n} kind #30")),
     ("long time series", |n, r| {
         let create = if n % 500 == 0 { format!("TS.CREATE k{}; ", n / 500) } else { String::new() };

@@ -2,9 +2,9 @@
 //!
 //! A dialogue is a file of commands, one a line, quoted as in redis-cli. A line may start with a
 //! mark: `~` the elements may come in any order, `?` only the kind of the reply counts (for clocks
-//! and random choices). Where the peers differ, a line before the mark names the dialect that we
-//! follow, or that alone knows the command: `[redis7]`, `[redis8]`, `[valkey8]`, `[valkey9]`,
-//! several with a comma.
+//! and random choices), `=` doubles count by their value (Redis sometimes prints a needless digit).
+//! Where the peers differ, a line before the mark names the dialect that we follow, or that alone
+//! knows the command: `[redis7]`, `[redis8]`, `[valkey8]`, `[valkey9]`, several with a comma.
 //! To others the line is not said at all; with `!` behind the names it is said to them, and
 //! their answer does not count. A first line `peers: valkey9` does so for a whole file.
 //!
@@ -28,6 +28,8 @@ pub enum Compare {
     AnyOrder,
     /// The first byte only.
     Kind,
+    /// Byte for byte, except for how a double is written.
+    Doubles,
 }
 
 use peers::Dialect;
@@ -57,6 +59,7 @@ pub fn read_dialogue(text: &str) -> Result<Vec<Line>, String> {
             let (compare, command) = match rest.split_at_checked(2) {
                 Some(("~ ", rest)) => (Compare::AnyOrder, rest),
                 Some(("? ", rest)) => (Compare::Kind, rest),
+                Some(("= ", rest)) => (Compare::Doubles, rest),
                 _ => (Compare::Bytes, rest),
             };
             let args = request::split_words(command.as_bytes());
@@ -142,7 +145,19 @@ impl Reply {
             Compare::Bytes => self == other,
             Compare::Kind => self.head.first() == other.head.first(),
             Compare::AnyOrder => self.head == other.head && self.sorted() == other.sorted(),
+            Compare::Doubles => {
+                let mut pairs = self.elements.iter().zip(&other.elements);
+                (self.head == other.head
+                    || self.double().is_some_and(|it| other.double() == Some(it)))
+                    && pairs.all(|(own, other)| own.agrees(other, compare))
+            }
         }
+    }
+
+    /// The kind of the reply, and the double that it holds.
+    fn double(&self) -> Option<(u8, f64)> {
+        let (kind, rest) = self.head.split_first().filter(|(kind, _)| b"$,".contains(kind))?;
+        Some((*kind, std::str::from_utf8(rest).ok()?.lines().next_back()?.parse().ok()?))
     }
 
     fn sorted(&self) -> Vec<Vec<Reply>> {

@@ -208,6 +208,41 @@ fn arrays_are_answered_as_redis_does() {
 }
 
 #[test]
+#[ignore = "needs Redis 8.8"]
+fn vector_sets_are_answered_as_redis_does() {
+    // `#` is a random number and `@` a name. No two scores are equal, except for binary vectors.
+    const CALLS: [&str; 14] = [
+        "VADD q VALUES 9 # # # # # # # # # @ SETATTR '{\"n\":#}'",
+        "VADD f REDUCE 9 VALUES 11 # # # # # # # # # # # @ NOQUANT",
+        "VADD b VALUES 9 # # # # # # # # # @ BIN",
+        "VREM q @",
+        "VREM f @",
+        "= VEMB q @",
+        "= VEMB q @ RAW",
+        "= VEMB f @ RAW",
+        "= VEMB b @ RAW",
+        "VRANGE q (@ [@ 5",
+        "= VSIM q ELE @ WITHSCORES WITHATTRIBS FILTER .n*2>#",
+        "= VSIM q VALUES 9 # # # # # # # # # WITHSCORES EPSILON 0.4",
+        "= VSIM f VALUES 11 # # # # # # # # # # # WITHSCORES COUNT 3",
+        "~ VSIM b ELE @ COUNT 99 EPSILON 0.4",
+    ];
+    let mut text = include_str!("../dialogues/vector_sets.txt").to_owned();
+    let mut random = holdfast_store::random::Random::new(1);
+    for _ in 0..3000 {
+        for letter in CALLS[random.below(CALLS.len() as u64) as usize].chars() {
+            match letter {
+                '#' => text.push_str(&((random.below(2001) as f64 - 1000.0) / 100.0).to_string()),
+                '@' => text.push_str(&format!("e{}", random.below(20))),
+                _ => text.push(letter),
+            }
+        }
+        text.push('\n');
+    }
+    check("vector sets", &[Dialect::Redis8], &read_dialogue(&text).expect("the lines can be read"));
+}
+
+#[test]
 #[ignore = "needs Valkey 8"]
 fn errors_in_scripts_are_answered_as_valkey_does() {
     check_file("script_errors.txt");

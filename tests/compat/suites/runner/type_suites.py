@@ -1,4 +1,4 @@
-"""Runs the JSON, probabilistic, time series and array tests of three client libraries."""
+"""Runs the JSON, probabilistic, time series, array and vector set tests of three libraries."""
 
 import functools
 import json
@@ -40,7 +40,7 @@ class Case:
 
 def redis_py(run: Run) -> list[Case]:
     home = redis_py_home()
-    files = [f"test_{name}.py" for name in ("json", "bloom", "timeseries")]
+    files = [f"test_{name}.py" for name in ("json", "bloom", "timeseries", "vsets")]
     paths = [
         f"{folder}/{file}"
         for folder in ("tests", "tests/test_asyncio")
@@ -59,13 +59,13 @@ def fakeredis(run: Run) -> list[Case]:
     def build(home: Path) -> None:
         python(home)
         # A test file is skipped as a whole without the package that fakeredis needs for its type.
-        needed = ["sortedcontainers", "valkey", "jsonpath-ng", "pyprobables"]
+        needed = ["sortedcontainers", "valkey", "jsonpath-ng", "pyprobables", "numpy"]
         pip(home, "install", "pytest", "pytest-asyncio", "pytest-timeout", *needed)
         pip(home, "install", f"fakeredis=={FAKEREDIS}")
         unpack_sdist(home, "fakeredis", FAKEREDIS)
 
-    VERSIONS["fakeredis-suite"] = FAKEREDIS
-    home = once("fakeredis-suite", build)
+    VERSIONS["fakeredis-types"] = FAKEREDIS
+    home = once("fakeredis-types", build)
     # The server's address is fixed in conftest.py, so a copy gets ours.
     source, tree = home / f"fakeredis-{FAKEREDIS}", run.out / "tree"
     shutil.copytree(source / "test", tree / "test")
@@ -75,7 +75,6 @@ def fakeredis(run: Run) -> list[Case]:
     conftest.write_text(text.replace('"localhost"', '"127.0.0.1"'))
     paths = [
         "test/test_stack",
-        "--ignore=test/test_stack/test_vectorset.py",
         "test/test_mixins/test_specific_redis_versions/test_redis_8_8_array_commands.py",
     ]
     return run_pytest(run, home, tree, ["-m", "real", "-k", f"Strict{run.protocol}", *paths])
@@ -122,7 +121,8 @@ def go_redis_tests() -> Path:
     tests = shutil.ignore_patterns("*_test.go")
     shutil.copytree(home / "src", tree, ignore=tests, copy_function=shutil.copyfile)
     tree.chmod(0o755)
-    for name in ("json", "probabilistic", "timeseries_commands", "array_commands"):
+    names = ("json", "probabilistic", "timeseries_commands", "array_commands")
+    for name in (*names, "vectorset_commands_integration"):
         shutil.copy(home / f"src/{name}_test.go", tree)
     shutil.copy(SOURCES / "go-redis-types/setup_test.go", tree)
     sh("go", "test", "-c", "-vet=off", "-p=1", "-o", home / "types.test", ".", cwd=tree)

@@ -31,7 +31,8 @@ const WRONG_TTLS: &str = "\
 
 /// The keys of [`Kind::Types`] that disagree with the log.
 const WRONG_TYPES: &str = "\
-    local log, json, bloom, cuckoo, cms, topk, tdigest, series, compacted, array = unpack(KEYS) \
+    local log, json, bloom, cuckoo, cms, topk, tdigest, series, compacted, array, vectors = \
+      unpack(KEYS) \
     local ids, wrong, call = redis.call('LRANGE', log, 0, -1), {}, redis.call \
     local function check(key, holds) if not holds then wrong[#wrong + 1] = key end end \
     if call('EXISTS', unpack(KEYS)) ~= (#ids > 0 and #KEYS or 0) then return KEYS end \
@@ -51,7 +52,10 @@ const WRONG_TYPES: &str = "\
     for _, id in ipairs(ids) do \
       check(bloom, call('BF.EXISTS', bloom, id) == 1) \
       check(cuckoo, call('CF.EXISTS', cuckoo, id) == 1) \
+      check(vectors, call('VGETATTR', vectors, id) == id) \
     end \
+    check(vectors, #call('VSIM', vectors, 'VALUES', 3, 1, 2, 3) == math.min(#ids, 10)) \
+    check(vectors, call('VCARD', vectors) == #ids) \
     check(cuckoo, fact('CF.INFO', cuckoo, 'Number of items inserted') == #ids) \
     check(cms, fact('CMS.INFO', cms, 'count') == 2 * #ids) \
     check(cms, call('CMS.QUERY', cms, 'all')[1] >= #ids) \

@@ -2,12 +2,14 @@
 //!
 //! Redis replicates most of them as the client sent them. Their result can then depend on its
 //! clock, its random numbers, or its configured defaults. A node logs what it has decided instead.
+//! Redis 8.8 does not replicate a VADD that replaces a vector, so a cutover copies each set again.
 
 use std::collections::BTreeMap;
 
 use holdfast_wire::resp::Value;
 
 use super::Router;
+use super::request::Keys;
 use crate::error::Result;
 use crate::import::source::Primary;
 use crate::net::text;
@@ -16,6 +18,9 @@ use crate::target::{Target, decode};
 
 /// The first byte of the payload of a module's value.
 const MODULE_VALUE: u8 = 7;
+
+/// How the payload of a vector set starts.
+const VECTOR_SET: &[u8] = b"\x07\x81\xbd\xe7\x2d\xa2\xbb\x1e";
 
 /// Directives of Redis 8, and the commands that depend on them.
 struct Family {
@@ -135,6 +140,30 @@ fn may_empty(path: &[u8]) -> bool {
 }
 
 impl Router {
+    /// Call for each key of the snapshot.
+    pub(crate) fn note_loaded(&mut self, db: usize, key: &[u8], value: &holdfast_store::Value) {
+        if let (false, holdfast_store::Value::Object(object)) = (self.modules.is_holdfast, value)
+            && object.data_type().name == "vectorset"
+        {
+            self.recopies.silent.insert((db, key.to_vec()));
+        }
+    }
+
+    /// Tracks the vector sets that a request creates, moves from the first database, or deletes.
+    pub(super) fn follow_vector_sets(&mut self, dbs: [usize; 2], args: &[&[u8]], keys: &Keys<'_>) {
+        let (is, [db, to_db]) = (|names: &[&str]| is_one_of(args, names), dbs);
+        let silent = &mut self.recopies.silent;
+        let is_known = |key: &&[u8]| !silent.is_empty() && silent.contains(&(db, key.to_vec()));
+        let is_moved = is(&["rename", "renamenx", "copy", "move"]) && keys.all.iter().any(is_known);
+        let is_restored = is(&["restore", "restore-asking"])
+            && args.get(3).is_some_and(|payload| payload.starts_with(VECTOR_SET));
+        if !self.modules.is_holdfast && (is(&["vadd"]) || is_moved || is_restored) {
+            silent.extend(keys.written.iter().map(|key| (to_db, key.to_vec())));
+        } else if !silent.is_empty() && is(&["del", "unlink"]) {
+            keys.all.iter().for_each(|key| _ = silent.remove(&(db, key.to_vec())));
+        }
+    }
+
     /// Reads the source's defaults at the first request that depends on them.
     pub(super) fn learn_defaults(&mut self, args: &[&[u8]], primary: &mut Primary) -> Result {
         let unread = self.modules.family(args).filter(|at| self.modules.defaults[*at].is_none());

@@ -48,6 +48,8 @@ pub(super) struct Recopies {
     /// Series whose open buckets were computed from their samples. Those can differ from the
     /// source's, and so then can a destination. They are read once more for a cutover.
     estimated: BTreeSet<(usize, Vec<u8>)>,
+    /// Keys that can change without a request in the stream. They are read for every cutover.
+    pub(super) silent: BTreeSet<(usize, Vec<u8>)>,
     /// Whether the keys that are due must be read once the stream has reached its goal.
     is_wanted: bool,
     /// A cutover is about to compare keys, so none may stay due.
@@ -74,6 +76,9 @@ impl Recopies {
 
     /// A write has moved or deleted all keys of `from`. Those that are not exact are due in `to`.
     pub(super) fn add_all(&mut self, from: usize, to: &[usize]) {
+        let silent = self.silent.iter().filter(|(db, _)| *db == from);
+        let moved = silent.flat_map(|(_, key)| to.iter().map(|db| (*db, key.clone())));
+        self.silent.append(&mut moved.collect());
         let due = self.due.get(&from).into_iter().flat_map(BTreeMap::keys);
         let ahead = self.ahead.get(&from).into_iter().flat_map(BTreeMap::keys);
         let parts = due.chain(ahead).filter_map(|key| Some((key.clone(), self.part(from, key)?)));
@@ -95,7 +100,9 @@ impl Recopies {
             keys.retain(|_, (_, until)| self.offset < *until);
         }
         if is_final {
-            for (db, key) in std::mem::take(&mut self.estimated) {
+            for (db, key) in
+                std::mem::take(&mut self.estimated).into_iter().chain(self.silent.clone())
+            {
                 self.add(db, &key, Part::Whole);
             }
         }

@@ -1,5 +1,6 @@
-//! A generated data set arrives by each route, and what the node cannot hold is refused.
+//! A generated data set arrives by each route, and goes back.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use holdfast_testkit::{Server, eventually, programs, text};
@@ -8,7 +9,7 @@ use tempfile::tempdir;
 
 use crate::content::{self, assert_same, list};
 use crate::load::{self, Load};
-use crate::{node, redis, server, start};
+use crate::{node, redis, start};
 
 /// Commands do not carry these times, so each server takes its own.
 const TIMES: [&str; 2] = ["seen-time", "active-time"];
@@ -159,31 +160,50 @@ fn random_writes_have_the_replies_and_results_of_redis_8_8() {
 
 #[test]
 #[ignore = "needs Redis 8.8"]
-fn an_unsupported_type_is_refused_by_key_and_type_and_never_acknowledged() {
-    let (write, kind) = ("VADD odd VALUES 1 1 a", "vector set");
-    let (dir, other) = (tempdir().unwrap(), tempdir().unwrap());
-    let source = start(&redis("8.8.0"), dir.path(), "");
-    let replica = follow(&source, other.path());
-    let names_it = |text: &str| text.contains("key 'odd'") && text.contains(kind);
+fn vector_sets_arrive_with_their_graphs_and_go_back() {
+    let (root, mut random) = (tempdir().unwrap(), holdfast_store::random::Random::new(1));
+    let dir = |name: &str| root.path().join(name);
+    let source = start(&redis("8.8.0"), &dir("source"), "");
+    let mut write = |server: &Server, ids: std::ops::Range<u32>| {
+        let mut client = server.connect();
+        for id in ids {
+            let values = [(); 70].map(|()| (random.below(99) as i64 - 49).to_string());
+            let values = format!("VALUES 70 {} e{id}", values.join(" "));
+            let lines = [
+                format!("VADD q8 {values} SETATTR {id}"),
+                format!("VADD f32 REDUCE 20 {values} NOQUANT M 4"),
+                format!("VADD bin {values} BIN"),
+                format!("SET plain{} 1", id % 50),
+            ];
+            lines.iter().for_each(|line| assert!(!client.text(line).starts_with('-'), "{line}"));
+            for key in ["q8", "f32", "bin"].into_iter().filter(|_| id % 4 == 3) {
+                assert_eq!(client.text(&format!("VREM {key} e{}", id - 2)), "1");
+            }
+        }
+    };
+    let links = |server: &Server| {
+        let mut client = server.connect();
+        let lines = (0..400).step_by(4).map(|id| format!("VLINKS f32 e{id}"));
+        let layers = lines.flat_map(|line| list(&mut client, &line));
+        let names = |layer: Value| layer.as_array().unwrap().iter().map(text).collect();
+        layers.map(names).collect::<Vec<BTreeSet<_>>>()
+    };
+    write(&source, 0..400);
+    let replica = follow(&source, &dir("replica"));
     catch_up(&replica, &source);
-    let mut client = source.connect();
-    assert_eq!(
-        [write, "SET later 1", "WAIT 1 300"].map(|line| client.text(line)),
-        ["1", "OK", "0"]
-    );
-    eventually("the full sync is refused", || names_it(&replica.info("master_sync_error")));
-    assert_eq!(replica.ask("MGET marker later"), "[1, (nil)]");
+    assert_eq!(links(&replica), links(&source));
+    write(&source, 400..800);
+    catch_up(&replica, &source);
+    assert_same("replication", &content::of(&replica, &[]), &content::of(&source, &[]));
 
-    let payload = client.request(&["DUMP", "odd"]).unwrap();
-    let restore = [&b"RESTORE"[..], b"odd", b"0", payload.as_bytes().unwrap()];
-    let target = start(&node(), &other.path().join("target"), "");
-    assert!(names_it(&text(&target.connect().request(&restore).unwrap())));
-    eventually("no sync is in the way", || source.ask("SAVE") == "OK");
-    let mut loader = server(&node(), dir.path(), "");
-    loader.launch();
-    assert_eq!(loader.exit_code(), Some(1));
-    assert!(names_it(&loader.log()), "{}", loader.log());
-
-    source.ask("DEL odd");
-    eventually("the replica recovers", || replica.ask("GET later") == "1");
+    assert_eq!([replica.ask("REPLICAOF NO ONE"), source.ask("FLUSHALL")], ["OK"; 2]);
+    write(&replica, 800..1200);
+    assert_eq!(replica.ask("SAVE"), "OK");
+    copy_by_dump(&replica, &source);
+    for back in [source, start(&redis("8.8.0"), &dir("replica"), "")] {
+        assert_same("back", &content::of(&back, &[]), &content::of(&replica, &[]));
+        assert_eq!(links(&back), links(&replica));
+        assert_eq!(back.ask("VSIM q8 ELE e0 COUNT 1"), "[e0]");
+        write(&back, 1200..1300);
+    }
 }

@@ -191,11 +191,10 @@ fn what_cannot_be_imported_is_named_and_a_missed_flush_is_found() {
     let mut send = |lines: &str| {
         lines.split(';').for_each(|line| assert!(!server.text(line).starts_with('-')));
     };
-    send("SET old 1;VADD vectors VALUES 1 1 a;SELECT 3;SET a 1");
+    send("SET old 1;SELECT 3;SET a 1");
     world.apply(&manifest("copy", &spec("shards: 1", source.port, ""))).unwrap();
     for (message, remedy) in [
         ("database 3", "FLUSHDB;SELECT 0"),
-        ("vectorset, such as 'vectors'", "DEL vectors"),
         ("notify-keyspace-events", "CONFIG SET notify-keyspace-events EA"),
         ("Following", "FLUSHALL;SET new 1"),
     ] {

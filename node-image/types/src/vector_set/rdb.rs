@@ -1,0 +1,160 @@
+//! The RDB form of a vector set, which includes its graph.
+//!
+//! ```text
+//!   set      dimensions  count  (M << 8 | storage)  flags  [inputs  matrix]  element*
+//!   element  name  [attributes]  vector  numbers  id  (version << 24 | level)  layer*  scales
+//!   layer    count  capacity  id*  [the longest link, from version 1 on]
+//! ```
+//!
+//! `numbers` counts the fields after it. Nodes are written in version 0, which Redis completes as
+//! it loads them, so a save computes no distance. They are numbered from 1 in the order of their
+//! keys, so the same graph always has the same bytes.
+
+use holdfast_vectors::{Graph, NodeId, SavedNode, Space, Vector};
+
+use super::VectorSet;
+use super::elements::Element;
+use super::projection::Projection;
+use super::shape::{M_MAX, Shape};
+use crate::format::{DecodeError, Field, Fields, Input};
+use crate::object::Object;
+
+const HAS_PROJECTION: u64 = 1;
+const HAS_ATTRIBUTES: u64 = 2;
+
+/// Redis refuses more in one layer.
+pub(super) const LINKS_MAX: usize = 4 * M_MAX;
+
+/// New nodes count on from the highest.
+const ID_MAX: u64 = 1 << 62;
+
+const NEWER: DecodeError = DecodeError::Unsupported("a vector set is newer than Redis 8.8");
+const BAD_NODE: DecodeError = DecodeError::Damaged("a vector set has an invalid node");
+
+/// The nodes of a graph in the order of their keys.
+pub(super) struct Numbering {
+    pub(super) ids: Vec<NodeId>,
+    /// The reverse of `ids`.
+    positions: Vec<u32>,
+}
+
+impl Numbering {
+    pub(super) fn of(graph: &Graph) -> Self {
+        let mut ids: Vec<_> = graph.ids().collect();
+        ids.sort_by_cached_key(|id| graph.key(*id));
+        let mut positions = vec![0; graph.id_bound() as usize];
+        for (NodeId(id), at) in ids.iter().zip(0..) {
+            positions.get_mut(*id as usize).into_iter().for_each(|position| *position = at);
+        }
+        Self { ids, positions }
+    }
+
+    /// The ascending positions of a node's neighbors in each layer.
+    pub(super) fn layers(&self, graph: &Graph, id: NodeId) -> Vec<Vec<u32>> {
+        let layer = |layer| {
+            let others = graph.links(id, layer).filter_map(|it| self.positions.get(it.0 as usize));
+            let mut others: Vec<_> = others.copied().collect();
+            others.sort_unstable();
+            others
+        };
+        (0..=graph.level(id).unwrap_or(0)).map(layer).collect()
+    }
+}
+
+pub(super) fn fields(set: &VectorSet) -> impl Iterator<Item = Field<'_>> {
+    let (shape, has_attributes) = (&set.shape, set.elements.with_attributes() > 0);
+    let flags = u64::from(shape.projection.is_some()) * HAS_PROJECTION
+        + u64::from(has_attributes) * HAS_ATTRIBUTES;
+    let header = [shape.dimensions as u64, set.graph.len() as u64, shape.settings(), flags];
+    let projection = shape.projection.iter().flat_map(|projection| {
+        let (inputs, outputs) = (projection.inputs as u64, shape.dimensions as u64);
+        let rows = (0..shape.dimensions).map(|at| Field::Part(projection.row(at).into()));
+        [Field::Unsigned(inputs), Field::Long(4 * inputs * outputs)].into_iter().chain(rows)
+    });
+    let numbering = Numbering::of(&set.graph);
+    let elements = (0..numbering.ids.len()).filter_map(move |at| {
+        let id = *numbering.ids.get(at)?;
+        let (element, stored) = (set.elements.get(id)?, set.stored(id));
+        let layers = numbering.layers(&set.graph, id);
+        let mut numbers = vec![at as u64 + 1, layers.len() as u64 - 1];
+        for (layer, others) in layers.iter().enumerate() {
+            let capacity = others.len().max(set.graph.links_max(layer));
+            numbers.extend([others.len() as u64, capacity as u64]);
+            numbers.extend(others.iter().map(|other| u64::from(*other) + 1));
+        }
+        numbers.push(stored.scales());
+        let attributes = has_attributes.then(|| element.attributes.as_deref().unwrap_or_default());
+        let texts = std::iter::once(&*element.name).chain(attributes).map(Into::into);
+        let numbers = [numbers.len() as u64].into_iter().chain(numbers).map(Field::Unsigned);
+        Some(texts.chain([stored.bytes.into()]).map(Field::Text).chain(numbers))
+    });
+    header.map(Field::Unsigned).into_iter().chain(projection).chain(elements.flatten())
+}
+
+pub(super) fn decode(version: u16, fields: &mut Fields) -> Result<Box<dyn Object>, DecodeError> {
+    let (dimensions, count, settings) =
+        (fields.unsigned()?, fields.unsigned()?, fields.unsigned()?);
+    let flags = fields.unsigned()?;
+    if version > 0 || flags > HAS_PROJECTION | HAS_ATTRIBUTES {
+        return Err(NEWER);
+    }
+    let mut shape = Shape::decode(dimensions, settings)
+        .filter(|_| (1..u32::MAX.into()).contains(&count))
+        .ok_or(DecodeError::Damaged("a vector set has an invalid size or quantization"))?;
+    if flags & HAS_PROJECTION != 0 {
+        let projection =
+            Projection::decode(fields.unsigned()? as usize, shape.dimensions, &fields.text()?);
+        let damaged = DecodeError::Damaged("a vector set's projection has the wrong size");
+        shape.projection = Some(projection.ok_or(damaged)?);
+    }
+    let (space, m) = (shape.space(), shape.m);
+    let (mut set, mut nodes) = (VectorSet::new(shape), Vec::new());
+    for id in 0..count as u32 {
+        let name = fields.text()?;
+        let attributes = if flags & HAS_ATTRIBUTES != 0 { fields.text()? } else { Vec::new() };
+        let (node, length) = decode_node(&space, fields)?;
+        if set.elements.find(&name).is_some() {
+            return Err(DecodeError::Damaged("a vector set has an element twice"));
+        }
+        set.elements.insert(NodeId(id), Element::new(&name, &attributes, length));
+        set.last_key = set.last_key.max(node.key);
+        nodes.push(node);
+    }
+    set.graph = Graph::restore(space, m, nodes)
+        .or(Err(DecodeError::Damaged("a vector set has invalid links or node IDs")))?;
+    Ok(Box::new(set))
+}
+
+/// With the vector's length.
+fn decode_node(space: &Space, fields: &mut Fields) -> Result<(SavedNode, f32), DecodeError> {
+    let (bytes, mut left) = (fields.text()?, fields.unsigned()?);
+    let mut next = || {
+        left = left.checked_sub(1).ok_or(BAD_NODE)?;
+        fields.unsigned()
+    };
+    let (id, layout) = (next()?, next()?);
+    let (version, level) = ((layout >> 24) as u8, layout as u8);
+    if version > 1 {
+        return Err(NEWER);
+    }
+    let mut layers = Vec::new();
+    for _ in 0..=level {
+        let (count, capacity) = (next()?, next()?);
+        if count > capacity || capacity > LINKS_MAX as u64 {
+            return Err(BAD_NODE);
+        }
+        layers.push((0..count).map(|_| next()).collect::<Result<_, _>>()?);
+        if version > 0 {
+            next()?;
+        }
+    }
+    let vector = decode_vector(space, &bytes, next()?);
+    let (vector, length) = vector.filter(|_| left == 0 && id <= ID_MAX).ok_or(BAD_NODE)?;
+    Ok((SavedNode::new(id, vector, layers), length))
+}
+
+/// A vector and its length, from its bytes and [`super::shape::Stored::scales`].
+pub(super) fn decode_vector(space: &Space, bytes: &[u8], scales: u64) -> Option<(Vector, f32)> {
+    let [range, length] = [(scales >> 32) as u32, scales as u32].map(f32::from_bits);
+    Some((space.from_stored(bytes, range).ok()?, length))
+}
