@@ -71,6 +71,13 @@ pub(crate) struct Error {
 }
 
 impl Error {
+    pub(crate) fn of_search(error: holdfast_types::Error) -> Self {
+        let why = error.0.trim_start_matches("ERR ");
+        Reason::UnsupportedData.error(format!(
+            "failed to read the search definitions: {why}; use the node image that wrote them"
+        ))
+    }
+
     pub(crate) fn of_rdb(origin: &str, error: &RdbError) -> Self {
         match error.problem {
             Problem::Type { .. } | Problem::Content(_) => Reason::UnsupportedData

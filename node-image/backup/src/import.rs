@@ -16,12 +16,14 @@ mod psync;
 mod record;
 mod route;
 mod scan;
+mod search;
 mod series;
 mod source;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use holdfast_search::Catalog;
 use holdfast_store::value::Value;
 use holdfast_wire::backup_agent::ImportJob;
 use holdfast_wire::slot::SlotSet;
@@ -87,6 +89,9 @@ pub(crate) struct Import<'a> {
     libraries: Vec<Arc<[u8]>>,
     /// Those of the copy that is being overwritten.
     older_libraries: Vec<Arc<[u8]>>,
+    older_catalog: Catalog,
+    /// What the progress says.
+    activity: String,
     pause: Option<Pause>,
 }
 
@@ -113,6 +118,8 @@ impl<'a> Import<'a> {
             record,
             libraries: Vec::new(),
             older_libraries: Vec::new(),
+            older_catalog: Catalog::default(),
+            activity: String::new(),
             pause: None,
         })
     }
@@ -141,7 +148,7 @@ impl<'a> Import<'a> {
         let address = self.source.job.address.clone();
         // The status would otherwise hide why an import starts again and again.
         let after = self.meter.read().failure.map(|one| format!(" again, after: {}", one.message));
-        let step = format!("copying {address}{}", after.unwrap_or_default());
+        self.activity = format!("copying {address}{}", after.unwrap_or_default());
         let old = &self.record;
         let is_given_up = recopy.is_some() && recopy != old.recopy || old.address != address;
         let has_older = old.can_open() && !is_given_up && self.target.keep()?;
@@ -151,10 +158,11 @@ impl<'a> Import<'a> {
             let stored = self.target.stored_libraries()?.into_iter().flatten();
             let others = stored.filter(|library| Record::parse(library).is_none());
             self.older_libraries = others.map(Arc::from).collect();
+            self.older_catalog = self.target.stored_catalog()?;
         } else {
             self.target.clear()?;
         }
-        self.meter.start(self.census.keys(&SlotSet::full()), step);
+        self.meter.start(self.census.keys(&SlotSet::full()), self.activity.clone());
         self.update_record()
     }
 
@@ -179,7 +187,9 @@ impl<'a> Import<'a> {
         let started = Instant::now();
         while started.elapsed() < time {
             self.start_next()?;
-            if !self.step()? {
+            let is_busy = self.step()?;
+            self.define_changes()?;
+            if !is_busy {
                 self.target.flush()?;
                 std::thread::sleep(IDLE);
             }
@@ -211,6 +221,7 @@ impl<'a> Import<'a> {
         self.source.check(&mut self.primaries)?;
         self.set_goals(false)?;
         self.run_for(Duration::from_millis(5))?;
+        self.resolve_doubts()?;
         self.update_record()?;
         let lag: u64 = self.feeds.iter().map(|feed| feed.lag().0).sum();
         Ok(self
@@ -253,8 +264,9 @@ impl<'a> Import<'a> {
         self.save()
     }
 
-    /// Writes the record, the functions and all that has been received, without asking the source.
+    /// Writes the record and all that has been received, without asking the source.
     pub(crate) fn save(&mut self) -> Result {
+        self.define()?;
         let mut sources = vec![self.record.library().into()];
         sources.extend(self.feeds.iter().flat_map(|feed| feed.libraries()));
         if self.record.has_older {
@@ -280,6 +292,7 @@ impl<'a> Import<'a> {
             else {
                 return Ok(false);
             };
+            primary.search = old.search.clone();
             if !feed.resume(&self.source, &mut primary)? {
                 return Ok(false);
             }
@@ -293,6 +306,7 @@ impl<'a> Import<'a> {
     /// Ends a one-time copy, and returns its summary.
     pub(crate) fn finish_once(&mut self) -> Result<String> {
         self.source.confirm(&mut self.primaries)?;
+        self.compare_definitions()?;
         let (keys, since) = (self.target.finish()?, date(self.meter.read().started_ms));
         Ok(format!("copied {keys} keys once; writes to the source since {since} may be missing"))
     }

@@ -35,7 +35,7 @@ pub use cli::main_with_args;
 pub fn parse_anything(bytes: &[u8]) {
     let keys = encryption::Keys::parse(&String::from_utf8_lossy(bytes)).unwrap_or_default();
     let _ = format::unpack("name", bytes.to_vec(), &keys);
-    let _ = restore::read_file("name", &mut &*bytes, &keys, &mut |_| Ok(()));
+    parse_definitions(bytes, &keys);
     let chain = archive::Chain { streams: vec![("a".to_owned(), 0)], ..Default::default() };
     let mut history = archive::History::default();
     history.catalog.chains.push(chain);
@@ -47,6 +47,27 @@ pub fn parse_anything(bytes: &[u8]) {
     let _ = net::topology::members(&String::from_utf8_lossy(bytes), "host");
     let _ = import::Record::parse(bytes);
     let _ = net::Requests::default().feed(bytes, |args, _| archive::mark_in(args).map(drop));
+}
+
+/// Takes the bytes for a snapshot, for a stream, and for the replies of a source.
+fn parse_definitions(mut bytes: &[u8], keys: &encryption::Keys) {
+    use holdfast_search::{Catalog, Definitions};
+    let mut shard = Definitions::default();
+    let _ = restore::read_file("name", &mut &*bytes, keys, &mut |item| {
+        if let holdfast_store::rdb::Item::Aux { key, value } = item {
+            let _ = shard.read_aux(&key, &value);
+        }
+        Ok(())
+    });
+    let _ = net::Requests::default()
+        .feed(bytes, |args, _| shard.replay(0, args).map(drop).map_err(error::Error::of_search));
+    let (mut asked, mut parser) = (shard.clone(), holdfast_wire::resp::value::Parser::default());
+    let _ = asked.ask(false, 2, &mut |_, _| {
+        let (reply, used) = parser.next(bytes).ok().flatten().ok_or(())?;
+        bytes = bytes.get(used..).unwrap_or_default();
+        Ok::<_, ()>(reply)
+    });
+    let _ = Definitions::combine([&shard, &asked], &Catalog::default(), 2);
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ mod select;
 pub(crate) use files::{read_file, read_files};
 pub(crate) use select::{Selection, clusters, find_cluster, is_meant, select};
 
+use holdfast_search::Definitions;
 use holdfast_store::rdb::{AUX_SKIPPED, Item, Reader};
 use holdfast_store::value::Value;
 use holdfast_wire::slot::{SlotSet, key_slot};
@@ -95,6 +96,11 @@ impl Filter<'_> {
                 self.key(db as usize, &key, &value, expires_at_ms.map(|at_ms| at_ms as i64))
             }
             Item::Library(source) => self.sink.library(&source),
+            Item::Aux { key, value } => {
+                let mut definitions = Definitions::default();
+                let is_search = definitions.read_aux(&key, &value).map_err(Error::of_search)?;
+                if is_search { self.sink.definitions(definitions) } else { Ok(()) }
+            }
             _ => Ok(()),
         }
     }
@@ -124,6 +130,7 @@ pub(crate) fn restore(
         // Reading the base, replaying and sending count as a third each.
         let mut scratch = replay::state_at(store, history, segment, chain, until_ms, meter)?;
         scratch.libraries().iter().try_for_each(|source| filter.sink.library(source))?;
+        filter.sink.definitions(scratch.search_catalog().clone().into())?;
         let keyspace = scratch.store();
         let share = segment.base.bytes / keyspace.total_len().max(1) as u64;
         for db in 0..keyspace.config().databases {
@@ -144,6 +151,10 @@ impl Sink for Discard {
     }
 
     fn library(&mut self, _: &[u8]) -> Result {
+        Ok(())
+    }
+
+    fn definitions(&mut self, _: Definitions) -> Result {
         Ok(())
     }
 }

@@ -7,6 +7,7 @@ use holdfast_node::engine::core::{Core, Parts};
 use holdfast_node::engine::scripting::CallObserver;
 use holdfast_node::messages::mailbox;
 use holdfast_node::messages::shared::Shared;
+use holdfast_search::Catalog;
 use holdfast_store::limits::{HashSeed, Limits};
 use holdfast_store::store::{ExpiryRule, Store, StoreConfig};
 use holdfast_wire::id::BootId;
@@ -66,6 +67,11 @@ impl Scratch {
 
     pub(crate) fn libraries(&self) -> Vec<Arc<[u8]>> {
         self.0.functions.sources()
+    }
+
+    /// It builds no index for them.
+    pub(crate) fn search_catalog(&self) -> &Catalog {
+        self.0.search_catalog()
     }
 
     pub(crate) fn is_name_conflict(&self, library: &[u8]) -> bool {

@@ -18,6 +18,7 @@ const CATCH_UP: Duration = Duration::from_secs(5);
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of a snapshot is estimated from the keys in this many bytes.
 const SAMPLE_BYTES: usize = 256 << 10;
+const HEADER_BYTES_MAX: usize = 128 << 20;
 /// An older mark means that the primary has stopped writing them.
 const MARK_AGE_MS_MAX: i64 = 3000;
 
@@ -56,10 +57,15 @@ pub(crate) fn take(
     let (stream, offset) = full_sync(&line).ok_or_else(|| node.error(&line))?;
     let line = node.line()?;
     let end = line.strip_prefix("$EOF:").ok_or_else(|| node.error(&line))?.as_bytes();
-    while node.unread().len() < SAMPLE_BYTES && !node.unread().ends_with(end) {
-        node.fill()?;
+    let (mut wanted, mut start) = (SAMPLE_BYTES, None);
+    // Search definitions can make the header longer than the sample.
+    while start.is_none() && wanted <= HEADER_BYTES_MAX {
+        while node.unread().len() < wanted && !node.unread().ends_with(end) {
+            node.fill()?;
+        }
+        (start, wanted) = (read_start(node.unread()), 2 * wanted);
     }
-    let (mark, key_bytes) = read_start(node.unread());
+    let (mark, key_bytes) = start.unwrap_or_default();
     let mark = mark.filter(|mark| mark.time_ms >= position.time_ms - MARK_AGE_MS_MAX);
     let mark =
         mark.ok_or_else(|| node.error("the shard has not applied spec.backup yet, or is paused"))?;
@@ -83,11 +89,17 @@ pub(crate) fn take(
     })
 }
 
-/// The mark in a snapshot's header, and the mean size of its first keys.
-fn read_start(bytes: &[u8]) -> (Option<LogMark>, u64) {
+/// The mark in a snapshot's header, and the mean size of its first keys. `None` if the header
+/// goes on.
+fn read_start(bytes: &[u8]) -> Option<(Option<LogMark>, u64)> {
     let (mut reader, mut mark, mut keys) = (Reader::new(limits()), None, 0);
+    let (mut header_bytes, mut has_body) = (0, false);
     reader.feed(bytes);
     while let Ok(Some(item)) = reader.next_item() {
+        has_body |= !matches!(item, Item::Aux { .. });
+        if !has_body {
+            header_bytes = reader.offset();
+        }
         match item {
             Item::Aux { key, value } if key == log_mark::NAME.as_bytes() => {
                 mark = serde_json::from_slice(&value).ok();
@@ -96,7 +108,8 @@ fn read_start(bytes: &[u8]) -> (Option<LogMark>, u64) {
             _ => {}
         }
     }
-    (mark, bytes.len() as u64 / keys.max(1))
+    let key_bytes = (bytes.len() as u64 - header_bytes) / keys.max(1);
+    (has_body || mark.is_some()).then_some((mark, key_bytes))
 }
 
 /// Stores the bytes that `produce` writes. One part is compressed while another is uploaded.

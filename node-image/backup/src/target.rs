@@ -5,11 +5,13 @@
 
 mod links;
 mod scan;
+mod search;
 mod stale;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_search::{Catalog, Definitions};
 use holdfast_store::number::IntText;
 use holdfast_store::rdb::{
     WriterOptions, dump_payload, libraries_payload, payload_libraries, restore_payload,
@@ -41,6 +43,8 @@ pub(crate) type Entry = (Value, Option<i64>);
 pub(crate) trait Sink {
     fn put(&mut self, db: usize, key: &[u8], value: &Value, expiry_ms: Option<i64>) -> Result;
     fn library(&mut self, source: &[u8]) -> Result;
+    /// Adds the search definitions of one shard or file.
+    fn definitions(&mut self, definitions: Definitions) -> Result;
 }
 
 struct Primary {
@@ -50,6 +54,8 @@ struct Primary {
     batch: Vec<u8>,
     db: usize,
     unanswered: usize,
+    /// The search definitions that it has once the batch has run.
+    catalog: Catalog,
 }
 
 impl Primary {
@@ -119,6 +125,10 @@ pub(crate) struct Target {
     owners: Vec<usize>,
     /// Collects the function libraries, which go to every primary.
     functions: Scratch,
+    /// The same for the search definitions of a restore.
+    definitions: Vec<Definitions>,
+    /// What the definitions lack, sorted.
+    notices: Vec<String>,
     stale: Stale,
     linked: LinkedKeys,
 }
@@ -155,6 +165,7 @@ impl Target {
                 batch: Vec::new(),
                 db: 0,
                 unanswered: 0,
+                catalog: Catalog::default(),
             });
         }
 
@@ -162,12 +173,14 @@ impl Target {
             primaries,
             owners,
             functions: Scratch::new(0)?,
+            definitions: Vec::new(),
+            notices: Vec::new(),
             stale: Stale::of(SlotSet::new()),
             linked: LinkedKeys::default(),
         })
     }
 
-    /// Deletes all keys and functions. This must precede any write.
+    /// Deletes all keys, functions and search definitions. This must precede any write.
     pub(crate) fn clear(&mut self) -> Result {
         self.primaries
             .iter_mut()
@@ -318,6 +331,14 @@ impl Sink for Target {
             }
             result => result,
         }
+    }
+
+    /// They are written at once, so that the keys that follow are indexed as they arrive.
+    fn definitions(&mut self, definitions: Definitions) -> Result {
+        self.definitions.push(definitions);
+        let (catalog, notices) =
+            Definitions::combine(&self.definitions, &Catalog::default(), self.databases());
+        self.define(&catalog, notices)
     }
 }
 

@@ -53,7 +53,7 @@ fn load(agent: &Agent, job: &Job) {
                 Job::Import(job) => importer::attempt(agent, job, &mut target)?,
                 _ => Some(attempt(agent, job, &mut target)?),
             };
-            summary.map(|summary| Ok((summary, target.keys()?))).transpose()
+            summary.map(|summary| Ok((target.with_notices(&summary), target.keys()?))).transpose()
         });
         let error = match loaded {
             Ok(Some((summary, keys))) => {

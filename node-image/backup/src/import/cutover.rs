@@ -92,6 +92,7 @@ impl Import<'_> {
                 .error(format!("{difference}; copying again, then repeat the cutover"))
         })?;
         self.check()?;
+        self.compare_definitions()?;
         let mut summary =
             format!("imported {} keys and compared {compared}", self.target.finish()?);
         // The wait for the new replicas can outlast a short pause.

@@ -1,4 +1,5 @@
-//! Refuses a source that the cluster cannot hold, before anything is copied.
+//! Refuses a source that the cluster cannot hold, before anything is copied. A search index that
+//! it cannot create is no reason for that: `search.rs` names it, and the keys are copied.
 
 use std::collections::BTreeMap;
 
@@ -31,6 +32,7 @@ pub(super) fn check(primaries: &mut [Primary], target: &Target) -> Result<Census
     }
     let mut census = Census::new();
     primaries.iter_mut().try_for_each(|one| check_keys(one, target, &mut census))?;
+    primaries.iter_mut().try_for_each(|one| one.ask_definitions(target.databases()))?;
     Ok(census)
 }
 

@@ -140,6 +140,7 @@ impl Feed for Psync {
                     Item::Aux { key, value } if key == b"repl-stream-db" => {
                         self.router.apply(&[b"SELECT", &value], 0, primary, target)
                     }
+                    Item::Aux { key, value } => primary.search.read_aux(&key, &value),
                     _ => Ok(()),
                 })?;
                 meter.add(keys, bytes.len() as u64);
@@ -147,6 +148,7 @@ impl Feed for Psync {
                     rdb.reader.leftover().get(*mark_bytes..).filter(|_| rdb.reader.is_ended());
                 if let Some(rest) = rest.map(<[u8]>::to_vec) {
                     primary.end_copy(target)?;
+                    primary.search.on_snapshot_end();
                     // That can take minutes, and the source is silent until it is acknowledged.
                     (self.stage, self.heard) = (Stage::Stream, Instant::now());
                     self.apply(&rest, primary, target)?;

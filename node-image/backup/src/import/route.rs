@@ -7,6 +7,7 @@
 //!   any other across shards                   its keys are fetched, changed here, written back
 //!   a script of Redis 6                       it runs here, and its writes are routed
 //!   one whose result depends on the server    its keys are copied from the source
+//!   a change of search definitions            `search.rs` takes it
 //!   an unknown one                            the same; the source names its keys
 //! ```
 //!
@@ -91,7 +92,9 @@ impl Router {
         }
         // Readers cause PFCOUNT, and expirations cause the others.
         self.writes += u64::from(!is(&["del", "unlink", "hdel", "pfcount"]));
-        if is(&["function"]) {
+        if primary.search.replay(self.db, args)? {
+            Ok(())
+        } else if is(&["function"]) {
             self.scratch.apply(args)
         } else if is(&["eval", "evalsha"]) {
             self.run_script(args, target)

@@ -202,6 +202,7 @@ impl Feed for Scan {
 
     fn set_goal(&mut self, primary: &mut Primary, is_final: bool) -> Result {
         self.libraries = libraries_of(primary)?;
+        primary.search.on_time_passed();
         let Some(events) = &mut self.events else { return Ok(()) };
         if self.is_reliable {
             let classes = notification_classes(primary)?;

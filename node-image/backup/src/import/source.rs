@@ -7,6 +7,7 @@ use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::encode_into;
 use holdfast_wire::slot::{SlotSet, key_slot};
 
+use super::search::Search;
 use super::series;
 use crate::error::{Error, Result};
 use crate::net::{Connection, text};
@@ -70,6 +71,7 @@ pub(super) struct Primary {
     pub(super) is_holdfast: bool,
     /// How many clients it had dropped for their output buffers, if it reports that.
     overflows: Option<u64>,
+    pub(super) search: Search,
 }
 
 impl Primary {
@@ -84,7 +86,16 @@ impl Primary {
         server.keep_alive(&["INFO", "cluster"])?;
         let (is_redis_7, overflows) = (info.number("redis_version") >= 7, info.overflows());
         let is_holdfast = !info.text("holdfast_version").is_empty();
-        Ok(Self { server, id, slots, db: 0, is_redis_7, is_holdfast, overflows })
+        Ok(Self {
+            server,
+            id,
+            slots,
+            db: 0,
+            is_redis_7,
+            is_holdfast,
+            overflows,
+            search: Search::default(),
+        })
     }
 
     /// Adds the likely cause to the error of a stream. `class` is `replica` or `pubsub`.
@@ -124,6 +135,17 @@ impl Primary {
         }
         self.db = db;
         Ok(())
+    }
+
+    /// A request in a database. The reply may be the refusal of either.
+    pub(super) fn try_in(&mut self, db: usize, args: &[&[u8]]) -> Result<Value> {
+        if self.db != db
+            && let refusal @ Value::Error(_) = self.server.try_call(&["SELECT", &db.to_string()])?
+        {
+            return Ok(refusal);
+        }
+        self.db = db;
+        self.server.try_call(args)
     }
 
     /// INFO may leave out databases, so each one that can be selected is probed.

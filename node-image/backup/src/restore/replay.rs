@@ -2,11 +2,12 @@
 
 use std::ops::Range;
 
+use holdfast_search::Catalog;
 use holdfast_store::rdb::Item;
 
 use super::read_snapshot;
 use crate::archive::{Chain, ChainRange, History, mark_in};
-use crate::error::{Reason, Result};
+use crate::error::{Error, Reason, Result};
 use crate::format::{LOG, OBJECT_BYTES_MAX, Snapshot, parse_segment_name, segment_name};
 use crate::meter::{Meter, date};
 use crate::mutant::Mutant;
@@ -61,6 +62,9 @@ fn load(scratch: &mut Scratch, item: Item) -> Result {
         }
         Item::Library(source) => scratch.apply(&[b"FUNCTION", b"LOAD", &source]),
         Item::Aux { key, value } if key == b"repl-stream-db" => scratch.apply(&[b"SELECT", &value]),
+        Item::Aux { key, value } => Catalog::from_aux(&key, &value).map_or(Ok(()), |catalog| {
+            scratch.apply(&Catalog::command(&catalog.map_err(Error::of_search)?.encode(), false))
+        }),
         _ => Ok(()),
     }
 }

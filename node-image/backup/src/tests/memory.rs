@@ -244,6 +244,10 @@ impl Sink for Restored {
         Ok(())
     }
 
+    fn definitions(&mut self, _: holdfast_search::Definitions) -> Result {
+        Ok(())
+    }
+
     fn library(&mut self, source: &[u8]) -> Result {
         self.libraries.insert(source.to_vec());
         Ok(())

@@ -94,6 +94,8 @@ fn form_cluster(root: &Path, shards: usize, args: &[&str]) -> Vec<Server> {
         for file in ["--control-password-file", "--requirepass-file", "--masterauth-file"] {
             node.add_args(&[file, password.to_str().unwrap()]);
         }
+        // Only with a name can the nodes log in to each other once the user has no password.
+        node.add_args(&["--masteruser", "default"]);
         node.restart();
         let no_password = format!("AUTH {PASSWORD}\r\nACL SETUSER default nopass\r\n");
         assert_eq!(node.connect().pipeline(no_password.as_bytes(), 2), ["OK"; 2]);

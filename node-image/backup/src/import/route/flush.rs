@@ -66,7 +66,7 @@ impl Router {
         for db in databases {
             self.recopies.add_all(db, &[db]);
             if slots.len() == SLOTS {
-                target.broadcast(db, &[b"FLUSHDB", b"ASYNC"])?;
+                target.delete_keys(db)?;
             } else if target.has_keys(db)? {
                 for slot in slots.iter() {
                     target.scan(db, Some(slot), |target, keys| {

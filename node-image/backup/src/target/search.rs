@@ -1,0 +1,84 @@
+//! Gives every primary of the target the same search definitions.
+
+use holdfast_search::Catalog;
+
+use super::{Primary, Target};
+use crate::error::{Error, Reason, Result};
+use crate::net::text;
+
+/// A condition's message has limited room. The log has every notice.
+const NOTICES_SHOWN_MAX: usize = 4;
+
+impl Primary {
+    /// Nothing may be queued.
+    fn stored_catalog(&mut self) -> Result<Catalog> {
+        let reply = self.node.try_call(&["HOLDFAST", "SEARCH-CATALOG"])?;
+        if text(&reply).starts_with("ERR unknown") {
+            return Ok(Catalog::default());
+        }
+        Catalog::decode(self.node.check(reply)?.as_bytes().unwrap_or_default())
+            .map_err(Error::of_search)
+    }
+
+    fn write_catalog(&mut self) -> Result {
+        self.write(self.db, &Catalog::command(&self.catalog.encode(), true))
+    }
+}
+
+impl Target {
+    /// The definitions that an earlier attempt has left.
+    pub(crate) fn stored_catalog(&mut self) -> Result<Catalog> {
+        self.flush()?;
+        let mut merged = Catalog::default();
+        for primary in &mut self.primaries {
+            primary.catalog = primary.stored_catalog()?;
+            merged.merge(&primary.catalog);
+        }
+        Ok(merged)
+    }
+
+    /// Queues new definitions. `notices` say what they lack, and replace the earlier ones.
+    pub(crate) fn define(&mut self, catalog: &Catalog, mut notices: Vec<String>) -> Result {
+        notices.sort();
+        notices.dedup();
+        for notice in notices.iter().filter(|it| self.notices.binary_search(it).is_err()) {
+            tracing::warn!("Search: {notice}.");
+        }
+        self.notices = notices;
+        self.primaries.iter_mut().filter(|one| one.catalog != *catalog).try_for_each(|primary| {
+            primary.catalog = catalog.clone();
+            primary.write_catalog()
+        })
+    }
+
+    /// Deletes the keys of a database. FLUSHDB alone would also drop its indexes.
+    pub(crate) fn delete_keys(&mut self, db: usize) -> Result {
+        self.broadcast(db, &[b"FLUSHDB", b"ASYNC"])?;
+        let mut defined = self.primaries.iter_mut().filter(|one| !one.catalog.is_empty());
+        defined.try_for_each(Primary::write_catalog)
+    }
+
+    /// Fails unless each primary has the definitions that it was given.
+    pub(crate) fn check_catalogs(&mut self) -> Result {
+        self.flush()?;
+        for primary in &mut self.primaries {
+            if primary.stored_catalog()? != primary.catalog {
+                return Reason::ContentMismatch.fail(format!(
+                    "the search indexes of {} differ from the source's; loading again",
+                    primary.node.address
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// A summary or a step, and what the definitions lack.
+    pub(crate) fn with_notices(&self, text: &str) -> String {
+        let shown = self.notices.iter().take(NOTICES_SHOWN_MAX);
+        let text = shown.fold(text.to_owned(), |text, notice| format!("{text}. Search: {notice}"));
+        match self.notices.len().saturating_sub(NOTICES_SHOWN_MAX) {
+            0 => text,
+            more => format!("{text}. The log has {more} more warnings"),
+        }
+    }
+}
