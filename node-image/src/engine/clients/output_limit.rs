@@ -9,7 +9,7 @@ pub(crate) const UNAUTHENTICATED_BYTES_MAX: usize = 16 * 1024;
 /// Disconnects a client whose pending output exceeds its limit.
 pub(crate) fn check_output_size(core: &mut Core, id: ClientId) {
     let now_ms = core.now_ms;
-    let is_open = core.acl.is_open();
+    let (is_open, denies) = (core.acl.is_open(), core.clients.denies_unauthenticated_output);
     let Some(client) = core.clients.get_mut(id) else { return };
     if client.close_now || client.kind.is_own() {
         return;
@@ -22,8 +22,7 @@ pub(crate) fn check_output_size(core: &mut Core, id: ClientId) {
     let (hard, soft, seconds) = if client.authenticated || is_open {
         core.config.output_limit(client.output_class())
     } else {
-        let allowed =
-            if core.clients.denies_unauthenticated_output { 1 } else { UNAUTHENTICATED_BYTES_MAX };
+        let allowed = if denies { 1 } else { UNAUTHENTICATED_BYTES_MAX };
         (allowed + client.owed_bytes, 0, 0)
     };
     let over_soft = soft > 0 && waiting > soft;
