@@ -100,21 +100,20 @@ impl Pipeline {
         self.edit_window(|_| ());
     }
 
-    /// Parses the expressions, and adds the columns that the steps read without a LOAD. Returns
-    /// whether the steps read any column.
+    /// Parses the expressions, and adds the columns that the steps read without a LOAD.
     pub(crate) fn resolve(
         &mut self,
         schema: &Schema,
         params: &[(Vec<u8>, Vec<u8>)],
-    ) -> Result<bool, Error> {
+    ) -> Result<(), Error> {
         let mut texts = std::mem::take(&mut self.texts).into_iter();
-        let (mut computed, mut is_grouped, mut reads_columns) = (Vec::new(), false, false);
+        let (mut computed, mut is_grouped) = (Vec::new(), false);
         for step in &mut self.steps {
             if let Step::Apply(expression, _) | Step::Filter(expression) = step {
                 *expression = Expression::parse_with(&texts.next().unwrap_or_default(), params)?;
             }
             for name in step.inputs().into_iter().filter(|name| !computed.contains(name)) {
-                reads_columns = true;
+                self.columns.inputs.insert(name.clone());
                 let is_loaded = self.columns.origin(&name).is_some();
                 match implicit_origin(schema, &name, self.columns.has_all) {
                     Some(origin) if !is_grouped => self.columns.add(name, origin)?,
@@ -139,7 +138,7 @@ impl Pipeline {
                 Step::Filter(_) | Step::Window(_) => {}
             }
         }
-        Ok(reads_columns)
+        Ok(())
     }
 
     /// Whether the result depends on the documents' scores.

@@ -97,6 +97,15 @@ impl Row {
     pub(crate) fn get(&self, name: &str) -> Option<&Value> {
         self.fields.iter().find(|(known, _)| **known == *name).map(|(_, value)| value)
     }
+
+    /// The memory of its fields, with the names that it does not share, as those of a whole hash.
+    pub(crate) fn field_bytes(&self) -> usize {
+        let own = |name: &Name| match Arc::strong_count(name) {
+            1 => holdfast_types::heap::shared(name.len()),
+            _ => 0,
+        };
+        self.fields.iter().map(|(name, value)| own(name) + value.bytes()).sum()
+    }
 }
 
 impl Value {
@@ -152,10 +161,18 @@ impl Value {
         }
     }
 
-    /// The order of SORTBY, in which null is last in both directions.
+    pub(crate) fn is_nan(&self) -> bool {
+        matches!(self, Self::Number(number) if number.is_nan())
+    }
+
+    /// The order of SORTBY, in which null and NaN are last in both directions.
     pub(crate) fn sort(&self, other: &Self, is_descending: bool) -> Ordering {
-        let has_null = matches!(self, Self::Null) || matches!(other, Self::Null);
-        if is_descending || has_null { other.compare(self) } else { self.compare(other) }
+        let is_missing = |value: &Self| matches!(value, Self::Null) || value.is_nan();
+        match (is_missing(self), is_missing(other)) {
+            (false, false) if is_descending => other.compare(self),
+            (false, false) => self.compare(other),
+            (left, right) => left.cmp(&right),
+        }
     }
 
     /// About how much memory it takes, itself included.
@@ -190,6 +207,15 @@ mod tests {
         assert_eq!(format_number(1.0 / 3.0), "0.333333333333");
         assert_eq!(format_number(1_234_567_890_123.5), "1.23456789012e+12");
         assert_eq!(format_number(0.999_999_999_999_9), "1");
+    }
+
+    #[test]
+    fn a_row_counts_the_names_that_it_does_not_share() {
+        let name = Name::from("n".repeat(1000));
+        let row = Row { fields: vec![(name.clone(), Value::Null)], ..Row::default() };
+        assert!(row.field_bytes() < 100);
+        drop(name);
+        assert!(row.field_bytes() > 1000);
     }
 
     #[test]

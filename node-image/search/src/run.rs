@@ -10,6 +10,9 @@
 //! as it is at that moment. A row that is among the best at the end of a step gets its fields in
 //! that step, so they are from the version that matched.
 //!
+//! A late page for all slots would load its skipped rows in vain. So its own rows get their fields
+//! at the end. If one of them has changed too much by then, the run starts again.
+//!
 //! Invariants:
 //!
 //! - A document that entered the index after the first step is left out. So a key has one id for
@@ -29,17 +32,20 @@ mod select;
 mod tests;
 
 use holdfast_types::Error;
-use holdfast_wire::slot::SlotSet;
+use holdfast_wire::slot::{SLOTS, SlotSet};
 
 use crate::index::{Index, Source};
 use crate::rows::{Ranking, Rows};
 use crate::task::Task;
 use best::Best;
 use listing::Listing;
-use select::Select;
+use select::{Outcome, Select};
 
 /// The work of a step. A unit is about 25 nanoseconds, such as one comparison of short strings.
 const STEP_WORK: usize = 4000;
+
+/// How often a run tries to load only its page, before it loads the skipped rows too.
+const LATE_LOAD_TRIES: usize = 3;
 
 /// See the module.
 #[derive(Debug)]
@@ -50,6 +56,7 @@ pub(crate) struct Run {
     slots: Option<SlotSet>,
     stage: Stage,
     best: Best,
+    outdated_tries: usize,
 }
 
 #[derive(Debug)]
@@ -96,7 +103,7 @@ impl Run {
             },
             _ => Best::new(Some(Ranking::Any), usize::MAX),
         };
-        Self { task, step_work: STEP_WORK, slots: None, stage: Stage::New, best }
+        Self { task, step_work: STEP_WORK, slots: None, stage: Stage::New, best, outdated_tries: 0 }
     }
 
     /// Returns the answer after its last step. It starts again if the slots differ from before.
@@ -143,7 +150,12 @@ impl Run {
     ) -> Result<Option<Rows>, Error> {
         if matches!(self.stage, Stage::New) && self.best.clear_some(work) {
             self.stage = match &self.task {
-                Task::Select(selection) => Stage::Selecting(Select::new(selection, index)?.into()),
+                Task::Select(selection) => {
+                    let loads_late = selection.skipped > 0
+                        && slots.len() == SLOTS
+                        && self.outdated_tries < LATE_LOAD_TRIES;
+                    Stage::Selecting(Select::new(selection, index, loads_late)?.into())
+                }
                 Task::Statistics => {
                     return Ok(Some(Rows { total: 1, rows: vec![index.statistics(slots)] }));
                 }
@@ -153,7 +165,15 @@ impl Run {
         let best = &mut self.best;
         let total = match (&mut self.stage, &self.task) {
             (Stage::Selecting(select), Task::Select(selection)) => {
-                select.advance(selection, index, source, slots, best, work)?
+                match select.advance(selection, index, source, slots, best, work)? {
+                    Outcome::Paused => None,
+                    Outcome::Done(total) => Some(total),
+                    Outcome::Outdated => {
+                        self.outdated_tries += 1;
+                        self.stage = Stage::New;
+                        None
+                    }
+                }
             }
             (Stage::Listing(listing), task) => {
                 listing.advance(task, index, slots, best, work).then(|| best.len() as u64)

@@ -30,6 +30,9 @@ pub(crate) struct Selection {
     pub(crate) ranking: Ranking,
     /// Only the first rows of the ranking are returned, in order.
     pub(crate) limit: usize,
+    /// The command skips this many of the first rows. An answer for all slots can tell which they
+    /// are, and may leave out their fields.
+    pub(crate) skipped: usize,
     /// Every field of a hash, or a JSON document as `$`, before the `loads`.
     pub(crate) loads_all: bool,
     pub(crate) loads: Vec<Load>,
@@ -58,6 +61,8 @@ pub(crate) struct Load {
     pub(crate) name: Name,
     /// A numeric field of the schema and a distance give a number. Otherwise all values are text.
     pub(crate) is_typed: bool,
+    /// A step computes with it, so it is one value despite [`Selection::loads_all_matches`].
+    pub(crate) is_input: bool,
 }
 
 /// HIGHLIGHT and SUMMARIZE. An empty list of fields means all text fields that are returned.

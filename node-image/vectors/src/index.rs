@@ -80,7 +80,7 @@ impl VectorIndex {
     /// Removes a vector, if it is there. Readers miss it at once.
     pub fn remove(&mut self, handle: Handle) {
         if let (Some(_), Some(shared)) = (self.vectors.remove(&handle), &self.shared) {
-            shared.queue_removal(handle);
+            shared.queue_removal(handle, self.vectors.is_empty());
         }
     }
 

@@ -130,28 +130,20 @@ fn group(
 ) -> Result<Vec<Row>, Error> {
     let mut groups = BTreeMap::<Vec<Ordered<'_>>, Vec<&Row>>::new();
     for row in rows {
-        let choices = keys.iter().map(|name| match value(row, name) {
-            Value::List(items) if items.is_empty() => std::slice::from_ref(&Value::Null),
-            Value::List(items) => items.as_slice(),
-            other => std::slice::from_ref(other),
-        });
-        let choices: Vec<_> = choices.collect();
+        let choices: Vec<_> = keys.iter().map(|name| distinct_items(value(row, name))).collect();
         let count = choices.iter().fold(1_usize, |count, it| count.saturating_mul(it.len()));
         joining.spend(count.saturating_mul(size_of::<&Row>()))?;
         for mut combination in 0..count {
             let key = choices.iter().filter_map(|items| {
                 let item = items.get(combination % items.len());
                 combination /= items.len();
-                item.map(Ordered)
+                item.copied()
             });
             let key: Vec<_> = key.collect();
             let bytes = size_of::<Row>() + key.iter().map(|it| it.0.bytes()).sum::<usize>();
             let members = groups.entry(key).or_default();
             joining.spend(if members.is_empty() { bytes } else { 0 })?;
-            // Once, even if a list repeats an item. So no reducer builds more than the rows have.
-            if members.last().is_none_or(|last| !std::ptr::eq(*last, row)) {
-                members.push(row);
-            }
+            members.push(row);
         }
     }
     let rows = groups.into_iter().map(|(key, members)| {
@@ -165,6 +157,18 @@ fn group(
         Ok(Row { fields, ..Row::default() })
     });
     rows.collect()
+}
+
+/// Repeated items would multiply the combinations, and let a reducer build more than the rows have.
+fn distinct_items(value: &Value) -> Vec<Ordered<'_>> {
+    let mut items: Vec<_> = match value {
+        Value::List(items) if items.is_empty() => vec![Ordered(&Value::Null)],
+        Value::List(items) => items.iter().map(Ordered).collect(),
+        other => vec![Ordered(other)],
+    };
+    items.sort();
+    items.dedup();
+    items
 }
 
 impl Ord for Ordered<'_> {

@@ -156,8 +156,9 @@ impl Coordinator<'_> {
         }
     }
 
-    fn read(&mut self, read: Read) -> Result<Vec<u8>, Stop> {
+    fn read(&mut self, mut read: Read) -> Result<Vec<u8>, Stop> {
         self.timeout_ms = read.timeout_ms;
+        read.bytes_max = self.call.bytes_max;
         let ask = Ask::Run { command: self.call.command.clone(), writes: false };
         let parts = self.cover(SlotSet::full(), &ask)?;
         if parts.iter().any(|part| part.rows.len() != read.tasks.len()) {
@@ -338,8 +339,9 @@ impl Coordinator<'_> {
 /// The error of a command whose rows take more memory than this.
 pub fn too_large(bytes_max: usize) -> Error {
     Error::text(format!(
-        "ERR The rows of this query need more than {} MB; narrow the query, load fewer fields, \
-         or lower its LIMIT",
+        "ERR The rows of this query need more than {} MB; narrow the query, RETURN or LOAD \
+         fewer fields, or lower its LIMIT. With several shards, the rows before the offset count \
+         too; FT.AGGREGATE WITHCURSOR can page through the keys",
         bytes_max >> 20
     ))
 }

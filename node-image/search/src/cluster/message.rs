@@ -268,13 +268,7 @@ impl Response {
 impl Part {
     /// Roughly the memory of its rows.
     pub(super) fn heap_bytes(&self) -> usize {
-        let of_field = |(_, value): &(Name, Value)| match value {
-            Value::Text(text) => size_of::<(Name, Value)>() + text.len(),
-            _ => size_of::<(Name, Value)>(),
-        };
-        let of_row = |row: &Row| {
-            size_of::<Row>() + row.key.len() + row.fields.iter().map(of_field).sum::<usize>()
-        };
+        let of_row = |row: &Row| size_of::<Row>() + row.key.len() + row.field_bytes();
         self.rows.iter().flat_map(|rows| &rows.rows).map(of_row).sum()
     }
 }

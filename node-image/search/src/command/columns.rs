@@ -1,5 +1,7 @@
 //! The named values that a command wants for each document, and where each comes from.
 
+use std::collections::BTreeSet;
+
 use holdfast_types::Error;
 
 use super::Joining;
@@ -31,6 +33,8 @@ pub(crate) enum Origin {
 pub(crate) struct Columns {
     /// The document's other fields follow the columns.
     pub(crate) has_all: bool,
+    /// The columns that a step reads.
+    pub(crate) inputs: BTreeSet<Name>,
     columns: Vec<(Name, Origin)>,
 }
 
@@ -71,7 +75,8 @@ impl Columns {
                 Origin::Typed(source) => (source, true),
                 Origin::Key | Origin::Score | Origin::Join => return None,
             };
-            Some(Load { source: source.clone(), name: name.clone(), is_typed })
+            let is_input = self.inputs.contains(name);
+            Some(Load { source: source.clone(), name: name.clone(), is_typed, is_input })
         });
         loads.collect()
     }

@@ -102,7 +102,9 @@ pub(super) fn plan(request: &mut Request<'_>, target: Target<'_>) -> Result<Acti
             let [rows, second] = lists;
             return Ok(Joined::Cursor(Cursor { paging, rows, second: Some(second) }));
         }
-        let Rows { total, rows } = pipeline.run(fusion.fuse(lists), joining)?;
+        let [text_name, vector_name] = &names;
+        let fused = fusion.fuse(lists, text_name.is_some() && text_name != vector_name);
+        let Rows { total, rows } = pipeline.run(fused, joining)?;
         Ok(joining.reply(&reply::hybrid(total, rows, (joining.elapsed_ms)())))
     }))
 }
@@ -295,8 +297,10 @@ impl Fusion {
         Ok(this)
     }
 
-    /// Takes the rows of the text query and of the vector query, each in its own ranking.
-    fn fuse(&self, lists: [Rows; 2]) -> Rows {
+    /// Takes the rows of the text query and of the vector query, each in its own ranking. They may
+    /// have two versions of a document, so one of them gives all fields. The text score, if it has
+    /// a name, is the last field of its row.
+    fn fuse(&self, lists: [Rows; 2], has_text_score: bool) -> Rows {
         let mut fused = BTreeMap::<Box<[u8]>, Row>::new();
         for (list, is_text) in lists.into_iter().zip([true, false]) {
             for (rank, mut row) in (1_u32..).zip(list.rows) {
@@ -305,8 +309,7 @@ impl Fusion {
                     Method::Linear([alpha, beta]) => row.score * if is_text { alpha } else { beta },
                 };
                 if let Some(mut other) = fused.remove(&row.key) {
-                    other.fields.retain(|(name, _)| row.get(name).is_none());
-                    row.fields.append(&mut other.fields);
+                    row.fields.extend(other.fields.pop().filter(|_| has_text_score));
                     row.score += other.score;
                 }
                 fused.insert(row.key.clone(), row);
@@ -315,5 +318,22 @@ impl Fusion {
         let mut rows: Vec<_> = fused.into_values().collect();
         rows.sort_unstable_by(|left, right| rows::compare(left, right, &Ranking::Score));
         Rows { total: rows.len() as u64, rows }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fused_row_has_the_fields_of_one_version() {
+        let lists = [["old", "text"], ["new", "vector"]].map(|names| {
+            let fields = names.map(|name| (Name::from(name), Value::Null)).into();
+            Rows { total: 1, rows: vec![Row { fields, ..Row::default() }] }
+        });
+        let fusion = Fusion { method: Method::Linear([1.0; 2]), window: 1, score_name: None };
+        let rows = fusion.fuse(lists, true).rows;
+        let names: Vec<_> = rows[0].fields.iter().map(|(name, _)| &**name).collect();
+        assert_eq!(names, ["new", "vector", "text"]);
     }
 }

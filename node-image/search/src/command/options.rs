@@ -42,6 +42,8 @@ pub(super) struct Wanted<'a> {
     pub(super) ranking: Ranking,
     /// `None` for all, which fails if they are too many.
     pub(super) limit: Option<usize>,
+    /// How many of the first rows need no fields.
+    pub(super) skipped: usize,
     pub(super) reads_scores: bool,
     pub(super) loads_all_matches: bool,
     pub(super) markup: Markup,
@@ -67,6 +69,7 @@ impl<'a> Wanted<'a> {
             columns,
             ranking,
             limit: None,
+            skipped: 0,
             reads_scores: false,
             loads_all_matches: false,
             markup,
@@ -133,7 +136,8 @@ impl Options {
     }
 
     pub(super) fn select(&self, query: Query, wanted: Wanted<'_>) -> (Task, Merger) {
-        let Wanted { columns, ranking, limit, reads_scores, loads_all_matches, markup } = wanted;
+        let Wanted { columns, ranking, limit, skipped, reads_scores, loads_all_matches, markup } =
+            wanted;
         let scoring = reads_scores.then_some(self.scoring);
         let mut loads = columns.loads();
         // The shards cannot choose the best rows by a score that only the join knows.
@@ -142,7 +146,7 @@ impl Options {
             Some(Scoring::Normalized) => (Some(Scorer::Bm25Std), ranking == Ranking::Score),
             Some(Scoring::Hamming) if !self.payload.is_empty() => {
                 let (source, name) = (PAYLOAD_SOURCE.into(), PAYLOAD.into());
-                loads.push(Load { source, name, is_typed: false });
+                loads.push(Load { source, name, is_typed: false, is_input: false });
                 (None, false)
             }
             Some(Scoring::Hamming) | None => (None, true),
@@ -162,6 +166,7 @@ impl Options {
             scorer,
             ranking: if is_unranked { Ranking::Any } else { ranking },
             limit: shard_limit.unwrap_or(self.results_max),
+            skipped: if shard_limit.is_some() { skipped } else { 0 },
             loads_all: columns.has_all,
             loads,
             loads_all_matches,

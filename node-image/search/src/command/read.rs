@@ -6,6 +6,7 @@ use std::fmt;
 use holdfast_types::Error;
 use holdfast_wire::resp::Protocol;
 
+use super::arguments::over_limit;
 use super::reply::{self, Item};
 use super::{Action, Request};
 use crate::catalog::Key;
@@ -18,9 +19,6 @@ use crate::task::Task;
 const BUILT_BYTES_MAX: usize = 256 << 20;
 
 const TIMEOUT: Error = Error::new("SEARCH_TIMEOUT Timeout limit was reached");
-const TOO_LARGE: Error = Error::new(
-    "SEARCH_LIMIT_OVER The command builds more than 256 MiB of values. Narrow the query",
-);
 
 /// Takes the rows of all parts, with one [`Rows`] for each task.
 type Finish = Box<dyn FnOnce(Vec<Rows>, &Joining<'_>) -> Result<Joined, Error> + Send>;
@@ -30,6 +28,8 @@ pub(crate) struct Read {
     pub(crate) tasks: Vec<Task>,
     /// 0 means none.
     pub(crate) timeout_ms: u64,
+    /// The node's limit for what the join builds.
+    pub(crate) bytes_max: usize,
     pub(super) is_profiled: bool,
     protocol: Protocol,
     finish: Finish,
@@ -55,7 +55,8 @@ pub(crate) struct Joining<'a> {
     pub(super) protocol: Protocol,
     pub(super) elapsed_ms: &'a dyn Fn() -> f64,
     timeout_ms: u64,
-    room_bytes: Cell<usize>,
+    bytes_max: usize,
+    built_bytes: Cell<usize>,
 }
 
 impl Request<'_> {
@@ -68,7 +69,8 @@ impl Request<'_> {
     ) -> Action {
         let timeout_ms = timeout_ms.unwrap_or(self.settings.timeout_ms);
         let (protocol, finish) = (self.settings.protocol, Box::new(finish));
-        Action::Read(Read { index, tasks, timeout_ms, is_profiled: false, protocol, finish })
+        let (bytes_max, is_profiled) = (usize::MAX, false);
+        Action::Read(Read { index, tasks, timeout_ms, bytes_max, is_profiled, protocol, finish })
     }
 }
 
@@ -80,7 +82,7 @@ impl Read {
         progress: Progress,
         elapsed_ms: &dyn Fn() -> f64,
     ) -> Result<Joined, Error> {
-        let Self { tasks, timeout_ms, is_profiled, protocol, finish, .. } = self;
+        let Self { tasks, timeout_ms, bytes_max, is_profiled, protocol, finish, .. } = self;
         let profile =
             is_profiled.then(|| (parts.iter().map(|it| describe(it)).collect(), elapsed_ms()));
         let mut answers = vec![Rows::default(); tasks.len()];
@@ -93,8 +95,9 @@ impl Read {
                 answer.rows.append(&mut rows.rows);
             }
         }
-        let room_bytes = Cell::new(BUILT_BYTES_MAX);
-        let joining = Joining { progress, protocol, elapsed_ms, timeout_ms, room_bytes };
+        let (bytes_max, built_bytes) = (bytes_max.min(BUILT_BYTES_MAX), Cell::new(0));
+        let joining =
+            Joining { progress, protocol, elapsed_ms, timeout_ms, bytes_max, built_bytes };
         match (finish(answers, &joining)?, profile) {
             (Joined::Reply(results), Some((shards, shards_ms))) => {
                 let coordinator = Item::record([
@@ -114,7 +117,13 @@ impl Read {
 impl Joining<'_> {
     /// Accounts for one step of work, which has built this many bytes.
     pub(crate) fn spend(&self, bytes: usize) -> Result<(), Error> {
-        self.room_bytes.set(self.room_bytes.get().checked_sub(bytes).ok_or(TOO_LARGE)?);
+        self.built_bytes.set(self.built_bytes.get().saturating_add(bytes));
+        if self.built_bytes.get() > self.bytes_max {
+            return Err(over_limit(format!(
+                "The command builds more than {} MiB of values. Narrow the query",
+                self.bytes_max >> 20
+            )));
+        }
         let is_late = self.timeout_ms > 0 && (self.elapsed_ms)() > self.timeout_ms as f64;
         if is_late { Err(TIMEOUT) } else { Ok(()) }
     }

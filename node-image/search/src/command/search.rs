@@ -91,6 +91,12 @@ impl Search {
             return Ok(columns);
         }
         columns.has_all = self.returned.is_none();
+        if columns.has_all && schema.is_json && self.markup != Markup::default() {
+            return Err(Error::new(
+                "SEARCH_PARSE_ARGS HIGHLIGHT and SUMMARIZE on a JSON index need RETURN with the \
+                 names of text fields",
+            ));
+        }
         let implied = distances.iter().chain(sorted).map(|name| (name.clone(), None));
         for (source, alias) in self.returned.clone().unwrap_or_else(|| implied.collect()) {
             let origin = match &*source {
@@ -117,6 +123,7 @@ pub(super) fn search(request: &mut Request<'_>, target: Target<'_>) -> Result<Ac
         reads_scores: count > 0 && (ranking == Ranking::Score || parts.contains(&Part::Score)),
         ranking,
         limit: Some(end),
+        skipped: offset,
         loads_all_matches: options.query.dialect >= 3,
         markup,
     };
@@ -149,16 +156,16 @@ pub(super) fn aggregate(request: &mut Request<'_>, target: Target<'_>) -> Result
     let query = Query::parse(text, &target.schema, &options.query)?;
     let distances = query.distance_names();
     pipeline.columns.prepend(distances.iter().map(|it| (it.clone(), Origin::Typed(it.clone()))))?;
-    let reads_fields = pipeline.resolve(&target.schema, &options.query.params)?;
+    pipeline.resolve(&target.schema, &options.query.params)?;
     let (ranking, limit) = pipeline.delegate(&target.schema, &distances).unzip();
     let nearest = query.knn().map(|(_, name)| Ranking::Field { name, is_descending: false });
     let wanted = Wanted {
         columns: &pipeline.columns,
         ranking: ranking.flatten().or(nearest).unwrap_or(Ranking::Score),
         limit,
+        skipped: 0,
         reads_scores: pipeline.reads_scores(),
-        // A step needs the value, and not the text of an array.
-        loads_all_matches: options.query.dialect >= 3 && !reads_fields,
+        loads_all_matches: options.query.dialect >= 3,
         markup: Markup::default(),
     };
     let (task, merger) = options.select(query, wanted);

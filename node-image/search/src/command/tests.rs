@@ -27,6 +27,7 @@ struct Server {
     cursor_id: u64,
     /// How many rows the parts have sent for the last query.
     rows_sent: usize,
+    bytes_max: usize,
 }
 
 impl Server {
@@ -45,6 +46,7 @@ impl Server {
             now_ms: 1,
             cursor_id: 0,
             rows_sent: 0,
+            bytes_max: usize::MAX,
         }
     }
 
@@ -130,7 +132,8 @@ impl Server {
     }
 
     /// Every query takes 5 ms.
-    fn read(&mut self, read: Read) -> Result<Joined, Error> {
+    fn read(&mut self, mut read: Read) -> Result<Joined, Error> {
+        read.bytes_max = self.bytes_max;
         let source = Source { store: &self.store, db: 0, now_ms: self.now_ms };
         let mut index = Index::new(Schema::parse(self.catalog.get(&read.index).unwrap())?, 1);
         self.store.keys(0).for_each(|view| index.refresh(&source, view.key));

@@ -47,6 +47,8 @@ fn operators_have_the_precedence_of_redis_8() {
         !0 && 0 => 0
         1 + 1 >= 2 && 2 <= 2 && 1 != 2 => 1
         "10" < "9" && "10" > 9 && @t != 1 && NULL == NULL => 1
+        0/0 > 1 || 0/0 >= 1 || 0/0 < 1 || 1 <= 0/0 || "nan" > 1 || 0/0 == 1 => 0
+        0/0 != 1 => 1
         @a\-b > $p => 1
         'a\'b\n' => a'b\n
         exists(@none) && @none > 1 => 0
@@ -109,6 +111,9 @@ fn depth_length_and_values_are_bounded() {
     assert_eq!(evaluate(&format!("{}1", "1+".repeat(20_000))), "20001");
     assert!(evaluate(&"1+".repeat(40_000)).contains("64 KiB"));
     assert!(evaluate("format('%s%s%s', @big, @big, @big)").contains("16 MiB"));
+    for term in ["strlen(substr(@big, 0, -1))", "exists(@big)", "(@big == @t)"] {
+        assert!(evaluate(&[term; 1000].join("+")).contains("64 MiB"), "{term}");
+    }
     assert!(evaluate("split(@big)").contains("16 MiB"));
 }
 

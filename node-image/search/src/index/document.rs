@@ -158,15 +158,15 @@ impl Document {
         let (mut items, mut is_changed) = (items.into_iter(), false);
         for (field, column) in columns.iter_mut().enumerate() {
             let (former, items) = (self.entries(field), items.next().unwrap_or_default());
-            let mut pairs = former.iter().zip(&items);
-            if former.len() == items.len() && pairs.all(|(entry, item)| column.holds(*entry, item))
-            {
-                entries.extend(former);
-                continue;
-            }
-            is_changed = true;
-            former.iter().for_each(|entry| column.remove(*entry, id));
-            entries.extend(items.into_iter().filter_map(|it| column.insert(field as u16, it, id)));
+            let pairs = former.iter().zip(&items);
+            let same = pairs.take_while(|(entry, item)| column.holds(**entry, item)).count();
+            // Equal numbers share their place in a column, so none can be removed by itself.
+            let kept = if same < former.len() && column.numbers().is_some() { 0 } else { same };
+            is_changed |= kept < former.len().max(items.len());
+            entries.extend(former.iter().take(kept));
+            former.iter().skip(kept).for_each(|entry| column.remove(*entry, id));
+            let added = items.into_iter().skip(kept);
+            entries.extend(added.filter_map(|it| column.insert(field as u16, it, id)));
         }
         self.entries = entries.into();
         is_changed

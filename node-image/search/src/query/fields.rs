@@ -5,14 +5,12 @@ use std::ops::Bound::{self, Excluded, Included};
 use holdfast_store::geo::Point;
 use holdfast_types::Error;
 
-use super::parser::{NOT_INDEXED_EMPTY, Parsed, Parser, too_complex};
+use super::parser::{NOT_INDEXED_EMPTY, Parsed, Parser};
 use super::scanner::{Scanner, is, unescape};
 use super::{Clause, Node};
 use crate::schema::{Field, FieldKind, shown};
 use crate::shape::{self, Relation};
 use crate::text;
-
-const TAGS_MAX: usize = 1 << 17;
 
 const UNITS: [(&str, f64); 4] = [("m", 1.0), ("km", 1000.0), ("mi", 1609.34), ("ft", 0.3048)];
 
@@ -69,7 +67,7 @@ impl<'a> Parser<'a> {
                 Err(error) => mistake = mistake.or(Some(error)),
             }
             if !self.input.eat("|") {
-                self.input.expect(":")?;
+                self.input.expect(":").map_err(|error| mistake.take().unwrap_or(error))?;
                 // A syntax error in the operand comes first, as in Redis.
                 let node = self.scoped(scope);
                 return match (mistake, node) {
@@ -144,10 +142,12 @@ impl<'a> Parser<'a> {
         let (mut tags, mut patterns) = (Vec::new(), Vec::new());
         loop {
             self.input.peek();
+            self.count_tag_word()?;
             match self.pattern(fold)? {
                 Ok(pattern) => patterns.push(pattern),
                 Err(mut tag) => {
                     while let Some(term) = self.input.peek().and_then(|_| self.input.term()) {
+                        self.count_tag_word()?;
                         tag.push(b' ');
                         tag.extend(fold(&unescape(term)));
                     }
@@ -156,9 +156,6 @@ impl<'a> Parser<'a> {
                     }
                     tags.push(tag);
                 }
-            }
-            if tags.len() > TAGS_MAX {
-                return Err(too_complex(TAGS_MAX, "tags in a list"));
             }
             if !self.input.eat("|") {
                 break;

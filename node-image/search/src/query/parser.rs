@@ -20,6 +20,7 @@ const DEPTH_MAX: usize = 64;
 
 /// One document is compared with all clauses within one step. A list of tags is one clause.
 const CLAUSES_MAX: usize = 32_768;
+const TAG_WORDS_MAX: usize = 1 << 17;
 const PATTERNS_MAX: usize = 256;
 const PATTERN_BYTES_MAX: usize = 1024;
 
@@ -51,6 +52,7 @@ pub(super) struct Parser<'a> {
     depth: usize,
     outer_operands: usize,
     clauses: usize,
+    tag_words: usize,
     patterns: usize,
     terms: usize,
     substituted_bytes: usize,
@@ -86,6 +88,7 @@ pub(super) fn parse(text: &[u8], schema: &Schema, options: &QueryOptions) -> Res
         depth: 0,
         outer_operands: 0,
         clauses: 0,
+        tag_words: 0,
         patterns: 0,
         terms: 0,
         substituted_bytes: 0,
@@ -110,7 +113,15 @@ impl<'a> Parser<'a> {
     pub(super) fn count_clause(&mut self) -> Result<(), Error> {
         self.clauses += 1;
         if self.clauses > CLAUSES_MAX {
-            return Err(too_complex(CLAUSES_MAX, "clauses, with stems and synonyms"));
+            return Err(too_complex(CLAUSES_MAX, "clauses, with stems, synonyms and stop words"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn count_tag_word(&mut self) -> Result<(), Error> {
+        self.tag_words += 1;
+        if self.tag_words > TAG_WORDS_MAX {
+            return Err(too_complex(TAG_WORDS_MAX, "tags, or unquoted words in tags"));
         }
         Ok(())
     }
@@ -165,9 +176,9 @@ impl<'a> Parser<'a> {
                 let outer = std::mem::replace(&mut self.input, Scanner::new(text, false));
                 let value = self.adjacent_value()?;
                 self.input = outer;
-                Pattern::wildcard(&fold(&value))
+                Pattern::Wildcard(fold(&value))
             }
-            Some(text) => Pattern::wildcard(&fold(text)),
+            Some(text) => Pattern::Wildcard(fold(text)),
             None => {
                 let before = self.input;
                 let has_start = !self.input.eat_adjacent("*");
@@ -351,6 +362,8 @@ impl<'a> Parser<'a> {
         for (_, term) in text::tokens(text) {
             if !self.is_stopped(&term) {
                 terms.push(self.term(term.into_bytes(), false)?);
+            } else {
+                self.count_clause()?;
             }
         }
         self.node(if terms.is_empty() {
@@ -385,6 +398,8 @@ impl<'a> Parser<'a> {
                 operands.push(self.empty()?);
             } else if is_parameter || !self.is_stopped(&term) {
                 operands.push(self.expanded(term)?);
+            } else {
+                self.count_clause()?;
             }
             self.input.peek();
             let mut ahead = self.input;

@@ -48,7 +48,8 @@ fn a_query_has_limits_but_takes_thousands_of_tags() {
     let tags: Vec<_> = (0..20_000).map(|n| format!("t{n}")).collect();
     assert!(explained(&format!("@g:{{{}}}", tags.join("|")), &options(2)).ends_with("t9999 }"));
     let cases = [("(", "levels"), ("-", "levels"), ("x ", "clauses"), ("x* ", "prefixes")];
-    for (part, limit) in cases {
+    let more = [("a ", "stop words"), ("\"a a\" ", "stop words"), ("@g:{a|b|c d|e} ", "tags")];
+    for (part, limit) in cases.into_iter().chain(more) {
         for dialect in [1, 2] {
             let error = explained(&part.repeat(50_000), &options(dialect));
             assert!(error.contains("too complex") && error.contains(limit), "{error}");

@@ -30,6 +30,8 @@ pub(super) struct Best {
     fresh: BTreeMap<Ranked, (Id, usize)>,
     fresh_work: usize,
     settled: BTreeSet<Ranked>,
+    /// The rows after the settled ones that got their fields late, the last one first.
+    page: Vec<Row>,
     list: Vec<Row>,
     heap_bytes: usize,
 }
@@ -39,8 +41,8 @@ struct Ranked(Row, Option<Ranking>);
 
 impl Best {
     pub(super) fn new(ranking: Option<Ranking>, limit: usize) -> Self {
-        let (fresh, settled, list) = Default::default();
-        Self { ranking, limit, fresh, fresh_work: 0, settled, list, heap_bytes: 0 }
+        let (fresh, settled, page, list) = Default::default();
+        Self { ranking, limit, fresh, fresh_work: 0, settled, page, list, heap_bytes: 0 }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -96,6 +98,22 @@ impl Best {
         Ok(())
     }
 
+    /// After the last offer, completes the last row that is left. `None` if only the first
+    /// `skipped` are left.
+    pub(super) fn settle_late<T>(
+        &mut self,
+        skipped: usize,
+        load: impl FnOnce(&mut Row) -> T,
+    ) -> Option<T> {
+        (self.settled.len() > skipped).then_some(())?;
+        let Ranked(mut row, _) = self.settled.pop_last()?;
+        self.heap_bytes -= heap_bytes(&row);
+        let loaded = load(&mut row);
+        self.heap_bytes += heap_bytes(&row);
+        self.page.push(row);
+        Some(loaded)
+    }
+
     /// Adds a complete row, regardless of the limit.
     pub(super) fn add(&mut self, row: Row) {
         self.heap_bytes += heap_bytes(&row);
@@ -104,19 +122,24 @@ impl Best {
 
     /// Returns the rows in order, from its last call.
     pub(super) fn finish_some(&mut self, work: &mut Work) -> Option<Vec<Row>> {
-        self.list.reserve_exact(self.settled.len());
+        self.list.reserve_exact(self.settled.len() + self.page.len());
         // A page of rows is not worth a step of its own.
         let count = work.left().max(work.allowed / 8).div_ceil(MOVE_WORK);
-        let rows = std::iter::from_fn(|| self.settled.pop_first()).take(count);
+        let next = || self.settled.pop_first().map(|it| it.0).or_else(|| self.page.pop());
         let before = self.list.len();
-        self.list.extend(rows.map(|ranked| ranked.0));
+        self.list.extend(std::iter::from_fn(next).take(count));
         work.spend(MOVE_WORK * (self.list.len() - before));
-        self.settled.is_empty().then(|| std::mem::take(&mut self.list))
+        (self.settled.is_empty() && self.page.is_empty()).then(|| std::mem::take(&mut self.list))
     }
 
     /// Returns true once no row is left.
     pub(super) fn clear_some(&mut self, work: &mut Work) -> bool {
-        while let Some(row) = self.list.pop().or_else(|| self.settled.pop_last().map(|it| it.0)) {
+        while let Some(row) = self
+            .list
+            .pop()
+            .or_else(|| self.page.pop())
+            .or_else(|| self.settled.pop_last().map(|it| it.0))
+        {
             self.heap_bytes -= heap_bytes(&row);
             work.spend(FREE_WORK);
             if work.is_spent() {
@@ -128,8 +151,7 @@ impl Best {
 }
 
 fn heap_bytes(row: &Row) -> usize {
-    let fields: usize = row.fields.iter().map(|(_, value)| value.bytes()).sum();
-    size_of::<Ranked>() + row.key.len() + row.sort_key.bytes() + fields
+    size_of::<Ranked>() + row.key.len() + row.sort_key.bytes() + row.field_bytes()
 }
 
 fn compare(left: &Row, right: &Row, ranking: Option<&Ranking>) -> Ordering {

@@ -27,8 +27,14 @@ const NUMBER_WORK: usize = 2;
 /// Up to this many vectors are scanned even if they are in a graph.
 pub(super) const SCANNED_VECTORS_MAX: usize = if cfg!(test) { 100 } else { 1000 };
 
-/// The distances that a walk of the graph may take at least. It cannot pause.
-pub(super) const GRAPH_VISITS: usize = 3000;
+/// The distances that a walk of the graph may take, and how many more for each node of its beam.
+const GRAPH_VISITS: usize = 3000;
+const VISITS_PER_BEAM_NODE: usize = 48;
+
+/// A walk cannot pause, so long vectors get fewer distances, and a narrower beam.
+const WALK_WORK_MAX: usize = 1 << 20;
+const BEAM_MAX: usize = 2048;
+const USUAL_VISITS_PER_BEAM_NODE: usize = 32;
 
 /// How long a vector range lets the other parts of an intersection try, before it walks the graph.
 const GRAPH_DELAY_TURNS: usize = 8;
@@ -59,6 +65,16 @@ pub(super) struct Walk {
 pub(super) struct Scan {
     pub(super) next: Handle,
     pub(super) end: Handle,
+}
+
+/// The widest beam in the graph. A larger `k` or EF_RUNTIME gets an exact answer.
+pub(super) fn beam_max(vectors: &Vectors) -> usize {
+    BEAM_MAX.min(WALK_WORK_MAX / distance_work(vectors) / USUAL_VISITS_PER_BEAM_NODE)
+}
+
+/// The distances after which a walk gives up.
+pub(super) fn visits_max(vectors: &Vectors, beam: usize) -> usize {
+    (GRAPH_VISITS + beam * VISITS_PER_BEAM_NODE).min(WALK_WORK_MAX / distance_work(vectors))
 }
 
 /// Whether a clause can have fewer candidates than all documents.
@@ -227,7 +243,8 @@ impl Cursor {
         let Some((clause, vectors, reader)) = probe.vector(position) else { return true };
         let Reach::Radius(radius) = clause.reach else { return true };
         let mut scan = self.scan.unwrap_or(Scan { next: Handle(0), end: vectors.end });
-        if self.scan.is_none() && vectors.has_graph && vectors.index.len() > SCANNED_VECTORS_MAX {
+        let walks = vectors.has_graph && clause.ef <= beam_max(vectors);
+        if self.scan.is_none() && walks && vectors.index.len() > SCANNED_VECTORS_MAX {
             while self.part < GRAPH_DELAY_TURNS {
                 self.part += 1;
                 work.spend(TURN_WORK);
@@ -235,13 +252,14 @@ impl Cursor {
                     return false;
                 }
             }
-            match reader.within(radius, clause.epsilon, GRAPH_VISITS, &mut |_| true) {
+            let visits_max = visits_max(vectors, clause.ef);
+            match reader.within(radius, clause.epsilon, clause.ef, visits_max, &mut |_| true) {
                 Some(found) => {
                     work.spend(found.len() * LOOKUP_WORK);
                     out.extend(found.into_iter().filter_map(|(handle, _)| vectors.owner(handle)));
                     scan.next = reader.unlinked_from();
                 }
-                None => work.spend(GRAPH_VISITS * distance_work(vectors)),
+                None => work.spend(visits_max * distance_work(vectors)),
             }
         }
         let count = work.left() / (distance_work(vectors) + LOOKUP_WORK) + 1;

@@ -21,11 +21,13 @@ const COPIED_BYTES_PER_WORK: usize = 64;
 const SMALL_BYTES_PER_WORK: usize = 2;
 const SMALL_BYTES_MAX: usize = 256;
 
-const MARKED_WORK_PER_BYTE: usize = 4;
-
-/// The most that one row may hold. A query can ask for the same large value many times.
-pub(super) const ROW_BYTES_MAX: usize = 1 << 30;
-const ROW_TOO_LARGE: Error = Error::new("A row is larger than the limit of 1 GB");
+/// What a row's loads and marks may take beyond twice its document. A query can ask for the same
+/// large value many times.
+const SPARE_ROW_BYTES: usize = 16 << 20;
+pub(super) const ROW_TOO_LARGE: Error = Error::new(
+    "SEARCH_LIMIT_OVER A row exceeds twice the size of its document plus 16 MiB. Return each \
+     field once, or use shorter TAGS",
+);
 
 #[derive(Debug)]
 pub(super) struct Loader {
@@ -33,6 +35,8 @@ pub(super) struct Loader {
     /// For each load.
     origins: Vec<Origin>,
     reads_key: bool,
+    /// How often a row may have the same value.
+    copies: usize,
     marker: Option<Marker>,
 }
 
@@ -73,6 +77,7 @@ impl Loader {
                 _ => None,
             },
             reads_key: selection.loads_all || origins.iter().any(is_stored),
+            copies: copies(&origins, schema),
             origins,
             marker: has_markup.then(|| Marker::new(&selection.query)),
         })
@@ -81,10 +86,10 @@ impl Loader {
     /// About the work of [`Loader::load`].
     pub(super) fn work(&self, document: &Document) -> usize {
         let bytes = document.value_bytes as usize;
-        let copied =
-            bytes.min(SMALL_BYTES_MAX) / SMALL_BYTES_PER_WORK + bytes / COPIED_BYTES_PER_WORK;
+        let copied = bytes.min(SMALL_BYTES_MAX) / SMALL_BYTES_PER_WORK
+            + bytes * self.copies / COPIED_BYTES_PER_WORK;
         let read = if self.reads_key { KEY_WORK + copied } else { 0 };
-        let marked = if self.marker.is_some() { bytes * MARKED_WORK_PER_BYTE } else { 0 };
+        let marked = self.marker.as_ref().map_or(0, |marker| marker.work(bytes * self.copies));
         ROW_WORK + self.origins.len() * FIELD_WORK + read + marked
     }
 
@@ -140,38 +145,49 @@ impl Loader {
             Some((knn, distance)) if knn == position => Some(distance),
             _ => probe.distance(position, document, work),
         };
+        let value_bytes = document.value_bytes as usize;
+        let mut room = 2 * value_bytes + SPARE_ROW_BYTES;
         let mut fill = |record: Option<Record<'_>>| {
             let mut fields =
                 record.filter(|_| selection.loads_all).map(|it| all(it, selection, schema));
-            let (fields, mut bytes) = (fields.get_or_insert_default(), 0);
+            let fields = fields.get_or_insert_default();
             let whole = fields.len();
             for (load, origin) in selection.loads.iter().zip(&self.origins) {
                 let value = match origin {
                     Origin::Distance(position) => distance(*position).map(|it| number(it, load)),
-                    origin => {
-                        record.map_or(Ok(None), |it| read(it, origin, load, selection, schema))?
-                    }
+                    origin => record
+                        .map_or(Ok(None), |it| read(it, origin, load, selection, schema, room))?,
                 };
                 let Some(value) = value else { continue };
-                bytes += value.bytes();
-                if bytes > ROW_BYTES_MAX {
-                    return Err(ROW_TOO_LARGE);
-                }
+                room = room.checked_sub(value.bytes()).ok_or(ROW_TOO_LARGE)?;
                 match fields.iter_mut().take(whole).find(|(name, _)| *name == load.name) {
                     Some((_, former)) => *former = value,
                     None => fields.push((load.name.clone(), value)),
                 }
             }
-            Ok(std::mem::take(fields))
+            Ok::<_, Error>(std::mem::take(fields))
         };
         let filled =
             self.reads_key.then(|| with_record(document, schema, source, |it| fill(Some(it))));
         row.fields = filled.flatten().unwrap_or_else(|| fill(None))?;
         if let Some(marker) = &self.marker {
-            marker.apply(&mut row.fields, selection, schema).ok_or(ROW_TOO_LARGE)?;
+            marker.apply(&mut row.fields, selection, schema, value_bytes, room)?;
         }
         Ok(())
     }
+}
+
+/// Any two JSON paths that are not in the schema may overlap.
+fn copies(origins: &[Origin], schema: &Schema) -> usize {
+    let identifiers = origins.iter().filter_map(|origin| match origin {
+        Origin::Distance(_) => None,
+        Origin::Field(at) => schema.fields.get(*at).map(|field| &*field.identifier),
+        Origin::Other(_) if schema.is_json => Some("$"),
+        Origin::Other(name) => Some(&**name),
+    });
+    let mut identifiers: Vec<&str> = identifiers.collect();
+    identifiers.sort_unstable();
+    identifiers.chunk_by(|left, right| left == right).map(<[_]>::len).max().unwrap_or(1)
 }
 
 fn with_record<T>(
@@ -210,6 +226,7 @@ fn read(
     load: &Load,
     selection: &Selection,
     schema: &Schema,
+    room: usize,
 ) -> Result<Option<Value>, Error> {
     let (field, identifier) = match origin {
         Origin::Other(name) => (None, name),
@@ -220,9 +237,9 @@ fn read(
     };
     Ok(match (record, field) {
         (Record::Json(_), None) if !identifier.starts_with('$') => None,
-        (Record::Json(root), _) if selection.loads_all_matches => {
+        (Record::Json(root), _) if selection.loads_all_matches && !load.is_input => {
             let nodes = root.select(identifier.as_bytes()).unwrap_or_default();
-            if nodes.iter().map(|node| node.text_len()).sum::<usize>() > ROW_BYTES_MAX {
+            if nodes.iter().map(|node| node.text_len()).sum::<usize>() > room {
                 return Err(ROW_TOO_LARGE);
             }
             (!nodes.is_empty()).then(|| array(nodes))

@@ -1,9 +1,13 @@
 //! HIGHLIGHT and SUMMARIZE: marks the terms of a query in a text, and extracts their surroundings.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::load::ROW_BYTES_MAX;
+use holdfast_types::Error;
+
+use super::Work;
+use super::load::ROW_TOO_LARGE;
+use super::matcher::MATCH_WORK_MAX;
 use crate::query::{Clause, Query, STEM_MARK};
 use crate::rows::{Name, Value};
 use crate::schema::{FieldKind, Schema};
@@ -15,6 +19,15 @@ const TOKEN_BYTES: usize = 6;
 
 /// A match that is further than this many tokens from the former one starts a fragment.
 const GAP_MAX: usize = 8;
+
+const WORK_PER_BYTE: usize = 4;
+
+/// A guess at the bytes of a text for each distinct term.
+const BYTES_PER_TERM: usize = 16;
+
+const TOO_COMPLEX: Error = Error::new(
+    "HIGHLIGHT or SUMMARIZE is too complex for one of the documents: use fewer patterns or fields",
+);
 
 /// The terms that a query asks for.
 #[derive(Debug, Default)]
@@ -44,14 +57,21 @@ impl Marker {
         marker
     }
 
-    /// Returns `None` if the row would be too large.
+    /// About the work for a text of this size.
+    pub(super) fn work(&self, bytes: usize) -> usize {
+        bytes * WORK_PER_BYTE + bytes / BYTES_PER_TERM * self.pattern_work(b"")
+    }
+
+    /// The fields are from a document of `value_bytes`, and may grow by `room` bytes.
     pub(super) fn apply(
         &self,
         fields: &mut [(Name, Value)],
         selection: &Selection,
         schema: &Schema,
-    ) -> Option<()> {
-        let mut room = ROW_BYTES_MAX;
+        value_bytes: usize,
+        mut room: usize,
+    ) -> Result<(), Error> {
+        let work = &mut Work::new(MATCH_WORK_MAX + value_bytes * WORK_PER_BYTE);
         for (name, value) in fields {
             let load = selection.loads.iter().find(|load| load.name == *name);
             let source = load.map_or(&*name, |load| &load.source);
@@ -71,10 +91,11 @@ impl Marker {
             if highlight.is_none() && summary.is_none() {
                 continue;
             }
-            let matches = self.matches(text, schema, is_stemmed.then_some(schema.language));
+            let matches =
+                self.matches(text, schema, is_stemmed.then_some(schema.language), work)?;
             let added = highlight.map_or(0, |it| it.open.len() + it.close.len())
                 + summary.map_or(0, |it| it.separator.len());
-            room = room.checked_sub(added.checked_mul(matches.len())?)?;
+            room = room.checked_sub(added.saturating_mul(matches.len())).ok_or(ROW_TOO_LARGE)?;
             let mut out = Vec::new();
             match summary {
                 Some(summary) => {
@@ -85,10 +106,20 @@ impl Marker {
             }
             *text = out.into();
         }
-        Some(())
+        Ok(())
     }
 
-    fn matches(&self, text: &[u8], schema: &Schema, language: Option<Language>) -> Vec<Match> {
+    fn pattern_work(&self, term: &[u8]) -> usize {
+        self.patterns.iter().map(|pattern| pattern.cost(term)).sum()
+    }
+
+    fn matches(
+        &self,
+        text: &[u8],
+        schema: &Schema,
+        language: Option<Language>,
+        work: &mut Work,
+    ) -> Result<Vec<Match>, Error> {
         let is_wanted = |term: &str| {
             let stem = || language.and_then(|language| language.indexed_stem(term));
             self.terms.contains(term.as_bytes())
@@ -97,8 +128,21 @@ impl Marker {
                     .is_some_and(|it| self.terms.contains(&[&[STEM_MARK], it.as_bytes()].concat()))
         };
         let tokens = text::tokens(text).filter(|(_, term)| !schema.is_stopped(term)).enumerate();
-        let wanted = tokens.filter(|(_, (_, term))| is_wanted(term));
-        wanted.map(|(position, (bytes, term))| Match { bytes, position, term }).collect()
+        let (mut known, mut matches) = (BTreeMap::<String, bool>::new(), Vec::new());
+        work.spend(text.len());
+        for (position, (bytes, term)) in tokens {
+            if work.is_spent() {
+                return Err(TOO_COMPLEX);
+            }
+            let is_match = known.get(&term).copied().unwrap_or_else(|| {
+                work.spend(self.pattern_work(term.as_bytes()));
+                *known.entry(term.clone()).or_insert(is_wanted(&term))
+            });
+            if is_match {
+                matches.push(Match { bytes, position, term });
+            }
+        }
+        Ok(matches)
     }
 }
 

@@ -15,7 +15,7 @@ use crate::text::Pattern;
 const LOOKUP_WORK: usize = 8;
 
 /// Matching one document cannot pause. Beyond this work it gives up, and the run must fail.
-pub(super) const MATCH_WORK_MAX: usize = 1 << 24;
+pub(super) const MATCH_WORK_MAX: usize = 1 << 21;
 
 /// One step's access to an index for a query. It keeps the graphs from changing.
 pub(super) struct Probe<'a> {
@@ -220,9 +220,10 @@ impl Matcher<'_, '_> {
         let scores = terms.by_term().filter_map(|occurrences| {
             let id = occurrences.first()?.term;
             let text = dictionary.text(id);
-            self.work.spend(pattern.cost(text) + occurrences.len() / 4);
+            self.work.spend(pattern.cost(text) + occurrences.len() / 32);
             (text.first().is_some_and(|it| *it != STEM_MARK) && pattern.matches(text))
                 .then_some(())?;
+            self.work.spend(occurrences.len() / 4);
             let frequency = frequency(terms, occurrences, false, scope, at.as_deref_mut())?;
             let Some(scoring) = self.scoring else { return Some(0.0) };
             let rarity = scoring.rarity(dictionary.postings(id)?.len());

@@ -11,7 +11,7 @@ use roaring::RoaringBitmap;
 
 use super::Work;
 use super::best::Best;
-use super::gather::{Cursor, GRAPH_VISITS, SCANNED_VECTORS_MAX, Scan, is_bounded};
+use super::gather::{Cursor, SCANNED_VECTORS_MAX, Scan, beam_max, is_bounded, visits_max};
 use super::load::Loader;
 use super::matcher::{MATCH_WORK_MAX, Matcher, Probe, Resolved, distance_work};
 use super::scoring::Scoring;
@@ -27,12 +27,8 @@ const INSERT_WORK: usize = 12;
 /// Loading rows may take this many times the work of a step, so that a page fits into one.
 const LOAD_FACTOR: usize = 2;
 
-/// The widest beam in the graph. A larger `k` or EF_RUNTIME gets an exact answer.
-const BEAM_MAX: usize = 2048;
-
-/// For each node of the beam: the distances that a walk may take, and the work of gathering that
-/// makes a filter too wide for measuring its candidates.
-const VISITS_PER_BEAM_NODE: usize = 48;
+/// For each node of the beam, the work of gathering that makes a filter too wide for measuring its
+/// candidates.
 const GATHER_WORK_PER_BEAM_NODE: usize = 16;
 
 /// A scan measures this many vectors before it tightens its bound.
@@ -58,6 +54,17 @@ pub(super) struct Select {
     terms: Vec<Resolved>,
     scoring: Option<Scoring>,
     loader: Loader,
+    /// Only if rows get their fields at the end: the documents that were rewritten meanwhile.
+    rewritten: Option<RoaringBitmap>,
+}
+
+/// How a step of a selection ends.
+pub(super) enum Outcome {
+    Paused,
+    /// With the total.
+    Done(u64),
+    /// A document of the page has changed before its row got its fields.
+    Outdated,
 }
 
 /// What adds to the pending documents, once none is left.
@@ -91,7 +98,12 @@ struct Step<'a> {
 }
 
 impl Select {
-    pub(super) fn new(selection: &Selection, index: &Index) -> Result<Self, Error> {
+    /// With `loads_late`, the skipped rows get no fields, and the others get theirs at the end.
+    pub(super) fn new(
+        selection: &Selection,
+        index: &Index,
+        loads_late: bool,
+    ) -> Result<Self, Error> {
         const OTHER_SCHEMA: Error = Error::new("The query is for another definition of the index");
         let query = &selection.query;
         let targets = query.vectors.iter().map(|clause| {
@@ -116,13 +128,14 @@ impl Select {
             terms: vec![Resolved::default(); query.term_count],
             scoring: selection.scorer.map(|scorer| Scoring::new(scorer, index)),
             loader: Loader::new(selection, index.schema())?,
+            rewritten: (loads_late && query.knn().is_none()).then(RoaringBitmap::new),
         };
         if let Some(clause) = query.vectors.last()
             && let Reach::Nearest(k) = clause.reach
             && let Some(vectors) = index.column(clause.field).and_then(|column| column.vectors())
         {
             let (beam, len) = (k.max(clause.ef), vectors.index.len());
-            let walks = vectors.has_graph && !clause.is_exact && beam <= BEAM_MAX;
+            let walks = vectors.has_graph && !clause.is_exact && beam <= beam_max(vectors);
             select.stage = match k {
                 0 => Stage::Done { is_exact: true },
                 _ if walks && len > SCANNED_VECTORS_MAX.max(beam) => {
@@ -139,12 +152,12 @@ impl Select {
 
     /// The parts of an intersection hold at most an id for each unit of their work.
     pub(super) fn heap_bytes(&self) -> usize {
-        let bitmaps = [&self.gathered, &self.pending, &self.visited];
+        let bitmaps =
+            [&self.gathered, &self.pending, &self.visited].into_iter().chain(&self.rewritten);
         let racing = if matches!(self.stage, Stage::Gather { .. }) { self.gather_work } else { 0 };
-        bitmaps.into_iter().map(RoaringBitmap::serialized_size).sum::<usize>() + racing / 8
+        bitmaps.map(RoaringBitmap::serialized_size).sum::<usize>() + racing / 8
     }
 
-    /// Returns the total when it is done.
     pub(super) fn advance(
         &mut self,
         selection: &Selection,
@@ -153,7 +166,7 @@ impl Select {
         slots: &SlotSet,
         best: &mut Best,
         work: &mut Work,
-    ) -> Result<Option<u64>, Error> {
+    ) -> Result<Outcome, Error> {
         let probe = Probe::new(index, &selection.query, &self.targets);
         let step = Step { probe, selection, source, slots };
         self.follow_rewrites(&step);
@@ -177,11 +190,46 @@ impl Select {
             }
         };
         work.spend(best.fresh_work());
-        best.settle(|row, id| match index.document(id) {
+        best.settle(|row, id| match index.document(id).filter(|_| self.rewritten.is_none()) {
             Some(document) => self.loader.load(row, document, selection, &step.probe, source),
             None => Ok(()),
         })?;
-        Ok(is_done.then(|| if self.knn.is_some() { best.len() as u64 } else { self.total }))
+        if !is_done {
+            return Ok(Outcome::Paused);
+        }
+        while self.rewritten.is_some() {
+            match best
+                .settle_late(selection.skipped, |row| self.load_late(row, &step, work))
+                .transpose()?
+            {
+                None => break,
+                Some(false) => return Ok(Outcome::Outdated),
+                Some(true) if work.is_spent() => return Ok(Outcome::Paused),
+                Some(true) => {}
+            }
+        }
+        Ok(Outcome::Done(if self.knn.is_some() { best.len() as u64 } else { self.total }))
+    }
+
+    /// Returns false unless the document still has the row's place in the ranking. Its score may
+    /// have drifted with the statistics of the index.
+    fn load_late(
+        &mut self,
+        row: &mut Row,
+        step: &Step<'_>,
+        work: &mut Work,
+    ) -> Result<bool, Error> {
+        let Some(id) = step.probe.index.id(&row.key) else { return Ok(false) };
+        let Some(document) = self.document(id, step) else { return Ok(false) };
+        let is_rewritten = self.rewritten.as_ref().is_some_and(|ids| ids.contains(id));
+        let sort_key = self.loader.sort_key(document, &step.probe, step.source, work);
+        if sort_key.compare(&row.sort_key).is_ne()
+            || is_rewritten && self.score(document, self.scoring, step, work) != Some(row.score)
+        {
+            return Ok(false);
+        }
+        work.spend(self.loader.work(document));
+        self.loader.load(row, document, step.selection, &step.probe, step.source).map(|()| true)
     }
 
     /// A rewritten document may have moved to where the gathering or the scan has already been.
@@ -189,6 +237,12 @@ impl Select {
     fn follow_rewrites(&mut self, step: &Step<'_>) {
         let index = step.probe.index;
         let seen = std::mem::replace(&mut self.rewrites_seen, index.rewrite_count());
+        if let Some(rewritten) = &mut self.rewritten {
+            match index.rewrites_since(seen) {
+                Some(ids) => rewritten.extend(ids),
+                None => *rewritten = index.all_ids(),
+            }
+        }
         if matches!(self.stage, Stage::Done { .. }) {
             return;
         }
@@ -245,7 +299,7 @@ impl Select {
             self.stage = Stage::Done { is_exact: true };
             return;
         };
-        let visits_max = GRAPH_VISITS + beam * VISITS_PER_BEAM_NODE;
+        let (beam_max, visits_max) = (beam_max(vectors), visits_max(vectors, beam));
         // Its length is unknown. Leave enough of the step for the rows of a small query.
         let mut uncounted = Work::new(0);
         let found = reader.nearest(beam, beam, visits_max, &mut |handle| {
@@ -268,8 +322,8 @@ impl Select {
             }
         }
         // Some were in other slots, or were vectors of the same document.
-        if count < k && has_more && beam < BEAM_MAX {
-            self.stage = Stage::Walk { beam: BEAM_MAX.min(beam * 4), is_lax: false };
+        if count < k && has_more && beam < beam_max {
+            self.stage = Stage::Walk { beam: beam_max.min(beam * 4), is_lax: false };
         } else {
             self.pending = ids;
             self.stage = self.scan_from(reader.unlinked_from(), step);
@@ -339,7 +393,9 @@ impl Select {
         if self.knn.is_none() {
             row.sort_key = self.loader.sort_key(document, &step.probe, step.source, work);
         }
-        let is_taken = best.offer(row, id, self.loader.work(document));
+        let load_work =
+            if self.rewritten.is_some() { INSERT_WORK } else { self.loader.work(document) };
+        let is_taken = best.offer(row, id, load_work);
         work.spend(if is_taken { INSERT_WORK } else { OFFER_WORK });
         Some(())
     }

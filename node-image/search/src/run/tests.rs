@@ -1,6 +1,7 @@
 //! Tests of indexes and runs on a real store, and what they have in common.
 
 mod answers;
+mod bounds;
 mod costs;
 mod model;
 
@@ -29,7 +30,12 @@ fn blob(numbers: &[f32]) -> Vec<u8> {
 }
 
 fn loads(names: &str) -> Vec<Load> {
-    let load = |name: &str| Load { source: name.into(), name: name.into(), is_typed: false };
+    let load = |name: &str| Load {
+        source: name.into(),
+        name: name.into(),
+        is_typed: false,
+        is_input: false,
+    };
     names.split_whitespace().map(load).collect()
 }
 
@@ -104,6 +110,7 @@ impl Node {
             scorer: None,
             ranking: Ranking::Any,
             limit: usize::MAX,
+            skipped: 0,
             loads_all: false,
             loads: Vec::new(),
             loads_all_matches: false,

@@ -1,38 +1,24 @@
 //! Patterns that stand for many terms or tags.
 
-use holdfast_types::glob;
-
 /// A pattern, folded like the terms that it is compared with.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Pattern {
     Prefix(Vec<u8>),
     Suffix(Vec<u8>),
     Infix(Vec<u8>),
-    /// With `*`, `?` for one byte, and backslashes. Brackets are escaped.
+    /// With `*`, `?` for one letter, and backslashes.
     Wildcard(Vec<u8>),
     /// A term and the greatest Levenshtein distance from it.
     Fuzzy(String, usize),
 }
 
 impl Pattern {
-    pub(crate) fn wildcard(text: &[u8]) -> Self {
-        let (mut pattern, mut is_escaped) = (Vec::new(), false);
-        for &byte in text {
-            if byte == b'[' && !is_escaped {
-                pattern.push(b'\\');
-            }
-            pattern.push(byte);
-            is_escaped = byte == b'\\' && !is_escaped;
-        }
-        Self::Wildcard(pattern)
-    }
-
     pub(crate) fn matches(&self, term: &[u8]) -> bool {
         match self {
             Self::Prefix(text) => term.starts_with(text),
             Self::Suffix(text) => term.ends_with(text),
             Self::Infix(text) => text.is_empty() || term.windows(text.len()).any(|it| it == text),
-            Self::Wildcard(pattern) => glob::matches(pattern, term),
+            Self::Wildcard(pattern) => matches_wildcard(pattern, term),
             Self::Fuzzy(text, distance) => {
                 str::from_utf8(term).is_ok_and(|term| is_within_distance(text, term, *distance))
             }
@@ -56,6 +42,38 @@ impl Pattern {
             Self::Fuzzy(_, distance) => (1 << (distance + 1)) + term.len() / 8,
         }
     }
+}
+
+/// Like [`holdfast_types::glob::matches`], but by letters and without classes.
+fn matches_wildcard(mut pattern: &[u8], mut text: &[u8]) -> bool {
+    // The pattern after the last star, and the text that was last tried against it.
+    let mut retry = None;
+    loop {
+        let next = match (pattern, text) {
+            ([], []) | ([b'*'], _) => return true,
+            ([b'*', rest @ ..], _) => {
+                retry = Some((rest, text));
+                retry
+            }
+            ([b'?', rest @ ..], _) => after_letter(text).map(|after| (rest, after)),
+            ([b'\\', literal, rest @ ..] | [literal, rest @ ..], [byte, after @ ..]) => {
+                (literal == byte).then_some((rest, after))
+            }
+            _ => None,
+        };
+        if next.is_none() {
+            retry = retry.and_then(|(rest, tried)| Some((rest, after_letter(tried)?)));
+        }
+        let Some(next) = next.or(retry) else { return false };
+        (pattern, text) = next;
+    }
+}
+
+/// A byte that starts no UTF-8 sequence is a letter by itself.
+fn after_letter(text: &[u8]) -> Option<&[u8]> {
+    let (first, rest) = text.split_first()?;
+    let most = (first.leading_ones() as usize).saturating_sub(1);
+    rest.get(rest.iter().take(most).take_while(|byte| byte.leading_ones() == 1).count()..)
 }
 
 /// Whether at most `distance` insertions, deletions and replacements of a letter turn one text into
@@ -95,9 +113,17 @@ mod tests {
 
     #[test]
     fn a_bracket_in_a_wildcard_is_literal() {
-        let pattern = Pattern::wildcard(b"a[b]?\\**");
+        let pattern = Pattern::Wildcard(b"a[b]?\\**".to_vec());
         assert!(pattern.matches(b"a[b]c*d") && !pattern.matches(b"abc*d"));
         assert!(!pattern.matches(b"a[b]cd"));
-        assert_eq!(pattern.prefix(), b"a");
+        assert_eq!(pattern.prefix(), b"a[b]");
+    }
+
+    #[test]
+    fn a_question_mark_is_one_letter() {
+        let matches =
+            |pattern: &str, term: &str| Pattern::Wildcard(pattern.into()).matches(term.as_bytes());
+        assert!(matches("m?ller", "müller") && matches("*?l*r", "müller") && matches("??", "日本"));
+        assert!(!matches("m??ller", "müller") && !matches("*??", "日") && !matches("?", ""));
     }
 }

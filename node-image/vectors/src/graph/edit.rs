@@ -71,6 +71,14 @@ impl<'a> Edit<'a> {
         self.modify(b, layer, |list| list.retain(|id| *id != a));
     }
 
+    /// Gives a node of level 0 the level 1, without links there.
+    pub(super) fn raise(&mut self, id: u32) {
+        self.modify(id, 0, |_| ());
+        if let Some(layers) = self.lists.get_mut(&id).filter(|layers| layers.len() == 1) {
+            layers.push(Vec::new());
+        }
+    }
+
     pub(super) fn finish(self, entry: Option<u32>) -> Change {
         let lists = self.lists.iter();
         let links = lists.map(|(id, layers)| (*id, Links::new(layers.iter().map(Vec::as_slice))));

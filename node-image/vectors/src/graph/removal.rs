@@ -7,6 +7,9 @@ use super::{Graph, NodeId};
 /// All pairs of this many neighbors are measured. More are repaired in overlapping groups.
 const GROUP_MAX: usize = 64;
 
+/// Layer 0 of a graph with more nodes is not searched for the next entry.
+const SEARCHED_NODES_MAX: usize = 64;
+
 impl Graph {
     pub(crate) fn plan_removal(&self, id: NodeId) -> Option<Change> {
         let (level, NodeId(id)) = (self.level(id)?, id);
@@ -24,12 +27,15 @@ impl Graph {
                 edit.repair(&neighbors[start..neighbors.len().min(start + GROUP_MAX)], layer);
             }
         }
-        let entry = if self.entry == Some(id) { self.next_entry(id, level) } else { self.entry };
+        let is_entry = self.entry == Some(id);
+        let entry = if is_entry { self.next_entry(&mut edit, level) } else { self.entry };
         Some(edit.finish(entry))
     }
 
-    /// Searches the highest layer in which the entry is not alone.
-    fn next_entry(&self, entry: u32, level: usize) -> Option<u32> {
+    /// Searches the highest layer in which the entry is not alone. If that is layer 0, as among
+    /// twins, a neighbor rises above all other nodes instead.
+    fn next_entry(&self, edit: &mut Edit<'_>, level: usize) -> Option<u32> {
+        let entry = edit.id;
         let best = |ids: &mut dyn Iterator<Item = u32>| {
             ids.filter(|id| *id != entry).max_by_key(|id| self.entry_rank(*id))
         };
@@ -38,6 +44,11 @@ impl Graph {
             // Other nodes exist only if a restored graph was not connected.
             return best(&mut self.ids().take(self.len).map(|id| id.0));
         };
+        if layer == 0 && self.len > SEARCHED_NODES_MAX {
+            let next = best(&mut self.neighbors(entry, 0).iter().copied())?;
+            edit.raise(next);
+            return Some(next);
+        }
         let (mut visited, mut done) = (Visited::take(self.slot_count), 0);
         visited.add(&[entry]);
         while let Some(id) = visited.ids.get(done).copied() {

@@ -14,7 +14,7 @@ const BATCH: usize = 32;
 /// How many vectors the prefetch runs ahead of the arithmetic.
 const AHEAD: usize = 2;
 
-/// The width of the beam that leads a range search into its radius.
+/// The least width of the beam that leads a range search into its radius.
 const RANGE_EF: usize = 64;
 
 /// The result of a walk.
@@ -82,14 +82,22 @@ impl Graph {
         Found { nodes, is_complete: walk.is_complete }
     }
 
-    /// The nodes up to the distance `radius`. The walk goes on for `epsilon` times as far beyond.
-    pub fn within(&self, query: &Vector, radius: f64, epsilon: f64, visits_max: usize) -> Found {
+    /// The nodes up to the distance `radius`. The walk goes on for `epsilon` times as far beyond,
+    /// and through the `ef` nearest nodes.
+    pub fn within(
+        &self,
+        query: &Vector,
+        radius: f64,
+        epsilon: f64,
+        ef: usize,
+        visits_max: usize,
+    ) -> Found {
         let mut walk = Walk::new(self, query);
         let starts = self.exactly(query, &walk.descend(0));
         walk.twins_max = usize::MAX;
         walk.radius = Some(radius.max(radius + radius.abs() * epsilon));
         walk.visits_left = visits_max;
-        let beam = walk.layer(&starts, 0, RANGE_EF, &mut |_| true);
+        let beam = walk.layer(&starts, 0, ef.max(RANGE_EF), &mut |_| true);
         let inside = beam.iter().take_while(|near| near.distance <= radius);
         let nodes = inside.map(|near| (NodeId(near.id), near.distance)).collect();
         Found { nodes, is_complete: walk.is_complete }

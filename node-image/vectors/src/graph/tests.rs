@@ -115,7 +115,7 @@ fn equal_vectors_form_no_island() {
         (0..start).for_each(|id| assert!(graph.remove(NodeId(id))));
         check(&graph);
         let each = graph.len() / 4;
-        assert_eq!(graph.within(&equal[0], 0.0, 0.01, usize::MAX).nodes.len(), each);
+        assert_eq!(graph.within(&equal[0], 0.0, 0.01, 1, usize::MAX).nodes.len(), each);
         let last = graph.nearest(&equal[0], 1, 10, usize::MAX, &mut |id| id.0 == start + 400);
         assert_eq!(last.nodes, [(NodeId(start + 400), 0.0)]);
         let is_found = |id: &u32| {
@@ -149,8 +149,10 @@ fn a_filter_is_obeyed_and_the_effort_is_bounded() {
     assert!(!graph.nearest(&query, 10, 10, 500, &mut rare).is_complete);
     assert!(graph.scan(&query, 0, &mut rare).is_empty());
     let all = graph.nearest(&query, usize::MAX, usize::MAX, usize::MAX, &mut |_| true).nodes;
-    assert_eq!(graph.within(&query, all[299].1, 0.1, usize::MAX).nodes, all[..300]);
-    assert!(!graph.within(&query, all[299].1, 0.1, 200).is_complete);
+    assert_eq!(graph.within(&query, all[299].1, 0.1, 1, usize::MAX).nodes, all[..300]);
+    assert!(!graph.within(&query, all[299].1, 0.1, 1, 200).is_complete);
+    let is_complete = |ef| graph.within(&query, all[0].1, 0.0, ef, graph.len() - 50).is_complete;
+    assert!(is_complete(1) && !is_complete(graph.len()));
 }
 
 #[test]
@@ -218,4 +220,18 @@ fn the_center_of_a_large_star_can_be_removed() {
     assert!(graph.remove(NodeId(0)));
     check(&graph);
     assert!(graph.ids().all(|id| graph.links(id, 0).len() <= 6));
+}
+
+#[test]
+fn among_equal_vectors_a_neighbor_becomes_the_entry() {
+    let space = floats(8, Metric::L2);
+    let (mut graph, vector) = (Graph::new(space, 8), Random(1).vector(&space));
+    (0..200).for_each(|key| _ = add(&mut graph, key, vector.clone()));
+    while let Some(entry) = graph.entry() {
+        let neighbors: Vec<_> = graph.links(entry, 0).collect();
+        assert!(graph.remove(entry));
+        check(&graph);
+        assert!(graph.len() < 64 || neighbors.contains(&graph.entry().unwrap()));
+    }
+    assert!(graph.is_empty());
 }

@@ -69,16 +69,17 @@ impl<'a> Reader<'a> {
     }
 
     /// The handles in the graph up to the distance `radius` that `accepts`, the nearest first. The
-    /// walk goes on for `epsilon` times as far beyond. `None` as for [`Self::nearest`].
+    /// walk goes on for `epsilon` times as far beyond. `ef` and `None` as for [`Self::nearest`].
     pub fn within(
         &self,
         radius: f64,
         epsilon: f64,
+        ef: usize,
         visits_max: usize,
         accepts: &mut dyn FnMut(Handle) -> bool,
     ) -> Option<Vec<(Handle, f64)>> {
         let Some(Linked { graph, .. }) = self.linked.as_deref() else { return Some(Vec::new()) };
-        let mut found = handles(graph, graph.within(&self.query, radius, epsilon, visits_max))?;
+        let mut found = handles(graph, graph.within(&self.query, radius, epsilon, ef, visits_max))?;
         found.retain(|(handle, _)| self.is_live(*handle) && accepts(*handle));
         Some(found)
     }

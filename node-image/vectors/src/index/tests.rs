@@ -10,7 +10,7 @@ use crate::testing::{Random, floats};
 fn everything(index: &VectorIndex, query: &Vector) -> Vec<(Handle, f64)> {
     let reader = index.reader(query);
     let mut found = reader.nearest(usize::MAX, 1, usize::MAX, &mut |_| true).unwrap();
-    assert_eq!(reader.within(f64::MAX, 0.01, usize::MAX, &mut |_| true).unwrap(), found);
+    assert_eq!(reader.within(f64::MAX, 0.01, 1, usize::MAX, &mut |_| true).unwrap(), found);
     let mut from = Some(reader.unlinked_from());
     while let Some(handle) = from {
         from = reader.scan(handle, 7, &mut |handle, distance| found.push((handle, distance)));
@@ -94,4 +94,18 @@ fn a_change_that_a_reader_holds_up_is_committed_by_the_next_reader() {
     assert_eq!((everything(&index, &vector), index.backlog()), (vec![], 0));
     drop(index);
     assert!(!worker.step());
+}
+
+#[test]
+fn a_graph_without_a_live_vector_goes_at_once_and_later_vectors_stay() {
+    let (space, mut random) = (floats(8, Metric::L2), Random(1));
+    let mut index = VectorIndex::hnsw(space, 4, 20, 1);
+    let (worker, vector) = (index.worker().unwrap(), random.vector(&space));
+    (0..200).for_each(|_| _ = index.add(random.vector(&space)));
+    while worker.step() {}
+    (0..200).for_each(|handle| index.remove(Handle(handle)));
+    let handle = index.add(vector.clone());
+    assert_eq!((0..).take_while(|_| worker.step()).count(), 3);
+    assert_eq!(index.shared.as_ref().unwrap().read().0.graph.len(), 1);
+    assert_eq!(everything(&index, &vector), [(handle, 0.0)]);
 }

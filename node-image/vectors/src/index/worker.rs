@@ -8,6 +8,8 @@
 //! until it is scheduled. If a reader is in the way, the change stays in `planned`, and the next
 //! step or the next reader commits it. So a reader waits at most for one commit.
 //!
+//! When the last live vector goes, the next change drops the whole graph, and repairs no link.
+//!
 //! Invariant: at most one change is being planned or is in `planned`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,7 +60,17 @@ struct Queue {
     /// An insertion has left the queue and is not committed.
     is_inserting: bool,
     has_just_removed: bool,
-    planned: Option<(Handle, Change)>,
+    /// All that is in the graph or on its way there has been removed.
+    is_all_removed: bool,
+    planned: Option<Planned>,
+    /// For the worker to free, without a lock.
+    unused: Option<(Graph, BTreeMap<Handle, NodeId>, BTreeSet<Handle>)>,
+}
+
+#[derive(Debug)]
+enum Planned {
+    Change(Handle, Change),
+    Clearing,
 }
 
 impl Shared {
@@ -72,8 +84,9 @@ impl Shared {
         self.queue().insertions.insert(handle, vector);
     }
 
-    pub(super) fn queue_removal(&self, handle: Handle) {
+    pub(super) fn queue_removal(&self, handle: Handle, is_last: bool) {
         let mut queue = self.queue();
+        queue.is_all_removed |= is_last;
         if queue.insertions.remove(&handle).is_none() {
             queue.removals.insert(handle);
         }
@@ -95,6 +108,14 @@ impl Shared {
     fn step(&self) -> bool {
         let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
         let mut queue = self.queue();
+        if let Some(unused) = queue.unused.take() {
+            drop(queue);
+            drop(unused);
+            return true;
+        }
+        if queue.planned.is_none() && std::mem::take(&mut queue.is_all_removed) {
+            queue.planned = Some(Planned::Clearing);
+        }
         if queue.planned.is_none() {
             // Writers wait for insertions, and removals free memory, so they take turns.
             let may_remove = queue.insertions.is_empty() || !queue.has_just_removed;
@@ -106,9 +127,6 @@ impl Shared {
                 queue.is_inserting = true;
                 (handle, Some(vector))
             } else {
-                let unused = self.take_if_empty();
-                drop(queue);
-                drop(unused);
                 return false;
             };
             drop(queue);
@@ -117,7 +135,7 @@ impl Shared {
             if change.is_none() {
                 queue.removals.remove(&handle);
             }
-            queue.planned = change.map(|change| (handle, change));
+            queue.planned = change.map(|change| Planned::Change(handle, change));
         }
         self.try_commit(&mut queue);
         if queue.planned.is_some() {
@@ -137,8 +155,13 @@ impl Shared {
     fn try_commit(&self, queue: &mut Queue) {
         if queue.planned.is_some()
             && let Ok(mut linked) = self.linked.try_write()
-            && let Some((handle, change)) = queue.planned.take()
+            && let Some(planned) = queue.planned.take()
         {
+            let Planned::Change(handle, change) = planned else {
+                let (graph, ids) = (linked.graph.take(), std::mem::take(&mut linked.ids));
+                queue.unused = Some((graph, ids, std::mem::take(&mut queue.removals)));
+                return;
+            };
             let id = linked.graph.commit(change);
             if std::mem::take(&mut queue.is_inserting) {
                 linked.ids.insert(handle, id);
@@ -148,12 +171,6 @@ impl Shared {
                 queue.removals.remove(&handle);
             }
         }
-    }
-
-    /// The pages of a graph that was large take too long to free under a lock.
-    fn take_if_empty(&self) -> Option<Graph> {
-        let mut linked = self.linked.try_write().ok()?;
-        linked.graph.is_empty().then(|| linked.graph.take())
     }
 
     fn linked(&self) -> RwLockReadGuard<'_, Linked> {

@@ -85,6 +85,8 @@ fn a_pipeline_runs_its_steps_in_turn() {
                 => [4 [color red,new s 30] [color nil s nan]]
             FT.AGGREGATE i "*=>[KNN 2 @v $q AS d]" PARAMS 2 q "\x07" APPLY sqrt(@d) AS r
                 => [2 [d 1 r 1] [d 9 r 3]]
+            FT.AGGREGATE i * GROUPBY 1 @color REDUCE AVG 1 @price AS a SORTBY 2 @a DESC MAX 1
+                => [4 [color red,new a 30]]
             FT.AGGREGATE i hat ADDSCORES SCORER DOCSCORE => [1 [__score 1]]
             FT.AGGREGATE i none GROUPBY 0 REDUCE COUNT 0 => [0]
         "#,
@@ -130,9 +132,15 @@ fn reducers_give_what_redis_gives() {
 #[test]
 fn a_pipeline_is_bounded_in_rows_steps_and_memory() {
     let mut server = Server::with_products();
-    let request = format!(r#"FT.AGGREGATE i * APPLY "split('{}')" AS l"#, "a,".repeat(1000));
-    let steps = "APPLY @l AS a APPLY @l AS b APPLY @l AS c GROUPBY 4 @l @a @b @c";
-    assert!(server.say(&format!("{request} {steps}")).contains("256 MiB"));
+    let request = |items: &str| {
+        let steps = "APPLY @l AS a APPLY @l AS b APPLY @l AS c GROUPBY 4 @l @a @b @c";
+        format!(r#"FT.AGGREGATE i * APPLY "split('{items}')" AS l {steps}"#)
+    };
+    assert_eq!(server.say(&request(&"x,".repeat(1000))), "[1 [l x a x b x c x]]");
+    let distinct = request(&(0..1000).map(|item| format!("{item},")).collect::<String>());
+    assert!(server.say(&distinct).contains("256 MiB"));
+    server.bytes_max = 99 << 20;
+    assert!(server.say(&distinct).contains("99 MiB"));
     let doubling = r#" APPLY "format('%s%s', @name, @name)" AS name"#;
     assert!(server.say(&format!("FT.AGGREGATE i hat{}", doubling.repeat(60))).contains("16 MiB"));
     assert!(
@@ -247,6 +255,9 @@ fn json_gives_the_first_match_or_in_dialect_3_all() {
             FT.SEARCH i foo RETURN 2 t n DIALECT 3 => [1 a [t [x,y] n [10]]]
             FT.AGGREGATE i * LOAD 3 $.n AS m SORTBY 1 @m => [2 [m 9] [m 10]]
             FT.AGGREGATE i foo LOAD 1 t DIALECT 3 => [1 [t [x,y]]]
+            FT.AGGREGATE i foo LOAD 1 t SORTBY 2 @n ASC DIALECT 3 => [1 [t [x,y] n 10]]
+            FT.SEARCH i foo HIGHLIGHT => -need RETURN
+            FT.SEARCH i foo HIGHLIGHT RETURN 1 s => [1 a [s <b>foo</b>]]
             FT.AGGREGATE i * GROUPBY 0 REDUCE SUM 1 @n AS sum DIALECT 3 => [1 [sum 19]]
         "#,
     );
