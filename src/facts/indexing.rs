@@ -44,10 +44,13 @@ impl IndexingHistory {
 }
 
 impl Observed {
-    /// The node's indexes, if it is building them and has not stalled.
+    /// The node's indexes, if it is building them and has not stalled. A build that lacks
+    /// memory has: waiting for it would hold up the change that adds some.
     pub(crate) fn index_build<'s>(&self, state: &'s NodeState) -> Option<&'s SearchState> {
         let low = self.placement.history.indexing.lows.get(&state.boot_id);
-        building(state).filter(|_| low.is_none_or(|(_, at_ms)| self.at_ms - at_ms < STALL_MS))
+        building(state)
+            .filter(|search| !search.lacks_memory)
+            .filter(|_| low.is_none_or(|(_, at_ms)| self.at_ms - at_ms < STALL_MS))
     }
 }
 
@@ -62,7 +65,9 @@ pub(crate) fn building(state: &NodeState) -> Option<&SearchState> {
 /// The rest of a sentence that begins with a node. The figures are coarse, because each new one
 /// rewrites the status.
 pub(crate) fn describe_build(search: &SearchState) -> String {
-    if search.backfills > 0 {
+    if search.lacks_memory {
+        return "has too little memory for its search indexes; add memory or shards, or drop an index".into();
+    } else if search.backfills > 0 {
         let percent = search.backfill_percent / 10 * 10;
         return format!("is building its search indexes ({percent}%)");
     }

@@ -2,7 +2,8 @@
 //!
 //! An index that a client adds is not part of the spec, and no query that worked before fails for
 //! it. So a backfill never ends `Ready` by itself. But after a restart, a failover or a restore,
-//! every query fails until the backfills finish, so the cluster becomes `Ready` only then.
+//! every query fails until the backfills finish, so the cluster becomes `Ready` only then. A
+//! backfill that lacks memory never finishes, and always ends `Ready`.
 
 use super::conditions::Facts;
 use super::is_much_the_same;
@@ -31,6 +32,9 @@ impl Facts<'_, '_> {
         let was_ready = conditions
             .any(|old| old.type_ == ConditionType::Ready.as_str() && old.status == "True");
         let backfill = self.topology.owners().find_map(|owner| {
+            if let Some(search) = building(owner.state).filter(|search| search.lacks_memory) {
+                return Some(format!("{} {}", owner.pod.name, describe_build(search)));
+            }
             let search = self.observed.index_build(owner.state).filter(|it| it.backfills > 0)?;
             // The operator may have missed the restart itself.
             let is_new = standing.last_served.iter().all(|it| it.boot_id != owner.state.boot_id);

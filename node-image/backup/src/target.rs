@@ -289,6 +289,7 @@ impl Target {
         }
         self.keys()?;
         for primary in &mut self.primaries {
+            primary.await_backfills()?;
             // A replica that has failed drops out of the list.
             while let count @ 1.. = primary.shard.replicas.len() as i64
                 && primary.node.call(&["WAIT", &count.to_string(), "5000"])?.as_integer()

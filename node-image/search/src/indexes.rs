@@ -58,6 +58,8 @@ pub struct Summary {
     pub backfills: usize,
     /// The progress of the slowest of them, or 100.
     pub backfill_percent: u8,
+    /// They have stopped for lack of memory.
+    pub lacks_memory: bool,
     /// The vectors that are not in a graph yet. Queries find them, but more slowly.
     pub vector_backlog: usize,
     /// The part of that which a backfill, a replication stream or a slot import has left.
@@ -70,6 +72,8 @@ pub(crate) struct Built {
     /// The generation in which it began. A run is valid for only one.
     pub(crate) generation: u64,
     backfill: Option<Backfill>,
+    /// It has left out the keys from before its creation, and FT.ALTER does not add them.
+    has_skipped: bool,
     /// The part of the backlog for which writers are not slowed.
     inherited_backlog: usize,
 }
@@ -97,7 +101,7 @@ impl Built {
         for _ in 0..BACKFILL_BUCKETS {
             backfill.cursor = source.store.scan_stored(source.db, backfill.cursor, 1, |view| {
                 backfill.visited += 1;
-                if covers(index, view.key) {
+                if covers(index, view.key) && (!self.has_skipped || index.id(view.key).is_some()) {
                     indexed += 1;
                     index.refresh(source, view.key);
                 }
@@ -239,6 +243,7 @@ impl Indexes {
             failures: self.built.values().map(|built| built.index.failures()).sum(),
             backfills: percents().count(),
             backfill_percent: percents().min().unwrap_or(100),
+            lacks_memory: self.lacks_memory && percents().next().is_some(),
             vector_backlog: sum(|built| built.index.backlog()),
             inherited_backlog: sum(|built| built.inherited_backlog),
         }
@@ -255,7 +260,8 @@ impl Indexes {
         self.follow(store, now_ms);
         for key in new {
             if let Some(built) = self.built.get_mut(&key) {
-                built.backfill.take_if(|_| built.index.schema().skips_initial_scan);
+                let skipped = built.backfill.take_if(|_| built.index.schema().skips_initial_scan);
+                built.has_skipped = skipped.is_some();
             }
         }
         news
@@ -295,6 +301,7 @@ impl Indexes {
                 is_current && Schema::parse(arguments).is_ok_and(|new| built.index.extend(new))
             });
             self.dropped.extend(kept.map(|built| built.index));
+            let has_skipped = extended.as_ref().is_some_and(|built| built.has_skipped);
             // A definition of a later release stays in the catalog, and a query says what is wrong.
             let index = extended
                 .map(|built| built.index)
@@ -305,6 +312,7 @@ impl Indexes {
                 index,
                 arguments: Arguments::clone(arguments),
                 generation: self.generation,
+                has_skipped,
                 backfill: (store.len(key.db) > 0).then(Backfill::default),
             };
             self.built.insert(key.clone(), built);

@@ -55,7 +55,8 @@ impl FirstBuild {
         *self = match *self {
             _ if health.role != NodeRole::Replica || !health.replica_in_sync => Self::NotBegun,
             Self::Ended => Self::Ended,
-            _ if !is_building => Self::Ended,
+            // Only the update that adds memory can help then.
+            _ if !is_building || summary.lacks_memory => Self::Ended,
             Self::Running(low, since_ms) if low <= work(summary) => {
                 let has_stalled = now_ms.saturating_sub(since_ms) >= STALL_MS;
                 if has_stalled { Self::Ended } else { Self::Running(low, since_ms) }

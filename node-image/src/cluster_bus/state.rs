@@ -97,6 +97,7 @@ fn search_state(summary: &Summary) -> SearchState {
     state.used_bytes = summary.heap_bytes as u64;
     state.backfills = summary.backfills as u64;
     state.backfill_percent = if summary.backfills > 0 { summary.backfill_percent } else { 100 };
+    state.lacks_memory = summary.lacks_memory;
     state.vector_backlog = summary.vector_backlog as u64;
     state.inherited_backlog = summary.inherited_backlog as u64;
     state

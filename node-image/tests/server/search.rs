@@ -45,6 +45,23 @@ fn pings(node: &Node, mut is_busy: impl FnMut() -> bool) -> usize {
 }
 
 #[test]
+fn an_altered_index_still_leaves_out_the_keys_that_it_has_skipped() {
+    let node = Node::start(&[]);
+    run(
+        &mut node.client(),
+        &[
+            ("HSET doc:old n 1 m 1", "2"),
+            ("FT.CREATE i PREFIX 1 doc: SKIPINITIALSCAN SCHEMA n NUMERIC", "OK"),
+            ("HSET doc:new n 2 m 2", "2"),
+            ("FT.ALTER i SCHEMA ADD m NUMERIC", "OK"),
+            ("FT.DROPINDEX i DD", "OK"),
+            ("EXISTS doc:old", "1"),
+            ("EXISTS doc:new", "0"),
+        ],
+    );
+}
+
+#[test]
 fn queries_equal_a_scan_under_writes_and_the_expiry_of_keys_and_fields() {
     let node = Node::start(&["--enable-debug-command", "yes"]);
     let (writer, mut admin) = (&mut client(node.port), node.client());

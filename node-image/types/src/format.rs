@@ -84,6 +84,15 @@ pub enum Format {
         /// Reads any version.
         decode: Decode,
     },
+    /// The same, for a value with too many fields to hold them all before it is decoded.
+    Records {
+        /// Nine characters.
+        name: &'static str,
+        /// The version that is written.
+        version: u16,
+        /// Starts to read a value of any version.
+        begin: fn(u16) -> Result<Box<dyn Decoder>, DecodeError>,
+    },
     /// An RDB type of Redis 8.8. Its fields have no tags, so only the type knows where it ends.
     Native {
         /// The RDB type.
@@ -94,24 +103,33 @@ pub enum Format {
 }
 
 impl Format {
+    /// The name and the version of its module type, unless it is native.
+    pub fn module(&self) -> Option<(&'static str, u16)> {
+        match *self {
+            Self::Module { name, version, .. } | Self::Records { name, version, .. } => {
+                Some((name, version))
+            }
+            Self::Native { .. } => None,
+        }
+    }
+
     /// Decodes a value from all of its fields.
     pub fn decode(&self, version: u16, mut fields: Fields) -> Result<Box<dyn Object>, DecodeError> {
+        let finish = |mut decoder: Box<dyn Decoder>, fields: &mut Fields| loop {
+            if let Some(object) = decoder.step(fields).transpose() {
+                break object;
+            }
+        };
         let object = match self {
             Self::Module { decode, .. } => decode(version, &mut fields)?,
-            Self::Native { begin, .. } => {
-                let mut decoder = begin();
-                loop {
-                    if let Some(object) = decoder.step(&mut fields)? {
-                        break object;
-                    }
-                }
-            }
+            Self::Records { begin, .. } => finish(begin(version)?, &mut fields)?,
+            Self::Native { begin, .. } => finish(begin(), &mut fields)?,
         };
         if fields.is_empty() { Ok(object) } else { Err(UNEXPECTED) }
     }
 }
 
-/// Reads a native value as its bytes arrive.
+/// Reads a value as its bytes arrive.
 pub trait Decoder: Debug + Send + Sync {
     /// Reads one record, and returns the value after the last. After
     /// [`DecodeError::Incomplete`] the record is read again from its start, so a step changes its

@@ -148,7 +148,7 @@ pub fn decode(
 /// The value that a snapshot of this one loads as.
 pub fn reloaded(object: &dyn Object) -> Box<dyn Object> {
     let format = object.data_type().formats.first().unwrap();
-    let version = if let Format::Module { version, .. } = format { *version } else { 0 };
+    let version = format.module().map_or(0, |(_, version)| version);
     let mut fields = Fields::default();
     object.fields().for_each(|field| fields.push(field.into_owned()));
     decode(format, version, fields).unwrap()

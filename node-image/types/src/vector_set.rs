@@ -43,7 +43,7 @@ pub(crate) static TYPE: DataType = DataType {
     encoding: "raw",
     category: "@vectorset",
     module: Some(Module::VECTOR_SET),
-    formats: &[Format::Module { name: "vectorset", version: 0, decode: rdb::decode }],
+    formats: &[Format::Records { name: "vectorset", version: 0, begin: rdb::begin }],
     commands: commands::COMMANDS,
     manual: include_str!("vector_set/manual.txt"),
     arrived: None,
@@ -129,7 +129,8 @@ impl Object for VectorSet {
     }
 
     fn heap_bytes(&self) -> usize {
-        let projection = self.shape.projection.as_ref().map_or(0, |it| it.heap_bytes());
+        let projection =
+            self.shape.projection.as_ref().map_or(0, |it| it.heap_bytes(self.shape.dimensions));
         heap::boxed::<Self>() + projection + self.graph.heap_bytes() + self.elements.heap_bytes()
     }
 

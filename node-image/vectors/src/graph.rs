@@ -33,7 +33,7 @@ mod tests;
 
 pub(crate) use edit::Change;
 use links::Links;
-pub use restore::{GraphError, SavedNode};
+pub use restore::{GraphError, Restoring, SavedNode};
 pub use search::Found;
 
 use crate::pages::Pages;

@@ -16,6 +16,6 @@ mod space;
 mod testing;
 
 pub use element::Element;
-pub use graph::{Found, Graph, GraphError, NodeId, SavedNode};
+pub use graph::{Found, Graph, GraphError, NodeId, Restoring, SavedNode};
 pub use index::{Handle, Reader, VectorIndex, Worker};
 pub use space::{Metric, Space, Storage, Vector, VectorError};

@@ -228,6 +228,8 @@ pub struct SearchState {
     pub backfills: u64,
     /// The progress of the slowest backfill; 100 when there is none.
     pub backfill_percent: u8,
+    /// The backfills have stopped above `maxmemory`, and queries of their indexes fail.
+    pub lacks_memory: bool,
     /// Vectors that are not in a graph yet. Queries find them, but more slowly.
     pub vector_backlog: u64,
     /// The part of that backlog that a backfill, replication or a slot import has left. Unlike the

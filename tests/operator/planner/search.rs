@@ -71,6 +71,20 @@ fn a_build_that_would_never_finish_is_awaited_for_five_minutes() {
 }
 
 #[test]
+fn a_backfill_that_lacks_memory_is_not_awaited_and_ends_ready() {
+    let mut world = indexed(json!({"shards": 1}));
+    let standing = last_status(&mut world);
+    for pod in ["cache-0-0", "cache-0-1"] {
+        let indexes = &mut world.node_in(pod).unwrap().indexes;
+        (indexes.percent, indexes.lacks_memory) = (Some(60), true);
+    }
+    let ready = condition(&status_after(&mut world, &standing), "Ready");
+    assert!(ready.starts_with("False") && ready.contains("too little memory"), "{ready}");
+    world.annotations.insert("holdfast.dev/failover".into(), "cache-0-1".into());
+    assert!(switches_over(&mut world));
+}
+
+#[test]
 fn a_backlog_like_that_of_the_primary_is_not_awaited() {
     let mut world = asked_to_switch_over();
     world.node_in("cache-0-1").unwrap().indexes.backlog = 9000;

@@ -20,6 +20,18 @@ impl Primary {
             .map_err(Error::of_search)
     }
 
+    /// An index whose definition came after its keys may still overflow `maxmemory`, and an open
+    /// node would then evict. Nothing may be queued.
+    pub(super) fn await_backfills(&mut self) -> Result {
+        const BUILDING: &str = "search_number_of_active_indexes_indexing:";
+        let is_building = |line: &str| line.strip_prefix(BUILDING).is_some_and(|it| it != "0");
+        while text(&self.node.try_call(&["INFO", "search"])?).lines().any(is_building) {
+            self.keys()?;
+            std::thread::sleep(std::time::Duration::from_millis(200));
+        }
+        Ok(())
+    }
+
     fn write_catalog(&mut self) -> Result {
         self.write(self.db, &Catalog::command(&self.catalog.encode(), true))
     }

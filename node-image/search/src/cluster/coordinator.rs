@@ -348,6 +348,6 @@ pub fn too_large(bytes_max: usize) -> Error {
 
 fn unserved(slots: u16, reason: &str) -> Error {
     Error::text(format!(
-        "CLUSTERDOWN Search needs every slot, but {slots} did not answer ({reason}). Try again."
+        "CLUSTERDOWN Search needs every slot, but has no answer for {slots} of them ({reason}). Try again."
     ))
 }

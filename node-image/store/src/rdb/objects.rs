@@ -15,6 +15,8 @@ use crate::value::Value;
 /// A longer string is read in parts of this size, as it arrives.
 const PART_BYTES: u64 = 64 << 10;
 
+const UNEXPECTED: &str = "a module's value has an unexpected field";
+
 fn formats() -> impl Iterator<Item = &'static Format> {
     TYPES.iter().flat_map(|data_type| data_type.formats)
 }
@@ -29,10 +31,8 @@ pub(super) fn kind_of(object: &dyn Object) -> u8 {
 
 /// All chunks of an object.
 pub(super) fn chunks(object: &dyn Object) -> impl Iterator<Item = Chunk<'_>> {
-    let id = match object.data_type().formats.first() {
-        Some(Format::Module { name, version, .. }) => Some(modules::id_of(name, *version)),
-        _ => None,
-    };
+    let module = object.data_type().formats.first().and_then(Format::module);
+    let id = module.map(|(name, version)| modules::id_of(name, version));
     let bytes = |bytes| match bytes {
         Cow::Borrowed(bytes) => Bytes::Lent(Text::Bytes(bytes)),
         Cow::Owned(bytes) => Bytes::Made(bytes),
@@ -76,6 +76,8 @@ enum Source {
         fields: Fields,
         left: u64,
     },
+    /// A module's value that is decoded as it arrives. Its end tag follows the last record.
+    Records(Box<dyn Decoder>),
     Native(Box<dyn Decoder>),
 }
 
@@ -85,9 +87,12 @@ impl PartialObject {
         let id = cursor.length()?;
         let (wanted, version) = (modules::name_of(id), modules::version_of(id));
         let format = formats()
-            .find(|one| matches!(one, Format::Module { name, .. } if name.as_bytes() == wanted))
+            .find(|one| one.module().is_some_and(|(name, _)| name.as_bytes() == wanted))
             .ok_or(Stop::Bad(Problem::Type { name: "module value", code: kind::MODULE }))?;
-        let source = Source::Module { format, version, fields: Fields::default(), left: 0 };
+        let source = match format {
+            Format::Records { begin, .. } => Source::Records(begin(version).map_err(stop)?),
+            _ => Source::Module { format, version, fields: Fields::default(), left: 0 },
+        };
         Ok(Self { source, whole: None })
     }
 
@@ -105,6 +110,13 @@ impl PartialObject {
     pub(super) fn step(&mut self, cursor: &mut Cursor<'_>) -> Result<bool, Stop> {
         match &mut self.source {
             Source::Native(decoder) => self.whole = decoder.step(cursor).map_err(stop)?,
+            Source::Records(_) if self.whole.is_some() => {
+                return if field(cursor)?.is_none() { Ok(true) } else { damaged(UNEXPECTED) };
+            }
+            Source::Records(decoder) => {
+                self.whole = decoder.step(&mut Tagged(cursor)).map_err(stop)?;
+                return Ok(false);
+            }
             Source::Module { fields, left: left @ 1.., .. } => {
                 let part = cursor.take(PART_BYTES.min(*left))?;
                 *left -= part.len() as u64;
@@ -177,5 +189,33 @@ impl Input for Cursor<'_> {
 
     fn text(&mut self) -> Result<Vec<u8>, DecodeError> {
         self.string().map_err(decode_error)
+    }
+}
+
+/// The fields of a module's value, each after its tag.
+struct Tagged<'a, 'b>(&'a mut Cursor<'b>);
+
+impl Tagged<'_, '_> {
+    fn take_tag(&mut self, tags: &[u64]) -> Result<(), DecodeError> {
+        let is_expected = tags.contains(&self.0.unsigned()?);
+        if is_expected { Ok(()) } else { Err(DecodeError::Damaged(UNEXPECTED)) }
+    }
+}
+
+impl Input for Tagged<'_, '_> {
+    fn unsigned(&mut self) -> Result<u64, DecodeError> {
+        self.take_tag(&[tag::UNSIGNED, tag::SIGNED]).and_then(|()| self.0.unsigned())
+    }
+
+    fn signed(&mut self) -> Result<i64, DecodeError> {
+        self.unsigned().map(|number| number as i64)
+    }
+
+    fn double(&mut self) -> Result<f64, DecodeError> {
+        self.take_tag(&[tag::DOUBLE]).and_then(|()| self.0.double())
+    }
+
+    fn text(&mut self) -> Result<Vec<u8>, DecodeError> {
+        self.take_tag(&[tag::TEXT]).and_then(|()| self.0.text())
     }
 }

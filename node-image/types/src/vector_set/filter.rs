@@ -116,7 +116,11 @@ impl Operator {
         let [left, right] = [left, right].map(|value| match value {
             Value::Text(text) => text.len(),
             Value::Array(text) => text.len(),
-            Value::Tuple(items) => items.len(),
+            Value::Tuple(items) => {
+                let bytes =
+                    |item: &Value<'_>| if let Value::Text(text) = item { text.len() } else { 0 };
+                items.iter().map(|item| 4 + bytes(item)).sum()
+            }
             Value::Null | Value::Number(_) => 1,
         });
         if self == Self::In { right.saturating_mul(1 + left / 8) } else { left + right }

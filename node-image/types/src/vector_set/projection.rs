@@ -31,8 +31,9 @@ impl Projection {
         Some(Self { inputs, other: (!is_usual).then(|| matrix.into()) })
     }
 
-    pub(super) fn heap_bytes(&self) -> usize {
-        self.other.as_ref().map_or(0, |matrix| heap::shared(matrix.len()))
+    /// The usual matrix counts too, because every snapshot and every DUMP has it.
+    pub(super) fn heap_bytes(&self, outputs: usize) -> usize {
+        heap::shared(4 * self.inputs * outputs)
     }
 
     /// As it is saved.

@@ -10,13 +10,13 @@
 //! it loads them, so a save computes no distance. They are numbered from 1 in the order of their
 //! keys, so the same graph always has the same bytes.
 
-use holdfast_vectors::{Graph, NodeId, SavedNode, Space, Vector};
+use holdfast_vectors::{Graph, NodeId, Restoring, SavedNode, Space, Vector};
 
 use super::VectorSet;
 use super::elements::Element;
 use super::projection::Projection;
 use super::shape::{M_MAX, Shape};
-use crate::format::{DecodeError, Field, Fields, Input};
+use crate::format::{DecodeError, Decoder, Field, Input};
 use crate::object::Object;
 
 const HAS_PROJECTION: u64 = 1;
@@ -29,6 +29,7 @@ pub(super) const LINKS_MAX: usize = 4 * M_MAX;
 const ID_MAX: u64 = 1 << 62;
 
 const NEWER: DecodeError = DecodeError::Unsupported("a vector set is newer than Redis 8.8");
+const BAD_LINKS: DecodeError = DecodeError::Damaged("a vector set has invalid links or node IDs");
 const BAD_NODE: DecodeError = DecodeError::Damaged("a vector set has an invalid node");
 
 /// The nodes of a graph in the order of their keys.
@@ -91,11 +92,42 @@ pub(super) fn fields(set: &VectorSet) -> impl Iterator<Item = Field<'_>> {
     header.map(Field::Unsigned).into_iter().chain(projection).chain(elements.flatten())
 }
 
-pub(super) fn decode(version: u16, fields: &mut Fields) -> Result<Box<dyn Object>, DecodeError> {
+pub(super) fn begin(version: u16) -> Result<Box<dyn Decoder>, DecodeError> {
+    if version > 0 { Err(NEWER) } else { Ok(Box::new(Reading(None))) }
+}
+
+/// `None` before the header.
+#[derive(Debug)]
+struct Reading(Option<Partial>);
+
+#[derive(Debug)]
+struct Partial {
+    set: VectorSet,
+    graph: Restoring,
+    has_attributes: bool,
+    read: u32,
+    count: u32,
+}
+
+impl Decoder for Reading {
+    fn step(&mut self, input: &mut dyn Input) -> Result<Option<Box<dyn Object>>, DecodeError> {
+        match &mut self.0 {
+            None => self.0 = Some(decode_header(input)?),
+            Some(partial) => partial.add_element(input)?,
+        }
+        let Some(Partial { mut set, graph, .. }) = self.0.take_if(|it| it.read == it.count) else {
+            return Ok(None);
+        };
+        set.graph = graph.finish().or(Err(BAD_LINKS))?;
+        Ok(Some(Box::new(set)))
+    }
+}
+
+fn decode_header(fields: &mut dyn Input) -> Result<Partial, DecodeError> {
     let (dimensions, count, settings) =
         (fields.unsigned()?, fields.unsigned()?, fields.unsigned()?);
     let flags = fields.unsigned()?;
-    if version > 0 || flags > HAS_PROJECTION | HAS_ATTRIBUTES {
+    if flags > HAS_PROJECTION | HAS_ATTRIBUTES {
         return Err(NEWER);
     }
     let mut shape = Shape::decode(dimensions, settings)
@@ -107,26 +139,28 @@ pub(super) fn decode(version: u16, fields: &mut Fields) -> Result<Box<dyn Object
         let damaged = DecodeError::Damaged("a vector set's projection has the wrong size");
         shape.projection = Some(projection.ok_or(damaged)?);
     }
-    let (space, m) = (shape.space(), shape.m);
-    let (mut set, mut nodes) = (VectorSet::new(shape), Vec::new());
-    for id in 0..count as u32 {
-        let name = fields.text()?;
-        let attributes = if flags & HAS_ATTRIBUTES != 0 { fields.text()? } else { Vec::new() };
-        let (node, length) = decode_node(&space, fields)?;
+    let (graph, has_attributes) =
+        (Restoring::new(shape.space(), shape.m), flags & HAS_ATTRIBUTES != 0);
+    Ok(Partial { set: VectorSet::new(shape), graph, has_attributes, read: 0, count: count as u32 })
+}
+
+impl Partial {
+    fn add_element(&mut self, fields: &mut dyn Input) -> Result<(), DecodeError> {
+        let (set, name) = (&mut self.set, fields.text()?);
+        let attributes = if self.has_attributes { fields.text()? } else { Vec::new() };
+        let (node, length) = decode_node(&set.shape.space(), fields)?;
         if set.elements.find(&name).is_some() {
             return Err(DecodeError::Damaged("a vector set has an element twice"));
         }
-        set.elements.insert(NodeId(id), Element::new(&name, &attributes, length));
+        set.elements.insert(NodeId(self.read), Element::new(&name, &attributes, length));
         set.last_key = set.last_key.max(node.key);
-        nodes.push(node);
+        self.read += 1;
+        self.graph.push(node).or(Err(BAD_LINKS))
     }
-    set.graph = Graph::restore(space, m, nodes)
-        .or(Err(DecodeError::Damaged("a vector set has invalid links or node IDs")))?;
-    Ok(Box::new(set))
 }
 
 /// With the vector's length.
-fn decode_node(space: &Space, fields: &mut Fields) -> Result<(SavedNode, f32), DecodeError> {
+fn decode_node(space: &Space, fields: &mut dyn Input) -> Result<(SavedNode, f32), DecodeError> {
     let (bytes, mut left) = (fields.text()?, fields.unsigned()?);
     let mut next = || {
         left = left.checked_sub(1).ok_or(BAD_NODE)?;

@@ -66,7 +66,9 @@ impl Edit<'_> {
 
     fn chain(&mut self, twin: Near) {
         let graph = self.graph;
-        let next = graph.neighbors(twin.id, 0).iter().find(|id| graph.is_chained(**id, twin.id));
+        // By key, because a restored graph has its links in another order.
+        let next = graph.neighbors(twin.id, 0).iter().filter(|id| graph.is_chained(**id, twin.id));
+        let next = next.min_by_key(|id| graph.key(super::NodeId(**id)));
         if next.is_some() || self.make_room(twin, 0) {
             self.put_between(twin.id, next.copied(), 0);
         } else {

@@ -1,6 +1,8 @@
 //! Rebuilds a graph from saved nodes, which may be damaged or forged. It computes no distance.
 
-use super::{Graph, Links, Node};
+use std::collections::BTreeMap;
+
+use super::{Graph, Links, Node, NodeId};
 use crate::space::{Space, Vector};
 
 /// A node as it was saved.
@@ -40,27 +42,47 @@ pub enum GraphError {
     OneWay(usize),
 }
 
-impl Graph {
-    /// The graph of these nodes. The [`crate::NodeId`] of each is its position.
-    pub fn restore(space: Space, m: usize, nodes: Vec<SavedNode>) -> Result<Self, GraphError> {
-        let mut ids: Vec<(u64, u32)> = nodes.iter().map(|node| node.key).zip(0..).collect();
-        ids.sort_unstable();
-        if let Some([(key, _), _]) = ids.array_windows().find(|[a, b]| a.0 == b.0) {
-            return Err(GraphError::RepeatedKey(*key));
+/// A graph whose nodes are being read. It holds little more than the finished one, because a link
+/// is kept as a number for its target's key until that node has arrived.
+#[derive(Debug)]
+pub struct Restoring {
+    graph: Graph,
+    numbers: BTreeMap<u64, u32>,
+    /// The ID of the node of each number.
+    ids: Vec<Option<u32>>,
+}
+
+impl Restoring {
+    /// A graph without nodes.
+    pub fn new(space: Space, m: usize) -> Self {
+        Self { graph: Graph::new(space, m), numbers: BTreeMap::new(), ids: Vec::new() }
+    }
+
+    /// Adds a node. Its [`crate::NodeId`] is the number of those before it.
+    pub fn push(&mut self, SavedNode { key, vector, links }: SavedNode) -> Result<(), GraphError> {
+        let (id, number) = (self.graph.slot_count, self.number(key));
+        if self.ids[number as usize].replace(id).is_some() {
+            return Err(GraphError::RepeatedKey(key));
+        } else if !(1..=Graph::LEVEL_MAX + 1).contains(&links.len()) {
+            return Err(GraphError::Level(key));
         }
-        let mut graph = Self::new(space, m);
-        for (SavedNode { key, vector, links }, id) in nodes.into_iter().zip(0..) {
-            if !(1..=Self::LEVEL_MAX + 1).contains(&links.len()) {
-                return Err(GraphError::Level(key));
-            }
-            let find = |target: &u64| {
-                let at = ids.binary_search_by_key(target, |(key, _)| *key).ok();
-                at.filter(|_| *target != key).map(|at| ids[at].1).ok_or(GraphError::Target(key))
-            };
-            let layers = links.iter().map(|layer| layer.iter().map(find).collect());
+        let numbered = |layer: &Vec<u64>| layer.iter().map(|target| self.number(*target)).collect();
+        let layers: Vec<Vec<u32>> = links.iter().map(numbered).collect();
+        self.graph.set_links(id, Links::new(layers.iter().map(Vec::as_slice)));
+        self.graph.occupy(id, Node { vector, key });
+        Ok(())
+    }
+
+    /// Checks the links.
+    pub fn finish(self) -> Result<Graph, GraphError> {
+        let Self { mut graph, ids, .. } = self;
+        for id in 0..graph.slot_count {
+            let error = GraphError::Target(graph.key(NodeId(id)).unwrap_or(0));
+            let find = |number: &u32| ids[*number as usize].filter(|it| *it != id).ok_or(error);
+            let layers = 0..=graph.level(NodeId(id)).unwrap_or(0);
+            let layers = layers.map(|layer| graph.neighbors(id, layer).iter().map(find).collect());
             let layers: Vec<Vec<u32>> = layers.collect::<Result<_, _>>()?;
             graph.set_links(id, Links::new(layers.iter().map(Vec::as_slice)));
-            graph.occupy(id, Node { vector, key });
         }
         graph.entry = (0..graph.slot_count).max_by_key(|id| graph.entry_rank(*id));
         let top = graph.entry().and_then(|entry| graph.level(entry)).unwrap_or(0);
@@ -70,16 +92,37 @@ impl Graph {
         }
     }
 
+    fn number(&mut self, key: u64) -> u32 {
+        *self.numbers.entry(key).or_insert_with(|| {
+            self.ids.push(None);
+            (self.ids.len() - 1) as u32
+        })
+    }
+}
+
+impl Graph {
+    /// The graph of these nodes. The [`crate::NodeId`] of each is its position.
+    pub fn restore(space: Space, m: usize, nodes: Vec<SavedNode>) -> Result<Self, GraphError> {
+        let mut restoring = Restoring::new(space, m);
+        nodes.into_iter().try_for_each(|node| restoring.push(node))?;
+        restoring.finish()
+    }
+
+    /// Compares the links in parts, by their lower end, so that few are held at a time.
     fn is_symmetric(&self, layer: usize) -> bool {
-        let (mut up, mut down) = (Vec::new(), Vec::new());
-        for id in 0..self.slot_count {
-            for other in self.neighbors(id, layer) {
-                let link = u64::from(id.min(*other)) << 32 | u64::from(id.max(*other));
-                if id < *other { up.push(link) } else { down.push(link) }
+        const PARTS: u32 = 8;
+        (0..PARTS).all(|part| {
+            let (mut up, mut down) = (Vec::new(), Vec::new());
+            for id in 0..self.slot_count {
+                let others = self.neighbors(id, layer).iter();
+                for other in others.filter(|other| id.min(**other) % PARTS == part) {
+                    let link = u64::from(id.min(*other)) << 32 | u64::from(id.max(*other));
+                    if id < *other { up.push(link) } else { down.push(link) }
+                }
             }
-        }
-        up.sort_unstable();
-        down.sort_unstable();
-        up == down && up.is_sorted_by(|a, b| a < b)
+            up.sort_unstable();
+            down.sort_unstable();
+            up == down && up.is_sorted_by(|a, b| a < b)
+        })
     }
 }

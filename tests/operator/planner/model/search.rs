@@ -16,6 +16,8 @@ pub(crate) struct Indexes {
     pub(crate) backlog: u64,
     /// It makes no progress until the test clears this.
     pub(crate) is_slow: bool,
+    /// Its backfill has stopped above `maxmemory`.
+    pub(crate) lacks_memory: bool,
     /// Its readiness probe waits for the build, because that began with its process.
     pub(crate) is_unready: bool,
 }
@@ -43,7 +45,7 @@ impl World {
         for node in self.nodes.values_mut().filter(|node| node.alive).filter(has_data) {
             let indexes = &mut node.indexes;
             match indexes.percent {
-                _ if indexes.is_slow => {}
+                _ if indexes.is_slow || indexes.lacks_memory => {}
                 Some(75..) => (indexes.percent, indexes.backlog) = (None, VECTORS),
                 Some(percent) => indexes.percent = Some(percent + 25),
                 None => indexes.backlog = indexes.backlog.saturating_sub(VECTORS / 3),
@@ -58,6 +60,7 @@ impl World {
         search.used_bytes = self.index_bytes_of(node);
         search.backfills = node.indexes.percent.is_some().into();
         search.backfill_percent = node.indexes.percent.unwrap_or(100);
+        search.lacks_memory = node.indexes.lacks_memory;
         search.vector_backlog = node.indexes.backlog;
         search.inherited_backlog = node.indexes.backlog;
         (!self.has_old_nodes).then_some(search)
