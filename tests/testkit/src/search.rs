@@ -18,7 +18,7 @@ pub use query::Query;
 use crate::text;
 
 /// The arguments of FT.CREATE after the name. The queries use the name `docs`.
-pub const SCHEMA: &str = "PREFIX 1 doc: SCHEMA shelf TAG tags TAG rank NUMERIC SORTABLE n NUMERIC \
+pub const SCHEMA: &str = "PREFIX 1 doc: SCHEMA bin TAG tags TAG rank NUMERIC SORTABLE n NUMERIC \
     body TEXT NOSTEM vector VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2";
 
 const TAGS: [&str; 5] = ["red", "green", "blue", "black", "white"];
@@ -50,7 +50,7 @@ impl Document {
             chosen.map(|(_, it)| *it).collect::<Vec<_>>().join(separator).into_bytes()
         };
         [
-            ("shelf", self.shelf().into_bytes()),
+            ("bin", self.bin().into_bytes()),
             ("tags", chosen(&TAGS, self.tags, ",")),
             ("rank", self.rank.to_string().into_bytes()),
             ("n", self.n.to_string().into_bytes()),
@@ -59,7 +59,7 @@ impl Document {
         ]
     }
 
-    fn shelf(&self) -> String {
+    fn bin(&self) -> String {
         format!("s{}", self.n % 4)
     }
 }

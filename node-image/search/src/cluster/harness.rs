@@ -140,7 +140,7 @@ impl Shard {
             match job.step(&mut Node { indexes, store, served, now_ms: NOW_MS }) {
                 Step::Done(response) => return response,
                 Step::Delete(db, keys) => {
-                    keys.iter().for_each(|it| _ = store.remove(db, it, NOW_MS))
+                    keys.iter().for_each(|it| _ = store.remove(db, it, NOW_MS));
                 }
                 _ => {}
             }
@@ -183,6 +183,7 @@ mod tests {
 
     use super::*;
 
+    #[allow(clippy::disallowed_methods, reason = "the seeds are files")]
     fn seeds(target: &str) -> Vec<Vec<u8>> {
         let folder = format!("{}/../../tests/fuzz/corpus/{target}", env!("CARGO_MANIFEST_DIR"));
         let files = std::fs::read_dir(folder).unwrap().map(|file| file.unwrap().path());

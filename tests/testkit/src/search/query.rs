@@ -32,19 +32,19 @@ enum Shape {
     All,
     Page { offset: usize, count: usize, is_descending: bool },
     Nearest { count: usize, rank: u64 },
-    Shelves,
+    Groups,
 }
 
 /// A document in a reply.
 pub(super) struct Row {
     pub(super) key: usize,
     rank: u64,
-    shelf: Option<String>,
+    bin: Option<String>,
 }
 
 impl Row {
     pub(super) fn shows(&self, document: &Document) -> bool {
-        self.rank == document.rank && self.shelf.as_ref().is_none_or(|it| *it == document.shelf())
+        self.rank == document.rank && self.bin.as_ref().is_none_or(|it| *it == document.bin())
     }
 }
 
@@ -56,7 +56,7 @@ impl Query {
         let shape = match random.below(5) {
             0 => Shape::Page { offset, count, is_descending: random.below(2) == 0 },
             1 => Shape::Nearest { count, rank: random.below(RANKS) },
-            2 => Shape::Shelves,
+            2 => Shape::Groups,
             _ => Shape::All,
         };
         Self { filter, shape }
@@ -78,9 +78,9 @@ impl Query {
                 last = Some(vector(rank as f32 + 0.25));
                 format!("RETURN 1 rank SORTBY distance LIMIT 0 {count} PARAMS 2 v")
             }
-            Shape::Shelves => {
+            Shape::Groups => {
                 name = "FT.AGGREGATE";
-                "GROUPBY 1 @shelf REDUCE COUNT 0 AS count REDUCE TOLIST 1 @rank AS ranks".to_owned()
+                "GROUPBY 1 @bin REDUCE COUNT 0 AS count REDUCE TOLIST 1 @rank AS ranks".to_owned()
             }
         };
         let args = [name, "docs", &query, "DIALECT", "2"].into_iter().chain(options.split(' '));
@@ -94,7 +94,7 @@ impl Query {
     /// Rows ascend by this.
     pub(super) fn position(&self, document: &Document) -> u64 {
         match self.shape {
-            Shape::All | Shape::Shelves => 0,
+            Shape::All | Shape::Groups => 0,
             Shape::Page { is_descending: false, .. } => document.rank,
             Shape::Page { .. } => RANKS - document.rank,
             Shape::Nearest { rank, .. } => (4 * document.rank).abs_diff(4 * rank + 1),
@@ -104,7 +104,7 @@ impl Query {
     /// The offset and the count.
     pub(super) fn page(&self) -> (usize, usize) {
         match self.shape {
-            Shape::All | Shape::Shelves => (0, usize::MAX),
+            Shape::All | Shape::Groups => (0, usize::MAX),
             Shape::Page { offset, count, .. } => (offset, count),
             Shape::Nearest { count, .. } => (0, count),
         }
@@ -118,17 +118,17 @@ impl Query {
     ) -> Option<(Option<usize>, Vec<Row>)> {
         let (total, items) = reply.as_array()?.split_first()?;
         let (mut total, mut rows) = (total.as_integer()? as usize, Vec::new());
-        let row = |rank: &Value, shelf| {
+        let row = |rank: &Value, bin| {
             let rank = text(rank).parse().ok()?;
-            Some(Row { key: *owners.get(&rank)?, rank, shelf })
+            Some(Row { key: *owners.get(&rank)?, rank, bin })
         };
-        if matches!(self.shape, Shape::Shelves) {
+        if matches!(self.shape, Shape::Groups) {
             total = 0;
             for group in items {
-                let [_, shelf, _, count, _, ranks] = group.as_array()? else { return None };
+                let [_, bin, _, count, _, ranks] = group.as_array()? else { return None };
                 total += text(count).parse::<usize>().ok()?;
                 for rank in ranks.as_array()? {
-                    rows.push(row(rank, Some(text(shelf)))?);
+                    rows.push(row(rank, Some(text(bin)))?);
                 }
             }
             return Some((Some(total), rows));

@@ -45,7 +45,7 @@ impl Coordinator {
 
     pub(super) fn resume(&self, responses: Vec<Response>, view: View) -> Want {
         self.resumes.send((responses, view)).unwrap();
-        self.wants.recv().expect("the coordinator does not panic")
+        self.wants.recv().unwrap()
     }
 }
 
