@@ -34,6 +34,9 @@ impl Scratch {
                 "4gb",
                 "--loglevel",
                 "nothing",
+                // A replayed FLUSHALL would write a snapshot.
+                "--save",
+                "",
             ];
             let config = holdfast_node::cli::read_config(&args.map(str::to_owned))?;
             let log = holdfast_node::config::logging::start(&config)?;

@@ -274,7 +274,7 @@ fn the_snapshot_and_the_stream_of_redis_define_the_indexes() {
     eventually("the marker arrives", || import.keys() == 1);
     run(&backend, &["SET marker 1"]);
     let summary = import.cut_over(Cutover::default()).unwrap();
-    assert!(summary.contains("`c` (PHONETIC") && !summary.contains("`t`"), "{summary}");
+    assert!(summary.contains("`c` (PHONETIC") && !summary.contains("TEMPORARY"), "{summary}");
     fill(&import.nodes);
     assert_serves(&import.nodes, "[b]", &["last @g:{red}"]);
 }

@@ -109,8 +109,9 @@ impl<'a> Input<'a> {
         Some(text.strip_suffix(&[0]).unwrap_or(text))
     }
 
-    fn optional_text(&mut self) -> Option<Option<&'a [u8]>> {
-        if self.number()? == 0 { Some(None) } else { self.text().map(Some) }
+    /// Empty if it is absent.
+    fn optional_text(&mut self) -> Option<&'a [u8]> {
+        if self.number()? == 0 { Some(&[]) } else { self.text() }
     }
 
     /// `read` must consume a field.
@@ -173,7 +174,9 @@ impl<'a> Input<'a> {
         draft.pair("ON", self.text()?);
         draft.list("PREFIX", &self.list(Self::text)?);
         for option in ["FILTER", "LANGUAGE_FIELD", "SCORE_FIELD", "PAYLOAD_FIELD"] {
-            self.optional_text()?.into_iter().for_each(|value| draft.pair(option, value));
+            if let value @ [_, ..] = self.optional_text()? {
+                draft.pair(option, value);
+            }
         }
         draft.pair("SCORE", self.double()?.to_string());
         draft.pair("LANGUAGE", name_of(LANGUAGES, self.number()?));
@@ -183,8 +186,8 @@ impl<'a> Input<'a> {
 
     fn field(&mut self, draft: &mut Draft) -> Option<()> {
         let name = self.text()?;
-        let path = if self.version >= since::PATHS { self.optional_text()? } else { None };
-        draft.field(path.unwrap_or(name), name);
+        let path = if self.version >= since::PATHS { self.optional_text()? } else { &[] };
+        draft.field(if path.is_empty() { name } else { path }, name);
         let (kind, options, _position) = (self.number()?, self.number()?, self.number()?);
         match kind {
             1 => {
