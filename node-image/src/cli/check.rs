@@ -221,7 +221,10 @@ fn salvage(
                     notices.push_str(&format!("\nNote: {notice}."));
                 }
                 let catalog = Catalog::from_aux(&key, &value).and_then(Result::ok);
-                catalog.iter().flat_map(Catalog::to_aux).for_each(|(key, it)| writer.aux(key, &it));
+                catalog
+                    .iter()
+                    .filter_map(Catalog::to_aux)
+                    .for_each(|(key, it)| writer.aux(key, &it));
             }
             Item::Sizes { .. } | Item::Empty { .. } => {}
         }

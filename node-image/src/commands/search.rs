@@ -64,9 +64,9 @@ fn configure(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
                 OPTIONS.iter().filter(|(name, ..)| glob::matches(&pattern, name.as_bytes()));
             let (count, is_map) = (found.clone().count(), ctx.reply.is_resp3());
             if is_map {
-                ctx.reply.map(count)
+                ctx.reply.map(count);
             } else {
-                ctx.reply.array(count)
+                ctx.reply.array(count);
             }
             for (name, directive, _) in found {
                 if !is_map {

@@ -41,7 +41,7 @@ fn fill(client: &mut Client, numbers: std::ops::Range<usize>) {
 /// Sends PING while `is_busy`, and returns how many were answered meanwhile.
 fn pings(node: &Node, mut is_busy: impl FnMut() -> bool) -> usize {
     let mut client = node.client();
-    (0..).take_while(|_| client.ask("PING") == "PONG" && is_busy()).count()
+    (0..usize::MAX).take_while(|_| client.ask("PING") == "PONG" && is_busy()).count()
 }
 
 #[test]

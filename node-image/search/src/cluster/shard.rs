@@ -54,7 +54,7 @@ pub struct Job {
 
 enum State {
     New(Request),
-    Running(Running),
+    Running(Box<Running>),
     Done,
 }
 
@@ -122,7 +122,7 @@ impl Job {
     /// The memory of its rows so far.
     pub fn heap_bytes(&self) -> usize {
         match &self.state {
-            State::Running(Running { run: Some(run), .. }) => run.heap_bytes(),
+            State::Running(running) => running.run.as_ref().map_or(0, Run::heap_bytes),
             _ => 0,
         }
     }
@@ -175,8 +175,14 @@ impl Job {
                 };
                 let generation = node.indexes.get(&index).map(|built| built.generation);
                 let (run, rows, deletion) = (None, Vec::new(), writes.then(Deletion::default));
-                self.state =
-                    State::Running(Running { index, generation, tasks, run, rows, deletion });
+                self.state = State::Running(Box::new(Running {
+                    index,
+                    generation,
+                    tasks,
+                    run,
+                    rows,
+                    deletion,
+                }));
             }
         }
         Ok(Step::Working)

@@ -18,6 +18,9 @@ use crate::task::Task;
 /// Of all the values that a join builds, beyond those that the shards have sent.
 const BUILT_BYTES_MAX: usize = 256 << 20;
 
+/// The shards' work is done when a join begins, so it gets this long even if the time is up.
+const JOIN_MS_MIN: u64 = 20;
+
 const TIMEOUT: Error = Error::new("SEARCH_TIMEOUT Timeout limit was reached");
 
 /// Takes the rows of all parts, with one [`Rows`] for each task.
@@ -96,6 +99,8 @@ impl Read {
             }
         }
         let (bytes_max, built_bytes) = (bytes_max.min(BUILT_BYTES_MAX), Cell::new(0));
+        let least_ms = (elapsed_ms() as u64).saturating_add(JOIN_MS_MIN);
+        let timeout_ms = if timeout_ms == 0 { 0 } else { timeout_ms.max(least_ms) };
         let joining =
             Joining { progress, protocol, elapsed_ms, timeout_ms, bytes_max, built_bytes };
         match (finish(answers, &joining)?, profile) {

@@ -135,7 +135,6 @@ fn state(numbers: &Row, progress: Progress) -> Entries {
     let cursors = Integer(progress.cursors as u64);
     let bytes = |name| number(name) * f64::from(1 << 20);
     let (records, offsets) = (number("num_records"), number("num_offsets"));
-    let average = |sum: f64, count: f64| Double(if count > 0.0 { sum / count } else { f64::NAN });
     vec![
         ("records_per_doc_avg", average(records, number("num_docs"))),
         ("bytes_per_record_avg", average(bytes("inverted_sz_mb"), records)),
@@ -161,4 +160,22 @@ fn state(numbers: &Row, progress: Progress) -> Entries {
             ]),
         ),
     ]
+}
+
+/// RESP2 gets the shortest digits, which is how clients print the double of RESP3.
+fn average(sum: f64, count: f64) -> Item {
+    let average = if count > 0.0 { sum / count } else { f64::NAN };
+    Item::either(Item::bulk(average.to_string().to_ascii_lowercase()), Double(average))
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_wire::resp::Protocol;
+
+    #[test]
+    fn an_average_has_its_shortest_digits_or_is_nan() {
+        let text = |sum, count| super::average(sum, count).encode(Protocol::Resp2);
+        assert_eq!(text(1.0, 10.0), b"$3\r\n0.1\r\n");
+        assert_eq!(text(1.0, 0.0), b"$3\r\nnan\r\n");
+    }
 }

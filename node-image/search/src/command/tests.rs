@@ -27,6 +27,8 @@ struct Server {
     cursor_id: u64,
     /// How many rows the parts have sent for the last query.
     rows_sent: usize,
+    /// How far the clock advances each time that a join reads it.
+    tick_ms: f64,
     bytes_max: usize,
 }
 
@@ -46,6 +48,7 @@ impl Server {
             now_ms: 1,
             cursor_id: 0,
             rows_sent: 0,
+            tick_ms: 0.0,
             bytes_max: usize::MAX,
         }
     }
@@ -148,7 +151,9 @@ impl Server {
         };
         let parts = self.parts.iter().map(answer).collect::<Result<Vec<_>, _>>()?;
         self.rows_sent = parts.iter().flatten().map(|it| it.rows.len()).sum();
-        read.join(parts, Progress { indexed: 1.0, cursors: self.cursors.len() }, &|| 5.0)
+        let clock = std::cell::Cell::new(5.0);
+        let elapsed_ms = || clock.replace(clock.get() + self.tick_ms);
+        read.join(parts, Progress { indexed: 1.0, cursors: self.cursors.len() }, &elapsed_ms)
     }
 }
 

@@ -360,10 +360,10 @@ impl<'a> Parser<'a> {
         }
         let mut terms = Vec::new();
         for (_, term) in text::tokens(text) {
-            if !self.is_stopped(&term) {
-                terms.push(self.term(term.into_bytes(), false)?);
-            } else {
+            if self.is_stopped(&term) {
                 self.count_clause()?;
+            } else {
+                terms.push(self.term(term.into_bytes(), false)?);
             }
         }
         self.node(if terms.is_empty() {

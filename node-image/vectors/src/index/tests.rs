@@ -105,7 +105,7 @@ fn a_graph_without_a_live_vector_goes_at_once_and_later_vectors_stay() {
     while worker.step() {}
     (0..200).for_each(|handle| index.remove(Handle(handle)));
     let handle = index.add(vector.clone());
-    assert_eq!((0..).take_while(|_| worker.step()).count(), 3);
+    assert_eq!((0..10).take_while(|_| worker.step()).count(), 3);
     assert_eq!(index.shared.as_ref().unwrap().read().0.graph.len(), 1);
     assert_eq!(everything(&index, &vector), [(handle, 0.0)]);
 }

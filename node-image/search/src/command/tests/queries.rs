@@ -58,7 +58,6 @@ fn what_is_not_supported_is_refused_by_name() {
             FT.SEARCH i * RETURN 9223372036854775807 a => -Bad arguments for RETURN
             FT.SEARCH i * PARAMS 4 a 1 a 2 => -Duplicate parameter `a`
             FT.SEARCH i * TIMEOUT soon => -Bad arguments for TIMEOUT
-            FT.AGGREGATE i * TIMEOUT 4 => -SEARCH_TIMEOUT Timeout limit was reached
             FT.AGGREGATE i * GROUPBY 0 REDUCE MEDIAN 1 @price => -No such reducer: MEDIAN
             FT.AGGREGATE i * GROUPBY 0 REDUCE SUM 0 => -Bad arguments for SUM
             FT.AGGREGATE i * GROUPBY 1 @color FILTER @price => -Property `price` not loaded
@@ -137,7 +136,7 @@ fn a_pipeline_is_bounded_in_rows_steps_and_memory() {
         format!(r#"FT.AGGREGATE i * APPLY "split('{items}')" AS l {steps}"#)
     };
     assert_eq!(server.say(&request(&"x,".repeat(1000))), "[1 [l x a x b x c x]]");
-    let distinct = request(&(0..1000).map(|item| format!("{item},")).collect::<String>());
+    let distinct = request(&(0..1000).map(|item| format!("{item},")).collect::<Vec<_>>().concat());
     assert!(server.say(&distinct).contains("256 MiB"));
     server.bytes_max = 99 << 20;
     assert!(server.say(&distinct).contains("99 MiB"));
@@ -262,4 +261,12 @@ fn json_gives_the_first_match_or_in_dialect_3_all() {
         "#,
     );
     assert!(server.say("FT.EXPLAIN i foo").starts_with("UNION {\n  foo\n"));
+}
+
+#[test]
+fn a_late_join_fails_only_if_it_is_long() {
+    let mut server = Server::with_products();
+    server.check("FT.AGGREGATE i hat TIMEOUT 4 => [1 []]");
+    server.tick_ms = 15.0;
+    server.check("FT.AGGREGATE i * TIMEOUT 4 => -SEARCH_TIMEOUT Timeout limit was reached");
 }

@@ -41,7 +41,7 @@ fn highlighting_compares_each_term_once_and_has_a_limit() {
     let query = format!("x{}", "|%%%abcdefghijklmnopqrstuvwxyz%%%".repeat(200));
     node.set("a", &[("t", "x ".repeat(2000))]);
     assert!(highlighted(&node, &query, 1).is_ok());
-    node.set("a", &[("t", (0..2000).map(|n| format!("x {n} ")).collect::<String>())]);
+    node.set("a", &[("t", (0..2000).map(|n| format!("x {n} ")).collect::<Vec<_>>().concat())]);
     assert!(highlighted(&node, &query, 1).err().unwrap().0.contains("HIGHLIGHT"));
 }
 
@@ -50,7 +50,7 @@ fn ordinary_queries_match_a_document_of_megabytes() {
     let mut node = Node::new("SCHEMA t TEXT");
     node.set(
         "a",
-        &[("t", (0..400_000).map(|n| format!("word{} ", n % 20_000)).collect::<String>())],
+        &[("t", (0..400_000).map(|n| format!("word{} ", n % 20_000)).collect::<Vec<_>>().concat())],
     );
     let query = r#"word1* *d77 %%wort5%% w'w?rd9*' "word1 word2 word3" -other*"#;
     assert_eq!(outcome(&node, node.selection(query, &[])).unwrap().total, 1);

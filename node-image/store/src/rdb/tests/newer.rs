@@ -129,7 +129,7 @@ fn search_definitions_are_passed_on_without_the_saved_graphs() {
 
 #[test]
 fn only_what_is_kept_of_a_search_record_counts_against_its_limit() {
-    let chunk = [&b"\x05\x80\x00\x10\x00\x00"[..], &[0x0a; 1 << 20]].concat();
+    let chunk = [&b"\x05\x80\x00\x10\x00\x00"[..], &vec![0x0a; 1 << 20]].concat();
     let fields = [&b"\x05\x01\x08"[..], &chunk.repeat(33)].concat();
     for (name, expected) in [("Vk-Search", AUX_MODULE), ("ft_index0", AUX_SKIPPED)] {
         let items = aux_items(name, &fields, 1 << 20);
