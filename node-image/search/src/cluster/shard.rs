@@ -69,7 +69,7 @@ struct Running {
     deletion: Option<Deletion>,
 }
 
-/// A walk over the keys of an index. It ends at what was the last key at first, whatever writers add.
+/// A walk over the keys of an index. It ends at the key that was last when it began.
 #[derive(Default)]
 struct Deletion {
     next: Vec<u8>,

@@ -142,12 +142,12 @@ impl<'a> Parser<'a> {
         let (mut tags, mut patterns) = (Vec::new(), Vec::new());
         loop {
             self.input.peek();
-            self.count_tag_word()?;
+            self.count_tag()?;
             match self.pattern(fold)? {
                 Ok(pattern) => patterns.push(pattern),
                 Err(mut tag) => {
                     while let Some(term) = self.input.peek().and_then(|_| self.input.term()) {
-                        self.count_tag_word()?;
+                        self.count_tag()?;
                         tag.push(b' ');
                         tag.extend(fold(&unescape(term)));
                     }

@@ -20,7 +20,7 @@ const DEPTH_MAX: usize = 64;
 
 /// One document is compared with all clauses within one step. A list of tags is one clause.
 const CLAUSES_MAX: usize = 32_768;
-const TAG_WORDS_MAX: usize = 1 << 17;
+const TAGS_MAX: usize = 1 << 17;
 const PATTERNS_MAX: usize = 256;
 const PATTERN_BYTES_MAX: usize = 1024;
 
@@ -52,7 +52,7 @@ pub(super) struct Parser<'a> {
     depth: usize,
     outer_operands: usize,
     clauses: usize,
-    tag_words: usize,
+    tags: usize,
     patterns: usize,
     terms: usize,
     substituted_bytes: usize,
@@ -88,7 +88,7 @@ pub(super) fn parse(text: &[u8], schema: &Schema, options: &QueryOptions) -> Res
         depth: 0,
         outer_operands: 0,
         clauses: 0,
-        tag_words: 0,
+        tags: 0,
         patterns: 0,
         terms: 0,
         substituted_bytes: 0,
@@ -118,10 +118,10 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    pub(super) fn count_tag_word(&mut self) -> Result<(), Error> {
-        self.tag_words += 1;
-        if self.tag_words > TAG_WORDS_MAX {
-            return Err(too_complex(TAG_WORDS_MAX, "tags, or unquoted words in tags"));
+    pub(super) fn count_tag(&mut self) -> Result<(), Error> {
+        self.tags += 1;
+        if self.tags > TAGS_MAX {
+            return Err(too_complex(TAGS_MAX, "tags, or unquoted words in tags"));
         }
         Ok(())
     }

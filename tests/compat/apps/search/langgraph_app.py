@@ -60,7 +60,9 @@ class App:
         self.setup()
         for item in STORED:
             self.store.put(SHOP, item.sku, {"text": item.text, "color": item.color})
-        self.graph.invoke({"log": [QUESTION]}, thread("waiting"))
+        # By default, two threads save a checkpoint and its writes. If the checkpoint comes second,
+        # it clears the flag `has_writes`, and the library then misses the interrupt.
+        self.graph.invoke({"log": [QUESTION]}, thread("waiting"), durability="sync")
 
     def check(self, answers: Answers) -> None:
         self.setup()
@@ -78,8 +80,8 @@ class App:
         answers.expect("checkpoint", waiting.values["log"], [QUESTION, best[0]])
         answers.expect("interrupts", [one.value for one in waiting.interrupts], [best[0]])
         name = str(uuid.uuid4())
-        self.graph.invoke({"log": [QUESTION]}, thread(name))
-        done = self.graph.invoke(Command(resume="approved"), thread(name))
+        self.graph.invoke({"log": [QUESTION]}, thread(name), durability="sync")
+        done = self.graph.invoke(Command(resume="approved"), thread(name), durability="sync")
         answers.expect("resumed", done["log"], [QUESTION, best[0], "approved"])
         steps = [state.metadata["step"] for state in self.graph.get_state_history(thread(name))]
         answers.expect("history", steps, [2, 1, 0, -1])
