@@ -249,7 +249,8 @@ fn every_command_and_option_of_redis_8_exists_or_is_listed_as_unsupported() {
     let (ours, mut missing) = (facts_of(ours.port()), Vec::new());
     for (name, expected) in facts_of(peer.port()) {
         let Some(command) = name.strip_suffix(" arguments") else { continue };
-        let is_covered = match ours.get(&name) {
+        // Redis names the commands of vector sets in upper case.
+        let is_covered = match ours.get(&name.to_lowercase()) {
             Some(said) => tokens_of(&expected).is_subset(&tokens_of(said)),
             None => is_listed_as_absent(&command.to_lowercase()),
         };

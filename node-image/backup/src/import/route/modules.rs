@@ -145,7 +145,7 @@ impl Router {
         if let (false, holdfast_store::Value::Object(object)) = (self.modules.is_holdfast, value)
             && object.data_type().name == "vectorset"
         {
-            self.recopies.silent.insert((db, key.to_vec()));
+            self.recopies.add_silent(db, key);
         }
     }
 
@@ -158,7 +158,7 @@ impl Router {
         let is_restored = is(&["restore", "restore-asking"])
             && args.get(3).is_some_and(|payload| payload.starts_with(VECTOR_SET));
         if !self.modules.is_holdfast && (is(&["vadd"]) || is_moved || is_restored) {
-            silent.extend(keys.written.iter().map(|key| (to_db, key.to_vec())));
+            keys.written.iter().for_each(|key| self.recopies.add_silent(to_db, key));
         } else if !silent.is_empty() && is(&["del", "unlink"]) {
             keys.all.iter().for_each(|key| _ = silent.remove(&(db, key.to_vec())));
         }

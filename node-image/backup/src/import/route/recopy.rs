@@ -74,11 +74,18 @@ impl Recopies {
         self.due.entry(db).or_default().insert(key.to_vec(), part);
     }
 
+    /// A cutover may have begun while the stream was still behind.
+    pub(super) fn add_silent(&mut self, db: usize, key: &[u8]) {
+        if self.silent.insert((db, key.to_vec())) && self.is_final {
+            self.add(db, key, Part::Whole);
+        }
+    }
+
     /// A write has moved or deleted all keys of `from`. Those that are not exact are due in `to`.
     pub(super) fn add_all(&mut self, from: usize, to: &[usize]) {
         let silent = self.silent.iter().filter(|(db, _)| *db == from);
         let moved = silent.flat_map(|(_, key)| to.iter().map(|db| (*db, key.clone())));
-        self.silent.append(&mut moved.collect());
+        moved.collect::<Vec<_>>().iter().for_each(|(db, key)| self.add_silent(*db, key));
         let due = self.due.get(&from).into_iter().flat_map(BTreeMap::keys);
         let ahead = self.ahead.get(&from).into_iter().flat_map(BTreeMap::keys);
         let parts = due.chain(ahead).filter_map(|key| Some((key.clone(), self.part(from, key)?)));
