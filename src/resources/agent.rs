@@ -115,6 +115,7 @@ fn stateful_set(
         seed: format!("{}.{}.svc:{port}", nodes_name(&cluster.name), cluster.namespace),
         tls_dir: tls.map(|tls| mounts.secret("tls", &tls.secret(&cluster.name))),
         job: Some(job),
+        standby: None,
     };
     let component = name.rsplit('-').next().unwrap_or_default();
     let own = [("app.kubernetes.io/name", APP_NAME), ("app.kubernetes.io/component", component)];

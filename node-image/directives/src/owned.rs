@@ -79,6 +79,7 @@ const OWNED: &[(&str, &[Name])] = {
         ("set spec.durability instead", &[N::HoldfastDurability, N::HoldfastMinCopies]),
         ("set spec.backup instead", &[N::HoldfastLogMarks]),
         ("set spec.bootstrap instead", &[N::HoldfastBootstrap]),
+        ("set spec.standby instead", &[N::HoldfastStandby]),
         ("it stalls the node, and exists only for tests", &[N::RdbKeySaveDelay, N::KeyLoadDelay]),
     ]
 };

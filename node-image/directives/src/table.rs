@@ -470,8 +470,7 @@ directives! {
         "Classes of keyspace notifications to publish, one letter each.";
     TrackingTableMaxKeys "tracking-table-max-keys" "" K::Number { min: 0, max: I64 }, "1000000",
         Live, "Maximum number of keys remembered for CLIENT TRACKING; 0 means no limit.";
-    WatchdogPeriod "watchdog-period" "" ANY, "0", Live,
-        "Ignored: `/livez` monitors the command thread.";
+    WatchdogPeriod "watchdog-period" "" ANY, "0", Live, "Ignored: `/livez` monitors the command thread.";
     // Scripts.
     LuaTimeLimit "lua-time-limit" "busy-reply-threshold" K::Number { min: 0, max: I64 }, "5000",
         Live, "Milliseconds after which a running script makes the node reply BUSY; 0 means never.";
@@ -493,8 +492,9 @@ directives! {
         "Milliseconds after which a search command without `TIMEOUT` fails; 0 means no limit.";
     SearchOnTimeout "search-on-timeout" "" K::Word(&["fail"]), "fail", Live,
         "What a search does at its timeout. Holdfast never returns a partial result.";
-    SearchDefaultDialect "search-default-dialect" "" K::Number { min: 1, max: 4 }, "1", Live,
-        "The syntax of a query without `DIALECT`.";
+    SearchDefaultDialect "search-default-dialect" "" K::Number { min: 1, max: 4 }, "1", Live, "The syntax of a query without `DIALECT`.";
     SearchMaxSearchResults "search-max-search-results" "" K::Number { min: 1, max: I64 }, "1000000", Live,
         "Maximum of the offset plus the count of a search's `LIMIT`.";
+    HoldfastStandby "holdfast-standby" "" K::Text, "", Live,
+        "Unless empty, clients get READONLY for writes, keys neither expire nor are evicted, and the node accepts a standby's agent. The value identifies this period as a standby.";
 }

@@ -37,6 +37,22 @@ pub struct Settings {
     pub tls_dir: Option<String>,
     /// The job.
     pub job: Option<Job>,
+    /// Takes the place of `job` in the agent of a standby. Revision 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby: Option<StandbyJob>,
+}
+
+/// What a standby follows. With both, the archive fills the gaps in the source's streams.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct StandbyJob {
+    /// A live cluster.
+    pub source: Option<ImportJob>,
+    /// A continuous archive. Only `location` and `cluster` are set.
+    pub archive: Option<RecoveryJob>,
+    /// How old a write of the archive must be.
+    pub delay_ms: i64,
 }
 
 /// What an agent is for.
@@ -145,7 +161,7 @@ pub struct Instructions {
     pub keep: BTreeMap<String, bool>,
     /// The IDs of the backups to delete from the store. Revision 1.
     pub delete: BTreeSet<String>,
-    /// Identifies the user's consent to give up an import's copy and start again. Revision 1.
+    /// Identifies the user's consent to give up an import's copy, or a standby's data. Revision 1.
     pub recopy: Option<String>,
 }
 
@@ -263,4 +279,7 @@ pub struct State {
     pub refused_cutover: Option<(String, String)>,
     /// All nodes admit clients.
     pub is_open: bool,
+    /// What the agent of a standby adds to `load`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby: Option<crate::standby::FollowerState>,
 }

@@ -12,12 +12,15 @@ pub mod durability;
 pub mod gateway;
 #[deny(clippy::indexing_slicing)]
 pub mod id;
+#[deny(clippy::indexing_slicing)]
+pub mod ledger;
 pub mod log_mark;
 pub mod passwords;
 #[deny(clippy::indexing_slicing)]
 pub mod resp;
 pub mod slot;
 pub mod slot_sizes;
+pub mod standby;
 #[deny(clippy::indexing_slicing)]
 pub mod state;
 pub mod tls_stage;

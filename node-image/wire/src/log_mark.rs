@@ -33,12 +33,15 @@ pub struct StreamMark {
     /// The primary is shutting down without a successor, and accepts no more writes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_final: bool,
+    /// The shard was demoted with this token, and its keys are still its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
 }
 
 impl StreamMark {
     /// An ordinary or a final mark.
     pub fn new(mark: LogMark, is_final: bool) -> Self {
-        Self { mark, is_final }
+        Self { mark, is_final, token: None }
     }
 }
 

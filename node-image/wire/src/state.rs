@@ -157,6 +157,9 @@ pub struct NodeState {
     /// Its search indexes; absent from nodes that have no search.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub search: Option<SearchState>,
+    /// Its part of a standby; absent from nodes that cannot be one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby: Option<crate::standby::StandbyState>,
     /// All nodes that this node knows, except itself, arbiters and nodes in handshake.
     pub peers: Vec<PeerState>,
 }

@@ -134,6 +134,7 @@ impl Import {
             seed: seeds[0].clone(),
             tls_dir: None,
             job: Some(job),
+            standby: None,
         };
         let mut agent = Process::new(env!("CARGO_BIN_EXE_holdfast-backup"), root.path());
         agent.add_args(&["agent", &serde_json::to_string(&settings).unwrap()]);
