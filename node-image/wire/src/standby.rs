@@ -2,6 +2,9 @@
 //!
 //! A *term* is the value of `holdfast-standby`. Each period as a standby has its own, so that a
 //! promotion can end exactly that one. The term of a cluster that was demoted is its token.
+//!
+//! Nodes learn of a demotion one by one. Until the last has, a failover or a slot migration can
+//! bring more writes. So a primary names the token to its followers only once it is *sealed*.
 
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +33,8 @@ pub fn parse_token(term: &str) -> Option<(&str, i64)> {
 pub struct StandbyState {
     /// The term that keeps clients from writing. `None` if they can write.
     pub term: Option<String>,
+    /// This process has got `HOLDFAST SEAL` for the term, so its followers can reach the token.
+    pub is_sealed: bool,
     /// The ID of the cluster that the slots follow, if it is a Holdfast cluster.
     pub source_cluster: Option<String>,
     /// The slots that follow a source. They have a position, or are being copied.
