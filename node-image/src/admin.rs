@@ -7,6 +7,7 @@ mod facts;
 pub mod health;
 mod metrics;
 mod search;
+mod standby;
 
 use std::convert::Infallible;
 use std::net::TcpListener;
@@ -95,6 +96,7 @@ impl Facts {
 struct AllFacts {
     node: Facts,
     search: SearchFacts,
+    standby: standby::StandbyFacts,
 }
 
 impl AllFacts {

@@ -39,5 +39,6 @@ pub mod scripting;
 pub(crate) mod search;
 pub mod shutdown;
 pub(crate) mod standalone;
+pub(crate) mod standby;
 pub mod stats;
 pub(crate) mod time_budget;

@@ -7,6 +7,7 @@ use holdfast_wire::durability::DurabilityState;
 use holdfast_wire::state::{BootState, ClientMode, NodeRole, NodeState};
 
 use super::search::{FirstBuild, SearchFacts};
+use super::standby::StandbyFacts;
 use super::{AllFacts, Facts, Health};
 use crate::base::clock::unix_ms;
 use crate::base::proc_file::{kernel_bytes, system_bytes};
@@ -22,7 +23,11 @@ pub(super) fn all(shared: &Shared, first_build: &Mutex<FirstBuild>) -> AllFacts 
     let mut first_build = first_build.lock().unwrap_or_else(PoisonError::into_inner);
     let is_awaited = first_build.update(&node.health, &summary, shared.clock.now_ms());
     let cursors = u64::try_from(shared.search.cursors.get()).unwrap_or(0);
-    AllFacts { node, search: SearchFacts { summary, cursors, is_awaited } }
+    let standby = StandbyFacts {
+        state: (**shared.standby.load()).clone(),
+        unix_ms: crate::base::clock::unix_ms() as i64,
+    };
+    AllFacts { node, search: SearchFacts { summary, cursors, is_awaited }, standby }
 }
 
 fn of(shared: &Shared) -> Facts {

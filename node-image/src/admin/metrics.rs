@@ -47,7 +47,7 @@ impl MetricsText<'_> {
         metric.encode(encoder)
     }
 
-    /// A gauge from 0 to 1.
+    /// A gauge with a fraction.
     pub(super) fn ratio(&mut self, name: &str, help: &str, value: f64) -> fmt::Result {
         let metric = ConstGauge::new(value);
         metric.encode(self.0.encode_descriptor(name, help, None, metric_type(&metric))?)
@@ -76,28 +76,29 @@ fn metric_type(metric: &impl EncodeMetric) -> prometheus_client::metrics::Metric
 
 impl Collector for Facts {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        self.encode_with(&SearchFacts::default(), encoder)
+        self.encode_with(&SearchFacts::default(), &mut MetricsText(encoder))
     }
 }
 
 impl Collector for AllFacts {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        self.node.encode_with(&self.search, encoder)
+        let sheet = &mut MetricsText(encoder);
+        self.node.encode_with(&self.search, sheet)?;
+        self.standby.encode(sheet)
     }
 }
 
 impl Facts {
-    fn encode_with(&self, search: &SearchFacts, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let mut sheet = MetricsText(encoder);
-        self.server(search, &mut sheet)?;
-        self.memory(&mut sheet)?;
-        self.traffic(&mut sheet)?;
-        self.keyspace(&mut sheet)?;
-        self.disk(&mut sheet)?;
-        self.replication(&mut sheet)?;
-        search.encode(&mut sheet)?;
-        report::encode(&self.report, &mut sheet)?;
-        if self.health.cluster_enabled { self.cluster(&mut sheet) } else { Ok(()) }
+    fn encode_with(&self, search: &SearchFacts, sheet: &mut MetricsText<'_>) -> fmt::Result {
+        self.server(search, sheet)?;
+        self.memory(sheet)?;
+        self.traffic(sheet)?;
+        self.keyspace(sheet)?;
+        self.disk(sheet)?;
+        self.replication(sheet)?;
+        search.encode(sheet)?;
+        report::encode(&self.report, sheet)?;
+        if self.health.cluster_enabled { self.cluster(sheet) } else { Ok(()) }
     }
 
     fn server(&self, search: &SearchFacts, sheet: &mut MetricsText<'_>) -> fmt::Result {

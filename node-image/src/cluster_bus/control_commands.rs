@@ -46,6 +46,9 @@ impl Bus {
                 self.events.push_back(Event::Dead { token, node, boot_id, config_epoch });
             }
             ControlCommand::Zone(zone) => self.notify_core(FromBus::Zone { zone, connection }),
+            ControlCommand::Standby(request) => {
+                self.notify_core(FromBus::Standby { request, connection });
+            }
             ControlCommand::External { address, port } => {
                 self.notify_core(FromBus::External { address, port, connection });
             }

@@ -86,6 +86,7 @@ impl Bus {
         state.open_slots = resharding::state(shared);
         state.slot_sizes = Some(resharding::sizes(shared));
         state.search = Some(search_state(&shared.search.summary.load()));
+        state.standby = Some((**shared.standby.load()).clone());
         state
     }
 }

@@ -10,7 +10,9 @@ use crate::REDIS_VERSION;
 use crate::engine::acl::{self, mounted};
 use crate::engine::clients::{ClientKind, peers, watch};
 use crate::engine::core::Core;
+use crate::engine::dispatch::context::Origin;
 use crate::engine::replication::features;
+use crate::engine::standby;
 
 const COMMON: Flags = Flags::LOADING.and(Flags::STALE).and(Flags::FAST);
 
@@ -262,6 +264,9 @@ pub fn role(core: &Core) -> NodeRole {
 }
 
 fn ping(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
+    if ctx.origin != Origin::Client {
+        standby::ledger::replay(ctx.core, ctx.origin, args);
+    }
     let listens = ctx.core.clients.get(ctx.client).is_some_and(|c| !c.subscriptions.is_empty());
     if listens && !ctx.reply.is_resp3() && args.len() <= 2 {
         // A subscribed client expects the reply in the shape of a message.

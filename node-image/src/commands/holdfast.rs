@@ -5,6 +5,7 @@
 //! commands use the control port instead.
 
 mod agent;
+mod standby;
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -184,6 +185,10 @@ const SUBCOMMANDS: &[Command] = &[
         handler: agent::end,
         ..SUB
     },
+    standby::LINEAGE,
+    standby::SLOT_SIZES,
+    standby::STAGE,
+    standby::APPLY,
     Command {
         name: "command-clock",
         arity: 3,

@@ -8,6 +8,7 @@ use holdfast_store::hyperloglog::{self as hll, Corrupt, REGISTERS};
 
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec};
 use crate::config::Name;
+use crate::engine::dispatch::context::Origin;
 use crate::engine::dispatch::spec::KeyUse;
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
@@ -165,8 +166,9 @@ fn count_one(ctx: &mut Ctx<'_>, key: &[u8]) -> Result<u64, CommandError> {
     let Some((count, was_cached)) = found.transpose()? else {
         return Ok(0);
     };
-    // Keys that are being migrated must not change.
-    if was_cached || !ctx.core.migrations.locks.is_empty() {
+    // Keys that are being migrated must not change, and neither must those of a standby.
+    let is_fixed = ctx.core.replication.standby.is_on() && ctx.origin == Origin::Client;
+    if was_cached || is_fixed || !ctx.core.migrations.locks.is_empty() {
         return Ok(count);
     }
     // A replica may cache the count without the primary knowing: the next replicated PFADD

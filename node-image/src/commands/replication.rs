@@ -2,6 +2,7 @@
 
 use holdfast_store::number::parse_i64;
 use holdfast_wire::log_mark;
+use holdfast_wire::slot::SlotSet;
 
 use super::parse::is_keyword;
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, Origin, Outcome};
@@ -203,6 +204,9 @@ fn note(ctx: &mut Ctx<'_>, name: &[u8], value: &[u8]) -> Result<(), CommandError
             replica.holds_fields = major.is_some_and(|major| major >= 9);
         }
         b"holdfast-observer" => replica.is_observer = true,
+        b"holdfast-slots" if replica.is_observer => {
+            replica.slots = Some(SlotSet::from_bytes(value).ok_or(CommandError::SYNTAX)?);
+        }
         b"rdb-only" => replica.snapshot_only = true,
         b"rdb-filter-only" => replica.parts = read_parts(value)?,
         b"getack" => {}

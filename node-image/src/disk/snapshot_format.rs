@@ -9,6 +9,7 @@ use holdfast_store::Usage;
 use holdfast_store::aof::write_command;
 use holdfast_store::limits::Limits;
 use holdfast_store::rdb::{Rest, Writer, dump_payload};
+use holdfast_wire::ledger;
 
 use super::encoder::Head;
 use crate::messages::disk::SnapshotEntry;
@@ -44,6 +45,9 @@ impl Output {
             |(key, value): &(&str, String)| Catalog::from_aux(key.as_bytes(), value.as_bytes());
         if let Some(Ok(catalog)) = head.aux.iter().find_map(of_aux) {
             write_command(&mut bytes, &Catalog::command(&catalog.encode(), false));
+        }
+        if let Some((name, ledger)) = head.aux.iter().find(|(key, _)| *key == ledger::NAME) {
+            write_command(&mut bytes, &["PING", &format!("{name}{{\"adds\":{ledger}}}")]);
         }
         Output::Commands { bytes, limits }
     }

@@ -18,6 +18,7 @@ use crate::engine::dispatch::{self, write_lease};
 use crate::engine::search;
 use crate::engine::{
     durability, gateway, migration, persistence, reconfigure, replication, shutdown, standalone,
+    standby,
 };
 use crate::messages::bus::{FromBus, ToBus};
 
@@ -61,6 +62,10 @@ pub fn on_message(core: &mut Core, message: FromBus) {
             let result = reconfigure::set_as_one(core, &news).map_err(|error| error.to_string());
             core.to_bus.send(ToBus::ExternalSet { connection, result });
         }
+        FromBus::Standby { request, connection } => {
+            let result = standby::on_request(core, &request);
+            core.to_bus.send(ToBus::ExternalSet { connection, result });
+        }
         FromBus::Keys(request) => migration::on_request(core, request),
     }
 }
@@ -94,6 +99,7 @@ fn on_routing(core: &mut Core, map: Arc<SlotMap>) {
     if before.lame && !core.routing.lame && core.routing.my_primary.is_none() {
         persistence::data_marker::on_loss_accepted(core);
     }
+    standby::on_routing(core);
     replication::marks::on_routing(core);
     migration::on_routing(core);
     search::jobs::on_routing(core);

@@ -49,7 +49,7 @@ use crate::engine::stats::command_stats::CommandStats;
 use crate::engine::stats::latency::Latency;
 use crate::engine::stats::slot_stats::SlotStats;
 use crate::engine::{
-    acl, config_reload, gateway, migration, oom_score, search, shutdown, standalone,
+    acl, config_reload, gateway, migration, oom_score, search, shutdown, standalone, standby,
 };
 use crate::messages::bus::ToBus;
 use crate::messages::shared::Shared;
@@ -292,6 +292,7 @@ impl Core {
     fn apply_config(&mut self) {
         acl::follow_requirepass(self);
         standalone::on_config(self);
+        standby::refresh(self);
         let mut limits = self.store.limits();
         limits.hash_max_listpack_entries = self.config.size(Name::HashMaxListpackEntries);
         limits.hash_max_listpack_value = self.config.size(Name::HashMaxListpackValue);
@@ -391,6 +392,7 @@ impl Core {
     /// Removes all keys of a database, or of all databases, and signals the change.
     pub(crate) fn flush_keys(&mut self, db: Option<usize>) {
         self.touched_all(db);
+        standby::ledger::on_flush(self);
         match db {
             Some(db) => self.store.flush_db(db),
             None => self.store.flush_all(),
@@ -440,12 +442,13 @@ impl Core {
 
     /// Chooses how the store treats expired keys. A replica hides them until its primary sends DEL.
     /// They are also only hidden while writes are paused, while the node is unsure of its role, and
-    /// while data is being loaded.
+    /// while data is being loaded or follows another cluster.
     pub fn choose_expiry_rule(&mut self) {
         let hides = self.replication.is_replica()
             || self.pauses.writes_paused(self.now_ms)
             || boot::is_loading(self)
             || self.config.yes(Name::HoldfastBootstrap)
+            || self.replication.standby.is_on()
             || replication::may_have_to_follow(self)
             || (self.is_cluster() && !self.routing.ok);
         let rule = if hides { ExpiryRule::Hide } else { ExpiryRule::Delete };

@@ -209,7 +209,7 @@ pub(crate) fn on_client_closed(core: &mut Core, id: ClientId) {
 }
 
 /// Slots owned by other nodes for which this primary has keys, or is about to.
-fn strays(core: &Core) -> SlotSet {
+pub(crate) fn strays(core: &Core) -> SlotSet {
     let (known, lost) = (&core.routing.transit.strays, core.migrations.lost.slots());
     let all = core.migrations.imports.slots().union(known).union(lost);
     all.union(&core.migrations.inherited)

@@ -49,7 +49,7 @@ use crate::engine::config_reload::overrides;
 use crate::engine::core::Core;
 use crate::engine::persistence::{self, boot};
 use crate::engine::scripting::sharing;
-use crate::engine::{durability, oom_score};
+use crate::engine::{durability, oom_score, standby};
 use crate::messages::bus::ToBus;
 use crate::messages::reply::CommandError;
 use history::{History, StreamId};
@@ -83,6 +83,7 @@ pub struct Replication {
     pub(crate) following: Option<link::PrimaryLink>,
     pub(crate) feed: feed::Feed,
     pub(crate) marks: marks::Marks,
+    pub(crate) standby: standby::Standby,
     pub(crate) waits: wait::Waits,
     pub(crate) own_keys: local_writes::LocalWrites,
     pub(crate) failover: Option<failover::Failover>,
@@ -118,6 +119,7 @@ impl Replication {
             following: None,
             feed: feed::Feed::default(),
             marks: marks::Marks::default(),
+            standby: standby::Standby::default(),
             waits: wait::Waits::default(),
             own_keys: local_writes::LocalWrites::default(),
             failover: None,
@@ -276,6 +278,14 @@ pub fn become_primary(core: &mut Core) {
 
 /// Why a client's write must be refused, if it must.
 pub fn refuse_write(core: &Core) -> Option<CommandError> {
+    if core.replication.standby.is_on() {
+        return Some(CommandError::new(standby::READONLY));
+    }
+    refuse_any_write(core)
+}
+
+/// The same for a write that a standby accepts: one of its agent or of another of its nodes.
+pub(crate) fn refuse_any_write(core: &Core) -> Option<CommandError> {
     if core.replication.is_replica() && core.config.yes(Name::ReplicaReadOnly) {
         let text = "READONLY You can't write against a read only replica.";
         return Some(CommandError::new(text));
@@ -344,6 +354,7 @@ pub fn cron(core: &mut Core) {
     }
     begin_configured(core);
     ping(core);
+    standby::cron(core);
     marks::on_idle(core);
     link::cron(core);
     feed::cron(core);
@@ -404,6 +415,7 @@ pub(crate) fn append_filler(core: &mut Core, request: &[u8]) {
 pub fn on_client_closed(core: &mut Core, id: ClientId) {
     feed::on_client_closed(core, id);
     core.replication.waits.forget(id);
+    standby::on_client_closed(core, id);
 }
 
 /// Reports to the bus thread once the applied offset reaches `offset`.

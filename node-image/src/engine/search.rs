@@ -127,6 +127,7 @@ pub(crate) fn on_turn(core: &mut Core, watch: &Stopwatch) {
     // Slowing a replica or an import would put data at risk, and queries are exact anyway.
     let is_inherited = core.replication.is_replica()
         || core.migrations.imports.is_any()
+        || core.replication.standby.is_on()
         || core.config.yes(Name::HoldfastBootstrap);
     let search = &mut core.search;
     search.holds_writers = search.indexes.review_backlog(is_inherited);

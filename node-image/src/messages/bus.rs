@@ -122,6 +122,16 @@ pub enum Asker {
     Thread(mpsc::Sender<Result<Reply, String>>),
 }
 
+/// A command of the control port about a standby, with its term.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum StandbyRequest {
+    /// `HOLDFAST SEAL`: every node of the demoted cluster refuses writes.
+    Seal(String),
+    /// `HOLDFAST PROMOTE`.
+    Promote(String),
+}
+
 /// A message from the bus thread to the command thread.
 pub enum FromBus {
     /// The new slot map.
@@ -174,4 +184,11 @@ pub enum FromBus {
     },
     /// A migration's request to the keyspace. Goes to [`crate::engine::migration::on_request`].
     Keys(migration::KeyRequest),
+    /// Answered with [`ToBus::ExternalSet`].
+    Standby {
+        /// The command.
+        request: StandbyRequest,
+        /// The control connection that waits for the reply.
+        connection: u64,
+    },
 }

@@ -62,6 +62,7 @@ pub struct Shared {
     pub resharding: resharding::Resharding,
     pub(crate) sentinel: sentinel::SentinelState,
     pub(crate) search: search::SearchState,
+    pub(crate) standby: ArcSwap<holdfast_wire::standby::StandbyState>,
     /// The highest database that has keys.
     pub(crate) highest_database: Gauge,
     /// The reply of `HOLDFAST TRAFFIC`.
@@ -97,6 +98,7 @@ impl Shared {
             resharding: resharding::Resharding::default(),
             sentinel: sentinel::SentinelState::default(),
             search: search::SearchState::default(),
+            standby: ArcSwap::default(),
             highest_database: Gauge::default(),
             traffic: ArcSwap::default(),
             boot: AtomicU8::new(0),

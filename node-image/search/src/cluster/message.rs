@@ -115,8 +115,12 @@ pub(super) struct Part {
 impl Request {
     /// Whether it may change the node's data.
     pub fn is_write(&self) -> bool {
-        !self.news.is_empty()
-            || matches!(self.ask, Ask::Prepare | Ask::Propose(_) | Ask::Run { writes: true, .. })
+        !self.news.is_empty() || self.is_change()
+    }
+
+    /// Whether it is part of a client's change, and not only brings definitions that others have.
+    pub fn is_change(&self) -> bool {
+        matches!(self.ask, Ask::Prepare | Ask::Propose(_) | Ask::Run { writes: true, .. })
     }
 
     /// Whether it is for the node itself, whatever its role and its slots.

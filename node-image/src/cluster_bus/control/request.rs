@@ -6,6 +6,7 @@ use holdfast_cluster::{ClusterCommand, SlotChange, host_and_port};
 use holdfast_wire::id::{BootId, ClusterId, NodeId};
 use holdfast_wire::slot::SlotSet;
 
+use crate::messages::bus::StandbyRequest;
 use crate::messages::migration;
 use crate::messages::reply::CommandError;
 
@@ -45,6 +46,8 @@ pub(crate) enum ControlCommand {
         /// The configuration epoch that the operator saw.
         config_epoch: u64,
     },
+    /// `HOLDFAST SEAL term` and `HOLDFAST PROMOTE term`.
+    Standby(StandbyRequest),
     /// `HOLDFAST ZONE name`: sets `availability-zone`.
     Zone(String),
     /// `HOLDFAST EXTERNAL host:port own-port`: the node's address for external clients, and the
@@ -96,6 +99,7 @@ impl ControlCommand {
             Self::Dead { .. }
             | Self::External { .. }
             | Self::Zone(_)
+            | Self::Standby(_)
             | Self::Migration(_)
             | Self::MoveKeys { .. } => true,
             Self::Cluster(command) => !matches!(
@@ -186,6 +190,8 @@ fn holdfast<'a>(args: &[&'a [u8]]) -> Result<ControlRequest<'a>, CommandError> {
         (b"zone", [zone]) => Ok(ControlRequest::Command(ControlCommand::Zone(
             String::from_utf8_lossy(zone).into_owned(),
         ))),
+        (b"seal", [term]) => Ok(standby(StandbyRequest::Seal, term)),
+        (b"promote", [term]) => Ok(standby(StandbyRequest::Promote, term)),
         (b"zone", _) => Err(CommandError::wrong_arity("holdfast|zone")),
         (b"external", [b"-"]) => Ok(ControlRequest::Command(ControlCommand::External {
             address: String::new(),
@@ -206,6 +212,10 @@ fn holdfast<'a>(args: &[&'a [u8]]) -> Result<ControlRequest<'a>, CommandError> {
             Err(CommandError::text(format!("ERR unknown subcommand '{}' of HOLDFAST", shown(name))))
         }
     }
+}
+
+fn standby<'a>(request: fn(String) -> StandbyRequest, term: &[u8]) -> ControlRequest<'a> {
+    ControlRequest::Command(ControlCommand::Standby(request(shown(term))))
 }
 
 fn node_id(arg: &[u8]) -> Result<NodeId, CommandError> {

@@ -101,6 +101,9 @@ impl<'a> Transfer<'a> {
         let (sender, feed) = channel();
         let maxmemory = road.shared.config.load().size(crate::config::Name::Maxmemory);
         let flow = Arc::new(Flow::new(maxmemory));
+        if road.shared.config.load().is_managed() {
+            flow.takes_ledger.store(keeps_ledger(&mut peer)?, Relaxed);
+        }
         let begun = road.ask_core(|reply| KeyRequest::Export {
             job: job.number,
             slots: slots.clone(),
@@ -373,6 +376,14 @@ fn build(
         }
     });
     result
+}
+
+/// A target of 0.2.0 or earlier would refuse a note of the ledger.
+fn keeps_ledger(peer: &mut Peer) -> Result<bool, PeerError> {
+    match peer.call(&["HOLDFAST", "LINEAGE"]) {
+        Err(PeerError::Refused(_)) => Ok(false),
+        answer => answer.map(|_| true),
+    }
 }
 
 /// Prepares the target, which may first have to delete its old keys of these slots.

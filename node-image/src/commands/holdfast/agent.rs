@@ -9,6 +9,7 @@ use crate::commands::parse::integer;
 use crate::commands::{CommandError, Ctx};
 use crate::config::Name;
 use crate::engine::acl;
+use crate::engine::core::Core;
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::migration::bootstrap;
 use crate::engine::replication::marks;
@@ -61,7 +62,7 @@ pub(super) fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 /// `HOLDFAST LOAD-DUMP db key`: the payload and the expiry time or -1, even of an expired key.
 pub(super) fn dump(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     acl::check_implied(ctx.core, ctx.client, "dump")?;
-    bootstrap::check(ctx.core)?;
+    check_closed(ctx.core)?;
     let db = database(ctx, args[2])?;
     let store = &mut ctx.core.store;
     store.set_expiry_rule(ExpiryRule::Ignore);
@@ -82,7 +83,7 @@ pub(super) fn dump(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     const BUCKETS: usize = 1000;
     acl::check_implied(ctx.core, ctx.client, "scan")?;
-    bootstrap::check(ctx.core)?;
+    check_closed(ctx.core)?;
     let (db, mut next) = (database(ctx, args[2])?, integer(args[3])? as u64);
     let (slot, store, mut keys) = (Slot::new(integer(args[4])? as u64), &ctx.core.store, vec![]);
     for _ in 0..BUCKETS {
@@ -99,6 +100,10 @@ pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     ctx.reply.array(keys.len());
     keys.iter().for_each(|key| ctx.reply.bulk(key));
     DONE
+}
+
+fn check_closed(core: &Core) -> Result<(), CommandError> {
+    if core.replication.standby.is_on() { Ok(()) } else { bootstrap::check(core) }
 }
 
 fn database(ctx: &Ctx<'_>, arg: &[u8]) -> Result<usize, CommandError> {

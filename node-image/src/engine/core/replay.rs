@@ -1,6 +1,7 @@
 //! Applies commands that do not come from a client: the replication stream and the AOF.
 
 use holdfast_store::store::ExpiryRule;
+use holdfast_wire::ledger::Note;
 use holdfast_wire::slot::SlotSet;
 
 use super::Core;
@@ -8,6 +9,7 @@ use crate::base::effect_log::EntryKind;
 use crate::engine::clients::ClientId;
 use crate::engine::dispatch;
 use crate::engine::persistence::held_output;
+use crate::engine::standby::ledger;
 use crate::messages::reply::CommandError;
 
 impl Core {
@@ -70,8 +72,13 @@ impl Core {
         slots: &SlotSet,
         args: &[&[u8]],
     ) -> Result<(), CommandError> {
+        if let Some(json) = Note::json_in(args) {
+            ledger::from_source(self, slots, json);
+            return Ok(());
+        }
         let slot = dispatch::replay_imported(self, id, slots, args)?;
-        if slot.is_some() {
+        if let Some(one) = slot {
+            ledger::before_moving(self, one, |_| slots.clone());
             let db = self.clients.get(id).map_or(0, |client| client.db);
             self.unit.push_loose(db, slot, args);
             self.end_unit();

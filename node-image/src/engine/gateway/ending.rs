@@ -68,6 +68,9 @@ fn end_after_replies(core: &mut Core, id: ClientId, end: End, message: &str) {
 /// Ends a stream in place of an error for the node's state. False if the error must be sent. Only
 /// for a request that has had no effect.
 pub(crate) fn instead_of(core: &mut Core, id: ClientId, error: &CommandError) -> bool {
+    if error.as_str() == crate::engine::standby::READONLY {
+        return false;
+    }
     let mut parts = error.as_str().split(' ');
     let code = parts.next().unwrap_or_default();
     if !core.is_stream(id) || !TRANSIENT.contains(&code) {

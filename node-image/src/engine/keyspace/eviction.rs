@@ -179,7 +179,8 @@ fn remove_some(core: &mut Core, surplus: usize, owed: usize, began: Instant) -> 
         if core.store.has_buried() {
             core.store.reclaim(CHUNKS);
         } else if !lost_slots::make_room(core) {
-            let Some(policy) = core.memory.policy else { return EvictionResult::None };
+            let policy = core.memory.policy.filter(|_| !core.replication.standby.is_on());
+            let Some(policy) = policy else { return EvictionResult::None };
             match core.store.victim(policy, core.now_ms) {
                 Victim::Key(db, key) if remove(core, db, &key) => {}
                 // Keys that are being migrated may be the only candidates, so stop for now.

@@ -15,7 +15,7 @@ use crate::engine::dispatch::context::Origin;
 use crate::engine::dispatch::{Stream, replay_with};
 use crate::engine::replication::refusal;
 use crate::engine::search::definitions;
-use crate::engine::{persistence, reconfigure};
+use crate::engine::{persistence, reconfigure, standby};
 use crate::messages::reply::CommandError;
 
 const INPUT_KEPT_BYTES: usize = 1 << 20;
@@ -42,6 +42,7 @@ pub(crate) fn check(core: &Core) -> Result<(), CommandError> {
 /// Makes this connection the one that loads.
 pub(crate) fn take_over(core: &mut Core, client: ClientId) -> Result<(), CommandError> {
     check(core)?;
+    standby::ledger::drop_positions(core);
     core.migrations.bootstrap = Some(Load { client, input: Vec::new(), parser: Parser::new() });
     Ok(())
 }
@@ -98,6 +99,7 @@ pub(crate) fn end(core: &mut Core) -> Result<(), reconfigure::SetError> {
     if core.config.yes(Name::HoldfastBootstrap) {
         reconfigure::set_as_one(core, &[(Name::HoldfastBootstrap, "no".to_owned())])?;
         core.migrations.bootstrap = None;
+        standby::cron(core);
         core.choose_expiry_rule();
         persistence::save_soon(core);
     }

@@ -36,6 +36,7 @@ use crate::engine::dispatch::backpressure::runs_a_script;
 use crate::engine::dispatch::keys;
 use crate::engine::dispatch::spec::Command;
 use crate::engine::keyspace::memory::retained;
+use crate::engine::standby::ledger;
 use crate::engine::time_budget::{self, TimeBudget};
 use crate::messages::disk::SnapshotEntry;
 use crate::messages::migration::flow_control::Flow;
@@ -127,6 +128,18 @@ impl Exports {
     /// True when some slot is closed.
     pub(crate) fn closes_any(&self) -> bool {
         self.held.is_some() || self.running.values().any(|export| export.is_closed)
+    }
+
+    /// The slots that their target may be serving already.
+    pub(crate) fn closed_slots(&self) -> SlotSet {
+        let closed = self.running.values().filter(|export| export.is_closed);
+        closed.fold(self.held.clone().unwrap_or_default(), |all, one| all.union(&one.slots))
+    }
+
+    /// True when a write to one of these slots must wait.
+    pub(crate) fn stops_any(&self, slots: &SlotSet, now_ms: i64) -> bool {
+        let is_slow = |one: &Export| one.slots.intersects(slots) && one.flow.holds_writers(now_ms);
+        self.closed_slots().intersects(slots) || self.running.values().any(is_slow)
     }
 
     fn stops(&self, slot: Slot, writes: bool, now_ms: i64) -> bool {
@@ -306,7 +319,14 @@ pub(super) fn begin(
 pub(super) fn close(core: &mut Core, job: u64) {
     core.end_unit();
     follow(core, job);
+    let export = core.migrations.exports.running.get(&job);
+    let wanted = export.filter(|export| export.flow.takes_ledger.load(Ordering::Relaxed));
+    let note = wanted.map(|export| ledger::for_target(core, &export.slots));
     if let Some(export) = core.migrations.exports.running.get_mut(&job) {
+        if let Some(note) = note {
+            export.flow.add(0, note.len());
+            let _ = export.feed.send(ExportChunk::Effects(0, note));
+        }
         export.is_closed = true;
         let _ = export.feed.send(ExportChunk::Last);
     }

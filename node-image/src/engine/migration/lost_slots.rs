@@ -17,6 +17,7 @@ use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 use super::rate_limit::{self, Allowance, ENTRY_BYTES};
 use crate::engine::core::Core;
 use crate::engine::databases;
+use crate::engine::standby::ledger;
 use crate::engine::time_budget::{self, TimeBudget};
 
 /// Time for deleting at shutdown.
@@ -183,6 +184,9 @@ pub(crate) fn finish(core: &mut Core) {
 fn delete_some(core: &mut Core, slot: Slot, count: usize) -> usize {
     let db = databases::filled(core).find(|db| core.store.slot_len_in(*db, slot) > 0).unwrap_or(0);
     let keys = core.keys_in_slot(db, slot, count);
+    ledger::before_moving(core, slot, |core| {
+        core.migrations.lost.slots.union(&[slot].into_iter().collect())
+    });
     let mut args: Vec<&[u8]> = vec![b"DEL"];
     for key in &keys {
         core.store.remove(db, key, core.now_ms);

@@ -27,6 +27,7 @@ use crate::engine::dispatch::context::Origin;
 use crate::engine::scripting::functions::Existing;
 use crate::engine::search::{self, definitions};
 use crate::engine::standalone::is_unavailable_to;
+use crate::engine::standby::ledger;
 use crate::engine::{durability, replication};
 use crate::messages::bus::ToBus;
 use crate::messages::reply::{CommandError, Unsupported};
@@ -317,6 +318,9 @@ fn take(core: &mut Core, loaded: Loaded, over: LoadTarget) -> Result<(), ItemErr
             }
         }
         Loaded::Aux(key, value) => {
+            if let Some(loaded) = ledger::from_aux(&key, &value) {
+                ledger::replace(core, loaded);
+            }
             definitions::load_aux(core, &key, &value)
                 .map_err(|error| ItemError::Search(error.0))?;
         }

@@ -24,7 +24,7 @@ use crate::disk::snapshot_format::Plain;
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory::retained;
 use crate::engine::stats::latency::Stopwatch;
-use crate::engine::{persistence, replication, time_budget};
+use crate::engine::{persistence, replication, standby, time_budget};
 use crate::messages::disk::SnapshotEntry;
 
 /// Maximum batches in flight between the command thread and a snapshot's encoder.
@@ -132,6 +132,7 @@ pub fn head(core: &Core, aux: Vec<(&'static str, String)>) -> Head {
     ];
     facts.extend(position_in_log(core));
     facts.extend(core.search_catalog().to_aux());
+    facts.extend(standby::ledger::to_aux(core));
     facts.extend(aux);
     Head {
         aux: facts,
@@ -185,6 +186,18 @@ pub fn begin(
     target: Target,
     aux: Vec<(&'static str, String)>,
 ) -> Result<u64, String> {
+    begin_of(core, SnapshotFilter::All, purpose, parts, target, aux)
+}
+
+/// The same with only some of the keys.
+pub(crate) fn begin_of(
+    core: &mut Core,
+    filter: SnapshotFilter,
+    purpose: Purpose,
+    parts: Parts,
+    target: Target,
+    aux: Vec<(&'static str, String)>,
+) -> Result<u64, String> {
     let snapshots = &mut core.persistence.snapshots;
     snapshots.begun += 1;
     let run = snapshots.begun;
@@ -205,7 +218,7 @@ pub fn begin(
     let keys = if parts.data { head.sizes.iter().map(|(keys, _)| keys).sum() } else { 0 };
     let encoder = Encoder::start(run, head, target, core.to_core.clone(), pace, processors)
         .map_err(|error| format!("failed to start a thread: {error}"))?;
-    let snapshot = parts.data.then(|| core.store.begin_cut(SnapshotFilter::All));
+    let snapshot = parts.data.then(|| core.store.begin_cut(filter));
     if snapshot.is_none() {
         encoder.finish();
     }

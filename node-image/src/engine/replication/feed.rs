@@ -10,6 +10,7 @@
 //! bounded; a replica that falls too far behind is disconnected and has to resynchronize.
 
 use holdfast_wire::id::NodeId;
+use holdfast_wire::slot::SlotSet;
 
 use super::features;
 use super::from_file::{self, FromFile};
@@ -81,6 +82,8 @@ pub struct Replica {
     pub(crate) knows_types: bool,
     /// It is a backup agent. Nothing counts it as a replica, and no write waits for it.
     pub(crate) is_observer: bool,
+    /// An observer's snapshot has only these slots.
+    pub(crate) slots: Option<SlotSet>,
     /// For an observer whose stream has ended at `given`: when it is disconnected at the latest.
     pub(super) closes_at_ms: Option<i64>,
     /// The loaded scripts have been queued for it.
@@ -156,6 +159,7 @@ impl Feed {
                 knows_redis_8: false,
                 knows_types: false,
                 is_observer: false,
+                slots: None,
                 closes_at_ms: None,
                 gets_scripts: false,
                 given: 0,
@@ -263,7 +267,7 @@ pub(super) fn continues(core: &mut Core, client: ClientId) -> Vec<u8> {
 /// Queues a replica for a full sync.
 pub(super) fn take_again(core: &mut Core, client: ClientId) {
     let replica = core.replication.feed.of(client, core.now_ms);
-    if replica.is_observer && !replica.snapshot_only {
+    if replica.is_observer && !replica.snapshot_only && replica.slots.is_none() {
         replica.stage = Stage::Greeting;
         core.push(client, b"-NOHISTORY The stream cannot be continued from that offset\r\n");
         return core.close_after_reply(client);
@@ -290,7 +294,7 @@ pub fn on_ack(core: &mut Core, client: ClientId, offset: u64, synced: Option<u64
     if observers::reads_stream(replica) {
         feed.observers.on_ack(offset);
     } else if let Stage::Loading(run) = replica.stage
-        && !replica.is_observer
+        && !(replica.is_observer && replica.snapshot_only)
     {
         // Its output buffer is in use during this request. The rest follows at the end of the turn.
         replica.stage = Stage::Loaded(run);

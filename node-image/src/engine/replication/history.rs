@@ -54,12 +54,14 @@ impl fmt::Display for StreamId {
 pub struct History {
     id: StreamId,
     second: Option<(StreamId, u64)>,
+    /// The ones before that, newest first. PSYNC and the files know nothing of them.
+    earlier: [Option<(StreamId, u64)>; 7],
 }
 
 impl History {
     /// Creates a history with no previous stream.
     pub fn new(id: StreamId) -> Self {
-        History { id, second: None }
+        History { id, second: None, earlier: [None; 7] }
     }
 
     /// The id.
@@ -70,6 +72,15 @@ impl History {
     /// The previous replication ID, and the offset up to which it is valid.
     pub fn second(&self) -> Option<(StreamId, u64)> {
         self.second
+    }
+
+    /// Each earlier ID that this process knows, with the offset up to which it has that stream.
+    pub(crate) fn forks(&self) -> impl Iterator<Item = (StreamId, u64)> {
+        let all = self.second.into_iter().chain(self.earlier.into_iter().flatten());
+        all.scan(u64::MAX, |least, (id, until)| {
+            *least = until.min(*least);
+            Some((id, *least))
+        })
     }
 
     /// Converts to the form stored in data files.
@@ -83,12 +94,13 @@ impl History {
             Some((id, until)) => Some((StreamId::parse(id)?, *until)),
             None => None,
         };
-        Some(History { id: StreamId::parse(&names.id)?, second })
+        Some(History { second, ..History::new(StreamId::parse(&names.id)?) })
     }
 
     /// Starts a new stream at `offset`, as after a promotion.
     pub fn fork(&mut self, id: StreamId, offset: u64) {
-        self.second = Some((self.id, offset));
+        self.earlier.rotate_right(1);
+        self.earlier[0] = self.second.replace((self.id, offset));
         self.id = id;
     }
 

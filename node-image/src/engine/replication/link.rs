@@ -463,12 +463,13 @@ fn exchange(core: &mut Core) {
     let Some(following) = &mut core.replication.following else { return };
     let stage = std::mem::replace(&mut following.stage, Stage::Streaming);
     let Stage::Receiving { id, offset, receive } = stage else { return };
-    let catalog = receive.catalog.clone();
+    let (catalog, ledger) = (receive.catalog.clone(), receive.ledger.clone());
     let (store, functions, db, keys) = receive.into_data();
     core.end_unit();
     core.store.adopt(store);
     core.functions = functions;
     crate::engine::search::definitions::on_full_sync(core, catalog);
+    crate::engine::standby::ledger::replace(core, ledger);
     core.touched_all(None);
     core.invalidate_all();
     core.restart_log(offset);

@@ -15,6 +15,7 @@ use holdfast_wire::slot::SlotSet;
 use crate::config::Name;
 use crate::engine::core::Core;
 use crate::engine::persistence::boot;
+use crate::engine::standby;
 
 /// Times keep increasing if the clock is behind by less than this, as after a failover.
 const SKEW_MS_MAX: i64 = 5000;
@@ -24,6 +25,8 @@ const SKEW_MS_MAX: i64 = 5000;
 pub(crate) struct Marks {
     /// The mark that applies at the end of the log.
     last: Option<LogMark>,
+    /// The token in this node's last mark.
+    token: Option<String>,
     due_ms: i64,
     /// The node was serving when it wrote `last`.
     was_serving: bool,
@@ -65,10 +68,11 @@ fn is_primary(core: &Core) -> bool {
         && !boot::is_loading(core)
 }
 
-/// A slot that MIGRATE is moving has keys on two nodes.
-fn whole_slots(core: &Core) -> SlotSet {
-    let open = core.routing.migrating().chain(core.routing.importing()).map(|(slot, _)| slot);
-    core.routing.slots_of(core.routing.my_id).difference(&open.collect())
+/// A slot that MIGRATE is moving has keys on two nodes. A standby may still be copying others.
+pub(crate) fn whole_slots(core: &Core) -> SlotSet {
+    let mut open = core.replication.standby.unreadable().cloned().unwrap_or_default();
+    open.extend(core.routing.migrating().chain(core.routing.importing()).map(|(slot, _)| slot));
+    core.routing.slots_of(core.routing.my_id).difference(&open)
 }
 
 /// Called before effects enter the log.
@@ -91,9 +95,12 @@ pub(super) fn on_idle(core: &mut Core) {
     }
 }
 
-/// Called after the slot map has changed.
+/// Called after the slot map has changed, or what a standby has of the slots.
 pub(crate) fn on_routing(core: &mut Core) {
-    if core.replication.marks.last.as_ref().is_none_or(|last| last.slots != whole_slots(core)) {
+    let marks = &core.replication.marks;
+    if marks.last.as_ref().is_none_or(|last| last.slots != whole_slots(core))
+        || marks.token != standby::token_of_shard(core)
+    {
         core.replication.marks.due_ms = 0;
         on_idle(core);
     }
@@ -132,12 +139,13 @@ fn append(core: &mut Core, is_final: bool) {
         epoch: core.shared.bus.state().config_epoch,
         slots: whole_slots(core),
     };
-    let written = StreamMark::new(mark, is_final);
+    let mut written = StreamMark::new(mark, is_final);
+    written.token = standby::token_of_shard(core);
     if let Ok(json) = serde_json::to_string(&written) {
         super::append_filler(core, &encode(&["REPLCONF", "GETACK", "*", NAME, &json]));
     }
     let marks = &mut core.replication.marks;
-    marks.last = Some(written.mark);
+    (marks.last, marks.token) = (Some(written.mark), written.token);
     if is_final {
         (marks.due_ms, marks.final_end) = (0, Some(core.log.end()));
     }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use holdfast_search::Catalog;
 use holdfast_store::rdb::{AUX_SKIPPED, Item, Reader};
 use holdfast_store::{ExpiryRule, Store};
+use holdfast_wire::ledger::Ledger;
 use holdfast_wire::state::{ClientMode, STANDALONE_DATABASES_MAX};
 
 use crate::config::Config;
@@ -81,6 +82,7 @@ pub struct Receive {
     libraries: Vec<Vec<u8>>,
     functions: Functions,
     pub(super) catalog: Catalog,
+    pub(super) ledger: Ledger,
     config: Arc<Config>,
 }
 
@@ -101,6 +103,7 @@ impl Receive {
             libraries: Vec::new(),
             functions: Functions::default(),
             catalog: Catalog::default(),
+            ledger: Ledger::default(),
             config,
         }
     }
@@ -228,6 +231,9 @@ impl Receive {
             }
             Item::Library(source) => self.libraries.push(source),
             Item::Aux { key, value } => {
+                if let Some(ledger) = crate::engine::standby::ledger::from_aux(&key, &value) {
+                    self.ledger = ledger;
+                }
                 if let Some(catalog) = crate::engine::search::definitions::read_aux(&key, &value) {
                     self.catalog.merge(&catalog.map_err(|error| SnapshotError::Search(error.0))?);
                 }

@@ -15,6 +15,9 @@
 use std::io;
 use std::sync::Arc;
 
+use holdfast_store::SnapshotFilter;
+use holdfast_wire::slot::SlotSet;
+
 use super::features;
 use super::feed::{Feed, Replica, Stage, name, push};
 use crate::config::Name;
@@ -74,6 +77,9 @@ fn push_shared(core: &mut Core, client: ClientId, bytes: Arc<Vec<u8>>) {
         core.want_flush(client);
     }
 }
+
+/// What replicas need of a snapshot: an EOF mark, its parts, no stream after it, and its slots.
+type Kind = (bool, Parts, bool, Option<SlotSet>);
 
 /// Replicas that share a snapshot.
 #[derive(Debug)]
@@ -231,8 +237,9 @@ pub(super) fn begin_waiting(core: &mut Core) {
     features::refuse_waiting(core);
     // Replicas with the same requirements share a snapshot.
     let waits = |r: &&Replica| r.stage == Stage::Waiting;
-    let mut kinds: Vec<(bool, Parts, bool)> = Vec::new();
-    let kind_of = |r: &Replica| (r.knows_mark, r.parts, r.is_observer);
+    let mut kinds: Vec<Kind> = Vec::new();
+    let kind_of =
+        |r: &Replica| (r.knows_mark, r.parts, r.is_observer && r.snapshot_only, r.slots.clone());
     for replica in core.replication.feed.replicas.iter().filter(waits) {
         if !kinds.contains(&kind_of(replica)) {
             kinds.push(kind_of(replica));
@@ -246,7 +253,7 @@ pub(super) fn begin_waiting(core: &mut Core) {
         if !kind.2 && may_others_come(core, waiting.len(), since_ms.unwrap_or(0)) {
             continue;
         }
-        if let Err(error) = begin_group(core, &waiting, kind) {
+        if let Err(error) = begin_group(core, &waiting, kind.clone()) {
             tracing::error!("failed to start a full synchronization: {error}");
             for client in waiting {
                 core.close(client);
@@ -265,15 +272,16 @@ fn may_others_come(core: &Core, waiting: usize, since_ms: i64) -> bool {
 fn begin_group(
     core: &mut Core,
     waiting: &[ClientId],
-    (knows_mark, parts, is_for_observers): (bool, Parts, bool),
+    (knows_mark, parts, is_for_observers, slots): Kind,
 ) -> Result<(), String> {
     let mark = if knows_mark { Some(random_mark().map_err(|e| e.to_string())?) } else { None };
     let offset = core.log.end();
     let id = core.replication.history.id();
     core.log.forget_selected_db();
     let header = core.replication.marks.header().filter(|_| is_for_observers);
-    let run =
-        snapshot::begin(core, Purpose::Sync, parts, Target::Core, header.into_iter().collect())?;
+    let (filter, aux) =
+        (slots.map_or(SnapshotFilter::All, SnapshotFilter::Slots), header.into_iter());
+    let run = snapshot::begin_of(core, filter, Purpose::Sync, parts, Target::Core, aux.collect())?;
     core.replication.feed.groups.push(Group {
         run,
         offset,

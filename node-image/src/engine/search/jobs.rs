@@ -47,6 +47,7 @@ pub(crate) enum Asker {
 pub(crate) struct Task {
     pub(super) job: Job,
     is_write: bool,
+    is_change: bool,
     /// A replica answers from its own copy, because the client has asked a replica.
     reads_copy: bool,
     wait_ms: u64,
@@ -56,7 +57,8 @@ pub(crate) struct Task {
 impl Task {
     pub(crate) fn new(request: Request, reads_copy: bool, asker: Asker) -> Self {
         let (is_write, wait_ms) = (request.is_write(), request.wait_ms());
-        Self { job: Job::new(request), is_write, reads_copy, wait_ms, asker }
+        let is_change = request.is_change();
+        Self { job: Job::new(request), is_write, is_change, reads_copy, wait_ms, asker }
     }
 }
 
@@ -120,6 +122,8 @@ pub(crate) fn void_all(core: &mut Core) {
 pub(super) fn served(core: &Core, reads_copy: bool) -> Result<SlotSet, &'static str> {
     if boot::is_loading(core) || core.config.yes(Name::HoldfastBootstrap) {
         Err("it is loading")
+    } else if core.replication.standby.lacks(None) {
+        Err("it is a standby that is still copying slots")
     } else if !core.is_cluster() || reads_copy && core.replication.is_replica() {
         Ok(SlotSet::full())
     } else if !gateway::view::serves(core) || !core.durability.may_serve() {
@@ -198,7 +202,7 @@ fn advance(core: &mut Core, mut running: Running) -> Option<Running> {
         Response::failed(task.job.timeout(&core.search.indexes))
     } else if is_largest && own + others.sum::<usize>() > bytes_max {
         Response::failed(holdfast_search::too_large(bytes_max))
-    } else if let Some(refusal) = refusal(core, task.is_write) {
+    } else if let Some(refusal) = refusal(core, task.is_write, task.is_change) {
         refusal
     } else {
         // An empty node must take definitions before it has slots.
@@ -216,7 +220,7 @@ fn advance(core: &mut Core, mut running: Running) -> Option<Running> {
 
 /// Why a job cannot go on. A coordinator's requests are not admitted like those of clients, because
 /// they run over many turns.
-fn refusal(core: &Core, is_write: bool) -> Option<Response> {
+fn refusal(core: &Core, is_write: bool, is_change: bool) -> Option<Response> {
     let failed = |text: &str| Response::failed(Error::text(text));
     if boot::is_loading(core) || core.config.yes(Name::HoldfastBootstrap) {
         Some(Response::unavailable("it is loading"))
@@ -230,7 +234,9 @@ fn refusal(core: &Core, is_write: bool) -> Option<Response> {
     {
         Some(Response::unavailable("its writes are paused"))
     } else {
-        let error = persistence::refuse_write(core).or_else(|| replication::refuse_write(core));
+        let refuse =
+            if is_change { replication::refuse_write } else { replication::refuse_any_write };
+        let error = persistence::refuse_write(core).or_else(|| refuse(core));
         error.or_else(|| features::check_members(core).err()).map(|error| failed(error.as_str()))
     }
 }

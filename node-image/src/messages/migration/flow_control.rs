@@ -50,6 +50,8 @@ pub struct Flow {
     pub(crate) is_throttled: AtomicBool,
     /// Writers of a large key wait until it has arrived.
     pub(crate) is_urgent: AtomicBool,
+    /// The target keeps a ledger, so it gets the slots' part of this node's.
+    pub(crate) takes_ledger: AtomicBool,
     /// The command thread is waiting for room.
     is_missed: AtomicBool,
 }

@@ -23,6 +23,7 @@ use crate::engine::keyspace::memory::retained;
 use crate::engine::persistence;
 use crate::engine::replication::receive::memory_limit;
 use crate::engine::replication::{self, failover};
+use crate::engine::standby;
 use crate::messages::reply::CommandError;
 
 /// One admission check.
@@ -55,6 +56,7 @@ pub(super) fn each<E>(mut visit: impl FnMut(Check) -> Result<(), E>) -> Result<(
     visit(ROUTING)?;
     visit(LOADING)?;
     visit(STREAM_SERVED)?;
+    visit(STANDBY)?;
     visit(MEMORY)?;
     visit(DISK_ERROR)?;
     visit(REPLICATION)?;
@@ -102,6 +104,11 @@ impl Request<'_> {
     /// state never refuses.
     fn is_external(&self) -> bool {
         !self.kind.is_own() && !self.is_listener
+    }
+
+    /// The source of a slot migration copies its function libraries over a connection of its own.
+    fn is_from_peer(&self, core: &Core) -> bool {
+        core.migrations.imports.is_any() && core.clients.get(self.id).is_some_and(|one| one.is_peer)
     }
 
     /// While FAILOVER waits for its target, this node's role is undecided. Writes pause instead of
@@ -261,6 +268,27 @@ const LOADING: Check = Check {
     passes: None,
 };
 
+/// A standby takes writes only from its agent and its own nodes, and serves only complete slots.
+const STANDBY: Check = Check {
+    decide: |core, request| {
+        let standby = &core.replication.standby;
+        if !standby.is_on() || !request.is_external() || request.command.container == "holdfast" {
+            return Ok(());
+        }
+        if request.some_have.has(Flags::WRITE) && !request.is_from_peer(core) {
+            // Without a term, the positions are about to be removed.
+            refuse_if(standby::term(core).is_some(), standby::READONLY)?;
+            return wait_if(!core.replication.is_replica() && !request.is_queued());
+        }
+        let has_keys = !request.command.keys.is_empty() && !request.some_have.has(Flags::PUBSUB);
+        let is_refused =
+            (has_keys || request.command.name == "exec") && standby.lacks(request.slot);
+        refuse_if(is_refused, "LOADING The standby has no complete copy of this slot yet")
+    },
+    is_idle: |core, _| !core.replication.standby.is_on(),
+    passes: None,
+};
+
 /// Evicts keys if necessary. A queued command takes memory, whatever it does.
 const MEMORY: Check = Check {
     decide: |core, request| {
@@ -294,7 +322,7 @@ const REPLICATION: Check = Check {
             && !(request.command.is_search() && core.is_sharded() && core.replication.is_replica())
             // A load waits for the replicas at its end.
             && (core.replication.is_replica() || !core.config.yes(Name::HoldfastBootstrap));
-        if applies { refuse_with(replication::refuse_write(core)) } else { Ok(()) }
+        if applies { refuse_with(replication::refuse_any_write(core)) } else { Ok(()) }
     },
     is_idle: |core, _| {
         !core.replication.is_replica() && core.config.int(Name::MinReplicasToWrite) == 0
