@@ -4,6 +4,7 @@ mod archiver;
 mod backups;
 mod importer;
 mod load;
+mod standby;
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -37,10 +38,11 @@ struct Agent {
 
 /// Runs until the process is killed.
 pub(crate) fn run(settings: &Settings, listener: &TcpListener) -> Result {
-    let job =
-        settings.job.as_ref().ok_or(Reason::InvalidSettings.error("the settings have no job"))?;
-    let backups = match job {
-        Job::Backup(job) => Some((job, Bucket::new(&job.location)?.within(&job.directory))),
+    let backups = match &settings.job {
+        Some(Job::Backup(job)) => Some((job, Bucket::new(&job.location)?.within(&job.directory))),
+        None if settings.standby.is_none() => {
+            return Reason::InvalidSettings.fail("the settings have no job");
+        }
         _ => None,
     };
     let agent = Agent {
@@ -62,15 +64,16 @@ pub(crate) fn run(settings: &Settings, listener: &TcpListener) -> Result {
                 }
             });
         }
-        match &backups {
-            Some((job, store)) => {
+        match (&backups, &settings.job) {
+            (Some((job, store)), _) => {
                 if let Err(error) = backups::run(&agent, job, store) {
                     // The other threads never end.
                     tracing::error!("Failed to start: {error}.");
                     std::process::exit(1);
                 }
             }
-            None => load::run(&agent, job),
+            (None, Some(job)) => load::run(&agent, job),
+            (None, None) => settings.standby.iter().for_each(|job| standby::run(&agent, job)),
         }
     });
     Ok(())

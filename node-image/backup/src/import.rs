@@ -33,10 +33,12 @@ use crate::meter::{Meter, date, now_ms};
 use crate::net::{Sockets, random_id};
 use crate::target::Target;
 use locate::Source;
+pub(crate) use locate::Source as Locator;
 use loss::Census;
 use pause::Pause;
 pub(crate) use record::Record;
 use record::SourceShard;
+pub(crate) use route::{Keys, number};
 use source::Primary;
 
 const IDLE: Duration = Duration::from_millis(2);

@@ -15,6 +15,7 @@ mod backup;
 mod cli;
 mod encryption;
 mod error;
+mod follower;
 mod format;
 mod import;
 mod mandate;

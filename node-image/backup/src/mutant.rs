@@ -7,6 +7,8 @@ pub(crate) enum Mutant {
     SkipsASegment,
     TrustsItsClaim,
     DeletesWithoutProof,
+    AppliesTwice,
+    AppliesMovedDeletions,
 }
 
 #[cfg(test)]

@@ -2,10 +2,12 @@
 
 mod connection;
 mod keepalive;
+mod lineage;
 mod nodes;
 pub(crate) mod topology;
 
 pub(crate) use connection::{Connection, Sockets, Tls, text};
+pub(crate) use lineage::sum_of;
 pub(crate) use nodes::Nodes;
 
 use holdfast_wire::resp::request::{Limits, Parser, Step};

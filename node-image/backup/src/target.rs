@@ -1,12 +1,14 @@
-//! Writes to the primaries of a cluster that is closed to clients.
+//! Writes to the primaries of a cluster that takes no writes of clients.
 //!
-//! Any error ends the load, and the next one writes everything again. So a failover or a
-//! slot migration of the target cannot lose a write unnoticed.
+//! Any error ends the load. The next one writes everything again, or continues at the positions
+//! that the nodes have. So a failover or a slot migration cannot lose a write unnoticed.
 
+mod batches;
 mod links;
 mod scan;
 mod search;
 mod stale;
+mod swap;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +27,7 @@ use crate::error::{Error, Reason, Result};
 use crate::net::topology::{Shard, unserved};
 use crate::net::{Connection, Nodes};
 use crate::scratch::{Scratch, limits, shown};
+use batches::Batches;
 use links::LinkedKeys;
 pub(crate) use links::links_of;
 use stale::Stale;
@@ -56,6 +59,8 @@ struct Primary {
     unanswered: usize,
     /// The search definitions that it has once the batch has run.
     catalog: Catalog,
+    /// Its batch is sent only together with positions.
+    has_positions: bool,
 }
 
 impl Primary {
@@ -67,7 +72,7 @@ impl Primary {
             encode_into(&mut self.batch, &["SELECT", &db.to_string()]);
         }
         encode_into(&mut self.batch, args);
-        if self.batch.len() >= BATCH_BYTES { self.send() } else { Ok(()) }
+        if self.batch.len() >= BATCH_BYTES && !self.has_positions { self.send() } else { Ok(()) }
     }
 
     fn send(&mut self) -> Result {
@@ -93,12 +98,18 @@ impl Primary {
 
     /// The number of keys, if they fit and the node is still the same primary.
     fn keys(&mut self) -> Result<u64> {
+        let position = self.confirm()?;
+        if position.is_full { Err(self.node.out_of_memory()) } else { Ok(position.keys) }
+    }
+
+    /// Fails unless the node is still the same primary.
+    fn confirm(&mut self) -> Result<Position> {
         let position = self.node.position()?;
         let own = self.node.shards("HOLDFAST")?.into_iter().find(|shard| shard.id == self.shard.id);
         let own = own
             .filter(|own| own.slots == self.shard.slots && position.stream == self.position.stream);
         self.shard = own.ok_or_else(|| self.node.error("the node's role or slots have changed"))?;
-        if position.is_full { Err(self.node.out_of_memory()) } else { Ok(position.keys) }
+        Ok(position)
     }
 }
 
@@ -131,6 +142,7 @@ pub(crate) struct Target {
     notices: Vec<String>,
     stale: Stale,
     linked: LinkedKeys,
+    batches: Batches,
 }
 
 fn libraries_of(node: &mut Connection) -> Result<Vec<Vec<u8>>> {
@@ -149,10 +161,14 @@ fn serving_shards(nodes: &Nodes) -> Result<Vec<Shard>> {
 
 impl Target {
     pub(crate) fn connect(nodes: &Nodes) -> Result<Self> {
+        Self::connect_where(nodes, |position| position.is_closed)
+    }
+
+    fn connect_where(nodes: &Nodes, is_closed: fn(&Position) -> bool) -> Result<Self> {
         let (mut primaries, mut owners) = (Vec::new(), vec![0; SLOTS.into()]);
         for shard in serving_shards(nodes)? {
             let (node, position) = nodes.primary(&shard)?;
-            if !position.is_closed {
+            if !is_closed(&position) {
                 return Err(node.error("the node serves clients, so its data is not replaced"));
             }
             node.set_timeout(TIMEOUT)?;
@@ -166,6 +182,7 @@ impl Target {
                 db: 0,
                 unanswered: 0,
                 catalog: Catalog::default(),
+                has_positions: false,
             });
         }
 
@@ -177,6 +194,7 @@ impl Target {
             notices: Vec::new(),
             stale: Stale::of(SlotSet::new()),
             linked: LinkedKeys::default(),
+            batches: Batches::default(),
         })
     }
 
@@ -244,6 +262,9 @@ impl Target {
 
     /// Waits until every queued request has run.
     pub(crate) fn flush(&mut self) -> Result {
+        if self.primaries.iter().any(|primary| primary.has_positions) {
+            return self.commit_batches();
+        }
         self.primaries.iter_mut().try_for_each(Primary::send)?;
         self.primaries.iter_mut().try_for_each(|primary| primary.wait(0))
     }
@@ -303,21 +324,26 @@ impl Target {
     }
 }
 
+/// Passes on the request that gives a key this value.
+fn with_request<T>(
+    key: &[u8],
+    value: &Value,
+    expiry_ms: Option<i64>,
+    take: impl FnOnce(&[&[u8]]) -> T,
+) -> T {
+    let at = IntText::new(expiry_ms.map_or(0, |at_ms| at_ms.max(1)));
+    match (value, expiry_ms) {
+        (Value::String(string), None) => take(&[b"SET", key, &string.text()]),
+        (Value::String(string), _) => take(&[b"SET", key, &string.text(), b"PXAT", &at]),
+        _ => take(&[b"RESTORE", key, &at, &dump_payload(value, &limits()), b"REPLACE", b"ABSTTL"]),
+    }
+}
+
 impl Sink for Target {
     fn put(&mut self, db: usize, key: &[u8], value: &Value, expiry_ms: Option<i64>) -> Result {
         self.note_value(db, key, value)?;
         self.stale.renew(db, key);
-        let at = IntText::new(expiry_ms.map_or(0, |at_ms| at_ms.max(1)));
-        match (value, expiry_ms) {
-            (Value::String(string), None) => self.write(db, key, &[b"SET", key, &string.text()]),
-            (Value::String(string), _) => {
-                self.write(db, key, &[b"SET", key, &string.text(), b"PXAT", &at])
-            }
-            _ => {
-                let payload = dump_payload(value, &limits());
-                self.write(db, key, &[b"RESTORE", key, &at, &payload, b"REPLACE", b"ABSTTL"])
-            }
-        }
+        with_request(key, value, expiry_ms, |args| self.write(db, key, args))
     }
 
     /// Shards can have different libraries of one name. The first one wins.

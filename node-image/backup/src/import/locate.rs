@@ -29,12 +29,13 @@ pub(crate) struct Peer {
     hostname: String,
 }
 
-pub(super) struct Source<'a> {
+pub(crate) struct Source<'a> {
     pub(super) job: &'a ImportJob,
     pub(super) peers: Vec<Peer>,
     sockets: &'a Sockets,
     sentinel: Option<Connection>,
     is_cluster: bool,
+    timeout: Duration,
 }
 
 fn tls_config(job: &ImportJob) -> std::result::Result<ClientConfig, Box<dyn std::error::Error>> {
@@ -73,8 +74,12 @@ fn listed_by(sentinel: &mut Connection, kind: &str, name: &str) -> Result<Vec<St
 }
 
 impl<'a> Source<'a> {
-    pub(super) fn new(job: &'a ImportJob, peers: Vec<Peer>, sockets: &'a Sockets) -> Self {
-        Self { job, peers, sockets, sentinel: None, is_cluster: false }
+    pub(crate) fn new(job: &'a ImportJob, peers: Vec<Peer>, sockets: &'a Sockets) -> Self {
+        Self { job, peers, sockets, sentinel: None, is_cluster: false, timeout: TIMEOUT }
+    }
+
+    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
     /// Connects, and completes the TLS handshake for `name`.
@@ -84,8 +89,8 @@ impl<'a> Source<'a> {
             .map_err(|error| Reason::InvalidSettings.error(format!("tls.secretName: {error}")))?;
         let name = self.job.server_name.clone().or(Some(name.to_owned()));
         let tls = config.map(|config| Tls { config: Arc::new(config), name });
-        let mut server =
-            Connection::open(address, tls, CONNECT_TIMEOUT, Reason::SourceUnavailable)?;
+        let timeout = CONNECT_TIMEOUT.min(self.timeout);
+        let mut server = Connection::open(address, tls, timeout, Reason::SourceUnavailable)?;
         self.sockets.add(&server);
         server.write(&[]).map(|()| server)
     }
@@ -111,11 +116,11 @@ impl<'a> Source<'a> {
             server
                 .call(&["AUTH"].into_iter().chain(user).chain([&*password]).collect::<Vec<_>>())?;
         }
-        server.set_timeout(TIMEOUT)?;
+        server.set_timeout(self.timeout)?;
         Ok(server)
     }
 
-    pub(super) fn connect(&self, address: &str) -> Result<Connection> {
+    pub(crate) fn connect(&self, address: &str) -> Result<Connection> {
         self.log_in(address, self.job.username.as_deref(), self.job.password_file.as_deref())
     }
 
@@ -141,7 +146,7 @@ impl<'a> Source<'a> {
         Ok(Some(answer))
     }
 
-    fn first_address(&mut self) -> Result<String> {
+    pub(crate) fn first_address(&mut self) -> Result<String> {
         let found = self.ask_sentinel(|sentinel, name| {
             let reply = sentinel.call(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name])?;
             let Some([host, port]) = reply.as_array() else {
@@ -198,7 +203,8 @@ impl<'a> Source<'a> {
         self.check(&mut primaries).map(|()| primaries)
     }
 
-    fn learn_peers(&mut self, node: &mut Connection) -> Result {
+    /// Notes the host names of a cluster's nodes, which their certificates must have.
+    pub(crate) fn learn_peers(&mut self, node: &mut Connection) -> Result {
         let peer = |Member { id, address, hostname, .. }| Peer { id, address, hostname };
         self.peers = members_of(node)?.into_iter().map(peer).collect();
         self.peers.sort();

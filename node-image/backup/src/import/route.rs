@@ -32,7 +32,7 @@ use crate::scratch::{Scratch, is_filler, is_one_of, shown};
 use crate::target::{Target, no_database};
 use modules::Modules;
 use recopy::{Part, Recopies};
-use request::{Keys, number};
+pub(crate) use request::{Keys, number};
 
 /// The time between two goals for running requests across shards here. Each moves whole keys, so
 /// beyond this they are copied once for many requests.

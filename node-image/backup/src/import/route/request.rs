@@ -8,14 +8,14 @@ use crate::scratch::is_one_of;
 
 /// The keys that a request names.
 #[derive(Default)]
-pub(super) struct Keys<'a> {
-    pub(super) all: Vec<&'a [u8]>,
+pub(crate) struct Keys<'a> {
+    pub(crate) all: Vec<&'a [u8]>,
     pub(super) written: Vec<&'a [u8]>,
 }
 
 impl<'a> Keys<'a> {
     /// `None` if the command is unknown or names no key.
-    pub(super) fn of(args: &[&'a [u8]]) -> Option<Self> {
+    pub(crate) fn of(args: &[&'a [u8]]) -> Option<Self> {
         let (command, mut found) = (table::get().find_request(args)?, Self::default());
         let is_whole = keys::visit(command, args, |at, usage| {
             found.all.extend(args.get(at));
@@ -28,7 +28,7 @@ impl<'a> Keys<'a> {
 }
 
 /// `usize::MAX` if it is none.
-pub(super) fn number(arg: &[u8]) -> usize {
+pub(crate) fn number(arg: &[u8]) -> usize {
     std::str::from_utf8(arg).ok().and_then(|text| text.parse().ok()).unwrap_or(usize::MAX)
 }
 

@@ -1,0 +1,25 @@
+//! Chooses what a standby follows, from its job and from what answers at its address.
+
+use holdfast_wire::backup_agent::StandbyJob;
+
+use crate::error::{Reason, Result};
+use crate::follower::Source;
+use crate::follower::live::Live;
+use crate::net::Sockets;
+use crate::target::Target;
+
+pub(super) fn open<'a>(
+    job: &'a StandbyJob,
+    sockets: &'a Sockets,
+) -> Result<Box<dyn Source<Target> + 'a>> {
+    let source =
+        job.source.as_ref().ok_or(Reason::InvalidSettings.error("the job has no source"))?;
+    match Live::connect(source, sockets)? {
+        Some(live) => Ok(Box::new(live)),
+        None => Reason::InvalidSettings.fail("the source is not a Holdfast cluster"),
+    }
+}
+
+pub(super) fn name(job: &StandbyJob) -> &str {
+    job.source.as_ref().map_or("the archive", |source| &source.address)
+}

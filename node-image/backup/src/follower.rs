@@ -1,0 +1,286 @@
+//! Keeps a cluster equal to a source, slot by slot, and continues after any failure (ADR 56).
+//!
+//! ```text
+//!   source.view() ─┐             ┌─ read a stream, and apply it to the slots that are at its point
+//!                  ├─> route.rs ─┼─ cross a handoff or a promotion, without a copy
+//!   positions ─────┘             └─ copy the slots for which no stream continues
+//! ```
+//!
+//! The follower keeps nothing that it must not lose. The positions are stored with the keys, so a
+//! step after a crash is like any other. It asks who owns a slot before it applies a stream,
+//! because a stream alone does not say when a deletion is that of a slot which has left.
+//!
+//! - A request is applied to a slot only if the slot's position is the point before that request.
+//! - Bytes are applied only up to a point at which their shard was known to have the whole slot.
+//! - No data is replaced by that of another history without consent (`guard.rs`).
+
+mod checkpoints;
+pub(crate) mod exact;
+mod guard;
+pub(crate) mod live;
+mod pass;
+mod route;
+mod view;
+
+use holdfast_wire::ledger::{Point, Positions, SourcePosition};
+use holdfast_wire::slot::{SLOTS, SlotSet};
+use holdfast_wire::standby::FollowerState;
+
+use crate::error::{Error, Reason, Result};
+use crate::mutant::Mutant;
+use checkpoints::Checkpoints;
+pub(crate) use guard::Hold;
+pub(crate) use pass::Request;
+use route::{Gap, Next};
+pub(crate) use view::{ShardView, Size, View};
+
+/// A view can contradict a position for a moment, because its shards answer at different times.
+const DOUBT_MS: i64 = 1000;
+
+/// What is followed. After an error, it must work again once the cause is gone.
+pub(crate) trait Source<T: Destination> {
+    /// Which shard has which slots, and how far its stream may be applied.
+    fn view(&mut self) -> Result<View>;
+    /// Up to `bytes_max` of a shard's stream from the offset `from` on. Empty if no more have
+    /// arrived, and `None` if they never will.
+    fn read(&mut self, shard: &ShardView, from: u64, bytes_max: usize) -> Result<Option<Vec<u8>>>;
+    /// Queues what a request does to `request.slots`. Returns those that need a new copy instead.
+    fn apply(&mut self, request: &Request<'_>, target: &mut T) -> Result<Option<SlotSet>> {
+        exact::apply(request, target)
+    }
+    /// Copies some of these slots of a shard and gives them a position, or all of them if the view
+    /// is standalone. Returns the number of bytes.
+    fn copy(&mut self, shard: &ShardView, slots: &SlotSet, target: &mut T) -> Result<u64>;
+    /// What a shard has now, if that can be known.
+    fn size(&mut self, shard: &ShardView) -> Result<Option<Size>>;
+}
+
+/// The cluster that follows. After an error, its queue is lost and it must be connected again.
+pub(crate) trait Destination {
+    fn identity(&self) -> &Identity;
+    /// The positions of all slots once the queue has run.
+    fn positions(&self) -> Positions;
+    /// Queues a position. The requests that are queued next may write only these slots.
+    fn advance(&mut self, slots: &SlotSet, position: SourcePosition);
+    /// The position that was queued last. Whoever queues a request must then move it on.
+    fn position_mut(&mut self) -> Option<&mut SourcePosition>;
+    /// Queues a request for the owner of `key`.
+    fn write(&mut self, db: usize, key: &[u8], args: &[&[u8]]) -> Result;
+    /// Queues a request without keys for each owner of these slots.
+    fn write_to(&mut self, slots: &SlotSet, db: usize, args: &[&[u8]]) -> Result;
+    /// Queues the deletion of the keys of these slots in one database, or in all.
+    fn flush_slots(&mut self, slots: &SlotSet, db: Option<usize>) -> Result;
+    fn queued_bytes(&self) -> usize;
+    /// Runs the queue. Each shard runs all of its part or none.
+    fn commit(&mut self) -> Result;
+    fn keys_in(&mut self, slots: &SlotSet) -> Result<u64>;
+}
+
+/// What a [`Destination`] is.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Identity {
+    pub(crate) cluster_id: String,
+    /// `None` for an import.
+    pub(crate) term: Option<String>,
+    pub(crate) is_standalone: bool,
+    /// The sum of `maxmemory`, or `None` if it is unlimited.
+    pub(crate) room_bytes: Option<u64>,
+}
+
+/// The result of a step.
+#[derive(Debug, Default)]
+pub(crate) struct Stepped {
+    /// Another step has work at once.
+    pub(crate) is_busy: bool,
+    /// The slots that wait for a copy.
+    pub(crate) gaps: SlotSet,
+    /// Why some or all slots do not advance.
+    pub(crate) hold: Option<Hold>,
+}
+
+/// See the module.
+pub(crate) struct Follower {
+    pub(crate) state: FollowerState,
+    /// The positions after the last step that succeeded.
+    known: Positions,
+    /// For each slot, an offset of its stream after which it has had no write.
+    written: Vec<u64>,
+    checkpoints: Checkpoints,
+    /// The slots whose stream is gone, or whose copy has passed the guard.
+    due: SlotSet,
+    doubted_since_ms: Option<i64>,
+    read_bytes: usize,
+}
+
+/// The arguments of one step.
+struct Round<'a, T> {
+    source: &'a mut dyn Source<T>,
+    target: &'a mut T,
+    view: &'a View,
+    consent: Option<&'a str>,
+    stepped: Stepped,
+}
+
+/// Slots that can be copied from the shard with this index.
+type Gaps = Vec<(usize, SlotSet, Gap)>;
+
+impl Default for Follower {
+    fn default() -> Self {
+        Self {
+            state: FollowerState::default(),
+            known: Positions::default(),
+            written: vec![0; SLOTS.into()],
+            checkpoints: Checkpoints::default(),
+            due: SlotSet::new(),
+            doubted_since_ms: None,
+            read_bytes: pass::READ_BYTES,
+        }
+    }
+}
+
+impl Follower {
+    /// Does a bounded amount of work. `consent` is what the user has accepted of a [`Hold`].
+    pub(crate) fn step<T: Destination>(
+        &mut self,
+        source: &mut dyn Source<T>,
+        target: &mut T,
+        consent: Option<&str>,
+        now_ms: i64,
+    ) -> Result<Stepped> {
+        let view = &match source.view() {
+            Ok(view) => view,
+            Err(error) => return Ok(Stepped { hold: Some(error.into()), ..Stepped::default() }),
+        };
+        self.checkpoints.add(view);
+        self.state.source_term = view.shards.iter().find_map(|shard| shard.term.clone());
+        self.notice_changes(&target.positions());
+        let mut round = Round { source, target, view, consent, stepped: Stepped::default() };
+        round.stepped.hold = guard::admit(&mut round)?;
+        if round.stepped.hold.is_none() {
+            let mut gaps = self.cross(&mut round);
+            self.read_all(&mut round, &mut gaps)?;
+            round.target.commit()?;
+            self.copy_some(&mut round, gaps, now_ms)?;
+        }
+        round.target.commit()?;
+        self.known = round.target.positions();
+        let unserved = view.unserved().len();
+        let mut stepped = round.stepped;
+        if unserved > 0 && stepped.hold.is_none() {
+            let why = view.failure.clone().unwrap_or_else(|| {
+                let why = format!("{unserved} slots of the source have no serving primary");
+                Reason::SourceUnavailable.error(why)
+            });
+            stepped.hold = Some(why.into());
+        }
+        self.state.consent = stepped.hold.as_ref().and_then(|hold| hold.consent.clone());
+        Ok(stepped)
+    }
+
+    /// A failover of the target, an error or another agent may have changed positions.
+    fn notice_changes(&mut self, positions: &Positions) {
+        let known = std::mem::take(&mut self.known);
+        for (slots, position) in positions.iter() {
+            let same = known.slots_where(|old| old.point == position.point);
+            self.restart_at(&slots.difference(&same), position);
+        }
+    }
+
+    fn restart_at(&mut self, slots: &SlotSet, position: &SourcePosition) {
+        self.note_written(slots, position.point.as_ref().map_or(u64::MAX, |point| point.offset));
+        self.due = self.due.difference(slots);
+    }
+
+    fn note_written(&mut self, slots: &SlotSet, offset: u64) {
+        slots.iter().for_each(|slot| self.written[usize::from(slot.0)] = offset);
+    }
+
+    /// Moves positions across handoffs, promotions and harmless forks. Returns what needs a copy.
+    fn cross<T: Destination>(&mut self, round: &mut Round<'_, T>) -> Gaps {
+        let mut gaps = Gaps::new();
+        for leg in route::plan(round.view, &round.target.positions(), round.target.identity()) {
+            let (mut slots, mut position) = (leg.slots, leg.position);
+            match leg.next {
+                Next::Read { .. } | Next::Wait => continue,
+                Next::Move(point) => {
+                    position.cluster.clone_from(&round.view.cluster);
+                    (position.point, position.db, position.token) = (Some(point), 0, None);
+                    self.restart_at(&slots, &position);
+                }
+                Next::Copy(gap) => {
+                    let Some((clean, point)) = self.unaffected(round.view, &slots, &gap) else {
+                        gaps.push((leg.owner, slots, gap));
+                        continue;
+                    };
+                    gaps.push((leg.owner, slots.difference(&clean), gap));
+                    (slots, position.point, position.db) = (clean, Some(point), 0);
+                    position.inexact_from.iter_mut().for_each(|(offset, _)| {
+                        *offset = position.point.as_ref().map_or(0, |at| at.offset).min(*offset);
+                    });
+                }
+            }
+            round.target.advance(&slots, position);
+            round.stepped.is_busy = true;
+        }
+        gaps
+    }
+
+    /// The slots that none of the writes beyond a fork has changed, and where they continue.
+    fn unaffected(&self, view: &View, slots: &SlotSet, gap: &Gap) -> Option<(SlotSet, Point)> {
+        let Gap::Fork { resumes: Some(point), .. } = gap else { return None };
+        let is_clean = |slot: &holdfast_wire::slot::Slot| {
+            self.written[usize::from(slot.0)] <= point.offset || Mutant::CrossesAFork.is_active()
+        };
+        let clean: SlotSet = slots.iter().filter(is_clean).collect();
+        (clean == *slots || !clean.is_empty() && !view.is_standalone)
+            .then(|| (clean, point.clone()))
+    }
+
+    /// Copies from one shard, so that the streams are read in between.
+    fn copy_some<T: Destination>(
+        &mut self,
+        round: &mut Round<'_, T>,
+        mut gaps: Gaps,
+        now_ms: i64,
+    ) -> Result {
+        gaps.retain(|(_, slots, _)| !slots.is_empty());
+        round.stepped.gaps = gaps.iter().fold(SlotSet::new(), |all, gap| all.union(&gap.1));
+        let doubted: Gaps = gaps
+            .extract_if(.., |(_, slots, gap)| gap.is_doubtful() && !slots.is_subset(&self.due))
+            .collect();
+        self.doubted_since_ms =
+            self.doubted_since_ms.or(Some(now_ms)).filter(|_| !doubted.is_empty());
+        if self.doubted_since_ms.is_some_and(|since_ms| now_ms - since_ms >= DOUBT_MS) {
+            for (owner, slots, gap) in doubted {
+                match guard::check_loss(round, owner, &gap, &self.checkpoints)? {
+                    Some(hold) => round.stepped.hold = Some(hold),
+                    None => self.due = self.due.union(&slots),
+                }
+            }
+        }
+        let Some(owner) = gaps.iter().min_by_key(|gap| gap.1.iter().next()).map(|gap| gap.0) else {
+            return Ok(());
+        };
+        let own = gaps.iter().filter(|gap| gap.0 == owner);
+        let slots = own.fold(SlotSet::new(), |all, gap| all.union(&gap.1));
+        let slots = if round.view.is_standalone { SlotSet::full() } else { slots };
+        let before = round.target.positions().of(&slots);
+        let bytes = round.source.copy(&round.view.shards[owner], &slots, round.target)?;
+        let mut is_again = false;
+        for (slots, position) in round.target.positions().of(&slots).iter() {
+            let copied = slots.difference(&before.slots_where(|old| old == position));
+            is_again |= before.slots_where(|old| old.time_ms > 0).intersects(&copied);
+            round.stepped.is_busy |= !copied.is_empty();
+            self.restart_at(&copied, position);
+        }
+        *if is_again { &mut self.state.recopied_bytes } else { &mut self.state.copied_bytes } +=
+            bytes;
+        Ok(())
+    }
+}
+
+impl From<Error> for Hold {
+    fn from(error: Error) -> Self {
+        Self { error, consent: None }
+    }
+}

@@ -1,0 +1,55 @@
+//! Applies a request of a Holdfast stream, which has the same result on every node.
+
+use holdfast_wire::slot::{SLOTS, SlotSet, key_slot};
+
+use super::{Destination, Request};
+use crate::error::{Reason, Result};
+use crate::scratch::{is_filler, is_one_of, shown};
+
+/// See [`super::Source::apply`].
+pub(crate) fn apply(
+    request: &Request<'_>,
+    target: &mut impl Destination,
+) -> Result<Option<SlotSet>> {
+    let Request { slots, db, args, keys, .. } = *request;
+    let is = |name| is_one_of(args, &[name]);
+    let is_sub = |name| is_one_of(args.get(1..).unwrap_or_default(), &[name]);
+    if let Some([first, others @ ..]) = keys.map(|keys| keys.all.as_slice()) {
+        let slot = key_slot(first);
+        let is_whole = target.identity().is_standalone && slots.len() == SLOTS;
+        if !is_whole && others.iter().any(|key| key_slot(key) != slot) {
+            let used: SlotSet = others.iter().map(|key| key_slot(key)).chain([slot]).collect();
+            return Ok(Some(used.intersection(slots)).filter(|own| !own.is_empty()));
+        }
+        if slots.contains(slot) {
+            target.write(db, first, args)?;
+        }
+        return Ok(None);
+    }
+    match args {
+        _ if is_filler(args) => {}
+        _ if is("flushall") => target.flush_slots(slots, None)?,
+        _ if is("flushdb") => target.flush_slots(slots, Some(db))?,
+        _ if is("swapdb") && slots.len() < SLOTS => return Ok(Some(slots.clone())),
+        // A shard of the target can get the same library from several shards of the source.
+        [name, sub, .., code] if is("function") && is_sub("load") => {
+            target.write_to(slots, 0, &[name, sub, b"REPLACE", code])?;
+        }
+        [name, sub, payload, policy @ ..]
+            if is("function") && is_sub("restore") && !is_one_of(policy, &["flush"]) =>
+        {
+            target.write_to(slots, 0, &[name, sub, payload, b"REPLACE"])?;
+        }
+        _ if is("function") || is("swapdb") || is("holdfast") && is_sub("search-define") => {
+            target.write_to(slots, 0, args)?;
+        }
+        _ => {
+            return Reason::UnsupportedData.fail(format!(
+                "the source has run {}, which this cluster does not know; update its node image to \
+                 that of the source",
+                shown(args)
+            ));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,180 @@
+//! Decides for each slot how it gets from its position to the source's present. Pure.
+//!
+//! The handoffs of a slot's owner divide the slot's history into tenures, each within one shard's
+//! stream. The newest tenure that has the position says what comes next:
+//!
+//! ```text
+//!   X ──────●╌╌╌╌╌╌╌╌╌╌╌╌╌●───────>      before the tenure's end   read the stream up to there
+//!   Y       ●─────────────●╌╌╌           at or after it            move to the next tenure
+//!                                        in no tenure              copy
+//! ```
+
+use holdfast_wire::ledger::{Handoff, Point, Positions, SourcePosition};
+use holdfast_wire::slot::SlotSet;
+use holdfast_wire::standby::parse_token;
+
+use super::{Identity, ShardView, View};
+use crate::mutant::Mutant;
+
+/// Why no stream continues from a position.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Gap {
+    /// There is no position, or the stream no longer has the bytes after it.
+    Missing,
+    /// The source has lost what `lost.stream` had after `lost.offset`.
+    Fork { lost: Point, time_ms: i64, resumes: Option<Point> },
+    /// The owner's history does not lead back to the position.
+    Unrelated,
+}
+
+impl Gap {
+    /// The source may lack data that the slots have.
+    pub(super) fn is_doubtful(&self) -> bool {
+        *self != Self::Missing
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Next {
+    /// Apply this shard's stream, up to the end of the tenure if it has one.
+    Read {
+        shard: usize,
+        until: Option<u64>,
+    },
+    /// The slots are also at this point.
+    Move(Point),
+    Copy(Gap),
+    Wait,
+}
+
+/// Slots with one position and one next step.
+#[derive(Debug)]
+pub(super) struct Leg {
+    pub(super) slots: SlotSet,
+    pub(super) position: SourcePosition,
+    /// The index of the shard that has them now.
+    pub(super) owner: usize,
+    pub(super) next: Next,
+}
+
+/// A slot that has no owner is in no leg.
+pub(super) fn plan(view: &View, positions: &Positions, identity: &Identity) -> Vec<Leg> {
+    let mut all = positions.clone();
+    all.set(&SlotSet::full().difference(&positions.slots()), own_position(identity));
+    let mut legs = Vec::new();
+    for (owner, slots) in view.owners() {
+        for (slots, position) in all.of(&slots).iter() {
+            let mut add = |slots: SlotSet, next| {
+                legs.push(Leg { slots, position: position.clone(), owner, next });
+            };
+            let rest = promoted(&view.shards[owner], slots, position, &mut add);
+            match &position.point {
+                _ if rest.is_empty() => {}
+                Some(point) if position.cluster == view.cluster => {
+                    follow_back(view, owner, rest, (point, position.time_ms), &mut add);
+                }
+                _ => add(rest, Next::Copy(Gap::Missing)),
+            }
+        }
+    }
+    legs
+}
+
+/// A demoted cluster's own data is what its followers have once they have reached its token.
+fn own_position(identity: &Identity) -> SourcePosition {
+    let token = identity.term.clone().filter(|term| parse_token(term).is_some());
+    SourcePosition { token, ..SourcePosition::default() }
+}
+
+/// Moves the slots that the owner had as they are when it was promoted, and returns the others.
+fn promoted(
+    owner: &ShardView,
+    slots: &SlotSet,
+    position: &SourcePosition,
+    add: &mut impl FnMut(SlotSet, Next),
+) -> SlotSet {
+    let mut rest = slots.clone();
+    if position.token.is_some() {
+        for (slots, promotion) in owner.ledger.promotions.of(slots).iter() {
+            if promotion.from.token == position.token {
+                rest = rest.difference(slots);
+                add(slots.clone(), Next::Move(promotion.to.clone()));
+            }
+        }
+    }
+    rest
+}
+
+/// Goes back through the tenures of these slots until one has the point.
+fn follow_back(
+    view: &View,
+    owner: usize,
+    slots: SlotSet,
+    (point, time_ms): (&Point, i64),
+    add: &mut impl FnMut(SlotSet, Next),
+) {
+    let within = |end: Option<&Handoff>| match end {
+        None => read_on(view, owner, (point, time_ms), None),
+        Some(end) => until_handoff(view, (point, time_ms), end),
+    };
+    // The slots that are left, each with the handoff that ends the tenure in question.
+    let mut open: Vec<(SlotSet, Option<&Handoff>)> = vec![(slots, None)];
+    for start in view.shards[owner].ledger.handoffs.iter().rev() {
+        let mut earlier = SlotSet::new();
+        for (slots, end) in open.iter_mut().filter(|(slots, _)| slots.intersects(&start.slots)) {
+            let part = slots.intersection(&start.slots);
+            *slots = slots.difference(&part);
+            match within(*end).filter(|_| point.offset >= start.to.offset) {
+                Some(next) => add(part, next),
+                None => earlier = earlier.union(&part),
+            }
+        }
+        open.push((earlier, Some(start)));
+        open.retain(|(slots, _)| !slots.is_empty());
+    }
+    // An archive or a view can be older than the position.
+    let is_certain = view.is_complete() && view.shards[owner].time_ms > time_ms;
+    for (slots, end) in open {
+        let unrelated = if is_certain { Next::Copy(Gap::Unrelated) } else { Next::Wait };
+        add(slots, within(end).unwrap_or(unrelated));
+    }
+}
+
+/// `None` if the point is not in this shard's history.
+fn read_on(
+    view: &View,
+    index: usize,
+    (point, time_ms): (&Point, i64),
+    until: Option<u64>,
+) -> Option<Next> {
+    let shard = &view.shards[index];
+    let offset = shard.shares(&point.stream)?;
+    if point.offset <= offset {
+        return Some(Next::Read { shard: index, until });
+    }
+    // Only the newest fork is known to be followed by a SELECT.
+    let is_newest = shard.forks.first().is_some_and(|fork| fork.stream == point.stream);
+    let resumes = is_newest.then(|| Point { stream: shard.end.stream.clone(), offset });
+    let lost = Point { stream: point.stream.clone(), offset };
+    Some(Next::Copy(Gap::Fork { lost, time_ms, resumes }))
+}
+
+/// `None` if the point is not in the history that this handoff ends.
+fn until_handoff(view: &View, at @ (point, _): (&Point, i64), end: &Handoff) -> Option<Next> {
+    let is_mutant = Mutant::AppliesMovedDeletions.is_active();
+    if point.stream == end.from.stream && point.offset >= end.from.offset && !is_mutant {
+        return Some(Next::Move(end.to.clone()));
+    }
+    let mut shards = view.shards.iter().enumerate();
+    let (index, shared) = shards.find_map(|(index, shard)| {
+        shard.shares(&point.stream)?;
+        Some((index, shard.shares(&end.from.stream)?))
+    })?;
+    let until = if is_mutant { view.shards[index].end.offset } else { end.from.offset };
+    Some(match read_on(view, index, at, Some(until))? {
+        // The last writes before the handoff are only at the new owner.
+        _ if shared < end.from.offset => Next::Copy(Gap::Missing),
+        Next::Read { .. } if point.offset >= until => Next::Move(end.to.clone()),
+        next => next,
+    })
+}
