@@ -24,7 +24,7 @@ use futures::stream::{self, StreamExt};
 
 use crate::api::{Carried, RedisClusterStatus};
 use crate::observe::Observation;
-use crate::plan::{BackupStep, Plan, Step};
+use crate::plan::{BackupStep, Plan, RoleCommand, Step};
 use crate::report::{Outcome, Report};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
@@ -146,12 +146,29 @@ pub struct PublishState {
     pub pending: bool,
 }
 
-/// Carries out a plan: API server steps in order, and consecutive node steps concurrently.
+/// Sends these commands concurrently. A failure is logged, and the next reconcile tries again.
+pub(crate) async fn change_role(
+    ctx: &OperatorContext,
+    observation: &Observation,
+    commands: Vec<RoleCommand>,
+) {
+    let send = |RoleCommand { on, name, term }| async move {
+        let args = vec!["HOLDFAST".to_owned(), name.to_owned(), term];
+        let command = effect::NodeCommand { at: on, words: args, already: &[] };
+        let _ = perform(ctx, observation, &Effect::Order(command)).await;
+    };
+    stream::iter(commands).for_each_concurrent(NODES_AT_ONCE, send).await;
+}
+
+/// Carries out a plan: API server steps in order, and consecutive steps for nodes or for their
+/// mounted files concurrently.
 pub async fn act(ctx: &OperatorContext, observation: &Observation, plan: &Plan) -> Outcome {
     let mut outcome = Outcome::default();
     let mut rest = plan.steps.as_slice();
+    let is_concurrent =
+        |step: &&Step| effect::is_for_nodes(step) || matches!(step, Step::RefreshMounts { .. });
     while let Some(first) = rest.first() {
-        let for_nodes = rest.iter().take_while(|step| effect::is_for_nodes(step)).count();
+        let for_nodes = rest.iter().take_while(is_concurrent).count();
         let (batch, later) = rest.split_at(for_nodes.max(1));
         rest = later;
         let failures = carry_out(ctx, observation, batch).await;
@@ -180,7 +197,11 @@ async fn carry_out(
     for (index, step) in steps.iter().enumerate() {
         for effect in effect::effects_of(step, &observation.object) {
             tried[index] += 1;
-            by_pod.entry(effect.pod()).or_default().push((index, effect));
+            let target = match &effect {
+                Effect::Refresh { uid, .. } => Some(uid.clone()),
+                other => other.pod(),
+            };
+            by_pod.entry(target).or_default().push((index, effect));
         }
     }
     let published =
@@ -277,6 +298,9 @@ fn needs_write(
 ) -> bool {
     let Some(stands) = stands else { return true };
     let stage = |status: &RedisClusterStatus| status.bootstrap.as_ref().map(|one| one.stage);
+    let role = |status: &RedisClusterStatus| {
+        status.standby.as_ref().map(|it| (it.stage, it.term.clone(), it.awaited_token.clone()))
+    };
     let turned = stands.conditions.len() != status.conditions.len()
         || stands.conditions.iter().zip(&status.conditions).any(|(old, new)| {
             (&old.type_, &old.status, &old.reason) != (&new.type_, &new.status, &new.reason)
@@ -285,6 +309,7 @@ fn needs_write(
         || stands == status
         || stands.phase != status.phase
         || stage(stands) != stage(status)
+        || role(stands) != role(status)
         || stands.durability != status.durability
         || stands.selector != status.selector
         || (&stands.data_losses, &stands.oom_kills) != (&status.data_losses, &status.oom_kills)

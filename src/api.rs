@@ -12,6 +12,7 @@ mod rules;
 mod secrets;
 mod spec;
 mod spread_attempt;
+mod standby;
 mod status;
 mod storage_status;
 
@@ -22,6 +23,7 @@ pub use rules::{RULES, Rule, Scope as RuleScope, violated_rules};
 pub use secrets::SecretPurpose;
 pub use spec::*;
 pub use spread_attempt::SpreadAttempt;
+pub use standby::{PromotionStatus, StandbyStage, StandbyStatus};
 pub use status::*;
 pub use storage_status::StorageStatus;
 

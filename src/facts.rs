@@ -10,6 +10,7 @@ mod indexing;
 mod irregular;
 mod placement;
 mod set_state;
+mod standby;
 mod voters;
 
 use std::collections::BTreeMap;
@@ -34,6 +35,8 @@ pub(crate) use gateway::GatewayFact;
 pub(crate) use indexing::{BACKLOG_TOLERATED, building, describe_build};
 pub(crate) use irregular::misattributed;
 pub(crate) use placement::LostHost;
+#[cfg(feature = "client")]
+pub(crate) use standby::STANDBY_AGENT;
 pub(crate) use voters::{Domain, Voters};
 
 /// One observation of a cluster.

@@ -32,6 +32,7 @@ use crate::api::{Carried, FINALIZER, RedisCluster, SecretKey, SecretPurpose};
 use crate::facts::{NodeView, Observed, PodFact};
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::{OperatorContext, now_ms};
+use crate::validate::StandbySettings;
 
 #[doc(hidden)]
 pub use crate::compat::observe::*;
@@ -131,10 +132,11 @@ pub async fn observe(
         nodes::ask_all(ctx, key, pods, password, history).await;
     }
     observed.certificate = references::certificate(key, &object.spec, history, &observed);
-    // Reads that can wait must not delay a failover.
+    // Reads that can wait must not delay a failover, or a change of roles.
     let is_just_silent =
         |pod: &PodFact| matches!(pod.view, NodeView::Silent { for_ms: ..FAILOVER_WINDOW_MS });
-    let has_time = !observed.pods.iter().any(is_just_silent);
+    let is_failing = observed.pods.iter().any(is_just_silent);
+    let has_time = !is_failing && !StandbySettings::of(&object).is_switching(observed.at_ms);
     let stuck = obstacles::of_shards(ctx, key, &observed);
     observed.obstacles = history.obstacles.refresh(ctx, key, stuck, has_time).await;
     let stuck = obstacles::of_arbiters(ctx, key, &observed);
@@ -157,5 +159,6 @@ pub async fn observe(
     history.placement.observe(ctx, key, &object, &mut observed, has_time).await;
     let mut all = Observation { key: key.clone(), object, observed, control_password };
     all.observed.backups = history.backups.observe(ctx, &mut all, has_time).await;
+    history.standby.observe_standby(ctx, &mut all, has_time, is_failing).await;
     Ok(Some(all))
 }

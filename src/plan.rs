@@ -43,6 +43,7 @@ mod scale;
 mod set_patch;
 mod slots;
 mod spread;
+pub(crate) mod standby;
 mod step;
 pub(crate) mod storage;
 mod switchover;
@@ -55,6 +56,7 @@ mod zone;
 pub use backup::BackupStep;
 pub use metadata::MetadataPatch;
 pub use set_patch::{EditCause, SetChange, SetPatch};
+pub use standby::{RoleCommand, role_commands};
 pub use step::{Address, FailoverMode, Proof, SlotRepair, Step};
 pub use waiting::{Waiting, WaitingFor};
 
@@ -123,7 +125,10 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
         plan.steps.push(context::decide_identity(cluster, observed));
         return plan;
     };
-    if hibernation::takes_over(&context, &mut plan) {
+    let cluster_id = context.cluster_id.to_string();
+    if standby::unrecorded_term(cluster, &cluster_id, observed).is_some()
+        || hibernation::takes_over(&context, &mut plan)
+    {
         return plan;
     }
     plan.waiting_on.extend(mode_wait.into_iter().chain(durability_wait));
@@ -142,25 +147,34 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     replicas::replicas(&context, &mut plan);
     arbiters::arbiters(&context, &mut plan);
     open_slots::repair(&context, &mut plan);
-    slots::slots(&context, &mut plan);
-    scale::scale_in(&context, &mut plan);
+    let has_time = !standby::is_switching(cluster, observed);
+    if has_time {
+        slots::slots(&context, &mut plan);
+        scale::scale_in(&context, &mut plan);
+    }
     storage::claims::repair(&context, &mut plan);
-    if !memory.stops_rollout && !tls.stops_rollout && !databases::stops_rollout(cluster, observed) {
+    let may_roll = has_time && !memory.stops_rollout && !tls.stops_rollout;
+    if may_roll && !databases::stops_rollout(cluster, observed) {
         rollout::rollout(&context, !memory.stops_switchovers, &mut plan);
     }
     fence::fence(&context, &mut plan);
     switchover::requested_switchover(&context, &mut plan);
-    spread::spread(&context, &mut plan);
+    if has_time {
+        spread::spread(&context, &mut plan);
+    }
     external::announce_addresses(&context, &mut plan);
     zone::announce_zones(&context, &mut plan);
     presence::nudge_slow_starts(&context, &mut plan);
     mounts::refresh(&context, &mut plan);
     presence::label_roles(&context, &mut plan);
     metadata::metadata(&context, &mut plan);
-    hibernation::begin(&context, &mut plan);
+    if has_time {
+        hibernation::begin(&context, &mut plan);
+    }
     // A gateway that is not ready must not hold up a hibernation.
     gateway::wait(&context, &mut plan);
     backup::backups(&context, &mut plan);
+    standby::agent(&context, &mut plan);
     plan.waiting_on.sort();
     plan.waiting_on.dedup();
     plan
@@ -181,5 +195,6 @@ pub fn plan_for_invalid_spec(cluster: &ValidatedCluster, observed: &Observed) ->
         }
     }
     backup::release_stranded_agent(observed, &mut plan);
+    standby::release_stranded_agent(&cluster.name, observed, &mut plan);
     plan
 }

@@ -13,6 +13,7 @@ mod figures;
 mod forecast;
 mod logs;
 mod operations;
+mod standby;
 mod status;
 mod table;
 mod traffic;
@@ -111,7 +112,10 @@ enum Command {
         #[command(flatten)]
         wait: Wait,
     },
-    /// Promote the best remaining copy of a Sync shard that cannot elect. This can lose writes.
+    /// Make a standby the primary. Its source is demoted first, so that no write is lost.
+    Promote(standby::Promote),
+    /// Let a standby give up data to follow its source, or promote the best remaining copy of a
+    /// Sync shard that cannot elect. This can lose writes.
     AcceptDataLoss(durability::AcceptLoss),
     /// Run a rolling restart, replicas first. It also applies the operator's default node image.
     Restart {
@@ -404,6 +408,7 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
         Command::Wake { name, wait } => {
             operations::hibernate(&session, &name, false, wait.duration()).await
         }
+        Command::Promote(command) => Box::pin(command.run(&session, &cli.global)).await,
         Command::AcceptDataLoss(command) => command.run(&session).await,
         Command::Backup(command) => backup::run(&session, command).await,
         Command::Pause { name } => operations::pause(&session, &name, true).await,

@@ -24,10 +24,14 @@ mod migration;
 mod operation;
 mod phase;
 mod placement;
+mod role;
+mod standby;
 mod tls;
 mod verdict;
 
 pub use events::EventNote;
+#[cfg(feature = "client")]
+pub(crate) use standby::needs_user as standby_needs_user;
 
 use holdfast_wire::slot::SLOTS;
 use holdfast_wire::state::ClientMode;
@@ -49,6 +53,8 @@ use crate::resources::{
 use crate::validate::{InvalidSpec, ValidatedCluster, image};
 use conditions::Facts;
 use incidents::IncidentLog;
+use role::Role;
+use standby::Standing;
 
 /// The maximum number of shards that a status lists individually.
 const SHARDS_NAMED_MAX: u16 = 100;
@@ -90,12 +96,15 @@ pub fn report(
     let memory = memory::settings(cluster, observed);
     let history = IncidentLog::new(object, observed, &topology, outcome);
     let facts = Facts::new(&memory, &history, observed, plan, outcome, &topology, carried.formed);
-    let facts = facts.awaiting_backfills(&standing);
+    let role = Role { cluster, observed, topology: &topology, cluster_id: &cluster_id };
+    let standby = role.next().map(|status| Standing::new(&role, status));
+    let facts = facts.awaiting_backfills(&standing).with_standby(standby);
     let facts = Facts { overdue: facts.overdue_wait(&standing), ..facts };
     let mut status = RedisClusterStatus {
         observed_generation: cluster.generation,
         backup: facts.backup_status(standing.backup.as_ref(), &cluster_id),
         bootstrap: facts.bootstrap_status(standing.bootstrap.as_ref()),
+        standby: facts.standby.as_ref().map(|standby| standby.status.clone()),
         cluster_id,
         formed: carried.formed,
         template_version: carried.template_version.unwrap_or_default() as i32,
@@ -127,10 +136,12 @@ pub fn report(
     status.operation = operation::operation(&facts, outcome, &standing, &status.target_revision);
     let is_new = |message: &String| standing.conditions.iter().all(|old| old.message != *message);
     let conflicts = facts.name_conflicts().filter(is_new);
+    let of_role = facts.standby.as_ref().map(|new| standby::events(&standing, new));
     let incidents = history.write(&mut status);
     keep_volatile_figures(&standing, &mut status);
     let mut events = events::events(&standing, &status, outcome);
     events.extend(incidents);
+    events.extend(of_role.unwrap_or_default());
     events.extend(outcome.done.iter().filter_map(|step| backup::event(step, observed)));
     let cutoff_ms =
         cluster.backups.retention_ms().map_or(0, |period_ms| observed.at_ms - period_ms);
@@ -224,7 +235,7 @@ pub fn report_invalid(
     let pending = status.config.take().unwrap_or_default().pending_restart;
     status.config = in_force::config_status(pending, options);
     let summary = gitops::of_invalid_spec(&ready);
-    let (mut verdicts, mut incidents) = (vec![ready], Vec::new());
+    let (mut verdicts, mut incidents, mut standby) = (vec![ready], Vec::new(), None);
     verdicts.extend(summary);
     if standing.formed {
         let topology = Topology::new(&cluster.name, &standing.cluster_id, observed);
@@ -238,6 +249,11 @@ pub fn report_invalid(
         let memory = memory::settings(&stands, observed);
         let history = IncidentLog::new(object, observed, &topology, outcome);
         let facts = Facts::new(&memory, &history, observed, plan, outcome, &topology, true);
+        let role =
+            Role { cluster, observed, topology: &topology, cluster_id: &standing.cluster_id };
+        let facts = facts.with_standby(role.measured().map(|it| Standing::new(&role, it)));
+        status.standby = facts.standby.as_ref().map(|standby| standby.status.clone());
+        standby = facts.standby_condition(&standing.conditions);
         verdicts.extend(conditions::OF_HEALTH.map(|kind| facts.judge(kind)));
         // This plan does not check every risk, so finding none must not clear the condition.
         verdicts.extend(Some(facts.judge(ConditionType::DataLossRisk)).filter(|risk| risk.holds));
@@ -252,7 +268,8 @@ pub fn report_invalid(
         incidents = history.write(&mut status);
     }
     // The other conditions depend on the spec, and keep their values from the last valid one.
-    let judged = conditions::merge(&standing.conditions, &verdicts, generation, observed.at_ms);
+    let mut judged = conditions::merge(&standing.conditions, &verdicts, generation, observed.at_ms);
+    judged.extend(standby);
     status.conditions.retain(|old| judged.iter().all(|new| new.type_ != old.type_));
     status.conditions.splice(0..0, judged);
     keep_volatile_figures(&standing, &mut status);
@@ -416,6 +433,9 @@ fn keep_volatile_figures(standing: &RedisClusterStatus, status: &mut RedisCluste
         if is_much_the_same(old.keys, last.keys, KEYS_GRAIN) && !is_first {
             (last.keys, last.offset) = (old.keys, old.offset);
         }
+    }
+    if let Some((old, new)) = standing.standby.as_ref().zip(kept.standby.as_mut()) {
+        role::keep_volatile_figures(old, new);
     }
     if kept == *standing {
         *status = kept;

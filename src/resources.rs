@@ -26,6 +26,7 @@ mod users;
 
 pub use agent::{AGENT_PROGRAM, agent_name, agent_names, agent_objects, backup_directory};
 pub(crate) use agent::{agent_client_port, agent_name_with_nodes, agent_objects_keeping};
+pub(crate) use agent::{standby_agent_name, standby_agent_objects};
 pub use arbiters::{arbiter_objects, arbiter_pod_name, arbiter_revision, arbiters_name};
 pub use certificate::CertificatePolicy;
 pub(crate) use config_map::{backlog_in, directive_in, revision_in};
@@ -170,7 +171,8 @@ pub fn is_child_name(cluster: &str, kind: Kind, name: &str) -> bool {
             true
         }
         Kind::NetworkPolicy | Kind::StatefulSet
-            if agent_names(cluster).iter().any(|own| own == name) =>
+            if agent_names(cluster).iter().any(|own| own == name)
+                || name == standby_agent_name(cluster) =>
         {
             true
         }

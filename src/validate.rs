@@ -27,6 +27,7 @@ mod options;
 mod passwords;
 mod pod_template;
 mod sizes;
+mod standby;
 mod users;
 
 pub use arbiters::ArbiterSizing;
@@ -38,6 +39,7 @@ pub(crate) use durability::DurabilityStage;
 pub use metadata::ObjectSettings;
 pub use options::EngineOptions;
 pub use passwords::{PasswordSource, PasswordSources};
+pub use standby::StandbySettings;
 
 #[doc(hidden)]
 pub use crate::compat::validate::*;

@@ -341,6 +341,61 @@ pub const RULES: &[Rule] = &[
             spec.durability.min_copies.is_none_or(|copies| possible.contains(&copies))
         },
     },
+    Rule {
+        scope: Scope::Spec,
+        cel: "!has(self.standby) || !self.standby.enabled || !has(self.standby.promotionToken) && \
+              !(has(self.standby.forcePromotion) && self.standby.forcePromotion)",
+        message: "to promote, set standby.enabled to false; to demote, remove \
+                  standby.promotionToken and standby.forcePromotion",
+        field_path: Some(".standby.enabled"),
+        path: "spec.standby.enabled",
+        holds: |new, _| {
+            let mut enabled = new.spec.standby.iter().filter(|standby| standby.enabled);
+            enabled.all(|standby| standby.promotion_token.is_none() && !standby.force_promotion)
+        },
+    },
+    Rule {
+        scope: Scope::Spec,
+        cel: "!has(self.standby) || !has(self.standby.source) || !(self.standby.source.scanOnly || \
+              has(self.standby.source.once) && self.standby.source.once || \
+              has(self.standby.source.files))",
+        message: "a standby follows a live server by replication: remove scanOnly, once and files",
+        field_path: Some(".standby.source"),
+        path: "spec.standby.source",
+        holds: |new, _| {
+            let source = new.spec.standby.as_ref().and_then(|standby| standby.source.as_ref());
+            source.is_none_or(|it| !it.scan_only && !it.once && it.files.is_none())
+        },
+    },
+    Rule {
+        scope: Scope::Spec,
+        cel: "!has(self.standby) || !has(self.standby.source) || !has(self.standby.archive) || \
+              !has(self.standby.archive.delay)",
+        message: "a delayed standby follows only the archive: remove standby.source or \
+                  standby.archive.delay",
+        field_path: Some(".standby.archive.delay"),
+        path: "spec.standby.archive.delay",
+        holds: |new, _| {
+            let live = new.spec.standby.iter().filter(|standby| standby.source.is_some());
+            live.flat_map(|standby| &standby.archive).all(|archive| archive.delay.is_none())
+        },
+    },
+    Rule {
+        scope: Scope::Object,
+        cel: "!has(self.spec.standby) || !self.spec.standby.enabled || !has(self.spec.bootstrap) \
+              || has(self.status) && has(self.status.bootstrap) && \
+              self.status.bootstrap.stage == 'Completed'",
+        message: "a standby gets its data from its source: remove spec.bootstrap, or enable the \
+                  standby when the bootstrap is complete",
+        field_path: Some(".spec.standby.enabled"),
+        path: "spec.standby.enabled",
+        holds: |new, _| {
+            let stage = new.status.as_ref().and_then(|it| Some(it.bootstrap.as_ref()?.stage));
+            new.spec.standby.as_ref().is_none_or(|standby| !standby.enabled)
+                || new.spec.bootstrap.is_none()
+                || stage == Some(super::BootstrapStage::Completed)
+        },
+    },
 ];
 
 /// The rules that do not hold for this change, in the order of the table.

@@ -27,6 +27,7 @@ mod networking;
 mod operations;
 mod pod_template;
 mod scheduling;
+mod standby;
 mod storage;
 
 pub use access::*;
@@ -40,6 +41,7 @@ pub use networking::*;
 pub use operations::*;
 pub use pod_template::*;
 pub use scheduling::*;
+pub use standby::*;
 pub use storage::*;
 
 /// The desired state of the cluster. Only `shards` is required.
@@ -192,6 +194,11 @@ pub struct RedisClusterSpec {
     /// complete. It cannot be added later. Remove it afterwards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
+    /// Makes the cluster a read-only standby that follows another cluster or its archive. Adding it
+    /// to a primary demotes that. Removing it does not promote a standby. Applied without a
+    /// restart. Off by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<Standby>,
     /// Node directives by their redis.conf names, for example `maxmemory-policy: allkeys-lru`. Most
     /// take effect within 10 s without a restart; see the ConfigApplied condition. Directives
     /// that are read only at startup trigger a rolling restart and are listed in

@@ -18,8 +18,8 @@ pub struct RedisClusterStatus {
     /// the object.
     pub observed_generation: i64,
     /// Summary of the cluster's state: Creating, Ready, Scaling, Updating, Healing, Degraded,
-    /// Blocked, Paused, Hibernating, Hibernated, Waking, Restoring, Importing, Deleting or Invalid.
-    /// Scripts should use `conditions`.
+    /// Blocked, Paused, Hibernating, Hibernated, Waking, Restoring, Importing, Copying, Demoting,
+    /// Promoting, Deleting or Invalid. Scripts should use `conditions`.
     pub phase: String,
     /// Number of existing shards.
     pub shards: i32,
@@ -125,6 +125,9 @@ pub struct RedisClusterStatus {
     /// The restore or the import. Absent without `spec.bootstrap`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<super::BootstrapStatus>,
+    /// The cluster's role, and its lag as a standby. Absent if it never had `spec.standby`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<super::StandbyStatus>,
     /// Incidents in which a shard came back with fewer keys than it had. Absent if there were none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_losses: Option<Incidents>,
@@ -137,7 +140,7 @@ pub struct RedisClusterStatus {
     #[schemars(length(max = 500))]
     pub last_served: Vec<LastServed>,
     /// Standard Kubernetes conditions. docs/reference/conditions.md lists the types and reasons.
-    #[schemars(length(max = 32))]
+    #[schemars(length(max = 48))]
     #[schemars(extend(
         "x-kubernetes-list-type" = "map",
         "x-kubernetes-list-map-keys" = ["type"]
@@ -329,7 +332,7 @@ pub struct ReplicaStatus {
 #[serde(rename_all = "camelCase", default)]
 pub struct Operation {
     /// Kind of operation: Create, ScaleOut, ScaleIn, Rebalance, Replicas, Update, Resize, Failover,
-    /// Hibernate, Wake or Repair.
+    /// Hibernate, Wake, Copy, Demote, Promote or Repair.
     #[serde(rename = "type")]
     pub kind: String,
     /// What the operator is doing or waiting for.

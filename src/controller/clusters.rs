@@ -26,15 +26,17 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::act::PublishState;
-use crate::api::conditions::ConditionType;
+use crate::api::RedisCluster;
+use crate::api::conditions::{ConditionType, STANDBY};
 use crate::controller::reconcile::{Pass, ReconcileError, reconcile_with_policy};
 use crate::observe::ClusterHistory;
 use crate::plan::Plan;
+use crate::report::standby_needs_user;
 use crate::resources::CertificatePolicy;
 use crate::runtime::cache::{ClusterKey, FirstLists};
 use crate::runtime::metrics::{ClusterLabels, ConditionLabels};
 use crate::runtime::{OperatorContext, now_ms};
-use crate::validate::fnv64;
+use crate::validate::{StandbySettings, fnv64};
 
 /// Time to the next reconcile while something has just changed.
 const SOON: Duration = Duration::from_millis(200);
@@ -307,8 +309,9 @@ fn count(
             None => _ = family.remove(&cluster),
         }
     }
+    count_standby(ctx, &cluster, &object);
     // An alert must end when its feature is turned off.
-    for kind in ConditionType::ALL.map(ConditionType::as_str) {
+    for kind in ConditionType::ALL.map(ConditionType::as_str).into_iter().chain([STANDBY]) {
         if status.conditions.iter().all(|condition| condition.type_ != kind) {
             metrics.conditions.remove(&condition_labels(key, kind));
         }
@@ -320,6 +323,27 @@ fn count(
             _ => -1,
         };
         metrics.conditions.get_or_create(&condition_labels(key, &condition.type_)).set(value);
+    }
+}
+
+fn count_standby(ctx: &OperatorContext, cluster: &ClusterLabels, object: &RedisCluster) {
+    let (metrics, settings) = (&ctx.metrics, StandbySettings::of(object));
+    let mut conditions = object.status.iter().flat_map(|status| &status.conditions);
+    let reason = conditions.find(|one| one.type_ == STANDBY).map_or("", |one| &one.reason);
+    let status = settings.recorded.as_ref();
+    let lag = status.and_then(|status| status.lag_seconds);
+    let lag = lag.filter(|_| settings.followed().is_some() && !object.spec.hibernate);
+    for (family, value) in [
+        (&metrics.standby, status.map(|status| status.is_read_only().into())),
+        (&metrics.standby_blocked, status.map(|status| standby_needs_user(reason, status).into())),
+        (&metrics.standby_first_copy, status.map(|_| settings.lacks_first_copy().into())),
+        (&metrics.source_lag, lag),
+        (&metrics.source_lag_limit, lag.map(|_| settings.lag_ms_max() / 1000)),
+    ] {
+        match value {
+            Some(value) => _ = family.get_or_create(cluster).set(value),
+            None => _ = family.remove(cluster),
+        }
     }
 }
 

@@ -5,10 +5,11 @@ use std::time::Duration;
 use holdfast_wire::backup_agent::State;
 
 use crate::act::{self, ActError, PublishState};
-use crate::api::BootstrapStage;
+use crate::api::conditions::STANDBY;
+use crate::api::{BootstrapStage, RedisClusterStatus, StandbyStage};
 use crate::observe::{self, ClusterHistory, Observation, ObserveError};
 use crate::plan::backup::has_agent;
-use crate::plan::{Plan, Step, plan, plan_for_invalid_spec};
+use crate::plan::{Plan, Step, plan, plan_for_invalid_spec, role_commands};
 use crate::report::{report, report_invalid};
 use crate::resources::{CertificatePolicy, agent_name};
 use crate::runtime::OperatorContext;
@@ -64,6 +65,8 @@ pub(super) async fn reconcile_with_policy(
     let (mut plan, faults) = match ctx.shelves.fault_of(key) {
         Some(unreadable) => (Plan::default(), vec![unreadable]),
         None if faults.is_empty() => {
+            let commands = role_commands(&cluster, &observation.observed);
+            act::change_role(ctx, &observation, commands).await;
             let first = plan(&cluster, &observation.observed);
             let is_outdated = observe::check_names(ctx, &mut observation, &first).await;
             (if is_outdated { plan(&cluster, &observation.observed) } else { first }, faults)
@@ -84,11 +87,37 @@ pub(super) async fn reconcile_with_policy(
         )
     };
     let is_under_way = faults.is_empty() && reported.status.operation.is_some();
+    let standby_poll = standby_poll(&cluster, &reported.status, observation.observed.at_ms);
     act::publish(ctx, &observation, &outcome.done, reported, published).await?;
-    let agent_poll = agent_poll(&cluster, &observation, &plan);
+    let agent_poll =
+        agent_poll(&cluster, &observation, &plan).into_iter().chain(standby_poll).min();
     // The progress of a backup is no reason to reconcile faster.
     plan.steps.retain(|step| !matches!(step, Step::Backup(_)));
     Ok(Some(Pass { silent_nodes: observation.silent_nodes(), is_under_way, plan, agent_poll }))
+}
+
+/// Neither the nodes nor the agent of a standby can wake the operator.
+fn standby_poll(
+    cluster: &ValidatedCluster,
+    status: &RedisClusterStatus,
+    now_ms: i64,
+) -> Option<Duration> {
+    let standby = status.standby.as_ref()?;
+    let has_changed = standby.stage != cluster.backups.standby.stage();
+    let is_following =
+        status.conditions.iter().any(|it| it.type_ == STANDBY && it.status == "True");
+    let poll_ms = match standby.stage {
+        // The planner has yet to act on it.
+        _ if has_changed => 0,
+        _ if cluster.paused || status.phase == "Hibernated" => return None,
+        _ if standby.is_switching(now_ms) => 100,
+        StandbyStage::Primary => return None,
+        StandbyStage::Standby if is_following || cluster.backups.standby.followed().is_none() => {
+            3000
+        }
+        _ => 1000,
+    };
+    Some(Duration::from_millis(poll_ms))
 }
 
 fn agent_poll(

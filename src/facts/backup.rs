@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_wire::backup_agent::State;
+use serde::{Deserialize, Serialize};
 
 use super::{Observed, Obstacle};
 use crate::api::RedisBackup;
@@ -21,7 +22,7 @@ pub struct BackupFacts {
 }
 
 /// The pod of a backup agent.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct AgentFact {
     /// Its name.
     pub name: String,

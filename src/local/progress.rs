@@ -56,7 +56,8 @@ fn is_ready(api: &Api, cluster: &Value) -> bool {
 
 /// Whether a cluster may need kubectl before it is ready, as for a cutover.
 pub(super) fn has_bootstrap(api: &Api) -> bool {
-    clusters(api).iter().any(|cluster| cluster["spec"]["bootstrap"].is_object())
+    let has = |cluster: &Value, field| cluster["spec"][field].is_object();
+    clusters(api).iter().any(|cluster| has(cluster, "bootstrap") || has(cluster, "standby"))
 }
 
 /// The current progress of all clusters.
@@ -82,7 +83,9 @@ fn one_line(cluster: &Value) -> String {
         phase => phase,
     };
     let name = object::name(cluster);
-    match text(cluster, &["status", "bootstrap", "message"]) {
+    let is_loading =
+        cluster["spec"]["standby"].is_object() && matches!(phase, "Copying" | "Blocked");
+    match text(cluster, &["status", if is_loading { "standby" } else { "bootstrap" }, "message"]) {
         message if !message.is_empty() && phase != "Creating" => {
             format!("{name} {phase}: {message}")
         }

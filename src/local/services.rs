@@ -1,4 +1,4 @@
-//! Gives the Services of a gateway and of Sentinel an address that outlives their pods.
+//! Gives the Services of a gateway, of Sentinel and of a standby's source a lasting address.
 //!
 //! Each gets a `clusterIP` from 127.11.0.0/16, where every connection is forwarded to the next
 //! ready pod. Headless Services get a hosts file instead of DNS records.
@@ -37,12 +37,7 @@ pub(super) async fn run(api: Api) {
     let mut forwarders: BTreeMap<String, Forwarder> = BTreeMap::new();
     loop {
         changes.mark_unchanged();
-        let is_forwarded = |service: &&Arc<Value>| {
-            let label = ["metadata", "labels", "app.kubernetes.io/component"];
-            COMPONENTS.contains(&text(service, &label))
-        };
-        let all: Vec<_> =
-            api.read(|store| store.all(&services()).filter(is_forwarded).cloned().collect());
+        let all = api.read(forwarded);
         forwarders.retain(|uid, _| all.iter().any(|service| object::uid(service) == uid));
         for service in &all {
             let uid = object::uid(service).to_owned();
@@ -55,6 +50,57 @@ pub(super) async fn run(api: Api) {
             return;
         }
     }
+}
+
+fn forwarded(store: &ApiStore) -> Vec<Arc<Value>> {
+    let (clusters, services) = (TypeId::new("holdfast.dev", "redisclusters"), services());
+    let sources = store.all(&clusters).filter_map(|cluster| {
+        let address = text(cluster, &["spec", "standby", "source", "address"]);
+        named(store, object::namespace(cluster), address.rsplit_once(':')?.0)
+    });
+    let sources: Vec<_> = sources.collect();
+    let is_forwarded = |service: &&Arc<Value>| {
+        let label = ["metadata", "labels", "app.kubernetes.io/component"];
+        COMPONENTS.contains(&text(service, &label))
+            || sources.iter().any(|source| object::uid(source) == object::uid(service))
+    };
+    store.all(&services).filter(is_forwarded).cloned().collect()
+}
+
+/// The Service that a pod in this namespace means by this host name, unless it is headless.
+fn named(store: &ApiStore, namespace: &str, host: &str) -> Option<Arc<Value>> {
+    let mut labels = host.split('.');
+    let (name, namespace) = (labels.next()?, labels.next().unwrap_or(namespace));
+    let service = store.get(&Target::new(&services(), namespace, name)).ok()?;
+    let is_headless = text(&service, &["spec", "clusterIP"]) == "None";
+    (labels.next().is_none_or(|label| label == "svc") && !is_headless).then_some(service)
+}
+
+/// An agent's settings, with the address of its standby's source in place of a Service's name.
+/// The error says what the agent has to wait for.
+pub(super) fn resolve_source(
+    store: &ApiStore,
+    namespace: &str,
+    settings: &str,
+) -> Result<String, String> {
+    let mut parsed: Value = serde_json::from_str(settings).unwrap_or_default();
+    let address = text(&parsed, &["standby", "source", "address"]).to_owned();
+    let Some((host, port)) = address.rsplit_once(':') else { return Ok(settings.to_owned()) };
+    let service = named(store, namespace, host);
+    let is_short = !host.contains(['.', ':']) && host != "localhost";
+    if service.is_none() && !is_short && host.split('.').nth(2) != Some("svc") {
+        return Ok(settings.to_owned());
+    }
+    let ip = service.and_then(|service| text(&service, &["spec", "clusterIP"]).parse().ok());
+    let Some(ip) = ip.filter(Ipv4Addr::is_loopback) else {
+        return Err(format!("waiting for the Service {host}, which must not be headless"));
+    };
+    let source = &mut parsed["standby"]["source"];
+    source["address"] = json!(format!("{ip}:{port}"));
+    if source["serverName"].is_null() {
+        source["serverName"] = json!(host);
+    }
+    Ok(parsed.to_string())
 }
 
 /// The pods of a namespace's headless Services, in the format of `/etc/hosts`.

@@ -1,4 +1,4 @@
-//! Observes a cluster's RedisBackups and its backup agent.
+//! Observes a cluster's RedisBackups and its agents.
 
 use std::time::{Duration, Instant};
 
@@ -10,8 +10,8 @@ use super::Observation;
 use super::kube::pod_fact_in;
 use super::obstacles::{Obstacles, Suspect};
 use crate::api::{BootstrapStage, LABEL_REVISION};
-use crate::facts::{AgentFact, BackupFacts, Obstacle, ObstacleKind, too_old};
-use crate::resources::{Kind, agent_names};
+use crate::facts::{AgentFact, BackupFacts, Obstacle, ObstacleKind, STANDBY_AGENT, too_old};
+use crate::resources::{Kind, agent_names, standby_agent_name};
 use crate::runtime::{OperatorContext, agent};
 use crate::validate::bootstrap_stage;
 
@@ -20,6 +20,9 @@ const STATE_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// How long after its grace period a pod may still be confirmed as terminated.
 const CONFIRMATION_MS: i64 = 5000;
+
+/// How long the agent of a standby may take to answer while writers wait for a promotion.
+const BRIEF_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The exit code of an agent that does not know `--needs-revision`.
 const USAGE_ERROR: i32 = 2;
@@ -40,7 +43,7 @@ impl BackupHistory {
         observation: &mut Observation,
         has_time: bool,
     ) -> BackupFacts {
-        let Observation { key, object, observed, control_password } = observation;
+        let Observation { key, object, .. } = observation;
         let cache = &ctx.shelves.backups;
         let mut facts = BackupFacts { objects: cache.of(key), ..BackupFacts::default() };
         facts.objects.sort_by_key(|backup| backup.metadata.creation_timestamp.clone());
@@ -54,6 +57,45 @@ impl BackupHistory {
         let [bootstrap, backup] = agent_names(&key.name);
         let name =
             if bootstrap_stage(object) == BootstrapStage::Completed { backup } else { bootstrap };
+        let timeout = has_time.then_some(Duration::MAX);
+        let BackupFacts { agent, obstacle, .. } =
+            self.agent(ctx, observation, &name, has_time, timeout).await;
+        BackupFacts { agent, obstacle, ..facts }
+    }
+
+    /// Adds the agent of a standby to the fact of its StatefulSet. It is asked during a promotion
+    /// too, but briefly: it may need instructions to reach the token.
+    pub(super) async fn observe_standby(
+        &mut self,
+        ctx: &OperatorContext,
+        observation: &mut Observation,
+        has_time: bool,
+        is_failing: bool,
+    ) {
+        let name = standby_agent_name(&observation.key.name);
+        let mut objects = observation.observed.objects.iter();
+        let Some(index) = objects.position(|one| one.kind == Kind::StatefulSet && one.name == name)
+        else {
+            return;
+        };
+        let timeout = (!is_failing).then_some(if has_time { Duration::MAX } else { BRIEF_TIMEOUT });
+        let facts = self.agent(ctx, observation, &name, has_time, timeout).await;
+        let obstacle = facts.obstacle.map(|obstacle| (obstacle.about, obstacle.reason));
+        observation.observed.objects[index].live[STANDBY_AGENT] =
+            serde_json::json!({"pod": facts.agent, "obstacle": obstacle});
+    }
+
+    /// The pod of the StatefulSet `name`, and its obstacle. Without a timeout it is not asked.
+    async fn agent(
+        &mut self,
+        ctx: &OperatorContext,
+        observation: &mut Observation,
+        name: &str,
+        has_time: bool,
+        timeout: Option<Duration>,
+    ) -> BackupFacts {
+        let Observation { key, object, observed, control_password } = observation;
+        let mut facts = BackupFacts::default();
         let set =
             observed.objects.iter().find(|one| one.kind == Kind::StatefulSet && one.name == name);
         let live = ctx.shelves.pods.get(key, &format!("{name}-0"));
@@ -61,8 +103,9 @@ impl BackupHistory {
         let suspect = match &pod {
             Some(pod) if pod.ready => None,
             Some(pod) => Suspect::of_pod(ctx, key, pod),
-            None => set
-                .map(|set| Suspect::new(ObstacleKind::PodRefused, "StatefulSet", &name, &set.uid)),
+            None => {
+                set.map(|set| Suspect::new(ObstacleKind::PodRefused, "StatefulSet", name, &set.uid))
+            }
         };
         facts.obstacle =
             self.obstacles.refresh(ctx, key, suspect.into_iter().collect(), has_time).await.pop();
@@ -78,10 +121,11 @@ impl BackupHistory {
         let is_current = !is_outdated && (!pod.deleting || is_last);
         let mut is_fresh = false;
         if let Some(password) = control_password
-            && has_time
+            && let Some(timeout) = timeout
             && (pod.ready || is_last)
             && is_current
-            && let Ok(state) = agent::exchange(&pod.ip, password, None).await
+            && let Ok(Ok(state)) =
+                tokio::time::timeout(timeout, agent::exchange(&pod.ip, password, None)).await
         {
             (self.answer, is_fresh) = (Some((pod.uid.clone(), Instant::now(), state)), true);
         }

@@ -76,6 +76,7 @@ pub struct ClusterHistory {
     pub(super) arbiter_obstacles: Obstacles,
     pub(super) gateway_obstacles: Obstacles,
     pub(super) backups: super::backup::BackupHistory,
+    pub(super) standby: super::backup::BackupHistory,
     pub(super) placement: PlacementCache,
     /// For each shard the last two processes that owned slots, the newer one last.
     served: BTreeMap<u16, Vec<LastServed>>,

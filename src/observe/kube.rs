@@ -271,8 +271,8 @@ pub(super) fn objects(
     facts.extend(own(Kind::Service, caches.services.of(key), cluster));
     facts.extend(own(Kind::NetworkPolicy, caches.network_policies.of(key), cluster));
     facts.extend(own(Kind::PodDisruptionBudget, caches.budgets.of(key), cluster));
-    let names =
-        crate::resources::agent_names(&key.name).into_iter().chain([arbiters_name(&key.name)]);
+    let others = [arbiters_name(&key.name), crate::resources::standby_agent_name(&key.name)];
+    let names = crate::resources::agent_names(&key.name).into_iter().chain(others);
     let sets = names.filter_map(|name| caches.stateful_sets.get(key, &name));
     facts.extend(own(Kind::StatefulSet, sets.collect(), cluster));
     facts

@@ -13,7 +13,7 @@ use super::{Observation, ObserveError};
 use crate::api::{ANNOTATION_APPLIED, LABEL_CLUSTER, RedisCluster};
 use crate::facts::{Observed, TakenName};
 use crate::plan::{Plan, Step};
-use crate::resources::{Kind, gateway_name, is_child_name, sentinel_name};
+use crate::resources::{Kind, gateway_name, is_child_name, sentinel_name, standby_agent_name};
 use crate::runtime::OperatorContext;
 
 const LOOKUPS_AT_ONCE: usize = 8;
@@ -29,7 +29,8 @@ pub(super) fn is_own(kind: Kind, object: &impl ResourceExt, cluster: &RedisClust
     let is_owned = object.owner_references().iter().any(|o| Some(&o.uid) == cluster.uid().as_ref());
     let is_applied = object.annotations().contains_key(ANNOTATION_APPLIED);
     // Earlier releases left these names to users, and `kubectl expose` copies the labels.
-    let was_free = [gateway_name(&name), sentinel_name(&name)].contains(&object.name_any());
+    let was_free = [gateway_name(&name), sentinel_name(&name), standby_agent_name(&name)]
+        .contains(&object.name_any());
     let is_marked = match label(LABEL_CLUSTER) {
         Some(other) if other != name => false,
         Some(_) if !was_free => {

@@ -161,10 +161,15 @@ fn uid(backup: &RedisBackup) -> String {
     backup.uid().unwrap_or_default()
 }
 
+pub(super) fn seeds(context: &Context<'_>) -> Vec<String> {
+    let port = agent_client_port(context.cluster);
+    let pods = context.observed.pods.iter().filter(|pod| !pod.ip.is_empty());
+    pods.map(|pod| format!("{}:{port}", pod.ip)).collect()
+}
+
 /// Only what this agent understands, because it reports nothing else back.
 fn instructions(context: &Context<'_>, has_data: bool, state: &State) -> Instructions {
-    let (settings, port) = (&context.cluster.backups, agent_client_port(context.cluster));
-    let pods = context.observed.pods.iter().filter(|pod| !pod.ip.is_empty());
+    let settings = &context.cluster.backups;
     let backups = || context.observed.backups.objects.iter().filter(|_| has_data);
     let served = || backups().filter(|backup| requests::can_serve(context, backup));
     let (load, is_new) = (settings.stage == BootstrapStage::Loading, state.revision > 0);
@@ -172,7 +177,7 @@ fn instructions(context: &Context<'_>, has_data: bool, state: &State) -> Instruc
     let has_nodes =
         !matches!(stage(context.cluster, context.observed), Stage::Stopping | Stage::Down);
     Instructions {
-        seeds: pods.map(|pod| format!("{}:{port}", pod.ip)).collect(),
+        seeds: seeds(context),
         tasks: backups().filter_map(|one| status::task(one).filter(|_| has_nodes)).collect(),
         load,
         cutover: settings.cutover.clone().filter(|cutover| load && (is_new || !cutover.force)),

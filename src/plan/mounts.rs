@@ -14,6 +14,7 @@
 use holdfast_wire::state::{BootState, CertificateState, NodeState, revision_of};
 
 use super::{Context, Plan, Step, WaitingFor, passwords};
+use crate::api::StandbyStage;
 use crate::facts::{CertificateFact, NodeView};
 use crate::resources::{Kind, PasswordRecord, revision_in, users_in};
 use crate::validate::fnv64;
@@ -22,6 +23,10 @@ const ATTEMPTS_MAX: u32 = 5;
 
 /// The time that an attempt gets. A node checks its files once a second.
 const ATTEMPT_MS: u64 = 3000;
+
+/// While writers wait for a demotion, this many attempts come first, and get less time.
+const QUICK_ATTEMPTS: u32 = 6;
+const QUICK_ATTEMPT_MS: u64 = 500;
 
 /// What the objects in the API server contain.
 struct Files<'a> {
@@ -86,6 +91,8 @@ impl<'a> Files<'a> {
 pub(super) fn refresh(context: &Context<'_>, plan: &mut Plan) {
     let files = Files::of(context);
     let version = files.version();
+    let is_demoting = context.cluster.backups.standby.stage() == StandbyStage::Demoting;
+    let quick = if is_demoting { QUICK_ATTEMPTS } else { 0 };
     for pod in context.observed.all_pods().filter(|pod| !pod.deleting) {
         let NodeView::Answered { state, for_ms } = &pod.view else { continue };
         // A node that loads its data applies changes afterwards.
@@ -93,8 +100,9 @@ pub(super) fn refresh(context: &Context<'_>, plan: &mut Plan) {
             continue;
         }
         let (attempts, at_ms) = last_attempt(&pod.refresh, &version).unwrap_or_default();
-        let is_due = context.observed.at_ms.abs_diff(at_ms) >= ATTEMPT_MS;
-        if is_due && attempts >= ATTEMPTS_MAX {
+        let attempt_ms = if attempts < quick { QUICK_ATTEMPT_MS } else { ATTEMPT_MS };
+        let is_due = context.observed.at_ms.abs_diff(at_ms) >= attempt_ms;
+        if is_due && attempts >= ATTEMPTS_MAX + quick {
             continue;
         }
         if is_due {

@@ -20,7 +20,7 @@ use crate::api::{DeletionPolicy, ExternalKind, RetentionPolicy, SecretPurpose};
 use crate::facts::{CertificateFact, ObjectFact, TakenName};
 use crate::resources::{
     Kind, Object, agent_name_with_nodes, foundations, is_optional_service, is_within, lacks_tls,
-    pod_of_external, stateful_set,
+    pod_of_external, standby_agent_objects, stateful_set,
 };
 use crate::validate::{PasswordSource, ValidatedCluster};
 
@@ -73,6 +73,7 @@ pub(super) fn objects(context: &Context<'_>, tls: &Transition, plan: &mut Plan) 
         tls.objects(context.cluster, |spec| foundations(spec, context.cluster_id, &shards));
     desired.extend(arbiters::objects(context));
     desired.extend(super::backup::objects(context));
+    desired.extend(standby_agent_objects(context.cluster, context.cluster_id));
     let is_held = waits_for_tls || tls.holds_templates || passwords::holds_templates(context);
     let may_apply = |object: &&Object| match object.kind {
         Kind::ConfigMap => !waits_for_tls,

@@ -127,21 +127,25 @@ impl<'a> Line<'a> {
             let commands = self.command.get_subcommands();
             return Some(commands.map(|command| command.get_name().to_owned()).collect());
         };
+        // The primary of a switchover may be elsewhere.
+        let is_from = argument.get_id().as_str().starts_with("from");
+        let value =
+            |id: &str| self.value(&format!("from_{id}")).filter(|_| is_from).or(self.value(id));
         let options = GlobalOptions {
-            namespace: self.value("namespace"),
-            context: self.value("context"),
+            namespace: value("namespace"),
+            context: value("context"),
             kubeconfig: self.value("kubeconfig").map(Into::into),
             output: Output::Table,
         };
         let (session, all) = (async || Session::open(&options).await.ok(), ListParams::default());
         Some(match argument.get_id().as_str() {
-            "name" => names(session().await?.clusters().list(&all).await.ok()?),
+            "name" | "from" => names(session().await?.clusters().list(&all).await.ok()?),
             "backup" => names(session().await?.backups().list(&all).await.ok()?),
             "pod" => names(session().await?.pods(&self.value("name")?).await.ok()?),
-            "namespace" => {
+            "namespace" | "from_namespace" => {
                 names(Api::<Namespace>::all(session().await?.client).list(&all).await.ok()?)
             }
-            "context" => {
+            "context" | "from_context" => {
                 let path = options.kubeconfig.as_ref();
                 let file = path.map_or_else(Kubeconfig::read, Kubeconfig::read_from).ok()?;
                 file.contexts.into_iter().map(|context| context.name).collect()

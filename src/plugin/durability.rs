@@ -10,9 +10,9 @@ use crate::api::{ANNOTATION_ACCEPT_LOSS, DurabilityStatus};
 pub(super) struct AcceptLoss {
     /// Name of the cluster.
     name: String,
-    /// Index of the shard, as the Durable condition names it.
+    /// Index of the shard, as the Durable condition names it. Omit it for a standby.
     #[arg(long)]
-    shard: u16,
+    shard: Option<u16>,
     #[command(flatten)]
     wait: Wait,
 }
@@ -20,6 +20,9 @@ pub(super) struct AcceptLoss {
 impl AcceptLoss {
     pub(super) async fn run(&self, session: &Session) -> Result<(), PluginError> {
         let Self { name, shard, wait } = self;
+        let Some(shard) = shard else {
+            return Box::pin(super::standby::accept_loss(session, name, wait.duration())).await;
+        };
         let outage_in = |status: &DurabilityStatus| {
             status.outages.iter().find(|outage| outage.shard == *shard).cloned()
         };

@@ -232,7 +232,7 @@ pub(super) async fn annotate(
     edit(session, name, json!({"metadata": {"annotations": {key: value}}})).await
 }
 
-async fn edit(session: &Session, name: &str, patch: Value) -> Result<(), PluginError> {
+pub(super) async fn edit(session: &Session, name: &str, patch: Value) -> Result<(), PluginError> {
     let params = PatchParams {
         field_manager: Some("kubectl-holdfast".to_owned()),
         ..PatchParams::default()

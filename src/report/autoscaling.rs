@@ -59,6 +59,8 @@ fn distortion(facts: &Facts<'_, '_>, outcome: &Outcome) -> Option<&'static str> 
         Some("a pod or a primary is being replaced")
     } else if facts.observed.carried.formed && !facts.topology.is_covered() {
         Some("some slots are not served")
+    } else if facts.standby.as_ref().is_some_and(|standby| standby.judgement.1 == "Copying") {
+        Some("the standby is copying its source")
     } else {
         None
     }

@@ -59,6 +59,9 @@ impl Facts<'_, '_> {
             _ if self.cluster.backups.stage != BootstrapStage::Completed => {
                 Some(no("Starting", "backups begin when the restore or the import is complete"))
             }
+            _ if self.cluster.backups.standby.lacks_first_copy() => {
+                Some(no("Starting", "backups begin when the standby's first copy is complete"))
+            }
             None => Some((false, "AgentUnavailable", facts.silence())),
             Some(state) => activities.iter().find_map(|name| state.failures.get(*name)).map(failed),
         }
@@ -214,7 +217,7 @@ pub(super) fn event(step: &Step, observed: &Observed) -> Option<EventNote> {
     let before = |name: &String| facts.objects.iter().find(|backup| backup.name_any() == *name);
     let (name, status) = match &**step {
         BackupStep::Status(name, _, status) => (name, status),
-        BackupStep::ReplaceAgent(name, _) if observed.stranded_agent().is_some() => {
+        BackupStep::ReplaceAgent(name, uid) if observed.placement.overdue_pods.contains(uid) => {
             let text = format!("force-deleted pod {name}: its kubelet does not respond");
             return Some(note(true, "PodForceDeleted", text));
         }

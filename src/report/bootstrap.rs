@@ -134,10 +134,11 @@ impl Facts<'_, '_> {
         self.bootstrap.0 != BootstrapStage::Completed
     }
 
-    /// The message of a failure that needs the user.
+    /// The message of a failure that needs the user, of a bootstrap or of a standby.
     pub(super) fn bootstrap_blocker(&self) -> Option<String> {
         let (_, reason, message) = &self.bootstrap.1;
-        (LASTING.contains(reason) || *reason == "DataPresent").then(|| message.clone())
+        let own = (LASTING.contains(reason) || *reason == "DataPresent").then(|| message.clone());
+        own.or_else(|| self.standby.as_ref()?.blocker())
     }
 
     pub(super) fn bootstrap_phase(&self) -> Option<&'static str> {

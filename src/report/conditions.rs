@@ -36,6 +36,8 @@ pub(super) struct Facts<'f, 'a> {
     pub(super) bootstrap: (crate::api::BootstrapStage, Judgement),
     /// A wait that the operator cannot end, and that has lasted too long.
     pub(super) overdue: Option<String>,
+    /// The role of a cluster that has or had `spec.standby`.
+    pub(super) standby: Option<super::standby::Standing>,
 }
 
 impl<'f, 'a> Facts<'f, 'a> {
@@ -86,6 +88,7 @@ impl<'f, 'a> Facts<'f, 'a> {
             difference,
             bootstrap,
             overdue: None,
+            standby: None,
         }
     }
 
@@ -107,7 +110,9 @@ impl<'f, 'a> Facts<'f, 'a> {
             self.unless_archive_is_incomplete(verdict, standing)
         };
         let verdicts: Vec<Verdict> = ConditionType::ALL.iter().filter(applies).map(judge).collect();
-        merge(standing, &verdicts, self.cluster.generation, self.observed.at_ms)
+        let mut all = merge(standing, &verdicts, self.cluster.generation, self.observed.at_ms);
+        all.extend(self.standby_condition(standing));
+        all
     }
 
     pub(super) fn judge(&self, kind: ConditionType) -> Verdict {
@@ -187,6 +192,9 @@ impl<'f, 'a> Facts<'f, 'a> {
         if !self.topology.is_covered() {
             return no("SlotsNotServed", "some slots are not served");
         }
+        if self.standby.as_ref().is_some_and(|standby| standby.lacks_data()) {
+            return no("Copying", "reads fail for the slots that the standby has not copied yet");
+        }
         if self.topology.members.values().any(Member::lacks_arbiters) {
             let cause = self.waiting(&[WaitingFor::Arbiters]).map(|cause| format!(". {cause}"));
             let message =
@@ -207,6 +215,7 @@ impl<'f, 'a> Facts<'f, 'a> {
 
     fn progressing(&self) -> Judgement {
         let is_under_way = !self.plan.steps.is_empty()
+            || self.standby_operation().is_some()
             || self.is_closed() && self.bootstrap_blocker().is_none()
             || self.plan.waiting_on.iter().any(|waiting| !NEEDS_A_PERSON.contains(&waiting.reason));
         match self.operation_kind().filter(|_| is_under_way) {

@@ -36,6 +36,9 @@ impl Facts<'_, '_> {
                 Some("Create") => "Creating",
                 Some("ScaleOut" | "ScaleIn" | "Rebalance") => "Scaling",
                 Some("Update" | "Resize") => "Updating",
+                Some("Copy") => "Copying",
+                Some("Demote") => "Demoting",
+                Some("Promote") => "Promoting",
                 Some("Repair")
                     if matches!(&*standing.phase, "" | "Creating" | "Restoring" | "Importing") =>
                 {
@@ -92,6 +95,8 @@ impl Facts<'_, '_> {
             "Create"
         } else if is_failing {
             "Failover"
+        } else if let Some(kind) = self.standby_operation() {
+            kind
         } else if self.storage_resizing().0 {
             "Resize"
         } else if sets > shards {

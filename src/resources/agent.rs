@@ -1,7 +1,7 @@
 //! The StatefulSet and the NetworkPolicy of a cluster's backup agent (ADR 46).
 //!
-//! A cluster has at most one agent: `NAME-bootstrap` until its data is loaded, and `NAME-backup`
-//! after that. Only this pod mounts the credentials of the store and of an import's source.
+//! A cluster has `NAME-bootstrap` until its data is loaded, and `NAME-backup` after that. A standby
+//! also has `NAME-standby`. Only these pods mount the credentials of a store or a source.
 
 mod job;
 
@@ -51,6 +51,7 @@ pub fn agent_name(cluster: &ValidatedCluster) -> Option<String> {
 pub(crate) fn agent_name_with_nodes(cluster: &ValidatedCluster) -> Option<String> {
     let [bootstrap, backup] = agent_names(&cluster.name);
     match cluster.backups.stage {
+        BootstrapStage::Completed if cluster.backups.standby.lacks_first_copy() => None,
         BootstrapStage::Completed => cluster.backups.backup.as_ref().map(|_| backup),
         _ => (!cluster.hibernate).then_some(bootstrap),
     }
@@ -89,7 +90,12 @@ pub(crate) fn agent_objects_keeping(
 ) -> Vec<Object> {
     let Some(name) = agent_name_with_nodes(cluster) else { return Vec::new() };
     let id = cluster_id.to_string();
-    let render = |template| stateful_set(cluster, &id, origin, name.clone(), template);
+    let render = |template| {
+        let mut mounts = Mounts::default();
+        let (job, pod) = job::job(cluster, &id, origin, &mut mounts)?;
+        let work = Settings { job: Some(job), cluster_id: id.clone(), ..Settings::default() };
+        Some(stateful_set(cluster, name.clone(), work, &pod, mounts, template))
+    };
     let revision =
         |set: &Value| set["spec"]["template"]["metadata"]["labels"][LABEL_REVISION].clone();
     let kept = render(Template::V0_2).filter(|old| revision(&old.manifest) == revision(live));
@@ -97,25 +103,40 @@ pub(crate) fn agent_objects_keeping(
     network_policy::of_agent(cluster, name).into_iter().chain(set).collect()
 }
 
+/// The name of the StatefulSet for `spec.standby`.
+pub(crate) fn standby_agent_name(cluster: &str) -> String {
+    format!("{cluster}-standby")
+}
+
+/// The objects of the agent that follows a source, while the cluster needs one.
+pub(crate) fn standby_agent_objects(cluster: &ValidatedCluster, id: ClusterId) -> Vec<Object> {
+    let settings = &cluster.backups.standby;
+    let Some(spec) = settings.followed().filter(|_| !cluster.hibernate) else { return Vec::new() };
+    let (name, mut mounts) = (standby_agent_name(&cluster.name), Mounts::default());
+    let standby = Some(job::standby(spec, settings.delay_ms().unwrap_or(0), &mut mounts));
+    let work = Settings { standby, cluster_id: id.to_string(), ..Settings::default() };
+    let pod = spec.pod.clone().unwrap_or_default();
+    let set = stateful_set(cluster, name.clone(), work, &pod, mounts, Template::Current);
+    network_policy::of_agent(cluster, name).into_iter().chain([set]).collect()
+}
+
+/// `work` has the cluster ID and the job, and `mounts` the job's volumes.
 fn stateful_set(
     cluster: &ValidatedCluster,
-    cluster_id: &str,
-    origin: Option<&RedisBackup>,
     name: String,
+    work: Settings,
+    desired: &AgentPod,
+    mut mounts: Mounts,
     version: Template,
-) -> Option<Object> {
-    let mut mounts = Mounts::default();
-    let (job, desired) = job::job(cluster, cluster_id, origin, &mut mounts)?;
+) -> Object {
     let (internal, port) = (SecretPurpose::Internal, agent_client_port(cluster));
     let tls = cluster.tls.as_ref().filter(|_| port == TLS_PORT);
     let settings = Settings {
         control_port: CONTROL_PORT,
         password_file: mounts.key("internal", &internal.secret_name(&cluster.name), internal.key()),
-        cluster_id: cluster_id.to_owned(),
         seed: format!("{}.{}.svc:{port}", nodes_name(&cluster.name), cluster.namespace),
         tls_dir: tls.map(|tls| mounts.secret("tls", &tls.secret(&cluster.name))),
-        job: Some(job),
-        standby: None,
+        ..work
     };
     let component = name.rsplit('-').next().unwrap_or_default();
     let own = [("app.kubernetes.io/name", APP_NAME), ("app.kubernetes.io/component", component)];
@@ -132,7 +153,7 @@ fn stateful_set(
         .extend(desired.annotations.iter().flatten().map(|(key, value)| (&**key, value.clone())));
     let mut template = json!({
         "metadata": {"labels": pod_labels, "annotations": annotations},
-        "spec": pod_spec(cluster, &desired, &settings, mounts, version),
+        "spec": pod_spec(cluster, desired, &settings, mounts, version),
     });
     template["metadata"]["labels"][LABEL_REVISION] = json!(hash(&template));
     let manifest = json!({
@@ -148,7 +169,7 @@ fn stateful_set(
             "template": template,
         },
     });
-    Some(Object::new(Kind::StatefulSet, name, manifest))
+    Object::new(Kind::StatefulSet, name, manifest)
 }
 
 /// A ResourceQuota may require the limits that the nodes have.
@@ -182,10 +203,11 @@ fn pod_spec(
     version: Template,
 ) -> Value {
     let job = settings.job.as_ref().filter(|_| version == Template::Current);
-    let holds_shard = matches!(job, Some(Job::Recovery(RecoveryJob { backup: None, .. })));
+    let holds_shard = matches!(job, Some(Job::Recovery(RecoveryJob { backup: None, .. })))
+        || settings.standby.as_ref().is_some_and(|standby| standby.archive.is_some());
     // Kubernetes would expand $(NAME) in a user's text.
     let mut args = vec!["agent".to_owned(), json!(settings).to_string().replace('$', "\\u0024")];
-    if settings.job.as_ref().is_some_and(job::needs_revision_1) {
+    if settings.standby.is_some() || settings.job.as_ref().is_some_and(job::needs_revision_1) {
         args.extend(["--needs-revision", "1"].map(str::to_owned));
     }
     let bare = arbiters::without_data(cluster);

@@ -129,13 +129,7 @@ fn in_use(cluster: &ValidatedCluster) -> String {
     if let Some(count) = cluster.databases {
         line(&format!("{}cluster-databases", holdfast_directives::IF_KNOWN), &count.to_string());
     }
-    if cluster.backups.backup.is_some() {
-        line(&format!("{}holdfast-log-marks", holdfast_directives::IF_KNOWN), "yes");
-    }
-    // A node that cannot keep clients out must not start.
-    if cluster.backups.stage < crate::api::BootstrapStage::Completed {
-        line("holdfast-bootstrap", "yes");
-    }
+    agent_directives(cluster, &mut line);
     // A shard that is down makes only its own slots unavailable.
     line("cluster-require-full-coverage", "no");
     if cluster.tells_names {
@@ -175,6 +169,21 @@ fn in_use(cluster: &ValidatedCluster) -> String {
         line(&format!("{prefix}{name}"), &quoted(value));
     }
     text
+}
+
+fn agent_directives(cluster: &ValidatedCluster, line: &mut impl FnMut(&str, &str)) {
+    let prefix = holdfast_directives::IF_KNOWN;
+    if cluster.backups.backup.is_some() {
+        line(&format!("{prefix}holdfast-log-marks"), "yes");
+    }
+    // A node that cannot keep clients out must not start.
+    if cluster.backups.stage < crate::api::BootstrapStage::Completed {
+        line("holdfast-bootstrap", "yes");
+    }
+    // The operator publishes no token while a node ignores this line.
+    if let Some(term) = cluster.backups.standby.term() {
+        line(&format!("{prefix}holdfast-standby"), &quoted(term));
+    }
 }
 
 fn sentinel_directives(cluster: &ValidatedCluster, line: &mut impl FnMut(&str, &str)) {

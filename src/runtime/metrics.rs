@@ -16,7 +16,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-use crate::api::conditions::ConditionType;
+use crate::api::conditions::{ConditionType, STANDBY};
 
 /// Which cluster a value belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -80,6 +80,16 @@ pub struct Metrics {
     pub scheduled_backup: Family<ClusterLabels, Gauge<f64, AtomicU64>>,
     /// Seconds for which a cluster's writes may not have been archived.
     pub archive_lag: Family<ClusterLabels, Gauge<f64, AtomicU64>>,
+    /// 1 for a standby, and 0 for a primary that has or had `spec.standby`.
+    pub standby: Family<ClusterLabels, Gauge>,
+    /// 1 while a standby, its demotion or its promotion needs the user.
+    pub standby_blocked: Family<ClusterLabels, Gauge>,
+    /// 1 while a new standby lacks its first complete copy.
+    pub standby_first_copy: Family<ClusterLabels, Gauge>,
+    /// Seconds that a standby is behind its source.
+    pub source_lag: Family<ClusterLabels, Gauge>,
+    /// The most seconds that it is behind while it is healthy.
+    pub source_lag_limit: Family<ClusterLabels, Gauge>,
     /// Seconds since the Unix epoch of the last successful reconcile.
     pub last_success: Family<ClusterLabels, Gauge<f64, AtomicU64>>,
 }
@@ -103,6 +113,11 @@ impl Default for Metrics {
             last_backup: Family::default(),
             scheduled_backup: Family::default(),
             archive_lag: Family::default(),
+            standby: Family::default(),
+            standby_blocked: Family::default(),
+            standby_first_copy: Family::default(),
+            source_lag: Family::default(),
+            source_lag_limit: Family::default(),
             last_success: Family::default(),
         };
         metrics.register();
@@ -176,6 +191,9 @@ impl Metrics {
             self.last_success.clone(),
         );
         self.register_backups(r);
+        for (name, help, family) in self.of_standbys() {
+            r.register(name, help, family.clone());
+        }
         self.registry = Mutex::new(registry);
     }
 
@@ -197,6 +215,36 @@ impl Metrics {
         );
     }
 
+    fn of_standbys(&self) -> [(&'static str, &'static str, &Family<ClusterLabels, Gauge>); 5] {
+        [
+            (
+                "standby",
+                "1 if a cluster with spec.standby is read-only, otherwise 0",
+                &self.standby,
+            ),
+            (
+                "standby_blocked",
+                "1 if a standby, its demotion or its promotion needs the user, otherwise 0",
+                &self.standby_blocked,
+            ),
+            (
+                "standby_first_copy",
+                "1 until a new standby has its first complete copy, otherwise 0",
+                &self.standby_first_copy,
+            ),
+            (
+                "source_lag_seconds",
+                "Age of the time up to which a standby has all of its source's writes",
+                &self.source_lag,
+            ),
+            (
+                "source_lag_limit_seconds",
+                "Highest lag of a healthy standby: 30 s, or an archive's delay plus 7 minutes",
+                &self.source_lag_limit,
+            ),
+        ]
+    }
+
     /// Removes the clusters' state metrics, because this process no longer reconciles them.
     pub fn forget_all(&self) {
         self.silent_nodes.clear();
@@ -209,6 +257,7 @@ impl Metrics {
         self.archive_lag.clear();
         self.last_success.clear();
         self.conditions.clear();
+        self.of_standbys().iter().for_each(|(.., family)| family.clear());
     }
 
     /// Drops what belongs to a cluster that is gone.
@@ -225,11 +274,13 @@ impl Metrics {
         self.scheduled_backup.remove(cluster);
         self.archive_lag.remove(cluster);
         self.last_success.remove(cluster);
-        for condition in ConditionType::ALL {
+        self.of_standbys().iter().for_each(|(.., family)| _ = family.remove(cluster));
+        for condition in ConditionType::ALL.map(ConditionType::as_str).into_iter().chain([STANDBY])
+        {
             self.conditions.remove(&ConditionLabels {
                 namespace: cluster.namespace.clone(),
                 name: cluster.name.clone(),
-                condition: condition.as_str().to_owned(),
+                condition: condition.to_owned(),
             });
         }
     }

@@ -1,19 +1,19 @@
 //! Checks `spec.backup` and `spec.bootstrap`.
 
-mod pod;
+pub(super) mod pod;
 mod schedule;
 
 use holdfast_wire::backup_agent::Cutover;
 
 use super::metadata::is_dns_name;
-use super::{Faults, annotation, fnv64};
+use super::{Faults, StandbySettings, annotation, fnv64};
 use crate::api::{
     ANNOTATION_CUTOVER, ANNOTATION_REIMPORT, Backup, Bootstrap, BootstrapStage, Import,
     RebalancePolicy, Recovery, RedisCluster, StoreLocation, ms_of,
 };
 use schedule::Schedule;
 
-/// Both sections, with what the status has recorded about them.
+/// Both sections and `spec.standby`, with what the status has recorded about them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BackupSettings {
     /// `spec.backup`.
@@ -32,6 +32,8 @@ pub struct BackupSettings {
     pub loaded_keys: Option<u64>,
     /// The name of the last RedisBackup of the schedule.
     pub scheduled: Option<String>,
+    /// `spec.standby`.
+    pub standby: StandbySettings,
 }
 
 impl BackupSettings {
@@ -65,10 +67,10 @@ pub(crate) fn stage(object: &RedisCluster) -> BootstrapStage {
 
 /// A slot migration restarts a load, so the loaded data must not cause one.
 pub(super) fn rebalance_policy(object: &RedisCluster) -> RebalancePolicy {
+    let is_loading = stage(object) != BootstrapStage::Completed
+        || StandbySettings::of(object).lacks_first_copy();
     match object.spec.rebalance.policy {
-        RebalancePolicy::Memory if stage(object) != BootstrapStage::Completed => {
-            RebalancePolicy::default()
-        }
+        RebalancePolicy::Memory if is_loading => RebalancePolicy::default(),
         policy => policy,
     }
 }
@@ -94,6 +96,7 @@ pub(super) fn check(object: &RedisCluster, faults: &mut Faults) -> BackupSetting
         is_edited_late: false,
         loaded_keys: load.and_then(|load| load.keys),
         scheduled: status.and_then(|status| status.last_scheduled.clone()),
+        standby: super::standby::check(object, faults),
     };
     let loaded = load.and_then(|load| load.spec_hash.as_ref());
     settings.is_edited_late = loaded.is_some_and(|hash| *hash != settings.bootstrap_hash());
@@ -129,7 +132,7 @@ fn is_url(url: &str, prefixes: &[&str]) -> bool {
     !host.is_empty() && host.chars().all(is_plain) && !rest.contains('?') && rest.trim() == rest
 }
 
-fn object_name(path: &str, name: Option<&str>, faults: &mut Faults) {
+pub(super) fn object_name(path: &str, name: Option<&str>, faults: &mut Faults) {
     if name.is_some_and(|name| !is_dns_name(name)) {
         let message = "must be the name of an object in this namespace: lowercase letters, digits, \
                        '-' and '.'";
@@ -137,7 +140,7 @@ fn object_name(path: &str, name: Option<&str>, faults: &mut Faults) {
     }
 }
 
-fn location(path: &str, store: &StoreLocation, faults: &mut Faults) {
+pub(super) fn location(path: &str, store: &StoreLocation, faults: &mut Faults) {
     if store.url.is_some() == store.claim_name.is_some() {
         faults.add(path, "set exactly one of url and claimName");
     }
@@ -192,15 +195,16 @@ fn recovery(desired: &Recovery, faults: &mut Faults) {
     }
 }
 
+pub(super) fn address(path: &str, address: &str, faults: &mut Faults) {
+    let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
+    if port.is_none() || address.contains('/') || !is_url(address, &[""]) {
+        faults.add(path, "must be HOST:PORT; set tls and passwordSecretRef instead of a URL");
+    }
+}
+
 fn import(desired: &Import, faults: &mut Faults) {
     match (&desired.address, &desired.files) {
-        (Some(address), None) => {
-            let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
-            if port.is_none() || address.contains('/') || !is_url(address, &[""]) {
-                let message = "must be HOST:PORT; set tls and passwordSecretRef instead of a URL";
-                faults.add("spec.bootstrap.import.address", message);
-            }
-        }
+        (Some(text), None) => address("spec.bootstrap.import.address", text, faults),
         (None, Some(files)) => {
             location("spec.bootstrap.import.files.source", &files.source, faults);
             if desired.once {

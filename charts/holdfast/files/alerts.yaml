@@ -23,6 +23,7 @@ groups:
           holdfast_condition{condition="Available"} == 0
           unless on (namespace, name) max_over_time(holdfast_condition{condition="Hibernated"}[5m]) == 1
           unless on (namespace, name) holdfast_condition{condition="Bootstrapped"} == 0
+          unless on (namespace, name) holdfast_standby_first_copy == 1
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -126,6 +127,7 @@ groups:
           holdfast_condition{condition="BackupReady"} == 0
           unless on (namespace, name) holdfast_condition{condition="Hibernated"} == 1
           unless on (namespace, name) holdfast_condition{condition="Bootstrapped"} == 0
+          unless on (namespace, name) holdfast_standby_first_copy == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -136,6 +138,7 @@ groups:
           holdfast_last_backup_timestamp_seconds + 30 < holdfast_scheduled_backup_timestamp_seconds
           unless on (namespace, name) holdfast_condition{condition="Hibernated"} == 1
           unless on (namespace, name) holdfast_condition{condition="Bootstrapped"} == 0
+          unless on (namespace, name) holdfast_standby_first_copy == 1
         for: 2h
         labels: {severity: warning}
         annotations:
@@ -146,11 +149,38 @@ groups:
           holdfast_condition{condition="ContinuousArchiving"} == 0
           unless on (namespace, name) holdfast_condition{condition="Hibernated"} == 1
           unless on (namespace, name) holdfast_condition{condition="Bootstrapped"} == 0
+          unless on (namespace, name) holdfast_standby_first_copy == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Recent writes to {{ $labels.namespace }}/{{ $labels.name }} cannot be restored."
           description: The archive is more than 30 seconds behind. The ContinuousArchiving condition gives the cause.
+      - alert: HoldfastStandbyLagging
+        expr: holdfast_source_lag_seconds > holdfast_source_lag_limit_seconds
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby {{ $labels.namespace }}/{{ $labels.name }} is falling behind its source."
+          description: It lags by more than 30 seconds, or by 7 minutes more than an archive's delay. A forced promotion would lose the writes of that time. The Standby condition gives the cause.
+      - alert: HoldfastStandbyBlocked
+        expr: holdfast_standby_blocked == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby {{ $labels.namespace }}/{{ $labels.name }} needs a decision or a fix."
+          description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. The Standby condition gives the remedy."
+      - alert: HoldfastStandbyNotFollowing
+        expr: >-
+          holdfast_standby == 1
+          and on (namespace, name) holdfast_condition{condition="Standby"} == 0
+          unless on (namespace, name) holdfast_condition{condition="Hibernated"} == 1
+          unless on (namespace, name) holdfast_standby_first_copy == 1
+          unless on (namespace, name) holdfast_standby_blocked == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.name }} refuses writes and follows no source."
+          description: A demotion has not ended, or the source is not set or not reachable. The Standby condition gives the cause.
       - alert: HoldfastCertificateExpires
         expr: holdfast_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         labels: {severity: warning}

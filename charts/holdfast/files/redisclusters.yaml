@@ -1034,6 +1034,11 @@ spec:
                     minimum: 600.0
                     pattern: ^-?[0-9]+$
                     x-kubernetes-int-or-string: true
+                  holdfast-standby:
+                    description: Not allowed.
+                    enum:
+                    - none (set spec.standby instead)
+                    x-kubernetes-preserve-unknown-fields: true
                   hz:
                     description: How many times a second periodic tasks run.
                     maximum: 2147483647.0
@@ -5205,6 +5210,252 @@ spec:
                 maximum: 500.0
                 minimum: 1.0
                 type: integer
+              standby:
+                description: |-
+                  Makes the cluster a read-only standby that follows another cluster or its archive. Adding it
+                  to a primary demotes that. Removing it does not promote a standby. Applied without a
+                  restart. Off by default.
+                properties:
+                  acceptDataLoss:
+                    description: |-
+                      The value of `status.standby.dataLossId`. It allows the standby to give up the data that
+                      `status.standby.message` names, in that one case.
+                    maxLength: 128
+                    minLength: 1
+                    type: string
+                  archive:
+                    description: The continuous archive to follow. Together with `source`, it only fills gaps.
+                    properties:
+                      cluster:
+                        description: 'That cluster, if `source` has several: `NAME`, `NAME.NAMESPACE` or its directory.'
+                        type: string
+                      delay:
+                        description: |-
+                          How old a write must be before it is applied, in seconds, minutes, hours or days: `90s`,
+                          `30m`, `1h` or `2d`. Not allowed together with `standby.source`. Defaults to no delay.
+                        type: string
+                      source:
+                        description: The `backup.destination` of a cluster with `backup.continuous`.
+                        properties:
+                          claimName:
+                            description: A PersistentVolumeClaim in the cluster's namespace.
+                            type: string
+                          credentialsSecret:
+                            description: |-
+                              A Secret with the provider's variables, such as `AWS_ACCESS_KEY_ID` and
+                              `AWS_SECRET_ACCESS_KEY`, and optionally `ca.crt`, `HTTPS_PROXY` and `NO_PROXY`. Defaults to
+                              the pod's workload identity.
+                            type: string
+                          encryptionSecret:
+                            description: |-
+                              A Secret whose entry `age.key` is an age identity file. Its first key encrypts, and each key
+                              decrypts. Without the key, nothing can be restored. By default nothing is encrypted.
+                            type: string
+                          endpoint:
+                            description: The URL of an S3-compatible or Azure service. Defaults to the provider's.
+                            type: string
+                          region:
+                            description: The S3 region. Defaults to `us-east-1`.
+                            type: string
+                          url:
+                            description: |-
+                              `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or `az://CONTAINER/PATH`. With `holdfast local`, also
+                              `file:///DIRECTORY`. Set either this or `claimName`.
+                            type: string
+                        type: object
+                    required:
+                    - source
+                    type: object
+                  enabled:
+                    default: true
+                    description: |-
+                      True makes the cluster a standby, and demotes a primary. False is a primary that keeps these
+                      settings for its next demotion. A standby also needs `promotionToken` or `forcePromotion` to
+                      become one. Defaults to true.
+                    type: boolean
+                  forcePromotion:
+                    description: |-
+                      Accepts writes at once, with the data that the cluster has. The source is not fenced. This
+                      also undoes a demotion. Requires `enabled: false`. Defaults to false.
+                    type: boolean
+                  pod:
+                    description: |-
+                      Settings of the pod `NAME-standby-0`. With `archive`, it requests the memory of a full shard
+                      by default.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations in addition to those of `podTemplate`.
+                        type: object
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Labels in addition to those of `podTemplate`. The operator's own labels take precedence.
+                        type: object
+                      resources:
+                        description: |-
+                          CPU and memory. Defaults to small requests and the nodes' limits, with at least 512Mi. A
+                          point-in-time restore requests the memory of a full shard.
+                        properties:
+                          limits:
+                            additionalProperties:
+                              not:
+                                maxLength: 0
+                                maximum: 0.0
+                                minLength: 1
+                                minimum: 1.0
+                              x-kubernetes-preserve-unknown-fields: true
+                            description: 'Resource limits, for example `memory: 4Gi`.'
+                            maxProperties: 16
+                            type: object
+                          requests:
+                            additionalProperties:
+                              not:
+                                maxLength: 0
+                                maximum: 0.0
+                                minLength: 1
+                                minimum: 1.0
+                              x-kubernetes-preserve-unknown-fields: true
+                            description: 'Resource requests, for example `cpu: 0.5` and `memory: 4Gi`.'
+                            maxProperties: 16
+                            type: object
+                        type: object
+                      serviceAccountName:
+                        description: A ServiceAccount with a workload identity. Defaults to that of the nodes.
+                        type: string
+                    type: object
+                  promotionToken:
+                    description: |-
+                      The source's `status.standby.demotionToken`. The cluster accepts writes once it has all of
+                      the source's. Requires `enabled: false`.
+                    maxLength: 128
+                    minLength: 1
+                    type: string
+                  source:
+                    description: |-
+                      The live cluster to follow, with the fields of `bootstrap.import` except `scanOnly`, `once`
+                      and `files`. Without this and `archive`, the cluster only refuses writes.
+                    properties:
+                      address:
+                        description: |-
+                          The `HOST:PORT` of a primary, of any cluster node, or of a Sentinel. The import follows the
+                          source until `kubectl holdfast cutover`. Set either this or `files`.
+                        type: string
+                      files:
+                        description: RDB files. The cluster opens once they are loaded.
+                        properties:
+                          paths:
+                            description: The paths within the store, one for each primary.
+                            items:
+                              type: string
+                            maxItems: 500
+                            minItems: 1
+                            type: array
+                          source:
+                            description: The store.
+                            properties:
+                              claimName:
+                                description: A PersistentVolumeClaim in the cluster's namespace.
+                                type: string
+                              credentialsSecret:
+                                description: |-
+                                  A Secret with the provider's variables, such as `AWS_ACCESS_KEY_ID` and
+                                  `AWS_SECRET_ACCESS_KEY`, and optionally `ca.crt`, `HTTPS_PROXY` and `NO_PROXY`. Defaults to
+                                  the pod's workload identity.
+                                type: string
+                              encryptionSecret:
+                                description: |-
+                                  A Secret whose entry `age.key` is an age identity file. Its first key encrypts, and each key
+                                  decrypts. Without the key, nothing can be restored. By default nothing is encrypted.
+                                type: string
+                              endpoint:
+                                description: The URL of an S3-compatible or Azure service. Defaults to the provider's.
+                                type: string
+                              region:
+                                description: The S3 region. Defaults to `us-east-1`.
+                                type: string
+                              url:
+                                description: |-
+                                  `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or `az://CONTAINER/PATH`. With `holdfast local`, also
+                                  `file:///DIRECTORY`. Set either this or `claimName`.
+                                type: string
+                            type: object
+                        required:
+                        - paths
+                        - source
+                        type: object
+                      once:
+                        description: |-
+                          Copies the source once and opens the cluster, without a cutover. Stop the writers first. It
+                          needs neither PSYNC nor keyspace notifications. Defaults to false.
+                        type: boolean
+                      passwordSecretRef:
+                        description: The user's password. By default none is sent.
+                        properties:
+                          key:
+                            default: password
+                            description: Key in the Secret. Defaults to `password`.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          name:
+                            description: Name of a Secret in the cluster's namespace.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      scanOnly:
+                        default: false
+                        description: Uses SCAN and DUMP even if the source allows PSYNC. Defaults to false.
+                        type: boolean
+                      sentinel:
+                        description: Required if `address` is a Sentinel.
+                        properties:
+                          name:
+                            description: The name under which Sentinel monitors the primary, such as `mymaster`.
+                            type: string
+                          passwordSecretRef:
+                            description: Sentinel's own password. By default none is sent.
+                            properties:
+                              key:
+                                default: password
+                                description: Key in the Secret. Defaults to `password`.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              name:
+                                description: Name of a Secret in the cluster's namespace.
+                                maxLength: 253
+                                minLength: 1
+                                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                type: string
+                            required:
+                            - name
+                            type: object
+                        required:
+                        - name
+                        type: object
+                      tls:
+                        description: Connects with TLS. `{}` trusts the public CAs.
+                        properties:
+                          secretName:
+                            description: A Secret with `ca.crt`, or a client certificate in `tls.crt` and `tls.key`, or both.
+                            type: string
+                          serverName:
+                            description: |-
+                              The name that the servers' certificates must have. Defaults to the host in `address`, or to
+                              the host name that a server is announced with.
+                            type: string
+                        type: object
+                      username:
+                        description: The ACL user. Defaults to `default`.
+                        type: string
+                    type: object
+                type: object
               statefulSet:
                 description: Extra labels and annotations for the StatefulSets. Applied without a restart.
                 properties:
@@ -5485,6 +5736,15 @@ spec:
             - fieldPath: .durability.minCopies
               message: 'durability.minCopies must be from 1 to replicasPerShard + 1: change it, or raise spec.replicasPerShard'
               rule: '!has(self.durability.minCopies) || self.durability.minCopies <= self.replicasPerShard + 1'
+            - fieldPath: .standby.enabled
+              message: to promote, set standby.enabled to false; to demote, remove standby.promotionToken and standby.forcePromotion
+              rule: '!has(self.standby) || !self.standby.enabled || !has(self.standby.promotionToken) && !(has(self.standby.forcePromotion) && self.standby.forcePromotion)'
+            - fieldPath: .standby.source
+              message: 'a standby follows a live server by replication: remove scanOnly, once and files'
+              rule: '!has(self.standby) || !has(self.standby.source) || !(self.standby.source.scanOnly || has(self.standby.source.once) && self.standby.source.once || has(self.standby.source.files))'
+            - fieldPath: .standby.archive.delay
+              message: 'a delayed standby follows only the archive: remove standby.source or standby.archive.delay'
+              rule: '!has(self.standby) || !has(self.standby.source) || !has(self.standby.archive) || !has(self.standby.archive.delay)'
           status:
             default:
               observedGeneration: -1
@@ -5691,7 +5951,7 @@ spec:
                   - status
                   - type
                   type: object
-                maxItems: 32
+                maxItems: 48
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
@@ -6041,15 +6301,15 @@ spec:
                     default: ''
                     description: |-
                       Kind of operation: Create, ScaleOut, ScaleIn, Rebalance, Replicas, Update, Resize, Failover,
-                      Hibernate, Wake or Repair.
+                      Hibernate, Wake, Copy, Demote, Promote or Repair.
                     type: string
                 type: object
               phase:
                 default: ''
                 description: |-
                   Summary of the cluster's state: Creating, Ready, Scaling, Updating, Healing, Degraded,
-                  Blocked, Paused, Hibernating, Hibernated, Waking, Restoring, Importing, Deleting or Invalid.
-                  Scripts should use `conditions`.
+                  Blocked, Paused, Hibernating, Hibernated, Waking, Restoring, Importing, Copying, Demoting,
+                  Promoting, Deleting or Invalid. Scripts should use `conditions`.
                 type: string
               readyNodes:
                 default: 0
@@ -6188,6 +6448,109 @@ spec:
                     format: int32
                     type: integer
                 type: object
+              standby:
+                description: The cluster's role, and its lag as a standby. Absent if it never had `spec.standby`.
+                properties:
+                  awaitedToken:
+                    description: The `spec.standby.promotionToken` that the cluster has not reached.
+                    type: string
+                  completeUntil:
+                    description: |-
+                      The cluster has every write that the source acknowledged before this time. It is updated
+                      about every 10 s.
+                    type: string
+                  copiedBytes:
+                    default: 0
+                    description: Bytes that it has copied into slots that had never been complete.
+                    format: int64
+                    type: integer
+                  dataLossId:
+                    description: |-
+                      Present while following would give up the data that `message` names. Set it as
+                      `spec.standby.acceptDataLoss` to allow that.
+                    type: string
+                  demotionToken:
+                    description: |-
+                      Present once every node of a demoted cluster refuses writes. Set it as
+                      `spec.standby.promotionToken` of one of this cluster's standbys.
+                    type: string
+                  firstCopyTime:
+                    description: When a cluster that was created as a standby first had a complete copy.
+                    type: string
+                  incompleteSlots:
+                    default: 0
+                    description: Slots that are not a complete copy yet. Reads of them fail with LOADING.
+                    format: int32
+                    type: integer
+                  lagSeconds:
+                    description: The age of `completeUntil` when it was written. Small changes do not update the status.
+                    format: int64
+                    type: integer
+                  message:
+                    default: ''
+                    description: The message of the condition `Standby`.
+                    type: string
+                  promotion:
+                    description: The last promotion.
+                    properties:
+                      completeUntil:
+                        description: |-
+                          The cluster had every write that the source acknowledged before this time. Absent if it had
+                          no complete copy of a source.
+                        type: string
+                      forced:
+                        default: false
+                        description: It did not wait for a token, so later writes of the source are missing.
+                        type: boolean
+                      incompleteSlots:
+                        default: 0
+                        description: Slots that were not a complete copy.
+                        format: int32
+                        type: integer
+                      time:
+                        default: ''
+                        description: When it was decided.
+                        type: string
+                      token:
+                        description: The token that it reached. A token promotes a cluster only once.
+                        type: string
+                    type: object
+                  recopiedBytes:
+                    default: 0
+                    description: Bytes that it has copied into other slots.
+                    format: int64
+                    type: integer
+                  sourceCluster:
+                    description: The ID of the cluster that the data is from, if that is a Holdfast cluster.
+                    type: string
+                  sourceToken:
+                    description: The source was demoted with this token, and this cluster has all of its writes.
+                    type: string
+                  stage:
+                    default: Primary
+                    description: |-
+                      `Demoting`, `Standby`, `Promoting` or `Primary`. A new standby is `Demoting` until its nodes
+                      have started.
+                    enum:
+                    - Demoting
+                    - Standby
+                    - Promoting
+                    - Primary
+                    type: string
+                  streamedBytes:
+                    default: 0
+                    description: Bytes of the source's streams that the running agent has applied.
+                    format: int64
+                    type: integer
+                  switchingSince:
+                    description: |-
+                      When the demotion, the wait for a token or the promotion began. For 20 s from then, the
+                      operator starts no update and no slot migration.
+                    type: string
+                  term:
+                    description: Identifies this period as a standby. Absent on a primary.
+                    type: string
+                type: object
               storage:
                 description: The last `spec.storage` that the operator has seen, and whether volumes are replaced for it.
                 properties:
@@ -6266,6 +6629,9 @@ spec:
         - fieldPath: .spec.bootstrap
           message: bootstrap cannot be removed while the data is incomplete; correct it, or delete the cluster and its volume claims
           rule: has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(oldSelf.status) || !has(oldSelf.status.bootstrap) || oldSelf.status.bootstrap.stage != 'Loading'
+        - fieldPath: .spec.standby.enabled
+          message: 'a standby gets its data from its source: remove spec.bootstrap, or enable the standby when the bootstrap is complete'
+          rule: '!has(self.spec.standby) || !self.spec.standby.enabled || !has(self.spec.bootstrap) || has(self.status) && has(self.status.bootstrap) && self.status.bootstrap.stage == ''Completed'''
     served: true
     storage: true
     subresources:

@@ -23,7 +23,7 @@ pub(super) async fn perform(
             return answer.map(drop).map_err(|source| ActError::Agent { what: what(), source });
         }
         BackupStep::ReplaceAgent(name, uid) => {
-            let is_stranded = observation.observed.stranded_agent().is_some();
+            let is_stranded = observation.observed.placement.overdue_pods.contains(uid);
             let how = if is_stranded { Deleted::ForcedPod } else { Deleted::Pod };
             return delete(ctx, key, how, name, uid, None, &what).await;
         }

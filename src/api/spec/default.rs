@@ -21,6 +21,7 @@ impl Default for RedisClusterSpec {
             durability: Default::default(),
             backup: None,
             bootstrap: None,
+            standby: None,
             config: Default::default(),
             auth: Default::default(),
             tls: None,

@@ -68,12 +68,19 @@ pub(super) fn command(
     let first = program.next().cloned().unwrap_or_default();
     let mut arguments: Vec<String> =
         program.map(|part| part.to_string_lossy().into_owned()).collect();
-    if container["command"][0] == crate::resources::AGENT_PROGRAM {
+    let is_agent = container["command"][0] == crate::resources::AGENT_PROGRAM;
+    if is_agent {
         arguments.pop();
         arguments.push("backup".to_owned());
     }
     for argument in items(container, &["args"]).iter().filter_map(Value::as_str) {
-        arguments.push(remount(&expand(argument, &environment), &mounts));
+        let mut argument = remount(&expand(argument, &environment), &mounts);
+        if is_agent {
+            argument =
+                crate::local::services::resolve_source(store, object::namespace(pod), &argument)
+                    .map_err(|message| ("ContainerCreating", message))?;
+        }
+        arguments.push(argument);
     }
     if let Some(file) = hosts_file(settings, pod, container) {
         let option = ["--hosts-file".to_owned(), file.to_string_lossy().into_owned()];

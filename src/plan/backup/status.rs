@@ -61,6 +61,9 @@ fn progressed(context: &Context<'_>, backup: &RedisBackup) -> RedisBackupStatus 
         (_, None) if context.cluster.hibernate => {
             return pending("the cluster is hibernated".to_owned());
         }
+        (_, None) if context.cluster.backups.standby.lacks_first_copy() => {
+            return pending("waiting until the standby's first copy is complete".to_owned());
+        }
         (_, None) => return pending(facts.silence()),
     };
     let directory = Some(backup_directory(context.cluster, &context.cluster_id.to_string()));

@@ -1,12 +1,12 @@
-//! Translates `spec.backup` or `spec.bootstrap` into an agent's job and the volumes that it needs.
+//! Translates `spec.backup`, `spec.bootstrap` or `spec.standby` into a job and its volumes.
 
-use holdfast_wire::backup_agent::{BackupJob, ImportJob, Job, Location, RecoveryJob};
+use holdfast_wire::backup_agent::{BackupJob, ImportJob, Job, Location, RecoveryJob, StandbyJob};
 use serde_json::{Value, json};
 
 use super::backup_directory;
 use crate::api::{
-    AgentPod, BackupPhase, BootstrapStage, Import, Recovery, RedisBackup, SecretKey, StoreLocation,
-    ms_of,
+    AgentPod, BackupPhase, BootstrapStage, Import, Recovery, RedisBackup, SecretKey, Standby,
+    StoreLocation, ms_of,
 };
 use crate::validate::ValidatedCluster;
 
@@ -89,6 +89,18 @@ pub(super) fn job(
     Some((job, bootstrap.pod.clone().unwrap_or_default()))
 }
 
+pub(super) fn standby(spec: &Standby, delay_ms: i64, mounts: &mut Mounts) -> StandbyJob {
+    let mut job = StandbyJob::default();
+    job.source = spec.source.as_ref().map(|source| server(source, mounts));
+    job.archive = spec.archive.as_ref().map(|archive| RecoveryJob {
+        location: mounts.store(&archive.source, true),
+        cluster: archive.cluster.clone(),
+        ..RecoveryJob::default()
+    });
+    job.delay_ms = delay_ms;
+    job
+}
+
 /// Whether the agent of 0.2.0 would ignore a setting of this job.
 pub(super) fn needs_revision_1(job: &Job) -> bool {
     match job {
@@ -120,9 +132,13 @@ fn import(desired: &Import, mounts: &mut Mounts) -> Job {
     if let Some(files) = &desired.files {
         return Job::Files(mounts.store(&files.source, true), files.paths.clone());
     }
+    Job::Import(server(desired, mounts))
+}
+
+fn server(desired: &Import, mounts: &mut Mounts) -> ImportJob {
     let (sentinel, tls) = (desired.sentinel.as_ref(), desired.tls.clone().unwrap_or_default());
     let sentinel_password = sentinel.and_then(|sentinel| sentinel.password_secret_ref.as_ref());
-    Job::Import(ImportJob {
+    ImportJob {
         address: desired.address.clone().unwrap_or_default(),
         sentinel_name: sentinel.map(|sentinel| sentinel.name.clone()),
         sentinel_password_file: mounts.password("sentinel", sentinel_password),
@@ -133,5 +149,5 @@ fn import(desired: &Import, mounts: &mut Mounts) -> Job {
         server_name: tls.server_name,
         scan_only: desired.scan_only,
         once: desired.once,
-    })
+    }
 }

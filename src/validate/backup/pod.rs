@@ -5,7 +5,7 @@ use crate::api::AgentPod;
 use crate::validate::metadata::{OWN_LABELS, check_maps};
 use crate::validate::{Faults, resources};
 
-pub(super) fn check(path: &str, pod: Option<&AgentPod>, faults: &mut Faults) {
+pub(in crate::validate) fn check(path: &str, pod: Option<&AgentPod>, faults: &mut Faults) {
     let Some(pod) = pod else { return };
     // The operator's values replace these, and release 0.2.0 accepted them.
     let mut labels = pod.labels.clone().unwrap_or_default();

@@ -358,3 +358,53 @@ tests:
       - eval_time: 6m
         expr: 'count(ALERTS{alertname="HoldfastGatewayMissesSlots",alertstate="firing"})'
         exp_samples: [{labels: "{}", value: 1}]
+  - name: a standby loses its source, beside a delayed one whose archive is idle and a new one
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_source_lag_seconds{name="west"}', values: "0x4 60+60x19 0x10"}
+      - {series: 'holdfast_source_lag_limit_seconds{name="west"}', values: "30x35"}
+      - {series: 'holdfast_standby{name="west"}', values: "1x35"}
+      - {series: 'holdfast_condition{name="west",condition="Standby"}', values: "1x4 0x19 1x10"}
+      - {series: 'holdfast_source_lag_seconds{name="late"}', values: "3960x35"}
+      - {series: 'holdfast_source_lag_limit_seconds{name="late"}', values: "4020x35"}
+      - {series: 'holdfast_standby{name="new"}', values: "1x35"}
+      - {series: 'holdfast_standby_first_copy{name="new"}', values: "1x35"}
+      - {series: 'holdfast_condition{name="new",condition="Standby"}', values: "0x35"}
+      - {series: 'holdfast_condition{name="new",condition="Available"}', values: "0x35"}
+      - {series: 'holdfast_condition{name="new",condition="BackupReady"}', values: "0x35"}
+    promql_expr_test:
+      - eval_time: 6m
+        expr: 'count(ALERTS{alertname="HoldfastStandbyLagging",alertstate="firing"})'
+        exp_samples: []
+      - eval_time: 8m
+        expr: 'count(ALERTS{alertname="HoldfastStandbyLagging",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+      - eval_time: 30m
+        expr: 'count(ALERTS{alertname="HoldfastStandbyLagging",alertstate="firing"})'
+        exp_samples: []
+      - eval_time: 18m
+        expr: 'count(ALERTS{alertname="HoldfastStandbyNotFollowing",alertstate="firing"})'
+        exp_samples: []
+      - eval_time: 22m
+        expr: 'count(ALERTS{alertname="HoldfastStandbyNotFollowing",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+      - eval_time: 22m
+        expr: 'count(ALERTS{alertname="HoldfastClusterUnavailable",alertstate="firing"})'
+        exp_samples: []
+      - eval_time: 22m
+        expr: 'count(ALERTS{alertname="HoldfastBackupFailed",alertstate="firing"})'
+        exp_samples: []
+  - name: a former primary waits for the consent to give up its writes
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_standby_blocked{name="east"}', values: "0x4 1x9 0x5"}
+    promql_expr_test:
+      - eval_time: 6m
+        expr: 'count(ALERTS{alertname="HoldfastStandbyBlocked",alertstate="firing"})'
+        exp_samples: []
+      - eval_time: 8m
+        expr: 'count(ALERTS{alertname="HoldfastStandbyBlocked",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+      - eval_time: 17m
+        expr: 'count(ALERTS{alertname="HoldfastStandbyBlocked",alertstate="firing"})'
+        exp_samples: []

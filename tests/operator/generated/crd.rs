@@ -17,7 +17,7 @@ fn the_definition_in_the_repository_is_the_one_that_the_types_make() {
 #[test]
 fn the_definition_is_well_within_the_limit_of_kubectl_apply() {
     let kib = serde_json::to_string(&crd()).unwrap().len() / 1024;
-    assert!(kib <= 208, "{kib} KiB");
+    assert!(kib <= 216, "{kib} KiB");
 }
 
 #[test]
@@ -88,13 +88,15 @@ fn every_sample_is_valid_and_has_no_unknown_field() {
     for entry in std::fs::read_dir(path("crds/samples")).unwrap() {
         let path = entry.unwrap().path();
         let text = std::fs::read_to_string(&path).unwrap();
-        let value: serde_json::Value = serde_norway::from_str(&text).unwrap();
-        let mut unknown = Vec::new();
-        find_unknown(schema, &value, "", &mut unknown);
-        assert!(unknown.is_empty(), "{}: {unknown:?}", path.display());
-        let object: RedisCluster = serde_json::from_value(value).unwrap();
-        if let Err(faults) = validate(&object, &defaults()) {
-            panic!("{}: {faults:?}", path.display());
+        for document in text.split("\n---\n") {
+            let value: serde_json::Value = serde_norway::from_str(document).unwrap();
+            let mut unknown = Vec::new();
+            find_unknown(schema, &value, "", &mut unknown);
+            assert!(unknown.is_empty(), "{}: {unknown:?}", path.display());
+            let object: RedisCluster = serde_json::from_value(value).unwrap();
+            if let Err(faults) = validate(&object, &defaults()) {
+                panic!("{}: {faults:?}", path.display());
+            }
         }
         samples += 1;
     }

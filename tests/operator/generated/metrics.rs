@@ -90,6 +90,11 @@ fn of_operator() -> Families {
     metrics.last_backup.get_or_create(&cluster).set(0.0);
     metrics.scheduled_backup.get_or_create(&cluster).set(0.0);
     metrics.archive_lag.get_or_create(&cluster).set(0.0);
+    for family in [&metrics.standby, &metrics.standby_blocked, &metrics.standby_first_copy] {
+        family.get_or_create(&cluster).set(0);
+    }
+    metrics.source_lag.get_or_create(&cluster).set(0);
+    metrics.source_lag_limit.get_or_create(&cluster).set(0);
     metrics.last_success.get_or_create(&cluster).set(0.0);
     let effect = EffectLabels { effect: "Apply".into(), result: "ok".into() };
     metrics.effects.get_or_create(&effect).inc();

@@ -20,13 +20,14 @@ mod healing;
 mod operator;
 mod scenarios;
 mod search;
+mod standby;
 
 use holdfast_wire::slot::SLOTS;
 
 use crate::is_all_asked_for;
 use crate::random::Dice;
 use operator::{Operator, Trouble};
-use scenarios::{SCENARIOS, Scenario};
+use scenarios::Scenario;
 
 /// An undisturbed world must converge within this many reconciles (L1).
 const RECONCILES_MAX: usize = 200;
@@ -39,6 +40,10 @@ const SAMPLE: usize = 6;
 
 /// Runs with two operator crashes, in the exhaustive run.
 const DOUBLE_CRASHES: usize = 20_000;
+
+fn scenarios() -> impl Iterator<Item = &'static Scenario> {
+    scenarios::SCENARIOS.iter().chain(standby::SCENARIOS)
+}
 
 /// The record of a scenario's fault-free run.
 struct Clean {
@@ -131,7 +136,7 @@ fn in_each_scenario(try_it: impl Fn(&Scenario, &Clean, Dice) -> usize + Sync) ->
     std::thread::scope(|scope| {
         let start = |(scenario, seed)| scope.spawn(move || one(scenario, seed));
         let part = std::env::var("HOLDFAST_SCENARIO").unwrap_or_default();
-        let chosen = SCENARIOS.iter().zip(1..).filter(|(one, _)| one.name.contains(&part));
+        let chosen = scenarios().zip(1..).filter(|(one, _)| one.name.contains(&part));
         let threads: Vec<_> = chosen.map(start).collect();
         assert!(!threads.is_empty(), "no scenario's name contains {part:?}");
         let counts = threads.into_iter().map(|thread| thread.join().unwrap());
@@ -149,7 +154,7 @@ fn the_operator_may_be_interrupted_at_every_effect() {
         }
         chosen.into_iter().filter(|trouble| survive(scenario, clean, &[*trouble])).count()
     });
-    let (scenarios, kinds) = (SCENARIOS.len(), Trouble::ALL.len());
+    let (scenarios, kinds) = (scenarios().count(), Trouble::ALL.len());
     println!(
         "crash points: {scenarios} scenarios, {effects} effects x {kinds} troubles; {runs} runs \
          converged without a violation or a later effect"
@@ -158,7 +163,7 @@ fn the_operator_may_be_interrupted_at_every_effect() {
 
 #[test]
 fn an_operator_may_die_and_so_may_the_next_one() {
-    let each = if is_all_asked_for() { DOUBLE_CRASHES.div_ceil(SCENARIOS.len()) } else { 1 };
+    let each = if is_all_asked_for() { DOUBLE_CRASHES.div_ceil(scenarios().count()) } else { 1 };
     let (_, runs) = in_each_scenario(|scenario, clean, mut dice| {
         let twice = std::iter::repeat_with(|| {
             let first = dice.roll(clean.effects);

@@ -24,6 +24,7 @@ mod script;
 mod search;
 mod small_clusters;
 mod stalls;
+mod standby;
 mod status;
 mod storage;
 mod tls;

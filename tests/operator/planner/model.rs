@@ -21,6 +21,7 @@ mod placement;
 mod reshard;
 mod search;
 mod sizes;
+mod standby;
 mod tls;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +35,7 @@ use holdfast_wire::id::NodeId;
 use serde_json::{Value, json};
 
 pub(crate) use nodes::Node;
+pub(crate) use standby::SOURCE;
 
 pub(crate) const TICK_MS: i64 = 500;
 
@@ -124,6 +126,7 @@ pub(crate) struct World {
     pub(crate) arbiters: arbiters::Arbiters,
     pub(crate) in_sync: durability::InSync,
     pub(crate) agent: agent::Agent,
+    pub(crate) standby: standby::Standby,
     pub(crate) gateway: gateway::Gateway,
     /// A search index is defined.
     pub(crate) has_index: bool,
@@ -185,6 +188,7 @@ impl World {
             arbiters: arbiters::Arbiters::default(),
             in_sync: durability::InSync::default(),
             agent: agent::Agent::default(),
+            standby: standby::Standby::default(),
             gateway: gateway::Gateway::default(),
             has_index: false,
             other_keys: 0,
@@ -225,6 +229,7 @@ impl World {
                 "nodeImage": self.carried.node_image.as_deref().unwrap_or_default(),
                 "backup": self.agent.status.backup,
                 "bootstrap": self.agent.status.bootstrap,
+                "standby": self.agent.status.standby,
                 "durability": self.agent.status.durability,
                 "restart": self.carried.restart,
                 "templateVersion": self.carried.template_version.unwrap_or_default(),
@@ -275,6 +280,7 @@ impl World {
         self.mode_tick();
         self.arbiters_tick();
         self.agent_tick();
+        self.standby_tick();
         self.gateway_tick();
         self.nodes_tick();
         self.durability_tick();

@@ -137,7 +137,7 @@ impl Walk {
                 assert!(faults.iter().all(|fault| fault.path.starts_with("spec.")), "{faults:?}");
                 self.counts.invalid += 1;
             }
-            Ok(cluster) if cluster.shards > SHARDS_MAX || asks_for_loss(&self.world.spec) => {
+            Ok(cluster) if cluster.shards > SHARDS_MAX || is_not_lived(&self.world.spec) => {
                 plan_of(&mut self.world);
                 self.counts.not_lived += 1;
             }
@@ -183,9 +183,11 @@ impl Walk {
     }
 }
 
-/// Whether the spec allows restarting a primary that has the only copy of its keys.
-fn asks_for_loss(spec: &Value) -> bool {
+/// Whether the spec allows restarting a primary that has the only copy of its keys, or asks for a
+/// standby, whose stages need the status (`standby.rs`).
+fn is_not_lived(spec: &Value) -> bool {
     spec["replicasPerShard"] == 0 && spec["update"]["noReplica"] == "Proceed"
+        || spec["standby"]["enabled"] == true
 }
 
 /// Whether the plan is blocked for a reason that follows from the spec itself.

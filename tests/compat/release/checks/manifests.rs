@@ -74,6 +74,14 @@ fn find_unused(schema: &Value, values: &[&Value], path: &str, unused: &mut Vec<S
 fn record(folder: &Path) {
     copy(&in_repository("crds/samples"), &folder.join("manifests"));
     copy(&in_repository("tests/compat/release/inputs/manifests"), &folder.join("manifests"));
+    // A fixture is one cluster.
+    for file in entries(&folder.join("manifests")) {
+        let text = std::fs::read_to_string(&file).unwrap();
+        if let Some((first, second)) = text.split_once("\n---\n") {
+            write(&file, &format!("{first}\n"));
+            write(&file.with_extension("second.yaml"), second);
+        }
+    }
     let files = entries(&folder.join("manifests"));
     for file in &files {
         write(&folder.join("statefulsets").join(name(file)), &rendered(&admit(file)));

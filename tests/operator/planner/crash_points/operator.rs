@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use holdfast::api::{BootstrapStage, Carried, RedisClusterStatus};
 use holdfast::facts::{NodeView, Observed};
-use holdfast::plan::{Step, plan};
+use holdfast::plan::{RoleCommand, Step, plan, role_commands};
 use holdfast::report::{Outcome, report};
 use holdfast::resources::agent_name;
 
@@ -62,6 +62,7 @@ impl Trouble {
 #[derive(Clone)]
 enum Effect {
     Step(Step),
+    Role(RoleCommand),
     Status(Box<RedisClusterStatus>),
 }
 
@@ -154,6 +155,11 @@ impl Operator {
         if let Some(effect) = self.late.take() {
             let _ = self.carry_out(&effect);
         }
+        for command in role_commands(&cluster, &observed) {
+            if matches!(self.perform(&Effect::Role(command)), Seen::Dead) {
+                return false;
+            }
+        }
         let mut outcome = Outcome::default();
         for step in &plan.steps {
             let mut failed = None;
@@ -244,6 +250,7 @@ impl Operator {
                     self.status.formed = carried.formed;
                 }
             }
+            Effect::Role(command) => self.world.send(command)?,
             Effect::Status(status) => {
                 self.status = (**status).clone();
                 self.world.agent.status = self.status.clone();

@@ -13,9 +13,9 @@ pub(super) type Happening = (usize, fn(&mut World));
 pub(super) struct Scenario {
     pub(super) name: &'static str,
     /// The cluster's initial spec. Null if the cluster does not exist yet.
-    before: fn() -> Value,
+    pub(super) before: fn() -> Value,
     /// What happens meanwhile.
-    then: &'static [Happening],
+    pub(super) then: &'static [Happening],
 }
 
 impl Scenario {

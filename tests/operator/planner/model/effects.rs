@@ -61,6 +61,7 @@ impl World {
                 let pod = self.pods.get_mut(pod).ok_or("no such pod")?;
                 (*role).clone_into(&mut pod.role_label);
             }
+            Step::Backup(step) if self.carry_out_on_standby_agent(step) => {}
             Step::Backup(step) => self.carry_out_backup(step)?,
             Step::PatchMetadata(patch) => self.patch_metadata(patch),
             Step::RefreshMounts { uid, attempt, .. } => self.refresh_mounts(uid, attempt),
@@ -153,7 +154,7 @@ impl World {
         }
     }
 
-    fn at(&self, address: &Address) -> Result<NodeId, String> {
+    pub(super) fn at(&self, address: &Address) -> Result<NodeId, String> {
         let pod = self.pods.get(&address.pod).ok_or("no such pod")?;
         let id = pod.node.filter(|id| *id == address.node_id).ok_or("another node lives there")?;
         if pod.silenced || !self.nodes[&id].alive { Err("no answer".into()) } else { Ok(id) }

@@ -38,7 +38,7 @@ impl World {
     /// Replaces the object with a new one of the same name, while the old pods keep running.
     pub(crate) fn replace_object(&mut self) {
         self.annotations.clear();
-        self.carried = Carried::default();
+        (self.carried, self.agent.status.standby) = (Carried::default(), None);
         (self.has_finalizer, self.deleting) = (false, false);
         self.memory = Memory::default();
         self.object = self.fresh();

@@ -52,19 +52,27 @@ impl World {
         PasswordRecord::in_secret(self.objects.get(&users_key())?)
     }
 
+    fn objects_of(&self, name: &str) -> &Objects {
+        let stale = self.pods.get(name).and_then(|pod| self.mounts.stale.get(&pod.uid));
+        stale.map_or(&self.objects, |objects| objects)
+    }
+
+    /// The configuration file in this pod.
+    pub(super) fn config_of(&self, name: &str) -> &str {
+        let config = self.objects_of(name).get(&(Kind::ConfigMap, "cache-config".to_owned()));
+        config.and_then(|live| live["data"]["holdfast.conf"].as_str()).unwrap_or_default()
+    }
+
     /// The fields of a node's state that come from its mounted files.
     pub(super) fn state_of_files(&self, name: &str) -> NodeState {
         let pod = self.pods.get(name);
-        let stale = pod.and_then(|pod| self.mounts.stale.get(&pod.uid));
-        let objects = stale.map_or(&self.objects, |objects| objects);
-        let users = objects.get(&users_key()).unwrap_or(&Value::Null);
-        let config = objects.get(&(Kind::ConfigMap, "cache-config".to_owned()));
+        let users = self.objects_of(name).get(&users_key()).unwrap_or(&Value::Null);
         let revision = |text: &Value| revision_of(text.as_str().unwrap_or_default()).to_owned();
         let list = PasswordRecord::in_secret(users).unwrap_or_default().list;
         NodeState {
             version: if self.has_old_nodes { "0.1.0" } else { "" }.to_owned(),
             users_revision: revision(&users["stringData"]["users.acl"]),
-            config_revision: revision(&config.unwrap_or(&Value::Null)["data"]["holdfast.conf"]),
+            config_revision: revision_of(self.config_of(name)).to_owned(),
             passwords_revision: (!self.has_old_nodes).then_some(list.revision),
             password_digest: pod.and_then(|pod| self.password_in(pod)).unwrap_or_default(),
             ..NodeState::default()

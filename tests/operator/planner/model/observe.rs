@@ -236,6 +236,7 @@ impl World {
             cluster_databases: (!self.has_old_nodes).then(|| node.databases.unwrap_or(1)),
             highest_database: self.highest_database(),
             durability: self.durability_of(id),
+            standby: self.standby_of(id),
             voting: self.voting_of(id),
             address: node.ip.clone(),
             port: 6379,
@@ -344,7 +345,7 @@ impl World {
                 Kind::Secret => vec![live["key"].as_str().unwrap_or_default().to_owned()],
                 _ => Vec::new(),
             },
-            live: live.clone(),
+            live: self.with_standby_agent(name, live.clone()),
         });
         facts.collect()
     }

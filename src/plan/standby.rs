@@ -1,0 +1,162 @@
+//! Carries out the recorded stage of a standby. `report/role.rs` decides that stage.
+//!
+//! ```text
+//!               holdfast-standby   agent   command to the primaries
+//!   Demoting    the term           no      SEAL, once every pod has the term of a demotion
+//!   Standby     the term           yes     the same, for a primary that is new or has restarted
+//!   Promoting   absent             no      PROMOTE, which saves the kubelet's delay
+//!   Primary     absent             no
+//! ```
+
+use holdfast_wire::backup_agent::Instructions;
+use holdfast_wire::standby::{StandbyState, first_term, parse_token};
+
+use super::tls::directive;
+use super::topology::Topology;
+use super::{Address, BackupStep, Context, Plan, Step, backup};
+use crate::api::{StandbyStage, StandbyStatus};
+use crate::facts::{Observed, PodFact};
+use crate::resources::{Kind, standby_agent_name};
+use crate::validate::ValidatedCluster;
+
+/// `HOLDFAST SEAL` or `HOLDFAST PROMOTE`. It is no [`Step`], because that released enum cannot grow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RoleCommand {
+    /// The primary that gets it.
+    pub on: Address,
+    /// `SEAL` or `PROMOTE`.
+    pub name: &'static str,
+    /// Its argument.
+    pub term: String,
+}
+
+/// The commands to send before the steps of the plan, and only for a valid spec.
+pub fn role_commands(cluster: &ValidatedCluster, observed: &Observed) -> Vec<RoleCommand> {
+    let recorded = cluster.backups.standby.recorded.as_ref().filter(|_| !cluster.paused);
+    let (Some(StandbyStatus { stage, term: Some(term), .. }), Some(cluster_id)) =
+        (recorded, &observed.carried.cluster_id)
+    else {
+        return Vec::new();
+    };
+    let topology = Topology::new(&cluster.name, cluster_id, observed);
+    let is_final = || what_delays_demotion(term, observed, &topology).is_none();
+    let name = match stage {
+        StandbyStage::Promoting => "PROMOTE",
+        StandbyStage::Demoting | StandbyStage::Standby
+            if parse_token(term).is_some() && is_final() =>
+        {
+            "SEAL"
+        }
+        _ => return Vec::new(),
+    };
+    let is_due = |state: &StandbyState| {
+        state.term.as_ref() == Some(term) && !(name == "SEAL" && state.is_sealed)
+    };
+    let primaries = topology.members.values().filter(|member| member.is_serving_primary());
+    let due = primaries.filter(|member| state_of(member.pod).is_some_and(is_due));
+    due.map(|member| RoleCommand { on: member.address(), name, term: term.clone() }).collect()
+}
+
+/// Why a write may still be accepted in spite of this term.
+pub(crate) fn what_delays_demotion(
+    term: &str,
+    observed: &Observed,
+    topology: &Topology<'_>,
+) -> Option<String> {
+    if let Some(pod) = observed.pods.iter().find(|pod| term_of(pod) != Some(term)) {
+        let what = if pod.view.state().is_some() { "refuse writes" } else { "respond" };
+        return Some(format!("waiting for {} to {what}", pod.name));
+    }
+    // The process of a force-deleted pod may still run.
+    let is_unseen = topology.heard.values().any(|node| node.connected);
+    (is_unseen || !topology.is_covered() || written_term(observed).as_deref() != Some(term))
+        .then(|| "waiting until every slot has a primary that refuses writes".to_owned())
+}
+
+pub(crate) fn state_of(pod: &PodFact) -> Option<&StandbyState> {
+    pod.view.state()?.standby.as_ref()
+}
+
+/// The term with which the pod's node refuses writes.
+pub(crate) fn term_of(pod: &PodFact) -> Option<&str> {
+    state_of(pod)?.term.as_deref()
+}
+
+/// A pod whose node is of a release without standbys. It ignores the term, and accepts writes.
+pub(crate) fn too_old(observed: &Observed) -> Option<&PodFact> {
+    super::mode::first_pod(observed, |state| state.standby.is_none())
+}
+
+/// The term in the ConfigMap.
+pub(crate) fn written_term(observed: &Observed) -> Option<String> {
+    directive(observed, "holdfast-standby").filter(|term| !term.is_empty())
+}
+
+/// The term of a cluster that is a standby although its status does not say so: it is new, it was
+/// restored, or its status was lost. Nothing is planned until that is recorded.
+pub(crate) fn unrecorded_term(
+    cluster: &ValidatedCluster,
+    cluster_id: &str,
+    observed: &Observed,
+) -> Option<String> {
+    let settings = &cluster.backups.standby;
+    if settings.recorded.is_some() {
+        return None;
+    }
+    if directive(observed, "holdfast-cluster-id").as_deref() == Some(cluster_id) {
+        return written_term(observed);
+    }
+    let is_own = |pod: &&PodFact| pod.view.state().is_some_and(|it| it.cluster_id == cluster_id);
+    let mut own = observed.pods.iter().filter(is_own).peekable();
+    if own.peek().is_some() || observed.carried.formed {
+        return own.find_map(term_of).map(str::to_owned);
+    }
+    // A ConfigMap that still has another owner is left over from a deleted cluster.
+    let was_restored =
+        observed.objects.iter().any(|it| it.kind == Kind::ConfigMap && !it.has_owner)
+            && written_term(observed).is_some();
+    (settings.is_enabled() || was_restored && settings.spec.is_some())
+        .then(|| first_term(cluster_id))
+}
+
+/// Whether no update or migration may begin, because it could prolong the pause of the writers.
+pub(super) fn is_switching(cluster: &ValidatedCluster, observed: &Observed) -> bool {
+    let settings = &cluster.backups.standby;
+    let is_next = settings.is_enabled() && settings.stage() == StandbyStage::Primary;
+    settings.is_switching(observed.at_ms) || is_next && too_old(observed).is_none()
+}
+
+/// The nodes accept one agent at a time, so this needs no proof of death.
+pub(super) fn release_stranded_agent(cluster: &str, observed: &Observed, plan: &mut Plan) {
+    let agent = observed.standby_agent(cluster).agent;
+    if let Some(agent) = agent.filter(|it| observed.placement.overdue_pods.contains(&it.uid)) {
+        plan.steps.push(BackupStep::ReplaceAgent(agent.name, agent.uid).into());
+    }
+}
+
+/// Replaces or instructs the agent.
+pub(super) fn agent(context: &Context<'_>, plan: &mut Plan) {
+    let (cluster, observed) = (context.cluster, context.observed);
+    release_stranded_agent(&cluster.name, observed, plan);
+    let Some(spec) = cluster.backups.standby.followed().filter(|_| !cluster.hibernate) else {
+        return;
+    };
+    // The running agent may have another source than the spec.
+    let name = standby_agent_name(&cluster.name);
+    if plan.steps.iter().any(|step| matches!(step, Step::Apply(object) if object.name == name)) {
+        return;
+    }
+    let Some(agent) = observed.standby_agent(&cluster.name).agent else { return };
+    let desired = Instructions {
+        seeds: backup::seeds(context),
+        load: observed.carried.formed,
+        recopy: spec.accept_data_loss.as_deref().map(|id| id.trim().to_owned()),
+        ..Instructions::default()
+    };
+    if agent.is_outdated {
+        plan.steps.push(BackupStep::ReplaceAgent(agent.name, agent.uid).into());
+    } else if agent.is_fresh && agent.state.is_some_and(|state| state.instructions != desired) {
+        plan.steps.push(BackupStep::Instruct(agent.ip, desired).into());
+    }
+}

@@ -1,0 +1,253 @@
+//! Advances the stage of a standby, and collects its figures from the nodes.
+//!
+//! ```text
+//!   Primary ── enabled ──> Demoting ── every pod has the term ──> Standby
+//!      ^                      │ forced                               │ token reached, or forced
+//!      └─ every node is open ─┴──────────> Promoting <───────────────┘
+//! ```
+//!
+//! The planner acts on a stage only after this report has been stored. A promotion cannot be taken
+//! back, because some shard may have accepted writes: a later demotion waits for its end, and has
+//! a new term. A demotion is undone only by force, because its token may have been used.
+
+use holdfast_wire::slot::SLOTS;
+use holdfast_wire::standby::{StandbyState, parse_token, token};
+
+use super::date;
+use crate::api::{PromotionStatus, StandbyStage, StandbyStatus, ms_of};
+use crate::facts::Observed;
+use crate::plan::hibernation::{Stage, stage};
+use crate::plan::standby::{self, state_of, term_of, too_old, unrecorded_term, written_term};
+use crate::plan::topology::{Member, Topology};
+use crate::validate::ValidatedCluster;
+
+/// How far `completeUntil` or the lag may move before that alone is written.
+const FIGURES_MS: u64 = 10_000;
+
+/// What the stage depends on.
+pub(super) struct Role<'f, 'a> {
+    pub(super) cluster: &'f ValidatedCluster,
+    pub(super) observed: &'f Observed,
+    pub(super) topology: &'f Topology<'a>,
+    pub(super) cluster_id: &'f str,
+}
+
+impl Role<'_, '_> {
+    /// The next status. `None` for a cluster without the feature.
+    pub(super) fn next(&self) -> Option<StandbyStatus> {
+        let settings = &self.cluster.backups.standby;
+        if self.cluster_id.is_empty() {
+            return settings.recorded.clone();
+        }
+        if let Some(term) = unrecorded_term(self.cluster, self.cluster_id, self.observed) {
+            return Some(self.recovered(term));
+        }
+        let mut status = self.measured().unwrap_or_default();
+        let is_down = matches!(stage(self.cluster, self.observed), Stage::Stopping | Stage::Down);
+        if !self.cluster.paused && !is_down {
+            self.advance(&mut status);
+        }
+        (settings.spec.is_some() || status != StandbyStatus::default()).then_some(status)
+    }
+
+    /// The recorded stage, with the present figures.
+    pub(super) fn measured(&self) -> Option<StandbyStatus> {
+        let mut status = self.cluster.backups.standby.recorded.clone()?;
+        (status.message, status.data_loss_id) = (String::new(), None);
+        if status.is_read_only() {
+            self.measure(&mut status);
+        }
+        Some(status)
+    }
+
+    /// The status was lost during a promotion if one is requested, and a primary that has loaded
+    /// its source's data is open in spite of the ConfigMap.
+    fn recovered(&self, term: String) -> StandbyStatus {
+        let incomplete_slots = if parse_token(&term).is_none() { SLOTS.into() } else { 0 };
+        let (stage, term) = (StandbyStage::Demoting, Some(term));
+        let mut status = StandbyStatus { stage, term, incomplete_slots, ..Default::default() };
+        let was_promoted = |it: &StandbyState| it.term.is_none() && it.complete_ms.is_some();
+        let requested = self.cluster.backups.standby.token();
+        let is_reached = |it: &StandbyState| it.source_token.as_deref() == requested;
+        if requested.is_some()
+            && self.primaries().any(was_promoted)
+            && self.primaries().all(|it| was_promoted(it) || is_reached(it))
+        {
+            status.incomplete_slots = 0;
+            self.promote(&mut status, requested);
+        }
+        status
+    }
+
+    fn advance(&self, status: &mut StandbyStatus) {
+        let settings = &self.cluster.backups.standby;
+        match status.stage {
+            StandbyStage::Primary if settings.is_enabled() && too_old(self.observed).is_none() => {
+                self.demote(status);
+            }
+            StandbyStage::Primary => {}
+            StandbyStage::Promoting => self.finish_promotion(status),
+            _ if settings.is_forced() => self.promote(status, None),
+            StandbyStage::Demoting if self.what_delays_demotion(status).is_none() => {
+                let is_own = |term: &String| {
+                    parse_token(term).is_some_and(|(cluster, _)| cluster == self.cluster_id)
+                };
+                status.demotion_token = status.term.clone().filter(is_own);
+                (status.stage, status.switching_since) = (StandbyStage::Standby, None);
+            }
+            StandbyStage::Demoting => {}
+            // As after a rollback of the image. The token no longer stands for the final data.
+            StandbyStage::Standby if self.open_primary().is_some() => {
+                if status.has_first_term() {
+                    status.stage = StandbyStage::Demoting;
+                } else {
+                    self.demote(status);
+                }
+            }
+            StandbyStage::Standby => self.await_token(status),
+        }
+    }
+
+    fn demote(&self, status: &mut StandbyStatus) {
+        *status = StandbyStatus {
+            stage: StandbyStage::Demoting,
+            term: Some(token(self.cluster_id, self.observed.at_ms)),
+            switching_since: Some(date(self.observed.at_ms)),
+            promotion: status.promotion.take(),
+            ..StandbyStatus::default()
+        };
+    }
+
+    pub(super) fn what_delays_demotion(&self, status: &StandbyStatus) -> Option<String> {
+        let term = status.term.as_deref().unwrap_or_default();
+        standby::what_delays_demotion(term, self.observed, self.topology)
+    }
+
+    fn open_primary(&self) -> Option<&Member<'_>> {
+        self.topology.owners().find(|it| it.is_serving_primary() && term_of(it.pod).is_none())
+    }
+
+    fn await_token(&self, status: &mut StandbyStatus) {
+        let requested = self.cluster.backups.standby.token();
+        if requested.is_some_and(|token| self.has_reached(token) && !is_spent(status, token)) {
+            self.promote(status, requested);
+        } else if status.awaited_token.as_deref() != requested {
+            status.awaited_token = requested.map(str::to_owned);
+            status.switching_since = requested.map(|_| date(self.observed.at_ms));
+        }
+    }
+
+    /// A replica that is in sync must have the token too, because it may be elected next.
+    fn has_reached(&self, token: &str) -> bool {
+        let has_all = |member: &Member<'_>| {
+            state_of(member.pod).is_some_and(|state| {
+                state.source_token.as_deref() == Some(token) && state.incomplete_slots == 0
+            })
+        };
+        self.topology.is_covered()
+            && self.topology.owners().all(|primary| {
+                let mut in_sync = self.topology.replicas_of(primary.id).filter(|it| it.is_synced());
+                has_all(primary) && in_sync.all(has_all)
+            })
+    }
+
+    fn promote(&self, status: &mut StandbyStatus, token: Option<&str>) {
+        let time = date(self.observed.at_ms);
+        status.promotion = Some(PromotionStatus {
+            time: time.clone(),
+            forced: token.is_none(),
+            token: token.map(str::to_owned),
+            complete_until: status.complete_until.clone(),
+            incomplete_slots: status.incomplete_slots,
+        });
+        (status.stage, status.switching_since) = (StandbyStage::Promoting, Some(time));
+        (status.demotion_token, status.awaited_token, status.lag_seconds) = (None, None, None);
+    }
+
+    /// Why a write may still be refused.
+    pub(super) fn what_delays_promotion(&self) -> Option<String> {
+        if let Some(pod) = self.observed.pods.iter().find(|pod| term_of(pod).is_some()) {
+            return Some(format!("waiting for {} to accept writes", pod.name));
+        }
+        if written_term(self.observed).is_some() {
+            return Some("waiting until the ConfigMap is updated".to_owned());
+        }
+        (!self.topology.is_covered()).then(|| "waiting until every slot has a primary".to_owned())
+    }
+
+    fn finish_promotion(&self, status: &mut StandbyStatus) {
+        if self.what_delays_promotion().is_some() {
+            return;
+        }
+        // The agent may have applied more, or a lagging replica may have taken over.
+        let last_ms = self.primaries().map(|state| state.complete_ms).min().flatten();
+        let mut promotion = status.promotion.take();
+        if let Some(time) = promotion.as_mut().and_then(|it| it.complete_until.as_mut())
+            && let Some(last_ms) = last_ms
+        {
+            *time = date(last_ms);
+        }
+        *status = StandbyStatus { promotion, ..StandbyStatus::default() };
+    }
+
+    fn primaries(&self) -> impl Iterator<Item = &StandbyState> {
+        let serving = self.topology.owners().filter(|member| member.is_serving_primary());
+        serving.filter_map(|member| state_of(member.pod))
+    }
+
+    /// While a shard has no primary, the figures stay, and so the lag grows.
+    fn measure(&self, status: &mut StandbyStatus) {
+        let term = status.term.as_deref();
+        let has_term = |member: &Member<'_>| term_of(member.pod) == term;
+        if self.topology.is_covered() && self.topology.owners().all(has_term) {
+            let common = |of: fn(&StandbyState) -> &Option<String>| {
+                let first = of(self.primaries().next()?);
+                first.clone().filter(|_| self.primaries().all(|state| of(state) == first))
+            };
+            status.source_cluster = common(|state| &state.source_cluster);
+            status.source_token = common(|state| &state.source_token);
+            let incomplete = self.primaries().map(|state| i32::from(state.incomplete_slots));
+            status.incomplete_slots = incomplete.sum::<i32>().min(SLOTS.into());
+            // A demoted node may still report the time of its last promotion.
+            let times =
+                self.primaries().map(|it| it.complete_ms.filter(|_| it.following_slots > 0));
+            status.complete_until = times.min().flatten().map(date);
+        }
+        let (now_ms, until) = (self.observed.at_ms, status.complete_until.as_deref());
+        status.lag_seconds = until.and_then(ms_of).map(|ms| (now_ms - ms).max(0) / 1000);
+        if status.has_first_term() && status.incomplete_slots == 0 && until.is_some() {
+            status.first_copy_time.get_or_insert_with(|| date(now_ms));
+        }
+        let facts = self.observed.standby_agent(&self.cluster.name);
+        if let Some(agent) = facts.state().and_then(|state| state.standby.as_ref()) {
+            [status.streamed_bytes, status.copied_bytes, status.recopied_bytes] =
+                [agent.streamed_bytes, agent.copied_bytes, agent.recopied_bytes]
+                    .map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
+            status.data_loss_id.clone_from(&agent.consent);
+        }
+    }
+}
+
+/// Whether the token has promoted this cluster before. Its source may be the primary again.
+pub(super) fn is_spent(status: &StandbyStatus, token: &str) -> bool {
+    status.promotion.as_ref().is_some_and(|last| last.token.as_deref() == Some(token))
+}
+
+/// Puts the old figures back, unless they have moved far enough to be worth a write.
+pub(super) fn keep_volatile_figures(old: &StandbyStatus, new: &mut StandbyStatus) {
+    let until_ms = |status: &StandbyStatus| status.complete_until.as_deref().and_then(ms_of);
+    let Some(((old_ms, new_ms), (old_lag, new_lag))) =
+        until_ms(old).zip(until_ms(new)).zip(old.lag_seconds.zip(new.lag_seconds))
+    else {
+        return;
+    };
+    let grain = (old_lag.unsigned_abs() / 4).clamp(1, FIGURES_MS / 1000);
+    // A time that went back is no longer true.
+    if old_ms <= new_ms
+        && old_ms.abs_diff(new_ms) < FIGURES_MS
+        && old_lag.abs_diff(new_lag) <= grain
+    {
+        new.complete_until.clone_from(&old.complete_until);
+        (new.lag_seconds, new.streamed_bytes) = (old.lag_seconds, old.streamed_bytes);
+    }
+}

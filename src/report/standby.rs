@@ -1,0 +1,268 @@
+//! The condition `Standby`, its effect on `Ready`, and the events of a change of roles.
+//!
+//! A standby is Ready while it can serve reads of every slot and needs nothing from the user. A
+//! source that is slow or unreachable shows only in the condition `Standby`.
+
+use holdfast_wire::backup_agent::{Failure, State};
+use holdfast_wire::standby::parse_token;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+
+use super::backup::{LASTING, failed};
+use super::conditions::{Facts, Judgement, no, yes};
+use super::events::{EventNote, note};
+use super::role::{Role, is_spent};
+use super::verdict::condition;
+use crate::api::conditions::STANDBY;
+use crate::api::{RedisClusterStatus, StandbyStage, StandbyStatus, ms_of};
+use crate::facts::too_old;
+use crate::plan::hibernation::{Stage, stage};
+use crate::plan::standby;
+
+/// The reasons that need the user, apart from those that an import has too.
+const BLOCKED: [&str; 6] = [
+    "Diverged",
+    "FollowsItself",
+    "InvalidToken",
+    "NodesTooOld",
+    "PromotionRefused",
+    "SourceChanged",
+];
+
+/// How long the agent may take to see the term of a source that has published its token.
+const NOTICE_MS: i64 = 5000;
+
+/// How long after a token's time its source may have accepted writes, by another clock.
+const DEMOTION_MS_MAX: i64 = 60_000;
+
+/// The status of a cluster with the feature, and its condition.
+pub(super) struct Standing {
+    pub(super) status: StandbyStatus,
+    pub(super) judgement: Judgement,
+    /// The plan is still that of the previous stage, and may have left work out.
+    is_new_stage: bool,
+}
+
+/// Whether this reason of the condition `Standby` needs the user.
+pub(crate) fn needs_user(reason: &str, status: &StandbyStatus) -> bool {
+    BLOCKED.contains(&reason)
+        || LASTING.contains(&reason)
+        || reason == "NoSource" && (status.incomplete_slots > 0 || status.awaited_token.is_some())
+}
+
+impl Standing {
+    pub(super) fn new(role: &Role<'_, '_>, mut status: StandbyStatus) -> Self {
+        let judgement = role.judge(&status);
+        status.message.clone_from(&judgement.2);
+        let is_new_stage = status.stage != role.cluster.backups.standby.stage();
+        Self { status, judgement, is_new_stage }
+    }
+
+    pub(super) fn blocker(&self) -> Option<String> {
+        needs_user(self.judgement.1, &self.status).then(|| self.status.message.clone())
+    }
+
+    /// Why the cluster is not Ready.
+    fn difference(&self) -> Option<String> {
+        let is_busy = self.status.stage == StandbyStage::Demoting
+            || self.switch().is_some()
+            || self.lacks_data();
+        self.blocker().or_else(|| is_busy.then(|| self.status.message.clone()))
+    }
+
+    pub(super) fn lacks_data(&self) -> bool {
+        self.status.is_read_only() && self.status.incomplete_slots > 0
+    }
+
+    /// The operation of a change of roles.
+    fn switch(&self) -> Option<&'static str> {
+        match self.judgement.1 {
+            "Demoting" => Some("Demote"),
+            "AwaitingToken" | "Promoting" => Some("Promote"),
+            "Promoted" if self.is_new_stage => Some("Promote"),
+            _ if self.is_new_stage && self.status.demotion_token.is_some() => Some("Demote"),
+            _ => None,
+        }
+    }
+}
+
+impl Facts<'_, '_> {
+    pub(super) fn with_standby(self, standby: Option<Standing>) -> Self {
+        let difference = self.difference.or_else(|| standby.as_ref()?.difference());
+        Self { difference, standby, ..self }
+    }
+
+    pub(super) fn standby_condition(&self, standing: &[Condition]) -> Option<Condition> {
+        let judgement = self.standby.as_ref()?.judgement.clone();
+        Some(condition(standing, STANDBY, judgement, self.cluster.generation, self.observed.at_ms))
+    }
+
+    /// The operation of a standby, if the nodes need no other.
+    pub(super) fn standby_operation(&self) -> Option<&'static str> {
+        let standby = self.standby.as_ref().filter(|standby| standby.blocker().is_none())?;
+        let is_only = self.difference.as_ref() == Some(&standby.status.message);
+        let is_copying = is_only && standby.status.stage == StandbyStage::Standby;
+        standby.switch().or(is_copying.then_some("Copy"))
+    }
+}
+
+impl Role<'_, '_> {
+    fn judge(&self, status: &StandbyStatus) -> Judgement {
+        let is_enabled = self.cluster.backups.standby.is_enabled();
+        let is_forced = self.cluster.backups.standby.is_forced();
+        if let Some(pod) = standby::too_old(self.observed)
+            && (is_enabled || status.is_read_only())
+        {
+            let message = format!("{} accepts writes: {}", pod.name, too_old("spec.standby"));
+            return (false, "NodesTooOld", message);
+        }
+        let is_down = matches!(stage(self.cluster, self.observed), Stage::Stopping | Stage::Down);
+        let or_next = |delay: Option<String>| delay.unwrap_or("the nodes are ready".to_owned());
+        match status.stage {
+            StandbyStage::Primary if !is_enabled => match &status.promotion {
+                Some(promotion) => (false, "Promoted", promotion.to_string()),
+                None => no("Primary", "the cluster accepts writes: spec.standby.enabled is false"),
+            },
+            _ if is_down => no("Hibernated", "the cluster is hibernated"),
+            StandbyStage::Primary => no("Demoting", "the demotion has not begun"),
+            StandbyStage::Promoting => (false, "Promoting", or_next(self.what_delays_promotion())),
+            _ if is_forced => no("Promoting", "the promotion has not begun"),
+            _ if !is_enabled && self.cluster.backups.standby.token().is_none() => {
+                let message = "the cluster stays read-only: set spec.standby.enabled to false \
+                               together with promotionToken or forcePromotion, or set it to true";
+                no("PromotionRefused", message)
+            }
+            StandbyStage::Demoting => {
+                let reason = if status.has_first_term() { "Starting" } else { "Demoting" };
+                (false, reason, or_next(self.what_delays_demotion(status)))
+            }
+            StandbyStage::Standby => self.judge_standby(status),
+        }
+    }
+
+    fn judge_standby(&self, status: &StandbyStatus) -> Judgement {
+        let facts = self.observed.standby_agent(&self.cluster.name);
+        let following = match (self.cluster.backups.standby.spec.as_ref(), facts.state()) {
+            (spec, _) if spec.is_none_or(|spec| !spec.has_source()) => no(
+                "NoSource",
+                "the cluster refuses writes and follows nothing; to follow a cluster, set \
+                 spec.standby.source or spec.standby.archive",
+            ),
+            (_, None) => (false, "AgentUnavailable", facts.silence()),
+            (_, Some(state)) => self.judge_agent(status, state),
+        };
+        let Some(token) = self.cluster.backups.standby.token() else { return following };
+        if let Some(why) = self.what_is_wrong_with(token, status, facts.state()) {
+            let message = format!(
+                "spec.standby.promotionToken {why}. The cluster stays a standby; use the source's \
+                 present status.standby.demotionToken, or set enabled to true and remove the token"
+            );
+            return (false, "InvalidToken", message);
+        }
+        if needs_user(following.1, status) {
+            return following;
+        }
+        let cause = if following.0 { String::new() } else { format!(": {}", following.2) };
+        (false, "AwaitingToken", format!("waiting for the source's last writes{cause}"))
+    }
+
+    fn judge_agent(&self, status: &StandbyStatus, state: &State) -> Judgement {
+        let lag_ms_max = self.cluster.backups.standby.lag_ms_max();
+        let step =
+            if state.load.step.is_empty() { "checking the source" } else { &state.load.step };
+        match (&state.load.failure, status.lag_seconds) {
+            (Some(failure), _) => self.judge_failure(failure, status),
+            _ if !self.topology.is_covered() => no("ClusterUnavailable", "a shard has no primary"),
+            _ if status.incomplete_slots > 0 => no("Copying", step),
+            (None, None) => no("Starting", step),
+            (None, Some(lag)) if lag * 1000 > lag_ms_max => {
+                let seconds = lag_ms_max / 1000;
+                (false, "Lagging", format!("more than {seconds} s behind the source: {step}"))
+            }
+            _ => yes("Following", step),
+        }
+    }
+
+    fn judge_failure(&self, failure: &Failure, status: &StandbyStatus) -> Judgement {
+        let mut own = BLOCKED.into_iter().chain(["AwaitingPromotion"]);
+        let (_, other, mut message) = failed(failure);
+        if let Some(id) = &status.data_loss_id {
+            message = format!(
+                "{}. To give up that data, run kubectl holdfast accept-data-loss {}, or set \
+                 spec.standby.acceptDataLoss to {id}",
+                message.trim_end_matches('.'),
+                self.cluster.name
+            );
+        }
+        (false, own.find(|reason| *reason == failure.reason).unwrap_or(other), message)
+    }
+
+    /// Why the token will never be reached. This only explains: the nodes decide the promotion.
+    fn what_is_wrong_with(
+        &self,
+        token: &str,
+        status: &StandbyStatus,
+        agent: Option<&State>,
+    ) -> Option<String> {
+        let Some((issuer, issued_ms)) = parse_token(token) else {
+            return Some("is not a demotion token".to_owned());
+        };
+        if issuer == self.cluster_id {
+            return Some("is this cluster's own; only forcePromotion undoes a demotion".to_owned());
+        }
+        if is_spent(status, token) {
+            return Some("is old: it has promoted this cluster before".to_owned());
+        }
+        if let Some(source) = status.source_cluster.as_ref().filter(|source| *source != issuer) {
+            return Some(format!("is from another cluster than the source, whose ID is {source}"));
+        }
+        let reached = status.source_token.as_deref();
+        let follower = agent.and_then(|state| state.standby.as_ref());
+        let present = follower.and_then(|follower| follower.source_term.as_deref());
+        if [reached, present].contains(&Some(token)) {
+            return None;
+        }
+        let mut terms = reached.into_iter().chain(present).filter_map(parse_token);
+        if terms.any(|(cluster, at_ms)| cluster == issuer && at_ms > issued_ms) {
+            return Some("is old: the source was demoted again later".to_owned());
+        }
+        let spec = self.cluster.backups.standby.spec.as_ref();
+        let complete_ms = status.complete_until.as_deref().and_then(ms_of)?;
+        let asked_ms = status.switching_since.as_deref().and_then(ms_of)?;
+        let is_passed = if spec.is_some_and(|spec| spec.source.is_some()) {
+            complete_ms > asked_ms + NOTICE_MS
+        } else {
+            complete_ms > issued_ms.saturating_add(DEMOTION_MS_MAX)
+        };
+        is_passed.then(|| "is old or wrong: the source is not demoted with it".to_owned())
+    }
+}
+
+/// The events for a changed stage, and for a new reason that needs the user.
+pub(super) fn events(standing: &RedisClusterStatus, new: &Standing) -> Vec<EventNote> {
+    let old = standing.standby.as_ref();
+    let old_reason =
+        standing.conditions.iter().find(|it| it.type_ == STANDBY).map(|it| &*it.reason);
+    let (status, reason) = (&new.status, new.judgement.1);
+    let is_changed = old.map(|old| old.stage).unwrap_or_default() != status.stage;
+    let of_stage = match (status.stage, &status.promotion) {
+        _ if !is_changed => None,
+        (StandbyStage::Demoting, _) if !status.has_first_term() => {
+            Some(note(false, "Demoting", "the nodes stop accepting writes".to_owned()))
+        }
+        (StandbyStage::Standby, _) => status.demotion_token.as_ref().map(|token| {
+            note(false, "Demoted", format!("no node accepts writes; the token is {token}"))
+        }),
+        (StandbyStage::Promoting, Some(promotion)) if promotion.forced => {
+            let text = "promoting by force; the former primary is not fenced".to_owned();
+            Some(note(true, "PromotionForced", text))
+        }
+        (StandbyStage::Primary, Some(promotion)) => {
+            Some(note(false, "Promoted", promotion.to_string()))
+        }
+        _ => None,
+    };
+    // The events of the other conditions cover this reason.
+    let is_new = old_reason != Some(reason) && reason != "SourceLostData";
+    let blocker = new.blocker().filter(|_| is_new).map(|message| note(true, reason, message));
+    of_stage.into_iter().chain(blocker).collect()
+}
