@@ -12,7 +12,7 @@ use holdfast_wire::resp::request::encode_into;
 use ring::hmac;
 use tempfile::TempDir;
 
-const PASSWORD: &str = "control-secret";
+pub(crate) const PASSWORD: &str = "control-secret";
 const CLUSTER_ID: &str = "0123456789abcdef0123456789abcdef01234567";
 
 /// A server to import from.
@@ -70,6 +70,16 @@ impl std::ops::Deref for Source {
 
 pub(crate) fn job_at(port: u16) -> ImportJob {
     ImportJob { address: format!("127.0.0.1:{port}"), ..ImportJob::default() }
+}
+
+pub(crate) fn exchange(control_port: u16, instructions: &Instructions) -> Option<State> {
+    let mut socket = TcpStream::connect(("127.0.0.1", control_port)).ok()?;
+    let mut lines = BufReader::new(socket.try_clone().ok()?).lines();
+    let (nonce, json) = (lines.next()?.ok()?, serde_json::to_string(instructions).ok()?);
+    let key = hmac::Key::new(hmac::HMAC_SHA256, PASSWORD.as_bytes());
+    let signature = hex(hmac::sign(&key, format!("{nonce}{json}").as_bytes()).as_ref());
+    socket.write_all(format!("{signature} {json}\n").as_bytes()).ok()?;
+    serde_json::from_str(&lines.next()?.ok()?).ok()
 }
 
 /// A new cluster without replicas, and the agent that loads it.
@@ -153,13 +163,7 @@ impl Import {
 
     /// Sends the instructions, and returns the agent's state.
     pub(crate) fn state(&self) -> Option<State> {
-        let mut socket = TcpStream::connect(("127.0.0.1", self.control_port)).ok()?;
-        let mut lines = BufReader::new(socket.try_clone().ok()?).lines();
-        let (nonce, json) = (lines.next()?.ok()?, serde_json::to_string(&self.instructions).ok()?);
-        let key = hmac::Key::new(hmac::HMAC_SHA256, PASSWORD.as_bytes());
-        let signature = hex(hmac::sign(&key, format!("{nonce}{json}").as_bytes()).as_ref());
-        socket.write_all(format!("{signature} {json}\n").as_bytes()).ok()?;
-        serde_json::from_str(&lines.next()?.ok()?).ok()
+        exchange(self.control_port, &self.instructions)
     }
 
     #[track_caller]

@@ -15,5 +15,6 @@ mod redis_modules;
 mod relay;
 mod search;
 mod source_loss;
+mod standby;
 mod stream;
 mod types;

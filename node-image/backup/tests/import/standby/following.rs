@@ -1,0 +1,224 @@
+//! A standby stays equal to its source through faults on both sides, and copies only what it must.
+
+use holdfast_testkit::content::assert_same;
+use holdfast_testkit::types::Examples;
+use holdfast_testkit::{eventually, writes};
+
+use super::pair::{Agent, Cluster, LISTS, Writer};
+use crate::relay::{Relay, Rules};
+
+const FILES: [&str; 2] = ["--appendonly", "yes"];
+const STANDALONE: [&str; 4] = ["--holdfast-mode", "standalone", "--databases", "16"];
+
+#[track_caller]
+fn assert_equal(how: &str, standby: &Cluster, source: &Cluster) {
+    standby.catch_up();
+    assert_same(how, &standby.content(), &source.content());
+}
+
+fn fill(source: &Cluster) {
+    let writer = Writer::start(&[source]);
+    writer.go_on();
+    writer.stop();
+}
+
+#[test]
+fn reshards_on_both_sides_copy_nothing_again() {
+    let mut source = Cluster::form('a', (3, 0), &[]);
+    let mut standby = Cluster::standby('b', (2, 0), &[]);
+    let (new_source, new_standby) = (source.add_node(None), standby.add_node(None));
+    let mut agent = Agent::following(&standby, source.job());
+    let (writer, reader) = (Writer::start(&[&source]), Writer::start_reading(&standby));
+    writer.go_on();
+    standby.catch_up();
+    source.migrate((0, 2000), 0, new_source);
+    standby.migrate((1000, 5000), 0, new_standby);
+    writer.go_on();
+    standby.catch_up();
+    assert_eq!(agent.figures().recopied_bytes, 0);
+
+    // Slots move on and come back while nobody follows.
+    agent.process.kill();
+    for (slots, from, to) in
+        [((0, 1500), new_source, 1), ((500, 1500), 1, 0), ((1501, 2000), new_source, 2)]
+    {
+        source.migrate(slots, from, to);
+        writer.go_on();
+    }
+    standby.migrate((1000, 5000), new_standby, 1);
+    agent.restart();
+    writer.go_on();
+    reader.go_on();
+    writer.stop();
+    assert_equal("after reshards", &standby, &source);
+    reader.stop();
+    let figures = agent.figures();
+    assert_eq!((figures.copied_bytes, figures.recopied_bytes), (0, 0));
+}
+
+#[test]
+fn failovers_and_restarts_on_both_sides_copy_nothing_again() {
+    let mut source = Cluster::form('a', (1, 1), &FILES);
+    let mut standby = Cluster::standby('b', (1, 1), &FILES);
+    let mut agent = Agent::following(&standby, source.job());
+    let (writer, reader) = (Writer::start(&[&source]), Writer::start_reading(&standby));
+    writer.go_on();
+    standby.catch_up();
+
+    // Two switchovers are more than PSYNC remembers.
+    agent.process.kill();
+    for replica in [1, 0] {
+        source.await_sync(replica);
+        source.fail_over(replica, &[]);
+        writer.go_on();
+    }
+    agent.restart();
+    standby.catch_up();
+    standby.nodes[0].server.kill();
+    standby.fail_over(1, &["TAKEOVER"]);
+    standby.nodes[0].server.restart();
+    standby.await_sync(0);
+    writer.go_on();
+    standby.catch_up();
+
+    assert!(!standby.nodes[1].ask("BGREWRITEAOF").starts_with('-'));
+    eventually("the rewrite ends", || {
+        standby.nodes[1].ask("INFO").contains("aof_rewrite_in_progress:0")
+    });
+    for cluster in [&mut standby, &mut source] {
+        cluster.nodes.iter_mut().for_each(|node| node.server.signal("TERM"));
+        cluster.nodes.iter_mut().for_each(|node| _ = node.server.exit_code());
+        cluster.nodes.iter_mut().for_each(|node| node.server.restart());
+        writer.go_on();
+    }
+    writer.stop();
+    assert_equal("after failovers", &standby, &source);
+    reader.stop();
+    let figures = agent.figures();
+    assert_eq!((figures.copied_bytes, figures.recopied_bytes), (0, 0));
+}
+
+#[test]
+fn a_fork_copies_only_the_slots_of_the_lost_writes() {
+    let mut source = Cluster::form('a', (1, 1), &[]);
+    let standby = Cluster::standby('b', (2, 0), &[]);
+    fill(&source);
+    let agent = Agent::following(&standby, source.job());
+    standby.catch_up();
+    // A paused replica applies nothing, and a dropped link takes what it has buffered.
+    assert_eq!(source.ask("WAIT 1 5000"), "1");
+    assert_eq!(source.nodes[1].ask("CONFIG SET masteruser nobody"), "OK");
+    source.nodes[1].ask("CLIENT KILL TYPE master");
+    assert_eq!(source.ask("SET lost 1"), "OK");
+    source.ask("RPUSH {7}list lost");
+    standby.catch_up();
+    assert_eq!(standby.ask("GET lost"), "1");
+    source.nodes[0].server.kill();
+    source.fail_over(1, &["TAKEOVER"]);
+    assert_eq!(source.ask("SET kept 1"), "OK");
+    assert_equal("after the fork", &standby, &source);
+    let figures = agent.figures();
+    assert!((1..figures.copied_bytes / 5).contains(&figures.recopied_bytes), "{figures:?}");
+}
+
+#[test]
+fn a_gap_in_the_backlog_is_copied_without_emptying_a_slot() {
+    let source = Cluster::form('a', (2, 0), &["--repl-backlog-size", "16kb"]);
+    let standby = Cluster::standby('b', (1, 0), &[]);
+    fill(&source);
+    let mut agent = Agent::following(&standby, source.job());
+    standby.catch_up();
+    let reader = Writer::start_reading(&standby);
+    agent.process.kill();
+    assert_eq!(source.ask("SET gone 1"), "OK");
+    (0..4).for_each(|_| fill(&source));
+    agent.restart();
+    assert_equal("after the gap", &standby, &source);
+    assert!(agent.figures().recopied_bytes > 0 && reader.stop() > LISTS);
+}
+
+#[test]
+fn every_type_database_library_and_index_follows_in_standalone_mode() {
+    let source = Cluster::form('a', (1, 0), &STANDALONE);
+    let standby = Cluster::standby('b', (1, 0), &STANDALONE);
+    let (mut client, mut load) = (source.nodes[0].connect(), writes::Load::new(false));
+    writes::prepare(&mut client);
+    load.run(&mut client, 500);
+    let mut examples = Examples::create(&mut client, "types");
+    assert_eq!(client.text("FT.CREATE early PREFIX 1 doc: SCHEMA name TAG"), "OK");
+    let relay = Relay::start(Rules { backend: source.nodes[0].server.port, ..Rules::default() });
+    let mut job = source.job();
+    job.address = format!("127.0.0.1:{}", relay.port);
+    let agent = Agent::following(&standby, job);
+    assert_equal("after the copy", &standby, &source);
+
+    relay.change(|rules| rules.cut = Some(std::time::Instant::now()));
+    writes::load_library(&mut client, "second");
+    for line in ["FUNCTION DELETE first", "HSET doc:1 name a", "FT.CREATE late SCHEMA name TAG"] {
+        assert!(!client.text(line).starts_with('-'), "{line}");
+    }
+    for line in
+        ["SELECT 1", "SET a 1", "FLUSHDB", "SET b 1", "SWAPDB 1 2", "SWAPDB 2 1", "SELECT 0"]
+    {
+        assert_eq!(client.text(line), "OK");
+    }
+    examples.write(&mut client);
+    load.run(&mut client, 1500);
+    assert_equal("after the stream", &standby, &source);
+    for line in
+        ["FT._LIST", "FT.SEARCH early @name:{a} NOCONTENT", "FT.SEARCH late @name:{a} NOCONTENT"]
+    {
+        assert_eq!(standby.ask(line), source.ask(line), "{line}");
+    }
+    assert_eq!(agent.figures().recopied_bytes, 0);
+}
+
+#[test]
+fn a_flush_of_one_shard_deletes_only_its_slots() {
+    let (source, standby) = (Cluster::form('a', (3, 0), &[]), Cluster::standby('b', (2, 0), &[]));
+    fill(&source);
+    let _agent = Agent::following(&standby, source.job());
+    standby.catch_up();
+    assert_eq!(source.nodes[1].ask("FLUSHALL"), "OK");
+    assert_equal("after the flush", &standby, &source);
+}
+
+#[test]
+fn a_standby_refuses_writes_and_neither_expires_nor_evicts() {
+    let source = Cluster::form('a', (1, 0), &[]);
+    let standby = Cluster::standby('b', (1, 0), &["--maxmemory-policy", "allkeys-random"]);
+    assert!(standby.ask("GET a").starts_with("-LOADING"), "it has no copy yet");
+    assert_eq!(source.ask("SET a 1 PX 2000"), "OK");
+    let mut agent = Agent::following(&standby, source.job());
+    standby.catch_up();
+    for line in ["SET a 2", "DEL a", "FLUSHALL", "BLPOP b 0", "FT.CREATE i SCHEMA a TAG"] {
+        assert!(standby.ask(line).starts_with("-READONLY"), "{line}");
+    }
+    let script = ["EVAL", "return redis.call('incr', KEYS[1])", "1", "a"];
+    assert!(standby.nodes[0].connect().call(&script).unwrap().contains("READONLY"));
+    agent.process.kill();
+    assert_eq!(source.ask("PERSIST a"), "1");
+    assert_eq!(standby.ask("CONFIG SET maxmemory 1"), "OK");
+    eventually("the key is hidden", || standby.ask("EXISTS a") == "0");
+    agent.restart();
+    agent.until_failure("TargetTooSmall");
+    assert_eq!(standby.ask("CONFIG SET maxmemory 0"), "OK");
+    standby.catch_up();
+    assert_eq!(standby.ask("GET a"), "1");
+}
+
+#[test]
+fn a_source_that_has_lost_its_data_is_followed_only_with_consent() {
+    let (mut source, standby) =
+        (Cluster::form('a', (1, 0), &[]), Cluster::standby('b', (1, 0), &[]));
+    fill(&source);
+    let mut agent = Agent::following(&standby, source.job());
+    standby.catch_up();
+    let before = standby.content();
+    source.nodes[0].server.restart();
+    assert!(agent.until_failure("SourceLostData").contains("has 0 keys"));
+    assert_same("without consent", &standby.content(), &before);
+    agent.consent();
+    standby.catch_up();
+    eventually("the loss is followed", || standby.keys() == 0);
+}

@@ -1,0 +1,401 @@
+//! Clusters with replicas and files, the operator's part in a standby, and writers that check it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::thread::{JoinHandle, sleep, spawn};
+use std::time::Duration;
+
+use holdfast_node::base::clock::unix_ms;
+use holdfast_testkit::content::{self, Content};
+use holdfast_testkit::{Connection, Process, Server, TIMEOUT, eventually, free_port, poll, until};
+use holdfast_wire::backup_agent::{ImportJob, Instructions, Job, Settings, StandbyJob, State};
+use holdfast_wire::slot::key_slot;
+use holdfast_wire::standby::{self, FollowerState, StandbyState};
+use holdfast_wire::state::{NodeRole, NodeState};
+use tempfile::TempDir;
+
+use crate::harness::{PASSWORD, exchange, job_at};
+
+pub(crate) fn log_in(port: u16) -> Option<Connection> {
+    let mut client = Connection::open_for(port, Duration::from_secs(10)).ok()?;
+    (client.call(&["AUTH", PASSWORD]).ok()? == "OK").then_some(client)
+}
+
+pub(crate) struct Node {
+    pub(crate) server: Server,
+    pub(crate) id: String,
+    bus_port: u16,
+    control_port: u16,
+}
+
+impl Node {
+    pub(crate) fn connect(&self) -> Connection {
+        until("the node accepts a login", || log_in(self.server.port))
+    }
+
+    pub(crate) fn ask(&self, line: &str) -> String {
+        self.connect().text(line)
+    }
+
+    fn control(&self, args: &[&str]) -> Option<String> {
+        let mut control = Connection::open(self.control_port).ok()?;
+        control.call(&["AUTH", "holdfast", PASSWORD]).ok()?;
+        control.call(&["HOLDFAST", "FENCE", "1"]).ok()?;
+        control.call(args).ok()
+    }
+
+    pub(crate) fn state(&self) -> Option<NodeState> {
+        serde_json::from_str(&self.control(&["HOLDFAST", "STATE"])?).ok()
+    }
+
+    pub(crate) fn is_primary(&self) -> bool {
+        self.state().is_some_and(|state| state.role == NodeRole::Primary && !state.slots.is_empty())
+    }
+}
+
+pub(crate) struct Cluster {
+    pub(crate) id: String,
+    /// The first primaries, and then their replicas.
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) term: Option<String>,
+    args: Vec<String>,
+    pub(crate) root: TempDir,
+}
+
+impl Cluster {
+    /// `digit` makes its ID. `args` are further directives for every node.
+    pub(crate) fn form(digit: char, (shards, replicas): (usize, usize), args: &[&str]) -> Self {
+        let (root, id) = (tempfile::tempdir().unwrap(), digit.to_string().repeat(40));
+        std::fs::write(root.path().join("password"), PASSWORD).unwrap();
+        let args = args.iter().map(|arg| (*arg).to_owned()).collect();
+        let mut cluster = Self { id, nodes: Vec::new(), term: None, args, root };
+        for shard in 0..shards {
+            let node = cluster.start_node();
+            let (first, next) = (shard * 16384 / shards, (shard + 1) * 16384 / shards);
+            assert_eq!(node.ask(&format!("CLUSTER ADDSLOTSRANGE {first} {}", next - 1)), "OK");
+            assert_eq!(node.ask(&format!("CLUSTER SET-CONFIG-EPOCH {}", shard + 1)), "OK");
+            cluster.join(node);
+        }
+        for index in 0..shards * replicas {
+            cluster.add_node(Some(index % shards));
+        }
+        for node in &cluster.nodes {
+            eventually("the cluster forms", || node.state().is_some_and(|one| one.cluster_ok));
+        }
+        cluster
+    }
+
+    /// The same as a standby from its start.
+    pub(crate) fn standby(digit: char, shape: (usize, usize), args: &[&str]) -> Self {
+        let term = standby::first_term(&digit.to_string().repeat(40));
+        let args = [args, &["--holdfast-standby", &term]].concat();
+        Self { term: Some(term.clone()), ..Self::form(digit, shape, &args) }
+    }
+
+    fn start_node(&self) -> Node {
+        let (bus_port, control_port) = (free_port(), free_port());
+        let first = ["--cluster-enabled", "yes", "--holdfast-cluster-id", &self.id];
+        let mut server = Server::ours_at((free_port(), bus_port), self.root.path(), &first);
+        server.add_args(&["--control-port", &control_port.to_string()]);
+        server.add_args(&["--cluster-require-full-coverage", "no", "--repl-backlog-size", "16mb"]);
+        for file in ["--control-password-file", "--requirepass-file", "--masterauth-file"] {
+            server.add_args(&[file, &self.password_file()]);
+        }
+        server.add_args(&self.args);
+        server.restart();
+        let mut node = Node { server, id: String::new(), bus_port, control_port };
+        node.id = until("the node has an ID", || Some(node.state()?.node_id));
+        node
+    }
+
+    fn join(&mut self, node: Node) {
+        if let Some(first) = self.nodes.iter().find(|one| one.server.pid().is_some()) {
+            let ports = [first.server.port, first.bus_port].map(|port| port.to_string());
+            let meet = ["CLUSTER", "MEET", "127.0.0.1", &ports[0], &ports[1]];
+            assert_eq!(node.control(&meet).unwrap(), "OK");
+        }
+        self.nodes.push(node);
+        let running = self.nodes.iter().filter(|one| one.server.pid().is_some());
+        for node in running {
+            let knows_all = |state: NodeState| state.peers.len() + 1 == self.nodes.len();
+            eventually("the node has joined", || node.state().is_some_and(knows_all));
+        }
+    }
+
+    /// Adds an empty primary, or a replica of the node with this index. Returns its index.
+    pub(crate) fn add_node(&mut self, primary: Option<usize>) -> usize {
+        self.join(self.start_node());
+        let node = self.nodes.last().unwrap();
+        if let Some(primary) = primary {
+            let replicate = ["CLUSTER", "REPLICATE", &self.nodes[primary].id];
+            eventually("it replicates", || node.control(&replicate).is_some_and(|ok| ok == "OK"));
+            self.await_sync(self.nodes.len() - 1);
+        }
+        self.nodes.len() - 1
+    }
+
+    pub(crate) fn await_sync(&self, replica: usize) {
+        let is_synced = || self.nodes[replica].state().is_some_and(|state| state.link_up);
+        eventually("the replica is in sync", is_synced);
+    }
+
+    pub(crate) fn password_file(&self) -> String {
+        self.root.path().join("password").display().to_string()
+    }
+
+    /// The job that follows this cluster.
+    pub(crate) fn job(&self) -> ImportJob {
+        ImportJob { password_file: Some(self.password_file()), ..job_at(self.nodes[0].server.port) }
+    }
+
+    pub(crate) fn primaries(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| node.is_primary())
+    }
+
+    /// One command, on whichever node it is redirected to.
+    pub(crate) fn ask(&self, line: &str) -> String {
+        let reply = self.primaries().next().unwrap().ask(line);
+        match moved_to(&reply) {
+            Some(port) => log_in(port).unwrap().text(line),
+            None => reply,
+        }
+    }
+
+    pub(crate) fn keys(&self) -> u64 {
+        self.primaries().filter_map(Node::state).map(|state| state.keys).sum()
+    }
+
+    pub(crate) fn content(&self) -> Content {
+        let unreplicated = ["seen-time", "active-time"];
+        self.primaries().flat_map(|node| content::through(node.connect(), &unreplicated)).collect()
+    }
+
+    pub(crate) fn migrate(&self, (first, last): (u16, u16), from: usize, to: usize) {
+        let id = &self.nodes[to].id;
+        let reply = self.nodes[from]
+            .ask(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {first} {last} NODE {id}"));
+        assert_eq!(reply, "OK");
+        let has = |(start, end): &(u16, u16)| *start <= first && last <= *end;
+        eventually("the slots move", || {
+            self.nodes[to].state().is_some_and(|one| one.slots.iter().any(has))
+        });
+        let lacks = |state: NodeState| !state.slots.iter().any(has);
+        eventually("the old owner knows", || self.nodes[from].state().is_some_and(lacks));
+    }
+
+    /// Makes this replica the primary. `how` is empty for a switchover, or `TAKEOVER`.
+    pub(crate) fn fail_over(&self, replica: usize, how: &[&str]) {
+        let node = &self.nodes[replica];
+        assert_eq!(node.control(&[&["CLUSTER", "FAILOVER"], how].concat()).unwrap(), "OK");
+        eventually("the replica is promoted", || node.is_primary());
+    }
+
+    fn set_term(&mut self, term: Option<String>) {
+        let value = term.clone().unwrap_or_default();
+        self.args.extend(["--holdfast-standby".to_owned(), value.clone()]);
+        for node in &mut self.nodes {
+            node.server.add_args(&["--holdfast-standby", &value]);
+            let reply = node.connect().call(&["CONFIG", "SET", "holdfast-standby", &value]);
+            assert_eq!(reply.unwrap(), "OK");
+        }
+        self.term = term;
+    }
+
+    fn send_to_primaries(&self, command: &str) {
+        let args = ["HOLDFAST", command, self.term.as_deref().unwrap()];
+        for node in self.primaries() {
+            eventually(command, || node.control(&args).is_some_and(|reply| reply == "OK"));
+        }
+    }
+
+    /// Stops the writes as the operator does, and returns the token.
+    pub(crate) fn demote(&mut self) -> String {
+        let token = standby::token(&self.id, unix_ms() as i64);
+        self.set_term(Some(token.clone()));
+        self.send_to_primaries("SEAL");
+        token
+    }
+
+    /// With a token, it first waits until every primary has reached that.
+    pub(crate) fn promote(&mut self, token: Option<&str>) {
+        if token.is_some() {
+            self.until("the token is reached", |state| state.source_token.as_deref() == token);
+        }
+        self.send_to_primaries("PROMOTE");
+        self.set_term(None);
+    }
+
+    pub(crate) fn states(&self) -> Vec<StandbyState> {
+        self.primaries().filter_map(|node| node.state()?.standby).collect()
+    }
+
+    #[track_caller]
+    pub(crate) fn until(&self, what: &str, holds: impl Fn(&StandbyState) -> bool) {
+        let is_done =
+            || Some(self.states()).filter(|all| !all.is_empty() && all.iter().all(&holds));
+        assert!(poll(TIMEOUT, is_done).is_some(), "{what}: not in time: {:?}", self.states());
+    }
+
+    /// Waits until it has every write that its source has acknowledged so far.
+    #[track_caller]
+    pub(crate) fn catch_up(&self) {
+        let now_ms = Some(unix_ms() as i64 + 1);
+        self.until("it catches up", |state| {
+            state.complete_ms >= now_ms && state.incomplete_slots == 0
+        });
+    }
+}
+
+fn moved_to(reply: &str) -> Option<u16> {
+    reply.strip_prefix("-MOVED ")?.rsplit_once(':')?.1.parse().ok()
+}
+
+pub(crate) struct Agent {
+    pub(crate) process: Process,
+    pub(crate) instructions: Instructions,
+    control_port: u16,
+    _root: TempDir,
+}
+
+impl Agent {
+    pub(crate) fn following(cluster: &Cluster, source: ImportJob) -> Self {
+        let mut job = StandbyJob::default();
+        job.source = Some(source);
+        Self::start(cluster, None, Some(job))
+    }
+
+    pub(crate) fn start(cluster: &Cluster, job: Option<Job>, standby: Option<StandbyJob>) -> Self {
+        let (root, control_port) = (tempfile::tempdir().unwrap(), free_port());
+        let address = |node: &Node| format!("127.0.0.1:{}", node.server.port);
+        let seeds: Vec<_> = cluster.nodes.iter().map(address).collect();
+        let (password_file, cluster_id) = (cluster.password_file(), cluster.id.clone());
+        let seed = seeds[0].clone();
+        let settings =
+            Settings { control_port, password_file, cluster_id, seed, tls_dir: None, job, standby };
+        let mut process = Process::new(env!("CARGO_BIN_EXE_holdfast-backup"), root.path());
+        process.add_args(&["agent", &serde_json::to_string(&settings).unwrap()]);
+        process.add_args(&["--bind", "127.0.0.1"]);
+        let instructions = Instructions { seeds, load: true, ..Instructions::default() };
+        let mut agent = Self { process, instructions, control_port, _root: root };
+        agent.restart();
+        agent
+    }
+
+    pub(crate) fn restart(&mut self) {
+        self.process.spawn(&[]).unwrap();
+        self.until("the agent answers", |_| true);
+    }
+
+    #[track_caller]
+    pub(crate) fn until(&self, what: &str, holds: impl Fn(&State) -> bool) -> State {
+        let state = || exchange(self.control_port, &self.instructions);
+        let Some(found) = poll(TIMEOUT, || state().filter(&holds)) else {
+            panic!("{what}: not in time: {:?}", state())
+        };
+        found
+    }
+
+    /// Waits for a failure with this reason, and returns its message.
+    #[track_caller]
+    pub(crate) fn until_failure(&self, reason: &str) -> String {
+        let has = |state: &State| state.load.failure.iter().any(|one| one.reason == reason);
+        self.until(reason, has).load.failure.unwrap().message
+    }
+
+    /// As of a step that has ended after this call began.
+    pub(crate) fn figures(&self) -> FollowerState {
+        sleep(Duration::from_millis(200));
+        self.until("the agent reports", |state| state.standby.is_some()).standby.unwrap()
+    }
+
+    pub(crate) fn consent(&mut self) {
+        self.instructions.recopy = Some(self.figures().consent.unwrap());
+        self.until("the agent has the consent", |_| true);
+    }
+}
+
+/// Appends to lists in transactions, each together with its counter, until it is stopped.
+pub(crate) struct Writer {
+    is_over: Arc<AtomicBool>,
+    acknowledged: Arc<AtomicU64>,
+    thread: JoinHandle<()>,
+}
+
+pub(crate) const LISTS: u64 = 200;
+
+/// Sends a transaction to the first of these ports that runs it.
+fn transact(clients: &mut [(u16, Option<Connection>)], lines: &[String]) -> Option<String> {
+    clients.iter_mut().find_map(|(port, slot)| {
+        let mut client = slot.take().or_else(|| log_in(*port))?;
+        client.write(format!("MULTI\r\n{}\r\nEXEC\r\n", lines.join("\r\n")).as_bytes()).ok()?;
+        let replies: Option<Vec<_>> = (0..lines.len() + 2).map(|_| client.read().ok()).collect();
+        let reply = replies?.pop()?;
+        *slot = Some(client);
+        reply.starts_with('[').then_some(reply)
+    })
+}
+
+fn clients_of(clusters: &[&Cluster]) -> Vec<(u16, Option<Connection>)> {
+    clusters.iter().flat_map(|one| &one.nodes).map(|node| (node.server.port, None)).collect()
+}
+
+impl Writer {
+    /// It writes to whichever of these clusters accepts that.
+    pub(crate) fn start(clusters: &[&Cluster]) -> Self {
+        let mut clients = clients_of(clusters);
+        Self::repeat(move |number| {
+            let tag = number % LISTS;
+            let lines = [format!("RPUSH {{{tag}}}list {number}"), format!("INCR {{{tag}}}count")];
+            transact(&mut clients, &lines).is_some()
+        })
+    }
+
+    /// Panics if a list and its counter ever disagree, or a list is ever shorter than before.
+    pub(crate) fn start_reading(cluster: &Cluster) -> Self {
+        let (mut clients, mut seen) = (clients_of(&[cluster]), [0; LISTS as usize]);
+        Self::repeat(move |number| {
+            let tag = number % LISTS;
+            let lines = [format!("LLEN {{{tag}}}list"), format!("GET {{{tag}}}count")];
+            let Some(reply) = transact(&mut clients, &lines) else { return false };
+            let numbers =
+                reply.split(|it: char| !it.is_ascii_digit()).filter_map(|it| it.parse().ok());
+            let numbers: Vec<u64> = numbers.collect();
+            assert_eq!(numbers[0], numbers.get(1).copied().unwrap_or(0), "a part of a transaction");
+            let before = std::mem::replace(&mut seen[tag as usize], numbers[0]);
+            assert!(
+                before == 0 || numbers[0] > 0,
+                "slot {} was emptied",
+                key_slot(lines[0].as_bytes())
+            );
+            true
+        })
+    }
+
+    fn repeat(mut attempt: impl FnMut(u64) -> bool + Send + 'static) -> Self {
+        let (is_over, acknowledged) =
+            (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+        let (stops, count) = (Arc::clone(&is_over), Arc::clone(&acknowledged));
+        let thread = spawn(move || {
+            for number in (0..).take_while(|_| !stops.load(SeqCst)) {
+                count.fetch_add(attempt(number).into(), SeqCst);
+                sleep(Duration::from_millis(2));
+            }
+        });
+        Self { is_over, acknowledged, thread }
+    }
+
+    /// Waits until every list has had its turn again.
+    pub(crate) fn go_on(&self) {
+        let goal = self.acknowledged.load(SeqCst) + LISTS;
+        eventually("it goes on", || {
+            self.acknowledged.load(SeqCst) >= goal || self.thread.is_finished()
+        });
+    }
+
+    /// Returns the number of transactions that were acknowledged.
+    pub(crate) fn stop(self) -> u64 {
+        self.is_over.store(true, SeqCst);
+        self.thread.join().unwrap();
+        self.acknowledged.load(SeqCst)
+    }
+}
