@@ -22,8 +22,8 @@ mod pass;
 mod route;
 mod view;
 
-use holdfast_wire::ledger::{Point, Positions, SourcePosition};
-use holdfast_wire::slot::{SLOTS, SlotSet};
+use holdfast_wire::ledger::{BySlot, Point, Positions, SourcePosition};
+use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 use holdfast_wire::standby::FollowerState;
 
 use crate::error::{Error, Reason, Result};
@@ -31,7 +31,7 @@ use crate::mutant::Mutant;
 use checkpoints::Checkpoints;
 pub(crate) use guard::Hold;
 pub(crate) use pass::Request;
-use route::{Gap, Next};
+use route::{Gap, Leg, Next};
 pub(crate) use view::{ShardView, Size, View};
 
 /// A view can contradict a position for a moment, because its shards answer at different times.
@@ -85,6 +85,8 @@ pub(crate) struct Identity {
     pub(crate) is_standalone: bool,
     /// The sum of `maxmemory`, or `None` if it is unlimited.
     pub(crate) room_bytes: Option<u64>,
+    /// Its own shards, which show whether a demoted cluster still has its final data.
+    pub(crate) history: View,
 }
 
 /// The result of a step.
@@ -106,8 +108,9 @@ pub(crate) struct Follower {
     /// For each slot, an offset of its stream after which it has had no write.
     written: Vec<u64>,
     checkpoints: Checkpoints,
-    /// The slots whose stream is gone, or whose copy has passed the guard.
-    due: SlotSet,
+    /// The slots whose stream is gone, or whose copy has passed the guard. That holds only for
+    /// their point and their owner's stream at the time.
+    due: BySlot<(Option<Point>, String)>,
     doubted_since_ms: Option<i64>,
     read_bytes: usize,
 }
@@ -121,9 +124,6 @@ struct Round<'a, T> {
     stepped: Stepped,
 }
 
-/// Slots that can be copied from the shard with this index.
-type Gaps = Vec<(usize, SlotSet, Gap)>;
-
 impl Default for Follower {
     fn default() -> Self {
         Self {
@@ -131,7 +131,7 @@ impl Default for Follower {
             known: Positions::default(),
             written: vec![0; SLOTS.into()],
             checkpoints: Checkpoints::default(),
-            due: SlotSet::new(),
+            due: BySlot::default(),
             doubted_since_ms: None,
             read_bytes: pass::READ_BYTES,
         }
@@ -157,10 +157,16 @@ impl Follower {
         let mut round = Round { source, target, view, consent, stepped: Stepped::default() };
         round.stepped.hold = guard::admit(&mut round)?;
         if round.stepped.hold.is_none() {
-            let mut gaps = self.cross(&mut round);
-            self.read_all(&mut round, &mut gaps)?;
+            self.cross(&mut round);
+            let legs = route::plan(view, &round.target.positions(), round.target.identity());
+            let (gaps, others) = self.split_off_gaps(view, legs);
+            self.read_all(&mut round, &others)?;
             round.target.commit()?;
-            self.copy_some(&mut round, gaps, now_ms)?;
+            let gaps = self.guard(&mut round, gaps, now_ms)?;
+            // The slots that were copied last must catch up, or their stream would soon be gone.
+            if !round.stepped.is_busy {
+                self.copy_some(&mut round, &gaps)?;
+            }
         }
         round.target.commit()?;
         self.known = round.target.positions();
@@ -188,81 +194,97 @@ impl Follower {
 
     fn restart_at(&mut self, slots: &SlotSet, position: &SourcePosition) {
         self.note_written(slots, position.point.as_ref().map_or(u64::MAX, |point| point.offset));
-        self.due = self.due.difference(slots);
     }
 
     fn note_written(&mut self, slots: &SlotSet, offset: u64) {
         slots.iter().for_each(|slot| self.written[usize::from(slot.0)] = offset);
     }
 
-    /// Moves positions across handoffs, promotions and harmless forks. Returns what needs a copy.
-    fn cross<T: Destination>(&mut self, round: &mut Round<'_, T>) -> Gaps {
-        let mut gaps = Gaps::new();
+    /// Moves positions across handoffs, promotions and the forks that have not changed them.
+    fn cross<T: Destination>(&mut self, round: &mut Round<'_, T>) {
         for leg in route::plan(round.view, &round.target.positions(), round.target.identity()) {
             let (mut slots, mut position) = (leg.slots, leg.position);
             match leg.next {
-                Next::Read { .. } | Next::Wait => continue,
                 Next::Move(point) => {
                     position.cluster.clone_from(&round.view.cluster);
-                    (position.point, position.db, position.token) = (Some(point), 0, None);
+                    (position.point, position.token) = (Some(point), None);
                     self.restart_at(&slots, &position);
                 }
-                Next::Copy(gap) => {
-                    let Some((clean, point)) = self.unaffected(round.view, &slots, &gap) else {
-                        gaps.push((leg.owner, slots, gap));
-                        continue;
+                Next::Copy(Gap::Fork { resumes: Some(point), .. }) => {
+                    let is_clean = |slot: &Slot| {
+                        self.written[usize::from(slot.0)] <= point.offset
+                            || Mutant::CrossesAFork.is_active()
                     };
-                    gaps.push((leg.owner, slots.difference(&clean), gap));
-                    (slots, position.point, position.db) = (clean, Some(point), 0);
-                    position.inexact_from.iter_mut().for_each(|(offset, _)| {
-                        *offset = position.point.as_ref().map_or(0, |at| at.offset).min(*offset);
-                    });
+                    let clean: SlotSet = slots.iter().filter(is_clean).collect();
+                    if clean.is_empty() || clean != slots && round.view.is_standalone {
+                        continue;
+                    }
+                    position.inexact_from =
+                        position.inexact_from.map(|at| at.min((point.offset, 0)));
+                    (slots, position.point) = (clean, Some(point));
                 }
+                _ => continue,
             }
-            round.target.advance(&slots, position);
+            round.target.advance(&slots, SourcePosition { db: 0, is_held: false, ..position });
             round.stepped.is_busy = true;
         }
-        gaps
     }
 
-    /// The slots that none of the writes beyond a fork has changed, and where they continue.
-    fn unaffected(&self, view: &View, slots: &SlotSet, gap: &Gap) -> Option<(SlotSet, Point)> {
-        let Gap::Fork { resumes: Some(point), .. } = gap else { return None };
-        let is_clean = |slot: &holdfast_wire::slot::Slot| {
-            self.written[usize::from(slot.0)] <= point.offset || Mutant::CrossesAFork.is_active()
-        };
-        let clean: SlotSet = slots.iter().filter(is_clean).collect();
-        (clean == *slots || !clean.is_empty() && !view.is_standalone)
-            .then(|| (clean, point.clone()))
+    fn make_due(&mut self, view: &View, leg: &Leg) {
+        let stream = view.shards[leg.owner].end.stream.clone();
+        self.due.set(&leg.slots, (leg.position.point.clone(), stream));
+    }
+
+    /// Returns the legs that need a copy, and the others. A leg that is due is in no doubt.
+    fn split_off_gaps(&self, view: &View, legs: Vec<Leg>) -> (Vec<Leg>, Vec<Leg>) {
+        let (mut gaps, mut others) = (Vec::new(), Vec::new());
+        for mut leg in legs {
+            let stream = &view.shards[leg.owner].end.stream;
+            let due =
+                self.due.slots_where(|(point, own)| *point == leg.position.point && own == stream);
+            let rest = leg.with(leg.slots.difference(&due));
+            if matches!(leg.next, Next::Copy(_)) { &mut gaps } else { &mut others }.extend(rest);
+            (leg.next, leg.position.is_held) = (Next::Copy(Gap::Missing), false);
+            gaps.extend(leg.with(leg.slots.intersection(&due)));
+        }
+        (gaps, others)
+    }
+
+    /// Returns the gaps that may be copied.
+    fn guard<T: Destination>(
+        &mut self,
+        round: &mut Round<'_, T>,
+        gaps: Vec<Leg>,
+        now_ms: i64,
+    ) -> Result<Vec<Leg>> {
+        round.stepped.gaps = gaps.iter().fold(SlotSet::new(), |all, leg| all.union(&leg.slots));
+        let (doubted, certain): (Vec<_>, Vec<_>) = gaps.into_iter().partition(Leg::is_doubtful);
+        let since_ms = self.doubted_since_ms.unwrap_or(now_ms);
+        self.doubted_since_ms = (!doubted.is_empty()).then_some(since_ms);
+        for leg in doubted.iter().filter(|_| now_ms - since_ms >= DOUBT_MS) {
+            match guard::check_loss(round, leg, &self.checkpoints)? {
+                Some(hold) => {
+                    // Clients may fill the source again, and a new agent would lack the evidence.
+                    let position = SourcePosition { is_held: true, ..leg.position.clone() };
+                    round.target.advance(&leg.slots, position);
+                    round.stepped.hold = Some(hold);
+                }
+                None => self.make_due(round.view, leg),
+            }
+        }
+        // A standalone source is copied whole, so it would replace the doubted slots too.
+        Ok(if round.view.is_standalone && !doubted.is_empty() { Vec::new() } else { certain })
     }
 
     /// Copies from one shard, so that the streams are read in between.
-    fn copy_some<T: Destination>(
-        &mut self,
-        round: &mut Round<'_, T>,
-        mut gaps: Gaps,
-        now_ms: i64,
-    ) -> Result {
-        gaps.retain(|(_, slots, _)| !slots.is_empty());
-        round.stepped.gaps = gaps.iter().fold(SlotSet::new(), |all, gap| all.union(&gap.1));
-        let doubted: Gaps = gaps
-            .extract_if(.., |(_, slots, gap)| gap.is_doubtful() && !slots.is_subset(&self.due))
-            .collect();
-        self.doubted_since_ms =
-            self.doubted_since_ms.or(Some(now_ms)).filter(|_| !doubted.is_empty());
-        if self.doubted_since_ms.is_some_and(|since_ms| now_ms - since_ms >= DOUBT_MS) {
-            for (owner, slots, gap) in doubted {
-                match guard::check_loss(round, owner, &gap, &self.checkpoints)? {
-                    Some(hold) => round.stepped.hold = Some(hold),
-                    None => self.due = self.due.union(&slots),
-                }
-            }
-        }
-        let Some(owner) = gaps.iter().min_by_key(|gap| gap.1.iter().next()).map(|gap| gap.0) else {
+    fn copy_some<T: Destination>(&mut self, round: &mut Round<'_, T>, gaps: &[Leg]) -> Result {
+        let Some(owner) =
+            gaps.iter().min_by_key(|leg| leg.slots.iter().next()).map(|leg| leg.owner)
+        else {
             return Ok(());
         };
-        let own = gaps.iter().filter(|gap| gap.0 == owner);
-        let slots = own.fold(SlotSet::new(), |all, gap| all.union(&gap.1));
+        let own = gaps.iter().filter(|leg| leg.owner == owner);
+        let slots = own.fold(SlotSet::new(), |all, leg| all.union(&leg.slots));
         let slots = if round.view.is_standalone { SlotSet::full() } else { slots };
         let before = round.target.positions().of(&slots);
         let bytes = round.source.copy(&round.view.shards[owner], &slots, round.target)?;
@@ -272,6 +294,7 @@ impl Follower {
             is_again |= before.slots_where(|old| old.time_ms > 0).intersects(&copied);
             round.stepped.is_busy |= !copied.is_empty();
             self.restart_at(&copied, position);
+            self.due.remove(&copied);
         }
         *if is_again { &mut self.state.recopied_bytes } else { &mut self.state.copied_bytes } +=
             bytes;

@@ -35,6 +35,8 @@ pub(crate) const READONLY: &str =
 #[derive(Default)]
 pub(crate) struct Standby {
     ledger: Ledger,
+    /// The slots that the ledger says anything about.
+    recorded: SlotSet,
     /// Counts the changes of the ledger's handoffs.
     revision: u64,
     /// The slots of this node's shard.
@@ -42,6 +44,8 @@ pub(crate) struct Standby {
     is_on: bool,
     /// Slots whose keys are not a complete copy. Usually `None`, which is cheap to test.
     unreadable: Option<SlotSet>,
+    /// The directive's last value that was not empty.
+    last_term: String,
     sealed_term: String,
     /// The end of the log when it was sealed. No client's write follows.
     sealed_at: u64,
@@ -93,7 +97,9 @@ pub(crate) fn refresh(core: &mut Core) {
         unreadable = unreadable.union(&standby.slots.difference(&positions.slots()));
     }
     core.shared.standby.store(Arc::new(state(core, is_on, &unreadable)));
+    let last_term = term.map(str::to_owned);
     let standby = &mut core.replication.standby;
+    standby.last_term = last_term.unwrap_or(std::mem::take(&mut standby.last_term));
     standby.unreadable = Some(unreadable).filter(|slots| is_on && !slots.is_empty());
     if std::mem::replace(&mut standby.is_on, is_on) != is_on {
         core.choose_expiry_rule();
@@ -122,7 +128,7 @@ fn state(core: &Core, is_on: bool, unreadable: &SlotSet) -> StandbyState {
         all.extend(promotions.iter().map(|(_, promotion)| &promotion.from));
     }
     state.source_cluster = all.iter().map(|one| &one.cluster).find(|id| !id.is_empty()).cloned();
-    let lacks_some = state.incomplete_slots > 0 && state.following_slots < standby.slots.len();
+    let lacks_some = is_on && state.following_slots < standby.slots.len();
     state.complete_ms = all.iter().map(|one| one.time_ms).min().filter(|ms| *ms > 0 && !lacks_some);
     state
 }
@@ -166,19 +172,25 @@ pub(crate) fn cron(core: &mut Core) {
         return;
     }
     if core.replication.standby.is_on && term(core).is_none() {
-        open(core, String::new());
+        open(core);
     }
     let standby = &core.replication.standby;
+    if standby.recorded.is_subset(&standby.slots) {
+        return;
+    }
     let held = standby.slots.union(&crate::engine::migration::strays(core));
-    ledger::forget(core, &standby.ledger.slots().difference(&held));
+    ledger::forget(core, &standby.recorded.difference(&held));
 }
 
 /// Turns the positions into promotions. An old primary that is at one can follow without a copy.
-fn open(core: &mut Core, ended_term: String) {
+fn open(core: &mut Core) {
     let (to, standby) = (lineage::end_of_log(core), &core.replication.standby);
     let mut note = Note { opens: standby.slots.clone(), ..Note::default() };
-    note.adds.ended_term = ended_term;
-    for (slots, from) in standby.ledger.positions.of(&standby.slots).iter() {
+    // A replica may still have the directive.
+    note.adds.ended_term.clone_from(&standby.last_term);
+    let mut positions = standby.ledger.positions.of(&standby.slots);
+    positions.set(&standby.slots.difference(&positions.slots()), SourcePosition::default());
+    for (slots, from) in positions.iter() {
         note.adds.promotions.set(slots, Promotion { from: from.clone(), to: to.clone() });
     }
     core.log.forget_selected_db();
@@ -195,7 +207,7 @@ pub(crate) fn on_request(core: &mut Core, request: &StandbyRequest) -> Result<()
         StandbyRequest::Promote(_) if term(core).is_none() => cron(core),
         _ if !is_current => return Err("this node is not a standby with that term".to_owned()),
         _ if !may_log(core) => return Err("this node is not a serving primary now".to_owned()),
-        StandbyRequest::Promote(_) => open(core, asked.clone()),
+        StandbyRequest::Promote(_) => open(core),
         StandbyRequest::Seal(_) if parse_token(asked).is_none() => {
             return Err("only a cluster that was demoted has a token".to_owned());
         }

@@ -51,9 +51,12 @@ pub struct SourcePosition {
     /// The source was demoted with this token, and the keys are its final ones.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// The keys are being copied in place, so clients must not read them.
+    /// The keys are being copied in place, or a write has failed. Clients must not read them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_partial: bool,
+    /// The source has lost data that the keys have, so only the user's consent replaces them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_held: bool,
     /// The keys that were written from this offset on may differ from the source's. With the
     /// database that is selected there.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -9,13 +9,14 @@ use holdfast_wire::standby::parse_token;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::checkpoints::Checkpoints;
-use super::route::{self, Gap, Next};
+use super::route::{self, Gap, Leg, Next};
 use super::{Destination, Round};
 use crate::error::{Error, Reason, Result};
 use crate::meter::date;
 
 /// A failover loses less. A source that goes back further has started from old files.
 const LOST_MS_MAX: i64 = 30_000;
+const LOST_BYTES_MAX: u64 = 64 << 20;
 
 /// Why some slots do not advance.
 #[derive(Debug, Clone)]
@@ -48,35 +49,50 @@ pub(super) fn admit<T: Destination>(round: &mut Round<'_, T>) -> Result<Option<H
     if round.target.identity().term.is_none() {
         return Ok(None);
     }
+    if positions.is_empty() && is_waiting_too(round) {
+        // This shows the other cluster whether the two follow each other.
+        let (cluster, is_partial) = (view.cluster.clone(), true);
+        let position = SourcePosition { cluster, is_partial, ..SourcePosition::default() };
+        if round.target.keys_in(&SlotSet::full())? == 0 {
+            round.target.advance(&SlotSet::full(), position);
+        }
+    }
     if let Some(error) = cycle(round).or_else(|| mode_conflict(round)) {
         return Ok(Some(error.into()));
     }
     if positions.iter().any(|(_, position)| position.cluster == view.cluster) {
         return Ok(None);
     }
-    let keys = round.target.keys_in(&SlotSet::full())?;
     if !view.is_complete() {
-        if keys == 0 && positions.is_empty() && view.shards.iter().any(|one| one.term.is_some()) {
-            // This shows the other cluster that the two follow each other.
-            let (cluster, is_partial) = (view.cluster.clone(), true);
-            round.target.advance(
-                &SlotSet::full(),
-                SourcePosition { cluster, is_partial, ..Default::default() },
-            );
-        }
         let why = "not every slot of the source has a serving primary with complete data";
         return Ok(Some(
             view.failure.clone().unwrap_or(Reason::SourceUnavailable.error(why)).into(),
         ));
     }
     let legs = route::plan(view, &positions, round.target.identity());
-    if legs.iter().all(|leg| matches!(leg.next, Next::Move(_))) {
+    let is_continued = |leg: &Leg| {
+        let promotions = &view.shards[leg.owner].ledger.promotions;
+        let same = promotions.slots_where(|one| one.from.token == leg.position.token);
+        leg.position.token.is_some() && leg.slots.is_subset(&same)
+    };
+    if legs.iter().all(is_continued) {
         return Ok(None);
     }
     if let Some(error) = lacks_room(round)? {
         return Ok(Some(error.into()));
     }
+    let keys = round.target.keys_in(&SlotSet::full())?;
     Ok((keys > 0).then(|| ask_to_replace(round, keys)).flatten())
+}
+
+/// Whether this cluster and its source both are new standbys, and the source has no data yet.
+fn is_waiting_too<T: Destination>(round: &Round<'_, T>) -> bool {
+    let is_new =
+        |term: &Option<String>| term.as_deref().is_some_and(|it| parse_token(it).is_none());
+    let identity = round.target.identity();
+    is_new(&identity.term)
+        && round.view.cluster != identity.cluster_id
+        && round.view.shards.iter().any(|shard| is_new(&shard.term) && shard.slots.is_empty())
 }
 
 fn cycle<T: Destination>(round: &Round<'_, T>) -> Option<Error> {
@@ -158,26 +174,29 @@ fn ask_to_replace<T: Destination>(round: &Round<'_, T>, keys: u64) -> Option<Hol
 /// Why the slots of a doubtful gap must not be copied from their owner.
 pub(super) fn check_loss<T: Destination>(
     round: &mut Round<'_, T>,
-    owner: usize,
-    gap: &Gap,
+    leg: &Leg,
     checkpoints: &Checkpoints,
 ) -> Result<Option<Hold>> {
-    let shard = &round.view.shards[owner];
+    let (shard, position) = (&round.view.shards[leg.owner], &leg.position);
     if round.target.identity().term.is_none() {
         return Ok(None);
     }
-    let since_ms = match gap {
-        Gap::Fork { lost, time_ms, .. } => {
-            checkpoints.time_beyond(lost).filter(|since_ms| time_ms - since_ms > LOST_MS_MAX)
+    let (since_ms, lost_bytes) = match (&leg.next, &position.point) {
+        (Next::Copy(Gap::Fork { lost, .. }), Some(point)) => {
+            (checkpoints.time_beyond(lost), point.offset.saturating_sub(lost.offset))
         }
-        _ => None,
+        _ => (None, 0),
     };
     let (held, found) = (round.target.keys_in(&shard.slots)?, round.source.size(shard)?);
     let loss = match (found, since_ms) {
         (Some(found), _) if found.keys < held.div_ceil(2) => {
             format!("has {} keys, and this cluster {held} in those slots", found.keys)
         }
-        (_, Some(since_ms)) => format!("has lost its writes since {}", date(since_ms)),
+        (_, Some(since_ms)) if position.time_ms - since_ms > LOST_MS_MAX => {
+            format!("has lost its writes since {}", date(since_ms))
+        }
+        _ if lost_bytes > LOST_BYTES_MAX => format!("has lost {} MiB of writes", lost_bytes >> 20),
+        _ if position.is_held => "has lost data".to_owned(),
         _ => return Ok(None),
     };
     let mut streams: Vec<_> = round.view.shards.iter().map(|one| one.end.stream.as_str()).collect();

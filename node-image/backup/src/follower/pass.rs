@@ -7,8 +7,8 @@ use holdfast_wire::ledger::{Point, SourcePosition};
 use holdfast_wire::resp::request::{Limits, Parser, Step};
 use holdfast_wire::slot::{SlotSet, key_slot};
 
-use super::route::{self, Gap, Leg, Next};
-use super::{Destination, Follower, Gaps, Round, ShardView};
+use super::route::{Leg, Next};
+use super::{Destination, Follower, Round, ShardView};
 use crate::archive::mark_in;
 use crate::error::{Reason, Result};
 use crate::import::{Keys, number};
@@ -73,6 +73,8 @@ struct Pass<'a> {
     /// Those that the shard has now, as opposed to those that it has handed off.
     current: SlotSet,
     position: SourcePosition,
+    /// The position's token, unless the shard may have taken writes since.
+    kept_token: Option<String>,
     from: u64,
     until: u64,
 }
@@ -83,7 +85,7 @@ impl<'a> Pass<'a> {
         let from = legs.iter().map(offset).min()?;
         let (slots, current, until) = (SlotSet::new(), SlotSet::new(), shard.end.offset);
         let position = legs.iter().find(|leg| offset(leg) == from)?.position.clone();
-        let mut pass = Self { shard, slots, current, position, from, until };
+        let mut pass = Self { shard, slots, current, position, kept_token: None, from, until };
         for leg in legs {
             if offset(leg) > from && !Mutant::AppliesTwice.is_active() {
                 pass.until = pass.until.min(offset(leg));
@@ -100,23 +102,25 @@ impl<'a> Pass<'a> {
             own.inexact_from = own.inexact_from.into_iter().chain(other.inexact_from).min();
         }
         pass.position.point = Some(Point { stream: shard.end.stream.clone(), offset: from });
+        pass.position.is_held = false;
+        // A cluster keeps its term while it follows the one that was promoted.
+        let is_final = shard.ledger.positions.is_empty();
+        pass.kept_token =
+            pass.position.token.clone().filter(|own| is_final && Some(own) == shard.term.as_ref());
         Some(pass)
     }
 }
 
 impl Follower {
-    /// Makes one pass over each stream, and adds the slots whose stream is gone to `gaps`.
+    /// Makes one pass over each stream. The slots whose stream is gone become due for a copy.
     pub(super) fn read_all<T: Destination>(
         &mut self,
         round: &mut Round<'_, T>,
-        gaps: &mut Gaps,
+        legs: &[Leg],
     ) -> Result {
-        let legs = route::plan(round.view, &round.target.positions(), round.target.identity());
         for (index, shard) in round.view.shards.iter().enumerate() {
             let reads = |leg: &&Leg| matches!(leg.next, Next::Read { shard, .. } if shard == index);
-            let (gone, own): (Vec<_>, Vec<_>) =
-                legs.iter().filter(reads).partition(|leg| leg.slots.is_subset(&self.due));
-            gaps.extend(gone.iter().map(|leg| (leg.owner, leg.slots.clone(), Gap::Missing)));
+            let own: Vec<_> = legs.iter().filter(reads).collect();
             let Some(pass) = Pass::new(shard, &own) else { continue };
             let wanted = shard.end.offset.saturating_sub(pass.from).min(self.read_bytes as u64);
             let bytes = match wanted {
@@ -125,7 +129,11 @@ impl Follower {
             };
             match bytes {
                 Ok(Some(bytes)) => self.run(round, pass, &bytes)?,
-                Ok(None) => (self.due, round.stepped.is_busy) = (self.due.union(&pass.slots), true),
+                Ok(None) => {
+                    let gone = own.iter().filter(|leg| leg.slots.is_subset(&pass.slots));
+                    gone.for_each(|leg| self.make_due(round.view, leg));
+                    round.stepped.is_busy = true;
+                }
                 Err(error) => round.stepped.hold = Some(error.into()),
             }
         }
@@ -145,14 +153,14 @@ impl Follower {
         }
         let (mut inexact, mut used) = (None, 0);
         if !units.is_empty() {
-            // The token comes back at the end, unless the shard has taken writes again.
-            let token =
-                pass.position.token.clone().filter(|own| Some(own) == pass.shard.term.as_ref());
+            let token = pass.kept_token.clone();
             round.target.advance(&pass.slots, SourcePosition { token, ..pass.position.clone() });
         }
         for unit in &units {
+            // A fork within a transaction discards all of it.
+            let unit_end = pass.from + unit.last().map_or(0, |(_, end)| *end as u64);
             for (args, end) in unit {
-                let slots = self.apply(round, &pass, args, pass.from + *end as u64)?;
+                let slots = self.apply(round, &pass, args, [pass.from + *end as u64, unit_end])?;
                 inexact =
                     inexact.into_iter().chain(slots).reduce(|all: SlotSet, more| all.union(&more));
                 used = *end;
@@ -185,7 +193,7 @@ impl Follower {
         round: &mut Round<'_, T>,
         pass: &Pass<'_>,
         args: &[&[u8]],
-        offset: u64,
+        [offset, unit_end]: [u64; 2],
     ) -> Result<Option<SlotSet>> {
         let mut db = round.target.position_mut().map_or(0, |position| position.db);
         let (mut inexact, mut mark_ms) = (None, 0);
@@ -197,7 +205,7 @@ impl Follower {
             mark_ms = if is_whole { written.mark.time_ms } else { 0 };
         } else if !is_one_of(args, &["multi", "exec", "discard"]) {
             let keys = Keys::of(args);
-            self.note_request(&pass.slots, args, keys.as_ref(), offset);
+            self.note_request(&pass.slots, args, keys.as_ref(), unit_end);
             let request =
                 Request { shard: pass.shard, slots: &pass.slots, db, args, keys: keys.as_ref() };
             inexact = round.source.apply(&request, round.target)?;
@@ -227,8 +235,7 @@ impl Follower {
         let Some(point) = &old.point else { return };
         let time_ms = self.checkpoints.time_at(point).unwrap_or(0).max(old.time_ms);
         let is_at_end = point.offset >= shard.end.offset && shard.ledger.positions.is_empty();
-        let kept = old.token.clone().filter(|own| Some(own) == shard.term.as_ref());
-        let token = shard.token.clone().filter(|_| is_at_end).or(kept);
+        let token = shard.token.clone().filter(|_| is_at_end).or(pass.kept_token.clone());
         if has_moved || token != old.token || time_ms - old.time_ms >= HEARTBEAT_MS {
             target.advance(&pass.current, SourcePosition { time_ms, token, ..old.clone() });
         }

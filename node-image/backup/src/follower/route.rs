@@ -9,7 +9,7 @@
 //!                                        in no tenure              copy
 //! ```
 
-use holdfast_wire::ledger::{Handoff, Point, Positions, SourcePosition};
+use holdfast_wire::ledger::{Handoff, Point, Positions, Promotion, SourcePosition};
 use holdfast_wire::slot::SlotSet;
 use holdfast_wire::standby::parse_token;
 
@@ -22,16 +22,9 @@ pub(super) enum Gap {
     /// There is no position, or the stream no longer has the bytes after it.
     Missing,
     /// The source has lost what `lost.stream` had after `lost.offset`.
-    Fork { lost: Point, time_ms: i64, resumes: Option<Point> },
+    Fork { lost: Point, resumes: Option<Point> },
     /// The owner's history does not lead back to the position.
     Unrelated,
-}
-
-impl Gap {
-    /// The source may lack data that the slots have.
-    pub(super) fn is_doubtful(&self) -> bool {
-        *self != Self::Missing
-    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,13 +41,25 @@ pub(super) enum Next {
 }
 
 /// Slots with one position and one next step.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Leg {
     pub(super) slots: SlotSet,
     pub(super) position: SourcePosition,
     /// The index of the shard that has them now.
     pub(super) owner: usize,
     pub(super) next: Next,
+}
+
+impl Leg {
+    /// A copy could give up data that the source has lost.
+    pub(super) fn is_doubtful(&self) -> bool {
+        self.position.is_held || matches!(self.next, Next::Copy(Gap::Fork { .. } | Gap::Unrelated))
+    }
+
+    /// The same for some of its slots. `None` if there are none.
+    pub(super) fn with(&self, slots: SlotSet) -> Option<Self> {
+        (!slots.is_empty()).then(|| Self { slots, ..self.clone() })
+    }
 }
 
 /// A slot that has no owner is in no leg.
@@ -67,7 +72,7 @@ pub(super) fn plan(view: &View, positions: &Positions, identity: &Identity) -> V
             let mut add = |slots: SlotSet, next| {
                 legs.push(Leg { slots, position: position.clone(), owner, next });
             };
-            let rest = promoted(&view.shards[owner], slots, position, &mut add);
+            let rest = promoted(&view.shards[owner], slots, position, &identity.history, &mut add);
             match &position.point {
                 _ if rest.is_empty() => {}
                 Some(point) if position.cluster == view.cluster => {
@@ -91,18 +96,35 @@ fn promoted(
     owner: &ShardView,
     slots: &SlotSet,
     position: &SourcePosition,
+    history: &View,
     add: &mut impl FnMut(SlotSet, Next),
 ) -> SlotSet {
     let mut rest = slots.clone();
-    if position.token.is_some() {
-        for (slots, promotion) in owner.ledger.promotions.of(slots).iter() {
-            if promotion.from.token == position.token {
-                rest = rest.difference(slots);
-                add(slots.clone(), Next::Move(promotion.to.clone()));
-            }
+    for (slots, Promotion { from, to }) in owner.ledger.promotions.of(slots).iter() {
+        let equal = match (&position.point, &from.point) {
+            _ if position.token.is_none() || from.token != position.token => continue,
+            (None, Some(point)) => still_has(history, slots, point),
+            _ => slots.clone(),
+        };
+        rest = rest.difference(&equal);
+        if !equal.is_empty() {
+            add(equal, Next::Move(to.clone()));
         }
     }
     rest
+}
+
+/// Those of a demoted cluster's slots that have not lost the writes before a point of its own.
+fn still_has(history: &View, slots: &SlotSet, point: &Point) -> SlotSet {
+    let mut whole = SlotSet::new();
+    for (owner, own) in history.owners() {
+        follow_back(history, owner, own.intersection(slots), (point, 0), &mut |slots, next| {
+            if matches!(next, Next::Read { .. } | Next::Move(_)) {
+                whole = whole.union(&slots);
+            }
+        });
+    }
+    whole
 }
 
 /// Goes back through the tenures of these slots until one has the point.
@@ -114,8 +136,8 @@ fn follow_back(
     add: &mut impl FnMut(SlotSet, Next),
 ) {
     let within = |end: Option<&Handoff>| match end {
-        None => read_on(view, owner, (point, time_ms), None),
-        Some(end) => until_handoff(view, (point, time_ms), end),
+        None => read_on(view, owner, point, None),
+        Some(end) => until_handoff(view, point, end),
     };
     // The slots that are left, each with the handoff that ends the tenure in question.
     let mut open: Vec<(SlotSet, Option<&Handoff>)> = vec![(slots, None)];
@@ -141,12 +163,7 @@ fn follow_back(
 }
 
 /// `None` if the point is not in this shard's history.
-fn read_on(
-    view: &View,
-    index: usize,
-    (point, time_ms): (&Point, i64),
-    until: Option<u64>,
-) -> Option<Next> {
+fn read_on(view: &View, index: usize, point: &Point, until: Option<u64>) -> Option<Next> {
     let shard = &view.shards[index];
     let offset = shard.shares(&point.stream)?;
     if point.offset <= offset {
@@ -156,11 +173,11 @@ fn read_on(
     let is_newest = shard.forks.first().is_some_and(|fork| fork.stream == point.stream);
     let resumes = is_newest.then(|| Point { stream: shard.end.stream.clone(), offset });
     let lost = Point { stream: point.stream.clone(), offset };
-    Some(Next::Copy(Gap::Fork { lost, time_ms, resumes }))
+    Some(Next::Copy(Gap::Fork { lost, resumes }))
 }
 
 /// `None` if the point is not in the history that this handoff ends.
-fn until_handoff(view: &View, at @ (point, _): (&Point, i64), end: &Handoff) -> Option<Next> {
+fn until_handoff(view: &View, point: &Point, end: &Handoff) -> Option<Next> {
     let is_mutant = Mutant::AppliesMovedDeletions.is_active();
     if point.stream == end.from.stream && point.offset >= end.from.offset && !is_mutant {
         return Some(Next::Move(end.to.clone()));
@@ -171,7 +188,7 @@ fn until_handoff(view: &View, at @ (point, _): (&Point, i64), end: &Handoff) -> 
         Some((index, shard.shares(&end.from.stream)?))
     })?;
     let until = if is_mutant { view.shards[index].end.offset } else { end.from.offset };
-    Some(match read_on(view, index, at, Some(until))? {
+    Some(match read_on(view, index, point, Some(until))? {
         // The last writes before the handoff are only at the new owner.
         _ if shared < end.from.offset => Next::Copy(Gap::Missing),
         Next::Read { .. } if point.offset >= until => Next::Move(end.to.clone()),

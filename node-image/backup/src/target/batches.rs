@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
-use holdfast_wire::ledger::{Advance, Positions, SourcePosition};
+use holdfast_wire::ledger::{Advance, Lineage, Positions, SourcePosition};
 use holdfast_wire::resp::Value;
 use holdfast_wire::slot::SlotSet;
 
 use super::{BATCH_BYTES, Primary, Target, UNANSWERED_MAX};
 use crate::error::{Reason, Result};
-use crate::follower::{Destination, Identity};
+use crate::follower::{Destination, Identity, ShardView};
 use crate::net::{Nodes, sum_of, text};
 
 const STANDBY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -77,13 +77,12 @@ impl Target {
                 return Reason::ClusterUnavailable.fail("the nodes are being demoted or promoted");
             }
             batches.stored.set_all(&lineage.ledger.positions.of(&primary.shard.slots));
-            let (cluster_id, term) = (lineage.cluster_id, lineage.term);
-            batches.identity = Identity {
-                cluster_id,
-                term,
-                is_standalone: lineage.is_standalone,
-                room_bytes: None,
-            };
+            let identity = &mut batches.identity;
+            (identity.cluster_id, identity.term) =
+                (lineage.cluster_id.clone(), lineage.term.clone());
+            identity.is_standalone = lineage.is_standalone;
+            let lineage = Lineage { slots: primary.shard.slots.clone(), ..lineage };
+            identity.history.shards.push(ShardView::of(primary.node.address.clone(), lineage));
             (primary.has_positions, primary.db) = (true, 0);
         }
         batches.identity.room_bytes = self.room_bytes();

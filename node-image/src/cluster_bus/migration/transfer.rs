@@ -32,7 +32,7 @@ use crate::messages::migration::flow_control::Flow;
 use crate::messages::migration::progress::Job;
 use crate::messages::migration::{ExportChunk, KeyRequest, Libraries};
 use crate::messages::shared::migration_held_at;
-use crate::net::peer::{Peer, PeerError};
+use crate::net::peer::{Peer, PeerError, is_disabled};
 
 /// While keys remain to be sent, changes are not urgent and are batched for this long, because each
 /// FEED wakes the target and its replicas.
@@ -381,7 +381,7 @@ fn build(
 /// A target of 0.2.0 or earlier would refuse a note of the ledger.
 fn keeps_ledger(peer: &mut Peer) -> Result<bool, PeerError> {
     match peer.call(&["HOLDFAST", "LINEAGE"]) {
-        Err(PeerError::Refused(_)) => Ok(false),
+        Err(PeerError::Refused(reason)) if is_disabled(&reason) => Ok(false),
         answer => answer.map(|_| true),
     }
 }

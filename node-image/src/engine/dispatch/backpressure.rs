@@ -69,7 +69,9 @@ fn must_not_add(core: &Core, id: ClientId, command: &'static Command, args: &[&[
             return false;
         }
         let needs_memory = command.flags.has(Flags::DENYOOM) || runs_a_script(command);
-        let mut hit = backlogged || (is_short && needs_memory);
+        // A standby's batch names no keys, so it waits like the stream of a replica.
+        let is_batch = command.container == "holdfast" && command.name == "apply";
+        let mut hit = backlogged || (is_short && needs_memory) || (is_crowded && is_batch);
         let is_held = |key: &&[u8]| {
             retains_more(key) || is_indexing && needs_memory && core.search.holds(client.db, key)
         };

@@ -12,6 +12,7 @@ use crate::engine::core::Core;
 use crate::engine::dispatch::backpressure::runs_a_script;
 use crate::engine::dispatch::spec::Command;
 use crate::engine::dispatch::{keys, open_slot};
+use crate::engine::standby::ledger;
 use crate::messages::migration::IdleConnection;
 use crate::messages::reply::{AnswerToken, CommandError};
 use crate::net::restore::PackedKey;
@@ -198,6 +199,7 @@ pub(crate) fn finish(core: &mut Core, lock: u64, arrived: &[usize]) -> bool {
     // A node that has become a replica meanwhile must not delete: that is up to its primary.
     if !core.replication.is_replica() {
         for (db, key, _) in go {
+            ledger::before_moving_key(core, key_slot(key));
             if core.store.remove(*db, key, core.now_ms) {
                 core.record_own_effect(*db, key, &[&b"DEL"[..], &key[..]]);
                 core.touched(*db, key);

@@ -21,6 +21,7 @@ use crate::engine::databases;
 use crate::engine::dispatch::context::Origin;
 use crate::engine::dispatch::{Stream, replay_with};
 use crate::engine::keyspace::eviction;
+use crate::engine::keyspace::memory::resident;
 use crate::engine::migration::bootstrap;
 use crate::engine::replication::{marks, refusal};
 use crate::engine::search::definitions;
@@ -29,6 +30,8 @@ use crate::messages::reply::CommandError;
 /// A source that evicts stays at its `maxmemory`, and an equal standby needs a little more.
 const EXCESS_DIVISOR: usize = 8;
 const STAGED_BYTES_MAX: usize = 4 << 30;
+/// A batch that runs is also in the keyspace, in its unit of work and in the log.
+const COPIES: usize = 3;
 const KEYS_PER_DEL: usize = 64;
 
 fn check_role(core: &Core) -> Result<(), CommandError> {
@@ -45,7 +48,9 @@ pub(crate) fn stage(core: &mut Core, client: ClientId, bytes: &[u8]) -> Result<(
     let staged = core.replication.standby.staged.take().filter(|(own, _)| *own == client);
     let mut staged = staged.unwrap_or((client, Vec::new()));
     check_role(core)?;
-    if staged.1.len() > STAGED_BYTES_MAX || staged.1.try_reserve(bytes.len()).is_err() {
+    let total = staged.1.len() + bytes.len();
+    let fits = total <= STAGED_BYTES_MAX && resident::has_room(core, COPIES * total);
+    if !fits || staged.1.try_reserve(bytes.len()).is_err() {
         return Err(CommandError::OOM);
     }
     staged.1.extend_from_slice(bytes);
@@ -114,6 +119,7 @@ pub(crate) fn apply(
         let time_ms = advance.from.of(slots).iter().map(|(_, old)| old.time_ms).min().unwrap_or(0);
         let mut position = position.clone();
         (position.point, position.token, position.time_ms) = (None, None, time_ms);
+        position.is_partial = true;
         positions.set(slots, position);
     }
     let mut note = Note::default();
@@ -165,8 +171,9 @@ impl Run {
             return self.select(core, db);
         }
         let (mut is_write, mut used, own) = (false, None, &core.replication.standby.slots);
-        let is_swap = args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"swapdb"));
-        let may_swap = is_swap && own.is_subset(&self.slots);
+        let is = |name: &[u8]| args.first().is_some_and(|first| first.eq_ignore_ascii_case(name));
+        let (may_swap, is_function) =
+            (is(b"swapdb") && own.is_subset(&self.slots), is(b"function"));
         let result = replay_with(core, self.client, Origin::Load, args, |command, slot| {
             // PFCOUNT caches its result in the value.
             is_write = command.is_write() && command.container != "holdfast"
@@ -184,9 +191,7 @@ impl Run {
             // Several shards of the source bring the same change of a library.
             Err(error) if error.as_str().starts_with("ERR Library not found") => {}
             // No new copy would help if the source's shards disagree about a library.
-            Err(error)
-                if args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"function")) =>
-            {
+            Err(error) if is_function && error.as_str().ends_with("already exists") => {
                 tracing::warn!("A function library of the source is left out: {}", error.as_str());
             }
             Err(error) => {

@@ -18,6 +18,11 @@ fn apply(core: &mut Core, note: &Note) {
     let standby = &mut core.replication.standby;
     standby.revision += u64::from(!note.forgets.is_empty() || !note.adds.handoffs.is_empty());
     standby.ledger.apply(note);
+    if !note.adds.slots().is_subset(&standby.recorded)
+        || !note.forgets.union(&note.opens).is_empty()
+    {
+        standby.recorded = standby.ledger.slots();
+    }
     refresh(core);
 }
 
@@ -57,7 +62,8 @@ pub(crate) fn from_aux(key: &[u8], value: &[u8]) -> Option<Ledger> {
 pub(crate) fn replace(core: &mut Core, ledger: Ledger) {
     if core.is_cluster() {
         let standby = &mut core.replication.standby;
-        (standby.ledger, standby.revision) = (ledger, standby.revision + 1);
+        (standby.recorded, standby.revision) = (ledger.slots(), standby.revision + 1);
+        standby.ledger = ledger;
         refresh(core);
     }
 }
@@ -76,13 +82,6 @@ pub(crate) fn drop_positions(core: &mut Core) {
     }
 }
 
-fn knows(core: &Core, slot: Slot) -> bool {
-    let ledger = &core.replication.standby.ledger;
-    ledger.positions.iter().any(|(slots, _)| slots.contains(slot))
-        || ledger.promotions.iter().any(|(slots, _)| slots.contains(slot))
-        || ledger.handoffs.iter().any(|handoff| handoff.slots.contains(slot))
-}
-
 pub(super) fn forget(core: &mut Core, slots: &SlotSet) {
     if !slots.is_empty() {
         record(core, &Note { forgets: slots.clone(), ..Note::default() });
@@ -91,8 +90,15 @@ pub(super) fn forget(core: &mut Core, slots: &SlotSet) {
 
 /// A key of `slot`, one of `slots`, is about to be imported or deleted by a migration.
 pub(crate) fn before_moving(core: &mut Core, slot: Slot, slots: impl FnOnce(&Core) -> SlotSet) {
-    if knows(core, slot) {
+    if core.replication.standby.recorded.contains(slot) {
         forget(core, &slots(core));
+    }
+}
+
+/// The same for a slot that moves key by key.
+pub(crate) fn before_moving_key(core: &mut Core, slot: Slot) {
+    if core.replication.standby.is_on() {
+        before_moving(core, slot, |_| [slot].into_iter().collect());
     }
 }
 

@@ -215,10 +215,14 @@ fn a_source_that_has_lost_its_data_is_followed_only_with_consent() {
     let mut agent = Agent::following(&standby, source.job());
     standby.catch_up();
     let before = standby.content();
-    source.nodes[0].server.restart();
+    source.lose_data();
     assert!(agent.until_failure("SourceLostData").contains("has 0 keys"));
+    // Neither new keys nor a new agent end the hold.
+    fill(&source);
+    assert_eq!(source.ask("SET new 1"), "OK");
+    agent.restart();
+    agent.until_failure("SourceLostData");
     assert_same("without consent", &standby.content(), &before);
     agent.consent();
-    standby.catch_up();
-    eventually("the loss is followed", || standby.keys() == 0);
+    assert_equal("with consent", &standby, &source);
 }

@@ -11,7 +11,7 @@ use holdfast_testkit::{Connection, Process, Server, TIMEOUT, eventually, free_po
 use holdfast_wire::backup_agent::{ImportJob, Instructions, Job, Settings, StandbyJob, State};
 use holdfast_wire::slot::key_slot;
 use holdfast_wire::standby::{self, FollowerState, StandbyState};
-use holdfast_wire::state::{NodeRole, NodeState};
+use holdfast_wire::state::{BootState, NodeRole, NodeState};
 use tempfile::TempDir;
 
 use crate::harness::{PASSWORD, exchange, job_at};
@@ -37,7 +37,7 @@ impl Node {
         self.connect().text(line)
     }
 
-    fn control(&self, args: &[&str]) -> Option<String> {
+    pub(crate) fn control(&self, args: &[&str]) -> Option<String> {
         let mut control = Connection::open(self.control_port).ok()?;
         control.call(&["AUTH", "holdfast", PASSWORD]).ok()?;
         control.call(&["HOLDFAST", "FENCE", "1"]).ok()?;
@@ -72,8 +72,9 @@ impl Cluster {
         for shard in 0..shards {
             let node = cluster.start_node();
             let (first, next) = (shard * 16384 / shards, (shard + 1) * 16384 / shards);
-            assert_eq!(node.ask(&format!("CLUSTER ADDSLOTSRANGE {first} {}", next - 1)), "OK");
-            assert_eq!(node.ask(&format!("CLUSTER SET-CONFIG-EPOCH {}", shard + 1)), "OK");
+            let [first, last, epoch] = [first, next - 1, shard + 1].map(|it| it.to_string());
+            assert_eq!(node.control(&["CLUSTER", "ADDSLOTSRANGE", &first, &last]).unwrap(), "OK");
+            assert_eq!(node.control(&["CLUSTER", "SET-CONFIG-EPOCH", &epoch]).unwrap(), "OK");
             cluster.join(node);
         }
         for index in 0..shards * replicas {
@@ -98,6 +99,7 @@ impl Cluster {
         let mut server = Server::ours_at((free_port(), bus_port), self.root.path(), &first);
         server.add_args(&["--control-port", &control_port.to_string()]);
         server.add_args(&["--cluster-require-full-coverage", "no", "--repl-backlog-size", "16mb"]);
+        server.add_args(&["--cluster-allow-replica-migration", "no"]);
         for file in ["--control-password-file", "--requirepass-file", "--masterauth-file"] {
             server.add_args(&[file, &self.password_file()]);
         }
@@ -161,8 +163,16 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn keys(&self) -> u64 {
-        self.primaries().filter_map(Node::state).map(|state| state.keys).sum()
+    /// Restarts the only node without its data, and gives it the slots again.
+    pub(crate) fn lose_data(&mut self) {
+        let node = &mut self.nodes[0];
+        node.server.restart();
+        let is = |boot| node.state().is_some_and(|state| state.boot == boot);
+        eventually("it misses its data", || is(BootState::Lame));
+        assert_eq!(node.control(&["CLUSTER", "FLUSHSLOTS"]).unwrap(), "OK");
+        eventually("it has given up its slots", || is(BootState::Ready));
+        assert_eq!(node.control(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).unwrap(), "OK");
+        eventually("it serves", || node.state().is_some_and(|state| state.cluster_ok));
     }
 
     pub(crate) fn content(&self) -> Content {

@@ -104,3 +104,39 @@ fn another_source_a_cycle_and_too_little_memory_change_nothing() {
         agent.until_failure("FollowsItself");
     }
 }
+
+#[test]
+fn an_old_primary_that_has_lost_its_data_copies_it_again() {
+    let (mut old, mut new) = (Cluster::form('a', (1, 0), &[]), Cluster::standby('b', (1, 0), &[]));
+    let (writer, _agent) = (Writer::start(&[&old]), Agent::following(&new, old.job()));
+    writer.go_on();
+    writer.stop();
+    new.promote(Some(&old.demote()));
+    old.lose_data();
+    let _agent = Agent::following(&old, new.job());
+    old.catch_up();
+    assert_same("after the failback", &old.content(), &new.content());
+}
+
+#[test]
+fn a_second_standby_gets_no_write_twice_when_it_changes_to_the_new_primary() {
+    let mut old = Cluster::form('a', (1, 0), &[]);
+    let [mut new, third] = ['b', 'c'].map(|digit| Cluster::standby(digit, (1, 0), &[]));
+    let (writer, _agent) = (Writer::start(&[&old, &new]), Agent::following(&new, old.job()));
+    let through_old = Agent::following(&third, old.job());
+    writer.go_on();
+    let token = old.demote();
+    third.until("the token is reached", |state| state.source_token.as_ref() == Some(&token));
+    new.promote(Some(&token));
+    let _agent = Agent::following(&old, new.job());
+    writer.go_on();
+    writer.stop();
+    third.catch_up();
+    assert_same("through the old primary", &third.content(), &new.content());
+    drop(through_old);
+    let mut direct = Agent::following(&third, new.job());
+    direct.until_failure("SourceChanged");
+    direct.consent();
+    third.catch_up();
+    assert_same("from the new primary", &third.content(), &new.content());
+}

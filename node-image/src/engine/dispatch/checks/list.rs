@@ -106,9 +106,13 @@ impl Request<'_> {
         !self.kind.is_own() && !self.is_listener
     }
 
-    /// The source of a slot migration copies its function libraries over a connection of its own.
-    fn is_from_peer(&self, core: &Core) -> bool {
-        core.migrations.imports.is_any() && core.clients.get(self.id).is_some_and(|one| one.is_peer)
+    /// Another node brings the function libraries of a migration, or the keys of an open slot.
+    fn is_migration(&self, core: &Core) -> bool {
+        let is_expected = match self.slot {
+            Some(slot) => core.routing.importing_from(slot).is_some(),
+            None => core.migrations.imports.is_any(),
+        };
+        is_expected && core.clients.get(self.id).is_some_and(Client::is_peer)
     }
 
     /// While FAILOVER waits for its target, this node's role is undecided. Writes pause instead of
@@ -275,7 +279,11 @@ const STANDBY: Check = Check {
         if !standby.is_on() || !request.is_external() || request.command.container == "holdfast" {
             return Ok(());
         }
-        if request.some_have.has(Flags::WRITE) && !request.is_from_peer(core) {
+        if request.is_migration(core) {
+            request.slot.inspect(|slot| standby::ledger::before_moving_key(core, *slot));
+            return Ok(());
+        }
+        if request.some_have.has(Flags::WRITE) {
             // Without a term, the positions are about to be removed.
             refuse_if(standby::term(core).is_some(), standby::READONLY)?;
             return wait_if(!core.replication.is_replica() && !request.is_queued());
