@@ -59,7 +59,7 @@ impl Api {
 }
 
 /// One exchange of HTTP/1.0, whose answer ends with the connection.
-pub(crate) fn http(address: &str, request: &str) -> Option<(u16, String)> {
+pub fn http(address: &str, request: &str) -> Option<(u16, String)> {
     let stream = TcpStream::connect_timeout(&address.parse().ok()?, Duration::from_secs(1));
     let mut stream = stream.ok()?;
     stream.set_read_timeout(Some(Duration::from_secs(20))).ok()?;

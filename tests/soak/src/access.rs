@@ -5,6 +5,7 @@
 
 use serde_json::{Value, json};
 
+use crate::cluster::Role;
 use crate::edits::{Edit, Effect};
 use crate::faults::Fault;
 use crate::plan::{Episode, Plan, Step};
@@ -74,7 +75,7 @@ fn gateway_spec(random: &mut Random) -> Value {
 fn add_gateway_steps(random: &mut Random, episode: &mut Episode, gateway: &mut Value) {
     for _ in 0..random.pick(&[0, 1, 1, 2]).max(u8::from(gateway.is_null())) {
         let step = if gateway.is_object() && random.percent(40) {
-            Step::Fault(Fault::of_gateway(random))
+            Step::Fault(Fault::kill(Role::Gateway, random))
         } else {
             let mut choices = std::iter::repeat_with(|| {
                 if random.percent(25) { Value::Null } else { gateway_spec(random) }

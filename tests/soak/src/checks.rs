@@ -1,4 +1,4 @@
-//! The six checks.
+//! The seven checks.
 
 pub(crate) mod access;
 pub(crate) mod content;
@@ -6,6 +6,7 @@ pub(crate) mod recovery;
 pub(crate) mod resources;
 pub(crate) mod restore;
 pub(crate) mod search;
+pub(crate) mod standby;
 pub(crate) mod status;
 pub(crate) mod writes;
 
@@ -25,6 +26,8 @@ pub(crate) enum Check {
     Memory,
     /// Nothing grows without bound.
     Growth,
+    /// A standby becomes equal to its source, and keeps its data meanwhile.
+    Standby,
 }
 
 #[derive(Debug)]

@@ -94,8 +94,8 @@ impl Fault {
         Self { kind: random.pick(&kinds), duration, choice: random.below(1000) as u64 }
     }
 
-    pub(crate) fn of_gateway(random: &mut Random) -> Self {
-        let (kind, choice) = (Kind::Kill(Target::One(Role::Gateway)), random.below(1000) as u64);
+    pub(crate) fn kill(role: Role, random: &mut Random) -> Self {
+        let (kind, choice) = (Kind::Kill(Target::One(role)), random.below(1000) as u64);
         Self { kind, duration: Duration::ZERO, choice }
     }
 

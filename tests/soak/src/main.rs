@@ -17,6 +17,7 @@ mod plan;
 mod platform;
 mod random;
 mod run;
+mod standby;
 mod store;
 mod workload;
 

@@ -8,6 +8,7 @@ use crate::access::{self, Access};
 use crate::edits::{self, Edit, Effect};
 use crate::faults::Fault;
 use crate::random::Random;
+use crate::standby;
 use crate::workload::Kind;
 
 pub(crate) struct Plan {
@@ -18,6 +19,10 @@ pub(crate) struct Plan {
     pub(crate) fast: Kind,
     /// Further workloads, which use a gateway or another database.
     pub(crate) others: Vec<(Kind, Access)>,
+    /// The first spec of a standby that follows the cluster, without its source.
+    pub(crate) standby: Option<Value>,
+    /// The run ends with a switchover to the standby.
+    pub(crate) switches_over: bool,
     pub(crate) episodes: Vec<Episode>,
 }
 
@@ -27,6 +32,8 @@ pub(crate) struct Episode {
     pub(crate) steps: Vec<(u64, Step)>,
     /// They run beside the others, and do not change what may be lost.
     pub(crate) gateway_steps: Vec<(u64, Step)>,
+    /// The same for the standby.
+    pub(crate) standby_steps: Vec<(u64, Step)>,
     /// Every spec that is in force at some time, in order. Only the last has `gateway`.
     pub(crate) specs: Vec<Value>,
 }
@@ -46,13 +53,22 @@ impl Plan {
         let workloads =
             Kind::OPTIONAL.into_iter().filter(|kind| *kind == fast || random.percent(60));
         let workloads = workloads.chain([Kind::Types, Kind::Search]).collect();
-        let mut plan =
-            Self { seed, spec, workloads, fast, others: Vec::new(), episodes: Vec::new() };
+        let mut plan = Self {
+            seed,
+            spec,
+            workloads,
+            fast,
+            others: Vec::new(),
+            standby: None,
+            switches_over: false,
+            episodes: Vec::new(),
+        };
         while plan.episodes.len() < episodes {
             let spec = plan.episodes.last().map_or(&plan.spec, Episode::last_spec);
             plan.episodes.extend(Episode::new(random, spec, on_rig));
         }
         access::add_to(&mut plan);
+        standby::add_to(&mut plan);
         plan
     }
 }
@@ -76,8 +92,12 @@ impl Episode {
 
     /// `None` if the manual says that the operator would block these edits.
     fn new(random: &mut Random, spec: &Value, on_rig: bool) -> Option<Self> {
-        let mut episode =
-            Self { steps: Vec::new(), gateway_steps: Vec::new(), specs: vec![spec.clone()] };
+        let mut episode = Self {
+            steps: Vec::new(),
+            gateway_steps: Vec::new(),
+            standby_steps: Vec::new(),
+            specs: vec![spec.clone()],
+        };
         for _ in 0..random.pick(&[1, 2, 3, 3, 4, 5]) {
             let spec = episode.last_spec();
             let step = if spec["backup"].is_object() && random.percent(10) {
@@ -118,12 +138,18 @@ impl fmt::Display for Plan {
         self.others
             .iter()
             .try_for_each(|(kind, access)| write!(out, ", {kind:?} with {access:?}"))?;
+        if let Some(spec) = &self.standby {
+            write!(out, "\n  standby: {spec}, switchover: {}", self.switches_over)?;
+        }
         for (number, episode) in self.episodes.iter().enumerate() {
             for (pause_ms, step) in &episode.steps {
                 write!(out, "\n  episode {number}, after {pause_ms} ms: {step}")?;
             }
             for (pause_ms, step) in &episode.gateway_steps {
                 write!(out, "\n  episode {number}, meanwhile after {pause_ms} ms: {step}")?;
+            }
+            for (pause_ms, step) in &episode.standby_steps {
+                write!(out, "\n  episode {number}, the standby after {pause_ms} ms: {step}")?;
             }
         }
         Ok(())

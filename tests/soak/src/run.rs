@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::access::Access;
 use crate::checks::recovery::{self, Action};
+use crate::checks::standby::Standby;
 use crate::checks::{
     Check, Verdict, access, content, eventually, resources, restore, search, status, writes,
 };
@@ -22,6 +23,9 @@ use crate::platform::Platform;
 use crate::random::Random;
 use crate::workload::{Kind, LARGE_FIELDS, Outcome, Workload, load_function};
 use crate::{Args, Counts, log, now_ms};
+
+const LOST_WRITES: &str = "writes lost where allowed";
+const LOST_SHARDS: &str = "losses of a shard, reported";
 
 /// The last line of the output has the counts, or the violation.
 pub(crate) fn seed(args: &Args, seed: u64) -> ExitCode {
@@ -41,8 +45,10 @@ pub(crate) fn seed(args: &Args, seed: u64) -> ExitCode {
     let others =
         plan.others.iter().map(|(kind, access)| Workload::new(*kind, *access, seed, false));
     let workloads: Vec<_> = workloads.chain(others).collect();
+    let standby = plan.standby.as_ref().map(|spec| Standby::create(&cluster, spec, &plan.spec));
     let mut run = Run {
         cluster: &cluster,
+        standby: standby.as_ref(),
         workloads: &workloads,
         counts: Counts::new(),
         steps_ms: Vec::new(),
@@ -63,6 +69,7 @@ pub(crate) fn seed(args: &Args, seed: u64) -> ExitCode {
 
 struct Run<'a> {
     cluster: &'a Cluster<'a>,
+    standby: Option<&'a Standby<'a>>,
     workloads: &'a [Workload],
     counts: Counts,
     steps_ms: Vec<i64>,
@@ -80,11 +87,14 @@ impl Run<'_> {
         search::create(self.cluster)?;
         self.fill()?;
         self.check_at_rest(&plan.spec)?;
+        self.check_standby(&plan.spec, false)?;
         let began_ms = now_ms();
         for (number, episode) in plan.episodes.iter().enumerate() {
             log(format!("episode {number}: {:?}", Guarantee::of(episode)));
+            let losses = self.losses_found();
             self.episode(episode)?;
             self.check_at_rest(episode.last_spec())?;
+            self.check_standby(episode.last_spec(), self.losses_found() > losses)?;
         }
         let (history_ms, random) = (began_ms..now_ms(), &mut Random::new(plan.seed));
         eventually(|| resources::check_quiet(self.cluster))?;
@@ -94,11 +104,28 @@ impl Run<'_> {
             restore::check(self.cluster.platform, name, &target, history, random)?;
             self.count("restores", 1);
         }
+        if let Some(standby) = self.standby.filter(|_| plan.switches_over) {
+            standby.switch_over(self.workloads)?;
+            self.count("switchovers to a standby", 1);
+        }
         for workload in self.workloads {
             let history = workload.history.lock().unwrap();
             let kept = history.writes.iter().filter(|it| it.outcome == Outcome::Acknowledged);
             self.count("writes acknowledged and kept", kept.count());
         }
+        Ok(())
+    }
+
+    /// Grows whenever the cluster is found to lack an acknowledged write.
+    fn losses_found(&self) -> usize {
+        [LOST_WRITES, LOST_SHARDS].iter().filter_map(|name| self.counts.get(*name)).sum()
+    }
+
+    fn check_standby(&mut self, spec: &Value, has_lost: bool) -> Verdict {
+        let Some(standby) = self.standby else { return Ok(()) };
+        let consents = standby.check(spec, self.workloads, has_lost)?;
+        self.count("comparisons with a standby", 1);
+        self.count("losses that a standby had to accept", consents);
         Ok(())
     }
 
@@ -134,6 +161,9 @@ impl Run<'_> {
         let (step_ms, actions) = scope(|scope| {
             self.workloads.iter().for_each(|it| it.start(scope, cluster, &is_over));
             let monitor = scope.spawn(|| monitor(cluster, &is_over));
+            if let Some(standby) = self.standby {
+                scope.spawn(|| standby.watch(&is_over));
+            }
             let step_ms = self.steps(episode);
             let actions = recovery::wait(cluster, episode.last_spec(), rules);
             is_over.store(true, Relaxed);
@@ -161,7 +191,10 @@ impl Run<'_> {
     fn steps(&mut self, episode: &Episode) -> Range<i64> {
         let (cluster, mut step_ms) = (self.cluster, 0..0);
         scope(|scope| {
-            let beside = scope.spawn(|| gateway_steps(cluster, episode));
+            let beside = scope.spawn(|| side_steps(cluster, &episode.gateway_steps));
+            let of_standby = self
+                .standby
+                .map(|it| scope.spawn(|| side_steps(&it.cluster, &episode.standby_steps)));
             for (pause_ms, step) in &episode.steps {
                 sleep(Duration::from_millis(*pause_ms));
                 log(step);
@@ -192,6 +225,10 @@ impl Run<'_> {
                 step_ms = began_ms..now_ms();
             }
             self.count("edits and faults of a gateway", beside.join().unwrap());
+            self.count(
+                "edits and faults of a standby",
+                of_standby.map_or(0, |it| it.join().unwrap()),
+            );
         });
         if episode.edits().any(|edit| edit.name == "hibernate") {
             // A pause, a fence or a loss holds it up. Waking early must work as well.
@@ -207,6 +244,9 @@ impl Run<'_> {
             cluster.patch(undo);
         }
         cluster.outdate_status();
+        if let Some(standby) = self.standby {
+            standby.point_at(episode.last_spec());
+        }
         step_ms
     }
 
@@ -220,7 +260,7 @@ impl Run<'_> {
             }
             let lost = writes::check(kind, history, &content, losable_ms, rules.is_linearizable)
                 .map_err(|it| it.check.violation(format!("{tag}: {}", it.message)))?;
-            self.count("writes lost where allowed", lost);
+            self.count(LOST_WRITES, lost);
             for error in history.unexpected_errors.drain(..) {
                 let check = if error.starts_with("OOM") { Check::Memory } else { Check::Writes };
                 // The group, the function and the documents are lost with their shard.
@@ -241,7 +281,7 @@ impl Run<'_> {
         }
         let lost = || format!("{missing} old keys are lost");
         Check::Writes.require(rules.loss == Loss::Anything, lost)?;
-        self.count("losses of a shard, reported", 1);
+        self.count(LOST_SHARDS, 1);
         eventually(|| Check::Status.require(losses(self.cluster) > before, || lost() + " silently"))
     }
 
@@ -259,11 +299,11 @@ impl Run<'_> {
 }
 
 /// Returns how many of them found their target.
-fn gateway_steps(cluster: &Cluster<'_>, episode: &Episode) -> usize {
+fn side_steps(cluster: &Cluster<'_>, steps: &[(u64, Step)]) -> usize {
     let mut count = 0;
-    for (pause_ms, step) in &episode.gateway_steps {
+    for (pause_ms, step) in steps {
         sleep(Duration::from_millis(*pause_ms));
-        log(step);
+        log(format!("{}: {step}", cluster.name));
         match step {
             Step::Edit(edit) => cluster.patch(&edit.patch),
             Step::Fault(fault) if fault.inject(cluster).is_some() => {}

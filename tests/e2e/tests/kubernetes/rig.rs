@@ -22,4 +22,5 @@ mod operator_crash;
 mod outages;
 mod relayed_workers;
 mod search;
+mod standby;
 mod sync;

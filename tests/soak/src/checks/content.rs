@@ -67,7 +67,7 @@ const WRONG_TYPES: &str = "\
     return wrong";
 
 /// The groups of keys that are written only once, on all shards.
-const CONSTANT_GROUPS: usize = 24;
+pub(crate) const CONSTANT_GROUPS: usize = 24;
 const CONSTANT_KEYS: usize = 20;
 
 #[derive(PartialEq, Eq)]
@@ -158,7 +158,7 @@ fn parse_stream(entries: &[String], group: &[String], pending: &[String]) -> Con
     }
 }
 
-fn constant_keys(group: usize) -> impl Iterator<Item = String> {
+pub(crate) fn constant_keys(group: usize) -> impl Iterator<Item = String> {
     (0..CONSTANT_KEYS).map(move |key| format!("{{constant{group}}}{key}"))
 }
 

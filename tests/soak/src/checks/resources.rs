@@ -7,8 +7,9 @@ use std::time::Duration;
 use holdfast_testkit::field;
 
 use super::{Check, Verdict, status};
-use crate::cluster::{Cluster, Pod, items};
+use crate::cluster::{Cluster, Pod, items, text};
 use crate::network::CUT_CONNECTIONS;
+use crate::standby;
 
 /// The exit codes after SIGTERM, a refusal to start, SIGKILL and a crash of the Kubernetes node.
 const EXPECTED_EXITS: [i64; 5] = [0, 143, 1, 137, 255];
@@ -54,12 +55,15 @@ fn at_most(owner: &str, what: &str, found: usize, bound: usize) -> Verdict {
 pub(crate) fn check_bounds(cluster: &Cluster<'_>) -> Verdict {
     let (pods, platform) = (cluster.refresh(), cluster.platform);
     let cut = CUT_CONNECTIONS.load(Relaxed);
-    let operator = platform.is_local().then(|| ("the operator", platform.operator_pid(), 100));
-    for (name, pid, base) in pods.iter().map(|it| (it.name.as_str(), it.pid, 40)).chain(operator) {
+    // The operator also runs the standby.
+    let all = items(&platform.get("pods", "")["items"]).len();
+    let operator = platform.is_local().then(|| ("the operator", platform.operator_pid(), 100, all));
+    let own = pods.iter().map(|it| (it.name.as_str(), it.pid, 40, pods.len()));
+    for (name, pid, base, peers) in own.chain(operator) {
         let Some(pid) = pid else { continue };
         let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count);
-        at_most(name, "descriptors", descriptors, base + 4 * pods.len() + 2 * cut)?;
-        at_most(name, "threads", process_status(pid)("Threads"), 24 + pods.len())?;
+        at_most(name, "descriptors", descriptors, base + 4 * peers + 2 * cut)?;
+        at_most(name, "threads", process_status(pid)("Threads"), 24 + peers)?;
     }
     for pod in pods.iter().filter(|pod| pod.has_data()) {
         let info = status::connect(cluster, pod)?.text("INFO memory");
@@ -67,7 +71,9 @@ pub(crate) fn check_bounds(cluster: &Cluster<'_>) -> Verdict {
         at_most(&pod.name, "bytes in memory", used, USED_MEMORY_MAX)?;
         at_most(&pod.name, "files", platform.files(pod).len(), 16)?;
     }
-    let claims = items(&platform.get("persistentvolumeclaims", "")["items"]).len();
+    let claims = platform.get("persistentvolumeclaims", "");
+    let names = items(&claims["items"]).iter().map(|it| text(&it["metadata"]["name"]));
+    let claims = names.filter(|name| !name.contains(standby::NAME)).count();
     at_most("the cluster", "claims", claims, pods.iter().filter(|it| it.has_data()).count())
 }
 

@@ -35,7 +35,7 @@ fn a_second_release_needs_permissions_only_in_its_namespace() {
 }
 
 /// Restricts the first release to one namespace for the duration of `test`.
-fn while_watching_only(namespace: &str, test: impl FnOnce() + std::panic::UnwindSafe) {
+pub(super) fn while_watching_only(namespace: &str, test: impl FnOnce() + std::panic::UnwindSafe) {
     let chart = in_repository("charts/holdfast");
     let install = |values: &str| {
         helm(&["upgrade", "holdfast", &chart, "--wait", "--reuse-values", "--set-json", values]);

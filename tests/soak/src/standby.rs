@@ -1,0 +1,69 @@
+//! The choices of a standby: its manifest, and its own edits and faults.
+//!
+//! Like those of `access.rs`, they are added to a finished plan from a random stream of their own.
+
+use serde_json::{Value, json};
+
+use crate::access::DATABASES;
+use crate::cluster::Role;
+use crate::edits::{self, Edit, Effect};
+use crate::faults::Fault;
+use crate::plan::{Plan, Step};
+use crate::random::Random;
+
+pub(crate) const NAME: &str = "standby";
+
+const STREAM: u64 = 42 << 32;
+
+pub(crate) fn add_to(plan: &mut Plan) {
+    // An agent changes what a cluster does, so some seeds have none. The gate has each case.
+    if plan.seed.is_multiple_of(3) {
+        return;
+    }
+    plan.switches_over = !plan.seed.is_multiple_of(2);
+    let random = &mut Random::new(plan.seed ^ STREAM);
+    let mut shape = choose_shape(random, is_standalone(&plan.spec));
+    // Without replicas, the file is what outlives a killed primary.
+    let spec = json!({
+        "replicasPerShard": 0, "databases": DATABASES,
+        "storage": {"size": "1Gi"}, "persistence": {"mode": "aof"},
+        "auth": {"defaultUser": {"secretRef": {"name": "first"}}},
+        "config": {"maxmemory-policy": "noeviction", "io-threads": 1},
+    });
+    plan.standby = Some(edits::patched(&spec, &json!({"spec": shape})));
+    for episode in &mut plan.episodes {
+        let must_be_standalone = episode.specs.iter().any(is_standalone);
+        let next = choose_shape(random, must_be_standalone);
+        if next != shape && (must_be_standalone || random.percent(50)) {
+            shape = next;
+            let patch = json!({"spec": shape});
+            let edit = Edit { name: "mode", effect: Effect::ChangesCopies, patch, undo: None };
+            episode.standby_steps.push((random.below(2000) as u64, Step::Edit(edit)));
+        }
+        for _ in 0..random.pick(&[0, 0, 1, 1, 2]) {
+            let fault = Fault::kill(random.pick(&[Role::Agent, Role::Primary]), random);
+            episode.standby_steps.push((random.below(3000) as u64, Step::Fault(fault)));
+        }
+    }
+}
+
+pub(crate) fn is_standalone(spec: &Value) -> bool {
+    spec["mode"] == "Standalone"
+}
+
+/// Only a standalone standby can follow a standalone source.
+fn choose_shape(random: &mut Random, must_be_standalone: bool) -> Value {
+    if must_be_standalone || random.percent(20) {
+        json!({"mode": "Standalone", "shards": 1})
+    } else {
+        json!({"mode": "Cluster", "shards": random.pick(&[1, 2])})
+    }
+}
+
+/// `spec.standby.source` for the cluster with this name and spec.
+pub(crate) fn source(name: &str, spec: &Value) -> Value {
+    let tls = spec["tls"].is_object().then(|| json!({"secretName": "tls", "serverName": name}));
+    let port = if tls.is_some() { 6380 } else { 6379 };
+    let secret = &spec["auth"]["defaultUser"]["secretRef"]["name"];
+    json!({"address": format!("{name}:{port}"), "passwordSecretRef": {"name": secret}, "tls": tls})
+}
