@@ -41,6 +41,10 @@ const DOUBT_MS: i64 = 1000;
 pub(crate) trait Source<T: Destination> {
     /// Which shard has which slots, and how far its stream may be applied.
     fn view(&mut self) -> Result<View>;
+    /// Precedes the reads of each step. It may queue writes, and change positions.
+    fn settle(&mut self, _: &View, _: &mut T) -> Result {
+        Ok(())
+    }
     /// Up to `bytes_max` of a shard's stream from the offset `from` on. Empty if no more have
     /// arrived, and `None` if they never will.
     fn read(&mut self, shard: &ShardView, from: u64, bytes_max: usize) -> Result<Option<Vec<u8>>>;
@@ -160,6 +164,7 @@ impl Follower {
             self.cross(&mut round);
             let legs = route::plan(view, &round.target.positions(), round.target.identity());
             let (gaps, others) = self.split_off_gaps(view, legs);
+            round.source.settle(view, round.target)?;
             self.read_all(&mut round, &others)?;
             round.target.commit()?;
             let gaps = self.guard(&mut round, gaps, now_ms)?;

@@ -212,6 +212,7 @@ impl Follower {
         }
         if let Some(position) = round.target.position_mut() {
             position.point.iter_mut().for_each(|point| point.offset = offset);
+            let mark_ms = if position.inexact_from.is_some() { 0 } else { mark_ms };
             (position.db, position.time_ms) = (db, position.time_ms.max(mark_ms));
         }
         Ok(inexact)
@@ -233,7 +234,9 @@ impl Follower {
     fn stamp(&self, target: &mut impl Destination, pass: &Pass<'_>, has_moved: bool) {
         let Pass { shard, position: old, .. } = pass;
         let Some(point) = &old.point else { return };
-        let time_ms = self.checkpoints.time_at(point).unwrap_or(0).max(old.time_ms);
+        let offset = old.inexact_from.map_or(point.offset, |(from, _)| from.min(point.offset));
+        let exact = Point { offset, ..point.clone() };
+        let time_ms = self.checkpoints.time_at(&exact).unwrap_or(0).max(old.time_ms);
         let is_at_end = point.offset >= shard.end.offset && shard.ledger.positions.is_empty();
         let token = shard.token.clone().filter(|_| is_at_end).or(pass.kept_token.clone());
         if has_moved || token != old.token || time_ms - old.time_ms >= HEARTBEAT_MS {

@@ -54,7 +54,7 @@ impl View {
     }
 
     /// Each shard's index with the slots that it has, rather than another one.
-    pub(super) fn owners(&self) -> Vec<(usize, SlotSet)> {
+    pub(crate) fn owners(&self) -> Vec<(usize, SlotSet)> {
         let mut shards: Vec<_> = self.shards.iter().enumerate().collect();
         shards.sort_by_key(|(_, shard)| std::cmp::Reverse(shard.epoch));
         let mut rest = SlotSet::full();
@@ -78,7 +78,7 @@ impl ShardView {
     }
 
     /// The offset up to which this shard's stream has the history of `stream`.
-    pub(super) fn shares(&self, stream: &str) -> Option<u64> {
+    pub(crate) fn shares(&self, stream: &str) -> Option<u64> {
         let fork = self.forks.iter().find(|fork| fork.stream == stream);
         if self.end.stream == stream { Some(u64::MAX) } else { fork.map(|fork| fork.offset) }
     }
