@@ -139,6 +139,9 @@ fn follow_back(
         None => read_on(view, owner, point, None),
         Some(end) => until_handoff(view, point, end),
     };
+    // An archive or a view can be older than the position.
+    let is_certain = view.is_complete() && view.shards[owner].time_ms > time_ms;
+    let unrelated = if is_certain { Next::Copy(Gap::Unrelated) } else { Next::Wait };
     // The slots that are left, each with the handoff that ends the tenure in question.
     let mut open: Vec<(SlotSet, Option<&Handoff>)> = vec![(slots, None)];
     for start in view.shards[owner].ledger.handoffs.iter().rev() {
@@ -148,18 +151,24 @@ fn follow_back(
             *slots = slots.difference(&part);
             match within(*end).filter(|_| point.offset >= start.to.offset) {
                 Some(next) => add(part, next),
+                // An earlier tenure of the same shard would take the point for one after its end.
+                None if has_reached(view, point, &start.to) => add(part, unrelated.clone()),
                 None => earlier = earlier.union(&part),
             }
         }
         open.push((earlier, Some(start)));
         open.retain(|(slots, _)| !slots.is_empty());
     }
-    // An archive or a view can be older than the position.
-    let is_certain = view.is_complete() && view.shards[owner].time_ms > time_ms;
     for (slots, end) in open {
-        let unrelated = if is_certain { Next::Copy(Gap::Unrelated) } else { Next::Wait };
-        add(slots, within(end).unwrap_or(unrelated));
+        add(slots, within(end).unwrap_or(unrelated.clone()));
     }
+}
+
+/// Whether both points are in one shard's streams, and the first is not the earlier one.
+fn has_reached(view: &View, point: &Point, other: &Point) -> bool {
+    let has_both = |shard: &ShardView| shard.shares(&point.stream).and(shard.shares(&other.stream));
+    point.offset >= other.offset
+        && (point.stream == other.stream || view.shards.iter().find_map(has_both).is_some())
 }
 
 /// `None` if the point is not in this shard's history.
@@ -194,4 +203,37 @@ fn until_handoff(view: &View, point: &Point, end: &Handoff) -> Option<Next> {
         Next::Read { .. } if point.offset >= until => Next::Move(end.to.clone()),
         next => next,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(stream: &str, offset: u64) -> Point {
+        Point { stream: stream.to_owned(), offset }
+    }
+
+    /// The slots went from X to Y, back to X and to Y again. The view lacks X.
+    fn next_without_x(point: Point, is_gone: bool) -> Next {
+        let slots = SlotSet::full();
+        let mut y = ShardView { slots, end: at("y", 900), time_ms: 1, ..ShardView::default() };
+        let (x_to_y, y_to_x) = (("x", "y"), ("y", "x"));
+        for ((from, to), offset) in [(x_to_y, 100), (y_to_x, 200), (x_to_y, 300)] {
+            let (slots, from, to) = (SlotSet::full(), at(from, offset), at(to, offset));
+            y.ledger.handoffs.push(Handoff { slots, from, to, time_ms: 0 });
+        }
+        let failure = (!is_gone).then(|| crate::error::Reason::SourceUnavailable.error("x"));
+        let mut positions = Positions::default();
+        positions.set(&y.slots, SourcePosition { point: Some(point), ..SourcePosition::default() });
+        let view = View { shards: vec![y], failure, ..View::default() };
+        plan(&view, &positions, &Identity::default()).remove(0).next
+    }
+
+    #[test]
+    fn a_slot_that_came_back_to_a_missing_shard_does_not_cross_its_first_handoff_again() {
+        assert_eq!(next_without_x(at("x", 250), false), Next::Wait);
+        assert_eq!(next_without_x(at("x", 250), true), Next::Copy(Gap::Unrelated));
+        assert_eq!(next_without_x(at("x", 100), true), Next::Move(at("y", 100)));
+        assert_eq!(next_without_x(at("x", 300), true), Next::Move(at("y", 300)));
+    }
 }
