@@ -86,6 +86,10 @@ pub enum ObserveError {
     },
 }
 
+fn is_just_silent(pod: &PodFact) -> bool {
+    matches!(pod.view, NodeView::Silent { for_ms: ..FAILOVER_WINDOW_MS })
+}
+
 /// Observes everything that belongs to a cluster. `None` if the RedisCluster does not exist.
 ///
 /// # Errors
@@ -133,8 +137,6 @@ pub async fn observe(
     }
     observed.certificate = references::certificate(key, &object.spec, history, &observed);
     // Reads that can wait must not delay a failover, or a change of roles.
-    let is_just_silent =
-        |pod: &PodFact| matches!(pod.view, NodeView::Silent { for_ms: ..FAILOVER_WINDOW_MS });
     let is_failing = observed.pods.iter().any(is_just_silent);
     let has_time = !is_failing && !StandbySettings::of(&object).is_switching(observed.at_ms);
     let stuck = obstacles::of_shards(ctx, key, &observed);

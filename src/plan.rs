@@ -148,20 +148,8 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     arbiters::arbiters(&context, &mut plan);
     open_slots::repair(&context, &mut plan);
     let has_time = !standby::is_switching(cluster, observed);
-    if has_time {
-        slots::slots(&context, &mut plan);
-        scale::scale_in(&context, &mut plan);
-    }
-    storage::claims::repair(&context, &mut plan);
-    let may_roll = has_time && !memory.stops_rollout && !tls.stops_rollout;
-    if may_roll && !databases::stops_rollout(cluster, observed) {
-        rollout::rollout(&context, !memory.stops_switchovers, &mut plan);
-    }
-    fence::fence(&context, &mut plan);
-    switchover::requested_switchover(&context, &mut plan);
-    if has_time {
-        spread::spread(&context, &mut plan);
-    }
+    let may_roll = !memory.stops_rollout && !tls.stops_rollout;
+    disruptions(&context, has_time, may_roll.then_some(!memory.stops_switchovers), &mut plan);
     external::announce_addresses(&context, &mut plan);
     zone::announce_zones(&context, &mut plan);
     presence::nudge_slow_starts(&context, &mut plan);
@@ -178,6 +166,26 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     plan.waiting_on.sort();
     plan.waiting_on.dedup();
     plan
+}
+
+/// The steps that move slots, pods or primaries. Without `has_time`, only those that repair or that
+/// a user has requested. `rollout` says whether an update may switch over, if it may run at all.
+fn disruptions(context: &Context<'_>, has_time: bool, rollout: Option<bool>, plan: &mut Plan) {
+    if has_time {
+        slots::slots(context, plan);
+        scale::scale_in(context, plan);
+    }
+    storage::claims::repair(context, plan);
+    if let Some(may_switch_over) = rollout.filter(|_| has_time)
+        && !databases::stops_rollout(context.cluster, context.observed)
+    {
+        rollout::rollout(context, may_switch_over, plan);
+    }
+    fence::fence(context, plan);
+    switchover::requested_switchover(context, plan);
+    if has_time {
+        spread::spread(context, plan);
+    }
 }
 
 /// The plan for an invalid spec: only failover, of the backup agent too, the repair of the voters,

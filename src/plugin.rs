@@ -377,6 +377,7 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
             next.shards = shards.unwrap_or(next.shards);
             next.replicas_per_shard = replicas.unwrap_or(next.replicas_per_shard);
             let mut forecast = forecast::forecast(&cluster, next.clone());
+            forecast.notes.extend(standby::forecast(&cluster, &next));
             forecast.notes.extend(traffic::notes(&session, &cluster, &next).await);
             session.print(&forecast, || forecast.to_string());
             Ok(())

@@ -140,17 +140,27 @@ pub fn report(
     let incidents = history.write(&mut status);
     keep_volatile_figures(&standing, &mut status);
     let mut events = events::events(&standing, &status, outcome);
-    events.extend(incidents);
-    events.extend(of_role.unwrap_or_default());
-    events.extend(outcome.done.iter().filter_map(|step| backup::event(step, observed)));
-    let cutoff_ms =
-        cluster.backups.retention_ms().map_or(0, |period_ms| observed.at_ms - period_ms);
-    events.extend(backup::gap_events(standing.backup.as_ref(), status.backup.as_ref(), cutoff_ms));
+    events.extend(incidents.into_iter().chain(of_role.unwrap_or_default()));
+    events.extend(backup_events(cluster, observed, outcome, [&standing, &status]));
     events.extend(conflicts.map(|message| events::note(true, "NameConflict", message)));
     events.extend(events::of_deletion(observed, outcome));
     events.extend(placement::majority_event(&standing, &status));
     events::name_pods(&mut events, observed);
     Report { status, events }
+}
+
+fn backup_events(
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+    outcome: &Outcome,
+    [old, new]: [&RedisClusterStatus; 2],
+) -> Vec<EventNote> {
+    let of_steps = outcome.done.iter().filter_map(|step| backup::event(step, observed));
+    let cutoff_ms =
+        cluster.backups.retention_ms().map_or(0, |period_ms| observed.at_ms - period_ms);
+    of_steps
+        .chain(backup::gap_events(old.backup.as_ref(), new.backup.as_ref(), cutoff_ms))
+        .collect()
 }
 
 /// The image that a restart would switch to, or empty if it is the current one.

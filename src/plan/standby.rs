@@ -19,7 +19,7 @@ use crate::facts::{Observed, PodFact};
 use crate::resources::{Kind, standby_agent_name};
 use crate::validate::ValidatedCluster;
 
-/// `HOLDFAST SEAL` or `HOLDFAST PROMOTE`. It is no [`Step`], because that released enum cannot grow.
+/// `HOLDFAST SEAL` or `HOLDFAST PROMOTE`. The released enum [`Step`] cannot grow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RoleCommand {

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::operations::{edit, follow};
 use super::{GlobalOptions, PluginError, Session, Wait, api_error};
-use crate::api::{PromotionStatus, RedisCluster, StandbyStage, StandbyStatus};
+use crate::api::{PromotionStatus, RedisCluster, RedisClusterSpec, StandbyStage, StandbyStatus};
 use crate::runtime::terminal::Printer;
 use checks::{is_current, standby_of};
 
@@ -206,13 +206,30 @@ pub(super) async fn accept_loss(
              kubectl holdfast status {name}"
         )));
     };
-    let loss = status.message.split(". To give up").next().unwrap_or_default();
+    let loss = status.message.split(". To accept").next().unwrap_or_default();
     eprintln!("{name} gives up data: {loss}.");
     edit(session, name, of_spec(json!({"acceptDataLoss": id}))).await?;
     follow(session, name, timeout, &format!("{name} follows its source again"), |cluster, _| {
         is_current(cluster) && checks::is_following(cluster)
     })
     .await
+}
+
+/// The note of `plan` for a spec that changes the role, or seems to.
+pub(super) fn forecast(cluster: &RedisCluster, next: &RedisClusterSpec) -> Option<String> {
+    let note = match (standby_of(cluster).is_read_only(), &next.standby) {
+        (false, Some(next)) if next.enabled => "The cluster is demoted, and refuses all writes.",
+        (false, _) => return None,
+        (true, Some(next)) if next.enabled => return None,
+        (true, Some(next)) if next.force_promotion => {
+            "The standby is promoted by force. Its source is not fenced."
+        }
+        (true, Some(next)) if next.promotion_token.is_some() => {
+            "The standby is promoted once it has reached the token."
+        }
+        (true, _) => "The standby stays read-only without promotionToken or forcePromotion.",
+    };
+    Some(note.to_owned())
 }
 
 /// The role, the source, the lag, the token and the needed consent. Empty without the feature.

@@ -125,8 +125,7 @@ pub(super) fn whole(current: &Current, verbose: bool, colours: bool) -> String {
     for (label, line) in super::backup::summary(status) {
         let _ = writeln!(text, "{label}: {line}");
     }
-    text += &super::standby::summary(cluster);
-    text += &super::durability::summary(&status.durability);
+    text += &(super::standby::summary(cluster) + &super::durability::summary(&status.durability));
     text += &(indexing(status) + &conditions(status, verbose, colours));
     if let Some(endpoints) = &status.endpoints {
         let user = &cluster.spec.auth.default_user;

@@ -185,13 +185,9 @@ impl Role<'_, '_> {
     fn judge_failure(&self, failure: &Failure, status: &StandbyStatus) -> Judgement {
         let mut own = BLOCKED.into_iter().chain(["AwaitingPromotion"]);
         let (_, other, mut message) = failed(failure);
-        if let Some(id) = &status.data_loss_id {
-            message = format!(
-                "{}. To give up that data, run kubectl holdfast accept-data-loss {}, or set \
-                 spec.standby.acceptDataLoss to {id}",
-                message.trim_end_matches('.'),
-                self.cluster.name
-            );
+        // The agent's message ends with the edit of the spec.
+        if status.data_loss_id.is_some() {
+            message += &format!(", or run kubectl holdfast accept-data-loss {}", self.cluster.name);
         }
         (false, own.find(|reason| *reason == failure.reason).unwrap_or(other), message)
     }

@@ -96,3 +96,16 @@ fn the_status_shows_the_role_the_source_the_lag_the_token_and_the_consent() {
     cluster.status = None;
     assert_eq!(summary(&cluster), "");
 }
+
+#[test]
+fn a_preview_names_a_change_of_roles() {
+    let note = |object: Value, standby: Value| {
+        let next = serde_json::from_value(json!({"shards": 1, "standby": standby})).unwrap();
+        forecast(&serde_json::from_value(object).unwrap(), &next).unwrap_or_default()
+    };
+    let east = || object("east", Value::Null, Value::Null);
+    assert!(note(east(), json!({})).contains("demoted"));
+    assert!(note(west(), Value::Null).contains("stays read-only"));
+    assert!(note(west(), json!({"enabled": false, "forcePromotion": true})).contains("not fenced"));
+    assert_eq!([note(west(), json!({})), note(east(), Value::Null)], ["", ""]);
+}

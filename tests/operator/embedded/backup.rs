@@ -18,7 +18,7 @@ use crate::{HOLDFAST, all, clusters, kubernetes, set_spec, until_ready};
 
 const LEFT_OUT: &[&str] = &["seen-time", "active-time"];
 
-fn get(api: &Api, kind: &TypeId, name: &str) -> Arc<Value> {
+pub(crate) fn get(api: &Api, kind: &TypeId, name: &str) -> Arc<Value> {
     api.read(|store| store.get(&Target::new(kind, "default", name))).unwrap()
 }
 
@@ -42,7 +42,7 @@ fn create(api: &Api, name: &str, bootstrap: Value, backup: Value) {
 }
 
 /// The plugin's output, or its error.
-fn plugin(kubeconfig: &Path, line: &str) -> Result<String, String> {
+pub(crate) fn plugin(kubeconfig: &Path, line: &str) -> Result<String, String> {
     let mut plugin = Command::new(env!("CARGO_BIN_EXE_kubectl-holdfast"));
     let done = plugin.env("KUBECONFIG", kubeconfig).args(line.split(' ')).output().unwrap();
     let [output, error] = [done.stdout, done.stderr].map(|text| String::from_utf8(text).unwrap());

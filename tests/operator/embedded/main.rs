@@ -21,6 +21,7 @@ mod recreated;
 mod secrets;
 mod silent_api;
 mod sizes;
+mod standby;
 mod two_leaders;
 
 use std::sync::Arc;

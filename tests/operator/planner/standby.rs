@@ -311,7 +311,7 @@ fn data_is_given_up_only_with_the_consent_for_that_case() {
     assert_eq!(run(&mut world, 6).events, ["Diverged"]);
     assert_role(&world, "Standby False Diverged");
     let StandbyStatus { message, data_loss_id, .. } = status(&world);
-    assert!(message.starts_with("7 keys. To give up") && message.ends_with("to c0ffee"));
+    assert_eq!(message, "7 keys, or run kubectl holdfast accept-data-loss cache");
     world.spec["standby"]["acceptDataLoss"] = json!(data_loss_id);
     run(&mut world, 4);
     assert_role(&world, "Standby True Following");

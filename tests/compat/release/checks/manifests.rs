@@ -91,6 +91,8 @@ fn record(folder: &Path) {
     let specs: Vec<&Value> = objects.iter().map(|object| &object["spec"]).collect();
     let mut unused = Vec::new();
     find_unused(&crd_schema()["properties"]["spec"], &specs, "spec", &mut unused);
+    // A rule refuses it.
+    unused.retain(|path| path != "spec.standby.source.files");
     assert!(unused.is_empty(), "add these fields to inputs/manifests: {unused:?}");
 }
 

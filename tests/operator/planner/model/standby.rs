@@ -99,7 +99,7 @@ impl World {
         follower.consent = failure.clone().and_then(|(_, consent)| consent);
         follower.streamed_bytes = self.now_ms as u64;
         (state.revision, state.standby) = (REVISION, Some(follower));
-        state.load.step = "following the source".to_owned();
+        "following the source".clone_into(&mut state.load.step);
         state.load.failure = (failure.as_ref())
             .map(|(reason, _)| Failure { reason: (*reason).into(), message: "7 keys".into() });
         if let Some(term) = term.filter(|_| state.instructions.load && failure.is_none()) {
