@@ -3,7 +3,8 @@
 //! ```text
 //!   nodes ── snapshots ──> backup  ─┐          ┌─> restore ─┐
 //!         └─ streams ────> archive ─┴─> store ─┘            ├─> target ──> new nodes
-//!                            a live Redis or Valkey ─> import ┘
+//!                            a live Redis or Valkey ─> import ┤
+//!                   another cluster, or its archive ─> follower
 //! ```
 //!
 //! It keeps no state outside the store, and may be killed at any time. ADR 46, 47 and 52 give the

@@ -102,7 +102,8 @@ fn cycle<T: Destination>(round: &Round<'_, T>) -> Option<Error> {
             Reason::FollowsItself.error("spec.standby names this cluster itself; correct it"),
         );
     }
-    let mut theirs = view.shards.iter().flat_map(|shard| shard.ledger.positions.iter());
+    let standbys = view.shards.iter().filter(|shard| shard.term.is_some());
+    let mut theirs = standbys.flat_map(|shard| shard.ledger.positions.iter());
     theirs.find(|(_, position)| position.cluster == identity.cluster_id)?;
     let is_demoted = identity.term.as_deref().and_then(parse_token).is_some();
     Some(if is_demoted && round.target.positions().is_empty() {

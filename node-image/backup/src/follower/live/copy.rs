@@ -10,7 +10,7 @@ use holdfast_wire::slot::{Slot, SlotSet};
 
 use super::{Live, Reader};
 use crate::error::Result;
-use crate::follower::{ShardView, Size};
+use crate::follower::{ShardView, Size, Source};
 use crate::net::Connection;
 use crate::net::topology::full_sync;
 use crate::restore::Rdb;
@@ -43,6 +43,10 @@ impl Live<'_> {
             true => slots.clone(),
             false => first_group(slots, &self.call(shard, |one| one.server.slot_sizes())?),
         };
+        if !is_whole && !self.primary(shard)?.reader.is_attached() {
+            // The backlog may be shorter than the writes during the first snapshot.
+            self.read(shard, shard.end.offset, 1)?;
+        }
         let (mut link, point) = self.request_snapshot(shard, &slots)?;
         // The slots were whole before the snapshot. If they still are, they were so in between.
         let now = self.call(shard, |primary| primary.ask().and_then(|()| primary.answer()))?;

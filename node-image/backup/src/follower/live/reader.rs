@@ -30,6 +30,10 @@ impl Reader {
         Self { link: Some(link), stream, start, wanted, ..Self::default() }
     }
 
+    pub(super) fn is_attached(&self) -> bool {
+        self.link.is_some()
+    }
+
     fn end(&self) -> u64 {
         self.start + self.buffer.len() as u64
     }

@@ -226,3 +226,35 @@ fn a_source_that_has_lost_its_data_is_followed_only_with_consent() {
     agent.consent();
     assert_equal("with consent", &standby, &source);
 }
+
+#[test]
+fn a_large_slot_is_copied_in_place_under_writes_by_a_user_that_only_reads() {
+    let source = Cluster::form('a', (1, 0), &["--repl-backlog-size", "16kb"]);
+    let standby = Cluster::standby('b', (2, 0), &[]);
+    let rules = "%R~* +psync +replconf +cluster|nodes +holdfast|lineage +holdfast|slot-sizes";
+    assert_eq!(source.ask(&format!("ACL SETUSER reader on nopass {rules}")), "OK");
+    let large = |fill: &str| {
+        for part in 0..5 {
+            let set = ["SET", &format!("{{large}}{part}"), &fill.repeat(8 << 20)];
+            assert_eq!(source.nodes[0].connect().call(&set).unwrap(), "OK");
+        }
+    };
+    large("a");
+    assert_eq!(source.ask("SET {large}stale 1"), "OK");
+    let (writer, mut job) = (Writer::start(&[&source]), source.job());
+    job.username = Some("reader".to_owned());
+    let mut agent = Agent::following(&standby, job);
+    standby.catch_up();
+    assert_eq!(agent.figures().recopied_bytes, 0);
+    writer.stop();
+
+    agent.process.kill();
+    large("b");
+    assert_eq!(source.ask("DEL {large}stale"), "1");
+    agent.restart();
+    standby.catch_up();
+    assert_eq!(
+        [standby.ask("EXISTS {large}stale"), standby.ask("GETRANGE {large}4 0 0")],
+        ["0", "b"]
+    );
+}
