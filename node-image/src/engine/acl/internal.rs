@@ -20,7 +20,7 @@ pub(super) enum Reach {
 
 pub(super) fn reach(command: &Command) -> Reach {
     match (command.container, command.name) {
-        ("", "psync" | "sync") => Reach::ReadsAll,
+        ("", "psync" | "sync") | ("holdfast", "lineage" | "slot-sizes") => Reach::ReadsAll,
         // The latter two groups are governed by command rules alone in Redis, too.
         ("holdfast", "position" | "nodes" | "replicas" | "wait-replica" | "command-clock")
         | ("", "flushall" | "flushdb" | "swapdb")
@@ -71,7 +71,8 @@ mod tests {
         for keys in ["~app:*", "%R~*", "%W~*", "resetkeys"] {
             assert_eq!(
                 allowed(&format!("+@all {keys}"), |one| {
-                    one.is_write() && !one.is_search() || is_internal(one)
+                    one.is_write() && !one.is_search()
+                        || is_internal(one) && super::reach(one) != super::Reach::ReadsAll
                 }),
                 "flushall flushdb function|delete function|flush function|load function|restore \
                  holdfast|command-clock holdfast|nodes holdfast|position holdfast|replicas \
