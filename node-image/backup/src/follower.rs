@@ -16,6 +16,7 @@
 
 mod checkpoints;
 pub(crate) mod exact;
+pub(crate) mod fuzz;
 mod guard;
 pub(crate) mod live;
 mod pass;
@@ -312,3 +313,6 @@ impl From<Error> for Hold {
         Self { error, consent: None }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -48,6 +48,7 @@ pub fn parse_anything(bytes: &[u8]) {
     let _ = net::topology::parse(&String::from_utf8_lossy(bytes), "host");
     let _ = net::topology::members(&String::from_utf8_lossy(bytes), "host");
     let _ = import::Record::parse(bytes);
+    follower::fuzz::parse_anything(bytes);
     let _ = net::Requests::default().feed(bytes, |args, _| archive::mark_in(args).map(drop));
 }
 

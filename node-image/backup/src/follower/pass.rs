@@ -37,7 +37,7 @@ pub(crate) struct Request<'a> {
 type Parsed<'a> = (Vec<&'a [u8]>, usize);
 
 /// The requests and transactions that are complete, up to the first that reaches `soft_end`.
-fn units(bytes: &[u8], soft_end: usize) -> Result<Vec<Vec<Parsed<'_>>>> {
+pub(super) fn units(bytes: &[u8], soft_end: usize) -> Result<Vec<Vec<Parsed<'_>>>> {
     let (mut parser, limits) = (Parser::new(), Limits::authenticated(usize::MAX >> 1));
     let (mut units, mut unit, mut at) = (Vec::new(), Vec::<Parsed<'_>>::new(), 0);
     while at < soft_end || !unit.is_empty() {
