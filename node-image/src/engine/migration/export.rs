@@ -18,6 +18,8 @@
 //! writers: the attempt fails instead. Until it does, only writers of a large key in flight
 //! may wait.
 
+mod feed;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,11 +27,10 @@ use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 use holdfast_store::snapshot::Loan;
-use holdfast_store::{Limits, SnapshotFilter, SnapshotId, SnapshotProgress, Value};
+use holdfast_store::{Limits, SnapshotFilter, SnapshotId, Value};
 use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
 use super::rate_limit::{self, Allowance, ENTRY_BYTES};
-use crate::base::effect_log::{EffectLog, EntryKind, Mark};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::dispatch::backpressure::runs_a_script;
@@ -41,17 +42,13 @@ use crate::engine::time_budget::{self, TimeBudget};
 use crate::messages::disk::SnapshotEntry;
 use crate::messages::migration::flow_control::Flow;
 use crate::messages::migration::{ExportChunk, Libraries};
+use feed::{follow, walk};
 
 /// The snapshot scan pauses while more than this many bytes of keys are in flight.
 const WALK_BYTES_MAX: usize = 1 << 20;
-/// This many bytes of writes in flight mean that the target is accepting nothing.
-const LOST_BYTES: usize = 64 << 20;
 
 /// A value larger than this is remembered once sent, so that it is not sent ahead twice.
 const LARGE_BYTES: usize = 16 << 10;
-
-/// Steps of the snapshot scan between two checks of the clock.
-const STEPS: usize = 32;
 
 /// Why an export cannot begin.
 #[derive(Debug, thiserror::Error)]
@@ -402,16 +399,6 @@ pub(super) fn on_effects(core: &mut Core, turn_took: Duration) {
     }
 }
 
-fn entry_of(entry: holdfast_store::SnapshotEntry<'_>) -> SnapshotEntry {
-    SnapshotEntry {
-        db: entry.db as u32,
-        key: entry.key.to_vec(),
-        value: entry.value.clone(),
-        expires_at_ms: entry.expiry_ms.map(|at_ms| at_ms.max(0) as u64),
-        usage: None,
-    }
-}
-
 fn is_large(entry: &SnapshotEntry) -> bool {
     entry.value.heap_bytes() > LARGE_BYTES
 }
@@ -420,99 +407,9 @@ fn weight(entries: &[SnapshotEntry]) -> usize {
     entries.iter().map(|one| one.key.len() + one.value.heap_bytes() + ENTRY_BYTES).sum()
 }
 
-/// Sends the changes since the last call: old values first, then the effects.
-fn follow(core: &mut Core, job: u64) {
-    crate::engine::search::definitions::show_to_exports(core);
-    let Some(export) = core.migrations.exports.running.get_mut(&job) else { return };
-    if core.functions.refresh_copy(&mut export.libraries) {
-        let _ = export.feed.send(ExportChunk::Libraries(export.libraries.clone()));
-    }
-    let (mut entries, small): (Vec<_>, Vec<_>) = export.read.drain(..).partition(is_large);
-    if !small.is_empty() {
-        let bytes = weight(&small);
-        export.flow.add(0, bytes);
-        let _ = export.feed.send(ExportChunk::Read(small, bytes));
-    }
-    let (mut is_whole, mut loans) = (true, Vec::new());
-    if let Some(snapshot) = export.snapshot {
-        is_whole = core.store.take_changed_with_loans(snapshot, &mut loans, &mut |entry| {
-            entries.push(entry_of(entry));
-        });
-    }
-    export.send_keys(entries, loans);
-    let mut effects: Vec<(usize, Vec<u8>)> = Vec::new();
-    for mark in core.log.turn() {
-        if mark.kind != EntryKind::Effect || mark.range.start < export.seen {
-            continue;
-        }
-        match mark.slot {
-            Some(slot) if export.slots.contains(slot) => {
-                if effects.last().is_none_or(|(db, _)| *db != mark.db) {
-                    effects.push((mark.db, Vec::new()));
-                }
-                if let Some((_, bytes)) = effects.last_mut() {
-                    core.log.copy(mark.range.clone(), bytes);
-                }
-            }
-            Some(_) => {}
-            None => is_whole &= !changes_everything(&core.log, mark),
-        }
-    }
-    export.seen = core.log.end();
-    for (db, bytes) in effects {
-        export.flow.add(0, bytes.len());
-        let _ = export.feed.send(ExportChunk::Effects(db, bytes));
-    }
-    if !is_whole {
-        spoil(core, job, "the database was flushed or swapped");
-    } else if export.flow.own_changes() > LOST_BYTES {
-        spoil(core, job, "the target cannot keep up with writes");
-    }
-}
-
-/// FLUSHALL, FLUSHDB and SWAPDB name no key and change them all.
-fn changes_everything(log: &EffectLog, mark: &Mark) -> bool {
-    let mut bytes = Vec::new();
-    log.copy(mark.range.start..mark.range.end.min(mark.range.start + 32), &mut bytes);
-    is_flush(&bytes)
-}
-
-/// Checks only the command name, because arguments (as of PUBLISH) can contain any text.
-fn is_flush(effect: &[u8]) -> bool {
-    // `*2`, `$8`, `FLUSHALL`, each followed by CRLF.
-    let name = effect.split(|byte| *byte == b'\n').nth(2).unwrap_or_default().trim_ascii_end();
-    [&b"flushall"[..], b"flushdb", b"swapdb"].iter().any(|flush| name.eq_ignore_ascii_case(flush))
-}
-
-/// Sends some more keys of the snapshot. Returns false if none are left or there is no room.
-fn walk(core: &mut Core, job: u64) -> bool {
-    let exports = &core.migrations.exports.running;
-    let Some(export) = exports.get(&job) else { return false };
-    let Some(snapshot) = export.snapshot.filter(|_| may_walk(export)) else { return false };
-    let (mut entries, mut loans) = (Vec::new(), Vec::new());
-    let progress = core.store.scan_with_loans(snapshot, STEPS, &mut loans, &mut |entry| {
-        entries.push(entry_of(entry));
-    });
-    let Some(export) = core.migrations.exports.running.get_mut(&job) else { return false };
-    export.allowance.spend(weight(&entries));
-    export.send_keys(entries, loans);
-    if progress == SnapshotProgress::Done {
-        export.snapshot = None;
-        let _ = export.feed.send(ExportChunk::Walked);
-    }
-    progress == SnapshotProgress::Running
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_message_that_speaks_of_a_flush_breaks_no_migration_off() {
-        assert!(is_flush(b"*1\r\n$8\r\nFLUSHALL\r\n"));
-        assert!(is_flush(b"*3\r\n$6\r\nswapdb\r\n$1\r\n0\r\n$1\r\n1\r\n"));
-        assert!(!is_flush(b"*3\r\n$7\r\nPUBLISH\r\n$8\r\nflushall\r\n$1\r\nx\r\n"));
-    }
 
     #[test]
     fn a_slot_that_went_to_its_new_owner_is_held_no_more_when_it_comes_back() {

@@ -39,9 +39,10 @@ impl Live<'_> {
         target: &mut Target,
     ) -> Result<u64> {
         let is_whole = self.is_standalone;
-        let slots = match is_whole {
-            true => slots.clone(),
-            false => first_group(slots, &self.call(shard, |one| one.server.slot_sizes())?),
+        let slots = if is_whole {
+            slots.clone()
+        } else {
+            first_group(slots, &self.call(shard, |one| one.server.slot_sizes())?)
         };
         if !is_whole && !self.primary(shard)?.reader.is_attached() {
             // The backlog may be shorter than the writes during the first snapshot.
