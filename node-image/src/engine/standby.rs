@@ -51,6 +51,8 @@ pub(crate) struct Standby {
     sealed_at: u64,
     /// The start of a batch that is larger than one request.
     staged: Option<(ClientId, Vec<u8>)>,
+    /// True while a batch repeats the source's writes, as opposed to copying its keys.
+    pub(crate) is_repeating: bool,
 }
 
 impl Standby {

@@ -1,5 +1,6 @@
 //! Two clusters of node processes, and an agent that makes one follow the other.
 
+mod clients;
 mod following;
 pub(crate) mod pair;
 mod roles;

@@ -136,16 +136,21 @@ impl Ctx<'_> {
         self.notify_in(self.db, class, event, key);
     }
 
+    /// A standby publishes the events of its source's writes, as a replica does.
+    fn notifies(&self) -> bool {
+        self.origin != Origin::Load || self.core.replication.standby.is_repeating
+    }
+
     /// Like [`Ctx::notify`], in another database.
     pub fn notify_in(&mut self, db: usize, class: EventClass, event: &str, key: &[u8]) {
-        if self.origin != Origin::Load {
+        if self.notifies() {
             self.core.notify(db, class, event, key);
         }
     }
 
     /// Like [`Ctx::notify`], for the class of arrays.
     pub(crate) fn notify_array(&mut self, event: &str, key: &[u8]) {
-        if self.origin != Origin::Load {
+        if self.notifies() {
             self.core.notify_array(self.db, event, key);
         }
     }

@@ -36,7 +36,7 @@ const KEYS_PER_DEL: usize = 64;
 
 fn check_role(core: &Core) -> Result<(), CommandError> {
     if term(core).is_none() {
-        // An import can bring commands with keys of several slots, which no migration could pass on.
+        // An import can bring commands with keys of several slots. No migration could pass them on.
         bootstrap::check(core)?;
     }
     let serves = marks::is_serving(core);
@@ -102,6 +102,7 @@ pub(crate) fn apply(
     let mut run = Run::new(client, advance);
     run.select(core, 0);
     core.store.set_expiry_rule(ExpiryRule::Ignore);
+    core.replication.standby.is_repeating = advance.to.iter().all(|(_, to)| !to.is_partial);
     let mut at = 0;
     let parsed = Stream { client, input, parser: &mut Parser::new(), at: &mut at }.run(
         core,
@@ -110,6 +111,7 @@ pub(crate) fn apply(
             Ok(())
         },
     );
+    core.replication.standby.is_repeating = false;
     core.choose_expiry_rule();
     if parsed.is_err() || at < input.len() {
         run.fail(None, "the batch has an invalid request".to_owned());
@@ -162,6 +164,7 @@ impl Run {
     fn request(&mut self, core: &mut Core, args: &[&[u8]]) {
         let db = core.clients.get(self.client).map_or(0, |client| client.db);
         if let [b"FLUSHSLOTS", bitmap, all @ ..] = args {
+            core.replication.standby.is_repeating = false;
             let slots = SlotSet::from_bytes(bitmap).unwrap_or_default().intersection(&self.slots);
             let wanted = databases::filled(core).filter(|one| *one == db || !all.is_empty());
             for one in wanted.collect::<Vec<_>>() {
