@@ -178,6 +178,7 @@ fn disruptions(context: &Context<'_>, has_time: bool, rollout: Option<bool>, pla
     storage::claims::repair(context, plan);
     if let Some(may_switch_over) = rollout.filter(|_| has_time)
         && !databases::stops_rollout(context.cluster, context.observed)
+        && !standby::stops_rollout(context)
     {
         rollout::rollout(context, may_switch_over, plan);
     }

@@ -116,12 +116,16 @@ impl StandbyStatus {
 impl std::fmt::Display for PromotionStatus {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         if !self.forced {
-            return write!(f, "promoted at {} with all writes of its source", self.time);
+            let data = match self.complete_until {
+                Some(_) => " with all writes of its source",
+                None => "; a shard may lack some writes of its source",
+            };
+            return write!(f, "promoted at {}{data}", self.time);
         }
         write!(f, "promoted by force at {}; ", self.time)?;
         match (&self.complete_until, self.incomplete_slots) {
             (Some(until), 0) => write!(f, "its data is complete until {until}"),
-            (None, 0) => f.write_str("it has the data that it had when it was demoted"),
+            (None, 0) => f.write_str("it had no complete copy of a source, and keeps its data"),
             (_, slots) => write!(f, "{slots} slots were not a complete copy"),
         }
     }

@@ -110,6 +110,12 @@ fn standby_poll(
         // The planner has yet to act on it.
         _ if has_changed => 0,
         _ if cluster.paused || status.phase == "Hibernated" => return None,
+        // Its part is done, unless a new primary must be sealed.
+        StandbyStage::Standby
+            if standby.is_switching(now_ms) && standby.awaited_token.is_none() =>
+        {
+            500
+        }
         _ if standby.is_switching(now_ms) => 100,
         StandbyStage::Primary => return None,
         StandbyStage::Standby if is_following || cluster.backups.standby.followed().is_none() => {

@@ -84,6 +84,7 @@ pub(super) fn takes_over(context: &Context<'_>, plan: &mut Plan) -> bool {
             return false;
         }
         Stage::Waking if needs_edits(context) => return false,
+        Stage::Waking if super::standby::delays_waking(context, plan) => {}
         Stage::Waking => wake(context, plan),
         Stage::Stopping if !has_no_nodes(context.observed) => stop(context, plan),
         Stage::Stopping | Stage::Down => backup::stop_agent(context, plan),

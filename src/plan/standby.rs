@@ -16,7 +16,7 @@ use super::topology::Topology;
 use super::{Address, BackupStep, Context, Plan, Step, backup};
 use crate::api::{StandbyStage, StandbyStatus};
 use crate::facts::{Observed, PodFact};
-use crate::resources::{Kind, standby_agent_name};
+use crate::resources::{Kind, config_map_with_term, standby_agent_name};
 use crate::validate::ValidatedCluster;
 
 /// `HOLDFAST SEAL` or `HOLDFAST PROMOTE`. The released enum [`Step`] cannot grow.
@@ -122,9 +122,34 @@ pub(crate) fn unrecorded_term(
 
 /// Whether no update or migration may begin, because it could prolong the pause of the writers.
 pub(super) fn is_switching(cluster: &ValidatedCluster, observed: &Observed) -> bool {
+    cluster.backups.standby.is_switching(observed.at_ms) || is_demoted_next(cluster, observed)
+}
+
+fn is_demoted_next(cluster: &ValidatedCluster, observed: &Observed) -> bool {
     let settings = &cluster.backups.standby;
-    let is_next = settings.is_enabled() && settings.stage() == StandbyStage::Primary;
-    settings.is_switching(observed.at_ms) || is_next && too_old(observed).is_none()
+    settings.is_enabled()
+        && settings.stage() == StandbyStage::Primary
+        && too_old(observed).is_none()
+}
+
+/// Whether an update has brought a standby its first old node. More would open it to writers.
+pub(super) fn stops_rollout(context: &Context<'_>) -> bool {
+    let is_old = |pod: &&PodFact| pod.view.state().is_some_and(|state| state.standby.is_none());
+    let mut old = context.observed.pods.iter().filter(is_old);
+    context.cluster.backups.standby.term().is_some()
+        && old.any(|pod| pod.revision == context.revision)
+}
+
+/// A cluster that was demoted during its hibernation must start read-only, although other edits
+/// wait. Returns true while no pod may start.
+pub(super) fn delays_waking(context: &Context<'_>, plan: &mut Plan) -> bool {
+    let (cluster, observed) = (context.cluster, context.observed);
+    let live = observed.objects.iter().find(|fact| fact.kind == Kind::ConfigMap);
+    let written = written_term(observed);
+    let term = cluster.backups.standby.term().filter(|term| Some(*term) != written.as_deref());
+    let Some((live, term)) = live.zip(term) else { return is_demoted_next(cluster, observed) };
+    plan.steps.push(Step::Apply(Box::new(config_map_with_term(cluster, &live.live, term))));
+    true
 }
 
 /// The nodes accept one agent at a time, so this needs no proof of death.

@@ -109,17 +109,21 @@ impl Promote {
         let tried = session.clusters().patch(name, &trial, &Patch::Merge(&patch)).await;
         tried.map_err(api_error(format!("edit the RedisCluster {name}")))?;
 
-        let context = options.context.map(|it| format!(" --context {it}")).unwrap_or_default();
+        let flags = other.kubectl_flags.iter().map(|flag| format!(" {}", flag.to_string_lossy()));
+        let flags: String = flags.collect();
         let advice = format!(
             "Run this command again to go on. To undo the demotion instead, make sure that {name} \
              is still a standby and has no spec.standby.promotionToken, and run: kubectl holdfast \
-             promote {from} --force -n {}{context}",
+             promote {from} --force -n {}{flags}",
             other.namespace
         );
         eprintln!("Demoting {from}. If this is interrupted, it stays read-only. {advice}");
         let steps = async {
             let fields = json!({"enabled": true, "promotionToken": null, "forcePromotion": null});
-            edit(&other, from, of_spec(fields)).await?;
+            let (mut patch, id) =
+                (of_spec(fields), standby.status.as_ref().map(|it| &it.cluster_id));
+            patch["metadata"] = json!({"annotations": {checks::ANNOTATION_SUCCESSOR: id}});
+            edit(&other, from, patch).await?;
             let token = until(&other, from, deadline, |status| status.demotion_token).await?;
             let fields = json!({"enabled": false, "promotionToken": token, "forcePromotion": null});
             edit(session, name, of_spec(fields)).await?;

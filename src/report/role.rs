@@ -93,7 +93,7 @@ impl Role<'_, '_> {
                     parse_token(term).is_some_and(|(cluster, _)| cluster == self.cluster_id)
                 };
                 status.demotion_token = status.term.clone().filter(is_own);
-                (status.stage, status.switching_since) = (StandbyStage::Standby, None);
+                status.stage = StandbyStage::Standby;
             }
             StandbyStage::Demoting => {}
             // As after a rollback of the image. The token no longer stands for the final data.
@@ -134,6 +134,9 @@ impl Role<'_, '_> {
         } else if status.awaited_token.as_deref() != requested {
             status.awaited_token = requested.map(str::to_owned);
             status.switching_since = requested.map(|_| date(self.observed.at_ms));
+        } else if requested.is_none() && status.complete_until.is_some() {
+            // A demoted cluster follows only once its standby is promoted.
+            status.switching_since = None;
         }
     }
 
@@ -182,10 +185,11 @@ impl Role<'_, '_> {
         // The agent may have applied more, or a lagging replica may have taken over.
         let last_ms = self.primaries().map(|state| state.complete_ms).min().flatten();
         let mut promotion = status.promotion.take();
-        if let Some(time) = promotion.as_mut().and_then(|it| it.complete_until.as_mut())
-            && let Some(last_ms) = last_ms
+        if let Some(promotion) = &mut promotion
+            && let Some(decided_ms) = promotion.complete_until.as_deref().and_then(ms_of)
         {
-            *time = date(last_ms);
+            let is_true = |last_ms: &i64| promotion.forced || *last_ms >= decided_ms;
+            promotion.complete_until = last_ms.filter(is_true).map(date);
         }
         *status = StandbyStatus { promotion, ..StandbyStatus::default() };
     }

@@ -38,8 +38,8 @@ const DEMOTION_MS_MAX: i64 = 60_000;
 pub(super) struct Standing {
     pub(super) status: StandbyStatus,
     pub(super) judgement: Judgement,
-    /// The plan is still that of the previous stage, and may have left work out.
-    is_new_stage: bool,
+    /// The plan may have left work out: it is that of the previous stage, or writers are waiting.
+    is_held: bool,
 }
 
 /// Whether this reason of the condition `Standby` needs the user.
@@ -53,8 +53,9 @@ impl Standing {
     pub(super) fn new(role: &Role<'_, '_>, mut status: StandbyStatus) -> Self {
         let judgement = role.judge(&status);
         status.message.clone_from(&judgement.2);
-        let is_new_stage = status.stage != role.cluster.backups.standby.stage();
-        Self { status, judgement, is_new_stage }
+        let is_held = status.stage != role.cluster.backups.standby.stage()
+            || status.is_switching(role.observed.at_ms);
+        Self { status, judgement, is_held }
     }
 
     pub(super) fn blocker(&self) -> Option<String> {
@@ -78,8 +79,8 @@ impl Standing {
         match self.judgement.1 {
             "Demoting" => Some("Demote"),
             "AwaitingToken" | "Promoting" => Some("Promote"),
-            "Promoted" if self.is_new_stage => Some("Promote"),
-            _ if self.is_new_stage && self.status.demotion_token.is_some() => Some("Demote"),
+            "Promoted" if self.is_held => Some("Promote"),
+            _ if self.is_held && self.status.demotion_token.is_some() => Some("Demote"),
             _ => None,
         }
     }

@@ -38,6 +38,17 @@ pub(super) fn config_map(cluster: &ValidatedCluster, cluster_id: ClusterId) -> O
     Object::new(Kind::ConfigMap, name, manifest)
 }
 
+/// The live ConfigMap with this term, and with no other edit of the spec.
+pub(crate) fn config_map_with_term(cluster: &ValidatedCluster, live: &Value, term: &str) -> Object {
+    let directive = format!("{}holdfast-standby", holdfast_directives::IF_KNOWN);
+    let lines = live["data"][KEY].as_str().unwrap_or_default().split_inclusive('\n');
+    let mut text: String = lines.filter(|line| !line.starts_with(&directive)).collect();
+    line(&mut text, &directive, &quoted(term));
+    let name = name(&cluster.name);
+    let metadata = metadata(cluster, &name, &common_labels(cluster));
+    Object::new(Kind::ConfigMap, name, json!({"metadata": metadata, "data": { KEY: text }}))
+}
+
 /// The text of the configuration file. It includes its own revision, which a node reports once it
 /// has applied all live settings.
 pub fn configuration(cluster: &ValidatedCluster, cluster_id: ClusterId) -> String {

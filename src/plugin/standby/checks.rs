@@ -12,7 +12,10 @@ use crate::validate::StandbySettings;
 const LAG_SECONDS_MAX: i64 = 5;
 
 /// How much older than its lag a status may be, by this computer's clock.
-const STATUS_AGE_MS_MAX: i64 = 120_000;
+const STATUS_AGE_MS_MAX: i64 = 40_000;
+
+/// Annotation of a demoted cluster with the ID of the standby that its token is meant for.
+pub(super) const ANNOTATION_SUCCESSOR: &str = "holdfast.dev/successor";
 
 pub(super) fn standby_of(cluster: &RedisCluster) -> StandbyStatus {
     StandbySettings::of(cluster).recorded.unwrap_or_default()
@@ -88,7 +91,14 @@ pub(super) fn can_switch_over(
     }
     // Its writers are waiting already.
     if primary.spec.standby.as_ref().is_some_and(|spec| spec.enabled) && theirs.is_read_only() {
-        return Ok(());
+        let own = standby.status.as_ref().map(|status| &status.cluster_id);
+        return match primary.annotations().get(ANNOTATION_SUCCESSOR).filter(|id| Some(*id) != own) {
+            Some(id) => Err(format!(
+                "{from} was demoted for the cluster with the ID {id}, which may accept writes. If \
+                 it does not and never will, remove the annotation {ANNOTATION_SUCCESSOR} of {from}"
+            )),
+            None => Ok(()),
+        };
     }
     if let Some(late) = [standby, primary].into_iter().find(|cluster| !is_current(cluster)) {
         let late = late.name_any();
@@ -101,7 +111,16 @@ pub(super) fn can_switch_over(
             status.nodes_ready
         ));
     }
-    is_close_enough(standby, now_ms)
+    let is_archiving =
+        condition(primary, "ContinuousArchiving").is_some_and(|it| it.status == "True");
+    is_close_enough(standby, now_ms)?;
+    if !is_archiving && standby.spec.standby.as_ref().is_some_and(|spec| spec.source.is_none()) {
+        return Err(format!(
+            "{name} follows the archive, and that is behind; see the condition \
+             ContinuousArchiving of {from}"
+        ));
+    }
+    Ok(())
 }
 
 fn is_close_enough(standby: &RedisCluster, now_ms: i64) -> Result<(), String> {

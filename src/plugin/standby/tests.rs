@@ -71,14 +71,19 @@ fn an_interrupted_switchover_goes_on_whatever_the_lag_but_only_with_its_own_sour
         ("/0/status/conditions/0/status", json!("False")),
     ];
     assert_eq!(verdict(&changes), Ok(()));
+    changes.push(("/1/metadata/annotations", json!({checks::ANNOTATION_SUCCESSOR: "id-north"})));
+    assert!(verdict(&changes).unwrap_err().contains("was demoted for"));
     changes.push(("/1/status/clusterId", json!("other")));
-    assert!(verdict(&changes).is_err());
+    assert!(verdict(&changes).unwrap_err().contains("has the ID other"));
 }
 
 #[test]
 fn the_archive_of_an_idle_source_is_close_enough() {
     let archive = ("/0/spec/standby", json!({"archive": {"source": {"url": "s3://a"}}}));
-    assert_eq!(verdict(&[archive, ("/0/status/standby/lagSeconds", json!(300))]), Ok(()));
+    let mut changes = vec![archive, ("/0/status/standby/lagSeconds", json!(300))];
+    assert!(verdict(&changes).unwrap_err().contains("ContinuousArchiving of east"));
+    changes.push(("/1/status/conditions/0/type", json!("ContinuousArchiving")));
+    assert_eq!(verdict(&changes), Ok(()));
 }
 
 #[test]

@@ -148,7 +148,8 @@ fn a_demotion_takes_four_reconciles_holds_back_an_update_and_seals_a_new_primary
     assert!(!done.steps.iter().any(|step| step.starts_with("delete pod")), "{:?}", done.steps);
     assert_eq!(done.events, ["Demoting", "Demoted"]);
     let before = status(&world).demotion_token;
-    assert!(run(&mut world, 80).steps.iter().any(|step| step.starts_with("delete pod")));
+    assert!(!run(&mut world, 30).steps.iter().any(|step| step.starts_with("delete pod")));
+    assert!(run(&mut world, 90).steps.iter().any(|step| step.starts_with("delete pod")));
     assert!(world.is_sealed() && status(&world).demotion_token == before);
     assert_eq!(world.agent.status.phase, "Ready");
 }
@@ -334,6 +335,32 @@ fn a_standby_scales_heals_and_hibernates_and_replaces_an_outdated_agent() {
     run(&mut world, 40);
     assert_role(&world, "Standby True Following");
     assert_eq!(plan(&world.cluster(), &world.observe()), Plan::default());
+}
+
+#[test]
+fn a_primary_that_is_demoted_during_its_hibernation_wakes_read_only() {
+    let mut world = settled(Value::Null);
+    world.spec["hibernate"] = json!(true);
+    run(&mut world, 40);
+    (world.spec["standby"], world.spec["hibernate"]) = (following(), json!(false));
+    for _ in 0..40 {
+        run(&mut world, 1);
+        assert_eq!(world.open_pods(), [""; 0]);
+    }
+    assert_role(&world, "Standby True Following");
+}
+
+#[test]
+fn an_update_of_a_standby_stops_at_the_first_node_that_would_accept_writes() {
+    let mut world = settled(following());
+    world.spec["image"] = json!({"tag": "old"});
+    while world.pods.values().all(|pod| !pod.template.to_string().contains(":old")) {
+        run(&mut world, 1);
+    }
+    world.has_old_nodes = true;
+    run(&mut world, 3);
+    assert!(!run(&mut world, 30).steps.iter().any(|step| step.starts_with("delete pod")));
+    assert_role(&world, "Demoting False NodesTooOld");
 }
 
 #[test]

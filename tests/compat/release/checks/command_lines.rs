@@ -4,7 +4,7 @@
 
 use std::process::Command;
 
-use crate::fixtures::{Surface, assert_kept};
+use crate::fixtures::{Surface, assert_each};
 
 /// The text of a note such as `[default: 15]`.
 fn note<'a>(line: &'a str, label: &str) -> Option<&'a str> {
@@ -66,5 +66,11 @@ fn subcommands_and_flags_are_kept() {
     let mut today = Surface::new();
     describe(env!("CARGO_BIN_EXE_holdfast"), &["holdfast"], &mut today);
     describe(env!("CARGO_BIN_EXE_kubectl-holdfast"), &["kubectl-holdfast"], &mut today);
-    assert_kept("flags.txt", &today);
+    // A command that requires fewer arguments still accepts every earlier command line.
+    let requires_fewer = |line: &str| {
+        let (command, count) = line.strip_suffix(" arguments")?.split_once(" requires ")?;
+        let mut fewer = 0..count.parse::<usize>().ok()?;
+        fewer.find(|count| today.contains(&format!("{command} requires {count} arguments")))
+    };
+    assert_each("flags.txt", &today, |line| today.contains(line) || requires_fewer(line).is_some());
 }
