@@ -23,6 +23,8 @@ mod pass;
 mod route;
 mod view;
 
+use std::collections::BTreeSet;
+
 use holdfast_wire::ledger::{BySlot, Point, Positions, SourcePosition};
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 use holdfast_wire::standby::FollowerState;
@@ -56,7 +58,7 @@ pub(crate) trait Source<T: Destination> {
     /// Copies some of these slots of a shard and gives them a position, or all of them if the view
     /// is standalone. Returns the number of bytes.
     fn copy(&mut self, shard: &ShardView, slots: &SlotSet, target: &mut T) -> Result<u64>;
-    /// What a shard has now, if that can be known.
+    /// What a shard has now in `slots`, which may be only some of its own. `None` if unknown.
     fn size(&mut self, shard: &ShardView) -> Result<Option<Size>>;
 }
 
@@ -118,6 +120,8 @@ pub(crate) struct Follower {
     due: BySlot<(Option<Point>, String)>,
     doubted_since_ms: Option<i64>,
     read_bytes: usize,
+    /// Counts the copies that have failed or brought nothing. Each passes the turn to another shard.
+    idle_copies: usize,
 }
 
 /// The arguments of one step.
@@ -139,6 +143,7 @@ impl Default for Follower {
             due: BySlot::default(),
             doubted_since_ms: None,
             read_bytes: pass::READ_BYTES,
+            idle_copies: 0,
         }
     }
 }
@@ -162,7 +167,7 @@ impl Follower {
         let mut round = Round { source, target, view, consent, stepped: Stepped::default() };
         round.stepped.hold = guard::admit(&mut round)?;
         if round.stepped.hold.is_none() {
-            self.cross(&mut round);
+            self.cross(&mut round)?;
             let legs = route::plan(view, &round.target.positions(), round.target.identity());
             let (gaps, others) = self.split_off_gaps(view, legs);
             round.source.settle(view, round.target)?;
@@ -207,10 +212,10 @@ impl Follower {
     }
 
     /// Moves positions across handoffs, promotions and the forks that have not changed them.
-    fn cross<T: Destination>(&mut self, round: &mut Round<'_, T>) {
+    fn cross<T: Destination>(&mut self, round: &mut Round<'_, T>) -> Result {
         for leg in route::plan(round.view, &round.target.positions(), round.target.identity()) {
-            let (mut slots, mut position) = (leg.slots, leg.position);
-            match leg.next {
+            let Leg { mut slots, mut position, next, .. } = leg.clone();
+            match next {
                 Next::Move(point) => {
                     position.cluster.clone_from(&round.view.cluster);
                     (position.point, position.token) = (Some(point), None);
@@ -222,7 +227,7 @@ impl Follower {
                             || Mutant::CrossesAFork.is_active()
                     };
                     let clean: SlotSet = slots.iter().filter(is_clean).collect();
-                    if clean.is_empty() || clean != slots && round.view.is_standalone {
+                    if clean.is_empty() || clean != slots && !self.may_split(round, &leg)? {
                         continue;
                     }
                     position.inexact_from =
@@ -234,6 +239,15 @@ impl Follower {
             round.target.advance(&slots, SourcePosition { db: 0, is_held: false, ..position });
             round.stepped.is_busy = true;
         }
+        Ok(())
+    }
+
+    /// Whether some slots of a fork may go on before the others are copied. A source that has
+    /// started from old files must change none of them, and an import checks that only later.
+    fn may_split<T: Destination>(&self, round: &mut Round<'_, T>, leg: &Leg) -> Result<bool> {
+        Ok(!round.view.is_standalone
+            && round.target.identity().term.is_some()
+            && guard::check_loss(round, leg, &self.checkpoints)?.is_none())
     }
 
     fn make_due(&mut self, view: &View, leg: &Leg) {
@@ -250,7 +264,7 @@ impl Follower {
                 self.due.slots_where(|(point, own)| *point == leg.position.point && own == stream);
             let rest = leg.with(leg.slots.difference(&due));
             if matches!(leg.next, Next::Copy(_)) { &mut gaps } else { &mut others }.extend(rest);
-            (leg.next, leg.position.is_held) = (Next::Copy(Gap::Missing), false);
+            (leg.next, leg.position.is_held) = (Next::Copy(Gap::Due), false);
             gaps.extend(leg.with(leg.slots.intersection(&due)));
         }
         (gaps, others)
@@ -264,7 +278,18 @@ impl Follower {
         now_ms: i64,
     ) -> Result<Vec<Leg>> {
         round.stepped.gaps = gaps.iter().fold(SlotSet::new(), |all, leg| all.union(&leg.slots));
-        let (doubted, certain): (Vec<_>, Vec<_>) = gaps.into_iter().partition(Leg::is_doubtful);
+        let is_standby = round.target.identity().term.is_some();
+        // Without a point, nothing shows that the source still has the history of these keys.
+        let is_unproven = |position: &SourcePosition| {
+            position.point.is_none()
+                && position.time_ms > 0
+                && position.cluster == round.view.cluster
+        };
+        let is_doubtful = |leg: &Leg| {
+            leg.is_doubtful()
+                || is_standby && leg.next == Next::Copy(Gap::Missing) && is_unproven(&leg.position)
+        };
+        let (doubted, certain): (Vec<_>, Vec<_>) = gaps.into_iter().partition(is_doubtful);
         let since_ms = self.doubted_since_ms.unwrap_or(now_ms);
         self.doubted_since_ms = (!doubted.is_empty()).then_some(since_ms);
         for leg in doubted.iter().filter(|_| now_ms - since_ms >= DOUBT_MS) {
@@ -284,11 +309,11 @@ impl Follower {
 
     /// Copies from one shard, so that the streams are read in between.
     fn copy_some<T: Destination>(&mut self, round: &mut Round<'_, T>, gaps: &[Leg]) -> Result {
-        let Some(owner) =
-            gaps.iter().min_by_key(|leg| leg.slots.iter().next()).map(|leg| leg.owner)
-        else {
+        let owners: BTreeSet<_> = gaps.iter().map(|leg| leg.owner).collect();
+        let Some(&owner) = owners.iter().nth(self.idle_copies % owners.len().max(1)) else {
             return Ok(());
         };
+        self.idle_copies += 1;
         let own = gaps.iter().filter(|leg| leg.owner == owner);
         let slots = own.fold(SlotSet::new(), |all, leg| all.union(&leg.slots));
         let slots = if round.view.is_standalone { SlotSet::full() } else { slots };
@@ -302,6 +327,7 @@ impl Follower {
             self.restart_at(&copied, position);
             self.due.remove(&copied);
         }
+        self.idle_copies -= usize::from(round.stepped.is_busy);
         *if is_again { &mut self.state.recopied_bytes } else { &mut self.state.copied_bytes } +=
             bytes;
         Ok(())

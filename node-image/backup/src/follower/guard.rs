@@ -10,13 +10,16 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::checkpoints::Checkpoints;
 use super::route::{self, Gap, Leg, Next};
-use super::{Destination, Round};
+use super::{Destination, Round, ShardView};
 use crate::error::{Error, Reason, Result};
 use crate::meter::date;
 
 /// A failover loses less. A source that goes back further has started from old files.
 const LOST_MS_MAX: i64 = 30_000;
 const LOST_BYTES_MAX: u64 = 64 << 20;
+/// Clients may well delete most keys of a smaller part of a shard.
+const MANY_KEYS: u64 = 100;
+const MANY_SLOTS: u16 = 1024;
 
 /// Why some slots do not advance.
 #[derive(Debug, Clone)]
@@ -172,6 +175,21 @@ fn ask_to_replace<T: Destination>(round: &Round<'_, T>, keys: u64) -> Option<Hol
     ask(round, Reason::SourceChanged, "changed", &loss)
 }
 
+/// Says so if the source has less than half of the keys that this cluster has in these slots.
+fn has_shrunk<T: Destination>(
+    round: &mut Round<'_, T>,
+    shard: &ShardView,
+    keys_min: u64,
+) -> Result<Option<String>> {
+    let held = round.target.keys_in(&shard.slots)?;
+    if held < keys_min {
+        return Ok(None);
+    }
+    let found = round.source.size(shard)?.filter(|found| found.keys < held.div_ceil(2));
+    Ok(found
+        .map(|found| format!("has {} keys, and this cluster {held} in those slots", found.keys)))
+}
+
 /// Why the slots of a doubtful gap must not be copied from their owner.
 pub(super) fn check_loss<T: Destination>(
     round: &mut Round<'_, T>,
@@ -188,11 +206,15 @@ pub(super) fn check_loss<T: Destination>(
         }
         _ => (None, 0),
     };
-    let (held, found) = (round.target.keys_in(&shard.slots)?, round.source.size(shard)?);
-    let loss = match (found, since_ms) {
-        (Some(found), _) if found.keys < held.div_ceil(2) => {
-            format!("has {} keys, and this cluster {held} in those slots", found.keys)
-        }
+    let mut shrunk = has_shrunk(round, shard, 1)?;
+    // The slots of a lost shard may have gone to one that has many keys of its own.
+    if shrunk.is_none() && leg.next == Next::Copy(Gap::Unrelated) && leg.slots != shard.slots {
+        let keys_min = if leg.slots.len() < MANY_SLOTS { MANY_KEYS } else { 1 };
+        let part = ShardView { slots: leg.slots.clone(), ..shard.clone() };
+        shrunk = has_shrunk(round, &part, keys_min)?;
+    }
+    let loss = match (shrunk, since_ms) {
+        (Some(loss), _) => loss,
         (_, Some(since_ms)) if position.time_ms - since_ms > LOST_MS_MAX => {
             format!("has lost its writes since {}", date(since_ms))
         }

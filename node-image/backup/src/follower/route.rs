@@ -21,6 +21,8 @@ use crate::mutant::Mutant;
 pub(super) enum Gap {
     /// There is no position, or the stream no longer has the bytes after it.
     Missing,
+    /// The follower has found that the stream is gone, or that a copy gives up nothing.
+    Due,
     /// The source has lost what `lost.stream` had after `lost.offset`.
     Fork { lost: Point, resumes: Option<Point> },
     /// The owner's history does not lead back to the position.

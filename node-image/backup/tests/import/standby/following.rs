@@ -3,6 +3,7 @@
 use holdfast_testkit::content::assert_same;
 use holdfast_testkit::types::Examples;
 use holdfast_testkit::{eventually, writes};
+use holdfast_wire::ledger::{Advance, Lineage, SourcePosition};
 
 use super::pair::{Agent, Cluster, LISTS, Writer};
 use crate::relay::{Relay, Rules};
@@ -257,4 +258,51 @@ fn a_large_slot_is_copied_in_place_under_writes_by_a_user_that_only_reads() {
         [standby.ask("EXISTS {large}stale"), standby.ask("GETRANGE {large}4 0 0")],
         ["0", "b"]
     );
+}
+
+/// Leaves the positions as an agent does that dies during such a copy.
+fn begin_copy_in_place(standby: &Cluster) {
+    let lineage: Lineage = serde_json::from_str(&standby.ask("HOLDFAST LINEAGE")).unwrap();
+    let mut advance = Advance { from: lineage.ledger.positions, ..Advance::default() };
+    for (slots, old) in advance.from.iter() {
+        advance.to.set(slots, SourcePosition { point: None, is_partial: true, ..old.clone() });
+    }
+    let apply = ["HOLDFAST", "APPLY", &serde_json::to_string(&advance).unwrap(), ""];
+    assert_eq!(standby.nodes[0].connect().call(&apply).unwrap(), "OK");
+}
+
+#[test]
+fn a_source_that_comes_back_empty_during_a_new_copy_does_not_empty_the_standby() {
+    let (mut source, standby) =
+        (Cluster::form('a', (1, 0), &[]), Cluster::standby('b', (1, 0), &[]));
+    fill(&source);
+    let mut agent = Agent::following(&standby, source.job());
+    standby.catch_up();
+    agent.process.kill();
+    let before = standby.ask("INFO keyspace");
+    assert!(before.contains("keys=400,"), "{before}");
+    begin_copy_in_place(&standby);
+    source.lose_data();
+    agent.restart();
+    assert!(agent.until_failure("SourceLostData").contains("has 0 keys"));
+    assert_eq!(standby.ask("INFO keyspace"), before);
+}
+
+#[test]
+fn a_lost_shard_whose_slots_go_to_a_larger_one_needs_consent() {
+    let (mut source, standby) =
+        (Cluster::form('a', (3, 0), &[]), Cluster::standby('b', (1, 0), &[]));
+    source.migrate((5461, 10921), 1, 0);
+    fill(&source);
+    let agent = Agent::following(&standby, source.job());
+    standby.catch_up();
+    let before = standby.content();
+    source.nodes[2].server.kill();
+    for node in &source.nodes[..2] {
+        assert_eq!(node.control(&["CLUSTER", "FORGET", &source.nodes[2].id]).unwrap(), "OK");
+    }
+    let add = ["CLUSTER", "ADDSLOTSRANGE", "10922", "16383"];
+    assert_eq!(source.nodes[0].control(&add).unwrap(), "OK");
+    assert!(agent.until_failure("SourceLostData").contains("has 0 keys"));
+    assert_same("without consent", &standby.content(), &before);
 }
