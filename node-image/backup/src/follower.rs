@@ -168,9 +168,9 @@ impl Follower {
         round.stepped.hold = guard::admit(&mut round)?;
         if round.stepped.hold.is_none() {
             self.cross(&mut round)?;
+            round.source.settle(view, round.target)?;
             let legs = route::plan(view, &round.target.positions(), round.target.identity());
             let (gaps, others) = self.split_off_gaps(view, legs);
-            round.source.settle(view, round.target)?;
             self.read_all(&mut round, &others)?;
             round.target.commit()?;
             let gaps = self.guard(&mut round, gaps, now_ms)?;
@@ -219,6 +219,8 @@ impl Follower {
                 Next::Move(point) => {
                     position.cluster.clone_from(&round.view.cluster);
                     (position.point, position.token) = (Some(point), None);
+                    // Only the old stream says which keys are inexact.
+                    position.point.take_if(|_| position.inexact_from.take().is_some());
                     self.restart_at(&slots, &position);
                 }
                 Next::Copy(Gap::Fork { resumes: Some(point), .. }) => {

@@ -1,13 +1,15 @@
 //! Copies a live Redis or Valkey, and follows it until a cutover.
 //!
-//! One thread serves all primaries of the source in turn, each through a [`Feed`]. After an error
-//! or a failover, replication streams are resumed if possible. Otherwise the attempt ends. The next
-//! one changes the copy only once the source has passed the check for lost data and is delivering.
-//! It writes over a complete copy, because the source may be lost before the new one is complete.
+//! With PSYNC, the follower does that from the positions in the target, so a new attempt continues
+//! where the last one ended. Without it, each primary has a [`Scan`], and an attempt starts over.
+//! Either changes the copy only once the source has passed the check for lost data and is
+//! delivering. It writes over a complete copy, because the source may be lost before the new one is
+//! complete.
 
 mod compare;
 mod cutover;
 mod expiry;
+mod foreign;
 mod locate;
 mod loss;
 mod pause;
@@ -19,19 +21,19 @@ mod scan;
 mod search;
 mod series;
 mod source;
+mod streams;
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use holdfast_search::Catalog;
-use holdfast_store::value::Value;
 use holdfast_wire::backup_agent::ImportJob;
 use holdfast_wire::slot::SlotSet;
 
-use crate::error::Result;
+use crate::error::{Error, Result};
+use crate::follower::Destination;
 use crate::meter::{Meter, date, now_ms};
 use crate::net::{Sockets, random_id};
 use crate::target::Target;
+pub(crate) use foreign::Foreign;
 use locate::Source;
 pub(crate) use locate::Source as Locator;
 use loss::Census;
@@ -39,147 +41,162 @@ use pause::Pause;
 pub(crate) use record::Record;
 use record::SourceShard;
 pub(crate) use route::{Keys, number};
+use scan::Scan;
 use source::Primary;
+use streams::Streams;
 
 const IDLE: Duration = Duration::from_millis(2);
 const RECORD_AGE_MS_MAX: i64 = 60_000;
 
-/// A way to copy and follow one primary.
-trait Feed {
-    /// Does a bounded amount of work. False if there was none.
-    fn step(&mut self, primary: &mut Primary, target: &mut Target, meter: &Meter) -> Result<bool>;
-    /// Whether the primary is sending its data. Until then, a step writes nothing.
-    fn is_delivering(&self) -> bool {
-        true
-    }
-    /// Whether [`Feed::resume`] can succeed.
-    fn is_resumable(&self) -> bool {
-        false
-    }
-    /// Continues where it has stopped, with this primary. False if that needs a new copy.
-    fn resume(&mut self, _: &Source<'_>, _: &mut Primary) -> Result<bool> {
-        Ok(false)
-    }
-    /// Whether the first copy is complete.
-    fn is_copied(&self) -> bool;
-    /// Makes [`Feed::lag`] count everything that the primary has done so far.
-    fn set_goal(&mut self, primary: &mut Primary, is_final: bool) -> Result;
-    /// What is left to reach the goal, and its unit.
-    fn lag(&self) -> (u64, &'static str);
-    /// How many changes it has seen that cannot be expirations.
-    fn writes(&self) -> u64;
-    /// False if it may have missed changes.
-    fn is_reliable(&self) -> bool;
-    /// Whether such a key can be created unnoticed. If so, the feed follows it from now on.
-    fn adopt(&mut self, _db: usize, _key: &[u8], _: &Value) -> bool {
-        false
-    }
-    fn libraries(&self) -> Vec<Arc<[u8]>>;
-}
-
 pub(crate) struct Import<'a> {
-    source: Source<'a>,
-    primaries: Vec<Primary>,
-    /// For the first primaries. One is copied at a time, so that no fork waits for the others.
-    feeds: Vec<Box<dyn Feed>>,
+    /// The source, and the record. Until [`Import::replace_copy`], that is of an earlier copy.
+    foreign: Foreign<'a>,
+    streams: Streams,
+    /// Without PSYNC, for the first primaries. One is copied at a time.
+    scans: Option<Vec<Scan>>,
     target: &'a mut Target,
     meter: &'a Meter,
     census: Census,
-    /// Describes what the target holds. Until [`Import::replace_copy`], that is an earlier copy.
-    pub(crate) record: Record,
-    /// The libraries in the target. The first one is the record.
-    libraries: Vec<Arc<[u8]>>,
-    /// Those of the copy that is being overwritten.
-    older_libraries: Vec<Arc<[u8]>>,
-    older_catalog: Catalog,
     /// What the progress says.
     activity: String,
     pause: Option<Pause>,
 }
 
 impl<'a> Import<'a> {
-    /// Finds and checks the source, and changes nothing.
-    pub(crate) fn connect(
+    pub(crate) fn new(
         job: &'a ImportJob,
         record: Record,
         sockets: &'a Sockets,
         target: &'a mut Target,
         meter: &'a Meter,
-    ) -> Result<Self> {
+    ) -> Self {
         let peers = if record.address == job.address { record.peers.clone() } else { Vec::new() };
-        let mut source = Source::new(job, peers, sockets);
-        let mut primaries = source.primaries()?;
-        let census = preflight::check(&mut primaries, target)?;
-        Ok(Self {
-            source,
-            primaries,
-            feeds: Vec::new(),
+        Self {
+            foreign: Foreign::for_import(Source::new(job, peers, sockets), record),
+            streams: Streams::default(),
+            scans: (job.scan_only || job.once).then(Vec::new),
             target,
             meter,
-            census,
-            record,
-            libraries: Vec::new(),
-            older_libraries: Vec::new(),
-            older_catalog: Catalog::default(),
-            activity: String::new(),
+            census: Census::new(),
+            activity: format!("following {}", job.address),
             pause: None,
-        })
+        }
+    }
+
+    pub(crate) fn record(&mut self) -> &mut Record {
+        &mut self.foreign.record
+    }
+
+    /// Continues at the target's positions. False if it has none of this source.
+    pub(crate) fn resume(&mut self) -> Result<bool> {
+        let address = &self.foreign.source.job.address;
+        if self.scans.is_some()
+            || !self.target.has_followed(address)?
+            || self.foreign.record.address != *address
+        {
+            return Ok(false);
+        }
+        self.target.read_positions()?;
+        self.foreign.read_target(self.target)?;
+        self.streams.is_active = true;
+        Ok(true)
+    }
+
+    /// Finds and checks the source for a new copy, and changes nothing.
+    pub(crate) fn connect(&mut self) -> Result {
+        if self.scans.is_none() {
+            // This fails for old nodes before the source has forked.
+            self.target.has_followed("")?;
+        }
+        self.foreign.primaries = self.foreign.source.primaries()?;
+        self.preflight()
     }
 
     /// Fails if the source may have lost data that the target holds.
     pub(crate) fn check_loss(&mut self) -> Result {
         let shards = self.source_shards()?;
-        self.census.check(&self.record, &shards, self.target)?;
-        let mut primaries = self.primaries.iter_mut();
-        primaries.try_for_each(|one| loss::check_restart(&self.record, one, self.target))
+        let Foreign { record, primaries, .. } = &mut self.foreign;
+        self.census.check(record, &shards, self.target)?;
+        primaries.iter_mut().try_for_each(|one| loss::check_restart(record, one, self.target))
     }
 
     /// Asks the first primary for its data, and waits briefly. True once it arrives.
     pub(crate) fn is_delivering(&mut self) -> Result<bool> {
-        self.start_next()?;
-        if !self.feeds.iter().all(|feed| feed.is_delivering()) && !self.step()? {
+        if let Some((transfer, _)) = &mut self.streams.transfer {
             std::thread::sleep(IDLE);
+            return self.foreign.poll(transfer);
         }
-        Ok(self.feeds.iter().all(|feed| feed.is_delivering()))
+        if let (None, Some(first)) = (&self.scans, self.foreign.primaries.first()) {
+            let (address, slots) = (first.server.address.clone(), first.slots.clone());
+            self.streams.transfer = self.foreign.request(&address, &slots)?.map(|one| (one, false));
+            self.scans = self.streams.transfer.is_none().then(Vec::new);
+            return Ok(false);
+        }
+        self.start_next_scan().map(|()| true)
     }
 
     /// Begins to replace what the target holds. `recopy` is the user's consent that this uses up.
     pub(crate) fn replace_copy(&mut self, recopy: Option<String>) -> Result {
-        // These connections have seen the keys, so the feed has not reached a restarted server.
-        self.source.check(&mut self.primaries)?;
-        let address = self.source.job.address.clone();
-        // The status would otherwise hide why an import starts again and again.
-        let after = self.meter.read().failure.map(|one| format!(" again, after: {}", one.message));
-        self.activity = format!("copying {address}{}", after.unwrap_or_default());
-        let old = &self.record;
+        // These connections have seen the keys, so the copy is not that of a restarted server.
+        self.foreign.source.check(&mut self.foreign.primaries)?;
+        let (old, address) = (&self.foreign.record, self.foreign.source.job.address.clone());
         let is_given_up = recopy.is_some() && recopy != old.recopy || old.address != address;
         let has_older = old.can_open() && !is_given_up && self.target.keep()?;
         let id = if has_older { old.id.clone() } else { random_id()? };
-        self.record = Record { id, has_older, recopy, address, ..Record::default() };
-        if has_older {
-            let stored = self.target.stored_libraries()?.into_iter().flatten();
-            let others = stored.filter(|library| Record::parse(library).is_none());
-            self.older_libraries = others.map(Arc::from).collect();
-            self.older_catalog = self.target.stored_catalog()?;
-        } else {
+        self.foreign.record = Record { id, has_older, recopy, address, ..Record::default() };
+        if !has_older {
             self.target.clear()?;
         }
-        self.meter.start(self.census.keys(&SlotSet::full()), self.activity.clone());
+        self.foreign.read_target(self.target)?;
+        if self.scans.is_none() {
+            self.target.read_positions()?;
+            (self.streams.is_active, self.foreign.approved) = (true, SlotSet::full());
+        }
+        self.announce(&SlotSet::full());
         self.update_record()
     }
 
-    pub(crate) fn is_copied(&self) -> bool {
-        self.feeds.len() == self.primaries.len() && self.feeds.iter().all(|feed| feed.is_copied())
+    /// Starts the progress of a copy of these slots.
+    fn announce(&mut self, slots: &SlotSet) {
+        // The status would otherwise hide why an import starts again and again.
+        let cause = self.foreign.cause.take().map(|error| error.message);
+        let cause = self.meter.read().failure.map(|one| one.message).or(cause);
+        let after = cause.map(|cause| format!(" again, after: {cause}")).unwrap_or_default();
+        let is_all = *slots == SlotSet::full();
+        let part = if is_all { String::new() } else { format!("{} slots of ", slots.len()) };
+        self.activity = format!("copying {part}{}{after}", self.foreign.source.job.address);
+        self.meter.start(self.census.keys(slots), self.activity.clone());
     }
 
-    fn start_next(&mut self) -> Result {
-        if let Some(primary) = self.primaries.get_mut(self.feeds.len())
-            && self.feeds.iter().all(|feed| feed.is_copied())
+    /// Whether no slot is in the middle of a copy, or has yet to get one.
+    fn is_copied(&self) -> bool {
+        match &self.scans {
+            Some(scans) => {
+                scans.len() == self.foreign.primaries.len() && scans.iter().all(Scan::is_copied)
+            }
+            None => self.target.positions().slots_where(|one| !one.is_partial) == SlotSet::full(),
+        }
+    }
+
+    /// Whether every write of the source arrives.
+    pub(crate) fn is_following(&self) -> bool {
+        let Streams { stepped, transfer, .. } = &self.streams;
+        let is_steady = stepped.gaps.is_empty() && stepped.hold.is_none() && transfer.is_none();
+        self.is_copied()
+            && (self.scans.is_some() || is_steady && self.foreign.followed() == SlotSet::full())
+    }
+
+    /// Why some slots do not advance for now.
+    pub(crate) fn hold(&self) -> Option<&Error> {
+        self.streams.stepped.hold.as_ref().map(|hold| &hold.error)
+    }
+
+    fn start_next_scan(&mut self) -> Result {
+        if let Some(scans) = &mut self.scans
+            && let Some(primary) = self.foreign.primaries.get_mut(scans.len())
+            && scans.iter().all(Scan::is_copied)
         {
-            self.feeds.push(match psync::Psync::start(&self.source, primary)? {
-                Some(feed) => Box::new(feed),
-                None => Box::new(scan::Scan::start(&self.source, primary)?),
-            });
+            scans.push(Scan::start(&self.foreign.source, primary)?);
         }
         Ok(())
     }
@@ -188,10 +205,8 @@ impl<'a> Import<'a> {
     pub(crate) fn run_for(&mut self, time: Duration) -> Result {
         let started = Instant::now();
         while started.elapsed() < time {
-            self.start_next()?;
-            let is_busy = self.step()?;
-            self.define_changes()?;
-            if !is_busy {
+            self.start_next_scan()?;
+            if !self.step()? {
                 self.target.flush()?;
                 std::thread::sleep(IDLE);
             }
@@ -199,115 +214,122 @@ impl<'a> Import<'a> {
         Ok(())
     }
 
+    fn scans(&mut self) -> impl Iterator<Item = (&mut Scan, &mut Primary)> {
+        self.scans.iter_mut().flatten().zip(&mut self.foreign.primaries)
+    }
+
     fn step(&mut self) -> Result<bool> {
         if let Some(pause) = &mut self.pause {
-            pause.renew_if_due(&mut self.primaries)?;
+            pause.renew_if_due(&mut self.foreign.primaries)?;
         }
+        let Some(scans) = &mut self.scans else { return self.step_streams() };
         let mut is_busy = false;
-        for (feed, primary) in self.feeds.iter_mut().zip(&mut self.primaries) {
-            is_busy |= feed.step(primary, self.target, self.meter)?;
+        for (scan, primary) in scans.iter_mut().zip(&mut self.foreign.primaries) {
+            is_busy |= scan.step(primary, self.target, self.meter)?;
         }
         Ok(is_busy)
     }
 
+    /// Makes [`Import::lag`] count everything that the source has done so far.
     fn set_goals(&mut self, is_final: bool) -> Result {
-        self.feeds
-            .iter_mut()
-            .zip(&mut self.primaries)
-            .try_for_each(|(feed, one)| feed.set_goal(one, is_final))
+        self.streams.last_step = None;
+        self.scans().try_for_each(|(scan, primary)| scan.set_goal(primary, is_final))?;
+        self.foreign.set_goals(is_final)
     }
 
-    /// Fails if the source or the target has changed. Returns the lag once the first copy is done.
+    /// What is left to reach the goals, and its unit.
+    fn lag(&self) -> (u64, &'static str) {
+        match &self.scans {
+            Some(scans) => (scans.iter().map(Scan::lag).sum(), "keys"),
+            None => (self.foreign.lag(self.target), "bytes"),
+        }
+    }
+
+    /// Fails if the target has changed, or the source of a scan. Returns the lag while it follows.
     pub(crate) fn check(&mut self) -> Result<Option<String>> {
         self.target.keys()?;
-        self.source.check(&mut self.primaries)?;
-        self.set_goals(false)?;
+        if self.scans.is_some() {
+            self.foreign.source.check(&mut self.foreign.primaries)?;
+        }
+        // The follower's next step reports a primary that fails.
+        let is_lenient = self.scans.is_none() && !self.foreign.is_pinned;
+        self.set_goals(false).or_else(|error| if is_lenient { Ok(()) } else { Err(error) })?;
         self.run_for(Duration::from_millis(5))?;
-        self.resolve_doubts()?;
+        let databases = self.target.databases();
+        self.scans().try_for_each(|(_, primary)| primary.resolve_doubts(databases))?;
         self.update_record()?;
-        let lag: u64 = self.feeds.iter().map(|feed| feed.lag().0).sum();
-        Ok(self
-            .feeds
-            .first()
-            .filter(|_| self.record.is_whole)
-            .map(|feed| format!("{lag} {}", feed.lag().1)))
+        let (lag, unit) = self.lag();
+        Ok(self.is_following().then(|| format!("{lag} {unit}")))
     }
 
     fn source_shards(&mut self) -> Result<Vec<SourceShard>> {
-        // A single shard is judged by the target's own count.
-        let (is_copied, is_single) = (self.is_copied(), self.primaries.len() == 1);
+        let (is_copied, has_older) = (self.is_copied(), self.foreign.record.has_older);
         let shard = |primary: &mut Primary| {
             let info = primary.info()?;
-            let keys = match (is_single, is_copied) {
+            // A single shard is judged by the target's own count.
+            let keys = match (primary.slots == SlotSet::full(), is_copied) {
                 (false, true) => info.keys(),
-                (false, false) if self.record.has_older => self.census.keys(&primary.slots),
+                (false, false) if has_older => self.census.keys(&primary.slots),
                 _ => 0,
             };
             let [history, process] = ["master_replid", "run_id"].map(|one| info.text(one).into());
             let slots = primary.slots.clone();
             Ok(SourceShard { slots, history, process, seen_ms: now_ms(), keys })
         };
-        self.primaries.iter_mut().map(shard).collect()
+        self.foreign.primaries.iter_mut().filter(|one| !one.slots.is_empty()).map(shard).collect()
+    }
+
+    fn note_copied(&mut self) {
+        let (is_whole, record) = (self.is_copied(), &mut self.foreign.record);
+        (record.is_whole, record.has_older) = (is_whole, record.can_open() && !is_whole);
     }
 
     fn update_record(&mut self) -> Result {
-        let shards = self.source_shards()?;
-        let is_close = |(a, b): (&SourceShard, &SourceShard)| {
-            (&a.history, &a.process) == (&b.history, &b.process)
-                && a.keys.abs_diff(b.keys) <= a.keys / 32
-                && b.seen_ms - a.seen_ms < RECORD_AGE_MS_MAX
-        };
-        if self.record.shards.is_empty() || !self.record.shards.iter().zip(&shards).all(is_close) {
-            self.record.shards = shards;
+        // The checks compare a new primary with the old one, so it is recorded only after them.
+        let followed = self.foreign.followed().difference(&self.streams.stepped.gaps);
+        let is_trusted = followed.union(&self.foreign.approved) == SlotSet::full();
+        if self.scans.is_some() || is_trusted && self.hold().is_none() {
+            let (shards, record) = (self.source_shards()?, &mut self.foreign.record);
+            let is_close = |(a, b): (&SourceShard, &SourceShard)| {
+                (&a.slots, &a.history, &a.process) == (&b.slots, &b.history, &b.process)
+                    && a.keys.abs_diff(b.keys) <= a.keys / 32
+                    && b.seen_ms - a.seen_ms < RECORD_AGE_MS_MAX
+            };
+            if record.shards.is_empty() || !record.shards.iter().zip(&shards).all(is_close) {
+                record.shards = shards;
+            }
+            record.peers.clone_from(&self.foreign.source.peers);
         }
-        self.record.peers.clone_from(&self.source.peers);
-        self.record.is_whole = self.is_copied();
-        self.record.has_older &= !self.record.is_whole;
+        self.note_copied();
         self.save()
     }
 
     /// Writes the record and all that has been received, without asking the source.
     pub(crate) fn save(&mut self) -> Result {
-        self.define()?;
-        let mut sources = vec![self.record.library().into()];
-        sources.extend(self.feeds.iter().flat_map(|feed| feed.libraries()));
-        if self.record.has_older {
-            sources.extend_from_slice(&self.older_libraries);
+        match &self.scans {
+            Some(scans) => {
+                let libraries = scans.iter().flat_map(Scan::libraries).collect();
+                let is_whole = !self.foreign.record.has_older;
+                self.foreign.mirror(libraries, is_whole, self.target)?;
+            }
+            None if self.streams.is_active => self.foreign.mirror_streams(self.target)?,
+            None => return Ok(()),
         }
-        if sources != self.libraries {
-            self.target.replace_libraries(&sources)?;
-            self.libraries = sources;
-        }
+        self.meter.update(|progress| progress.step = self.target.with_notices(&self.activity));
         self.target.flush()
     }
 
-    pub(crate) fn is_resumable(&self) -> bool {
-        self.record.is_whole && self.feeds.iter().all(|feed| feed.is_resumable())
-    }
-
-    /// Finds the source again, and continues each stream. False if that needs a new copy.
-    pub(crate) fn resume(&mut self) -> Result<bool> {
-        self.target.keys()?;
-        let (mut found, mut primaries) = (self.source.primaries()?, Vec::new());
-        for (feed, old) in self.feeds.iter_mut().zip(&self.primaries) {
-            let Some(mut primary) = found.extract_if(.., |one| one.slots == old.slots).next()
-            else {
-                return Ok(false);
-            };
-            primary.search = old.search.clone();
-            if !feed.resume(&self.source, &mut primary)? {
-                return Ok(false);
-            }
-            primaries.push(primary);
-        }
-        tracing::info!("Resumed the replication streams.");
-        self.primaries = primaries;
-        Ok(true)
+    /// Asks the source once more, and fails unless every primary of the target has the result.
+    fn compare_definitions(&mut self) -> Result {
+        let databases = self.target.databases();
+        self.foreign.primaries.iter_mut().try_for_each(|one| one.ask_definitions(databases))?;
+        self.save()?;
+        self.target.check_catalogs()
     }
 
     /// Ends a one-time copy, and returns its summary.
     pub(crate) fn finish_once(&mut self) -> Result<String> {
-        self.source.confirm(&mut self.primaries)?;
+        self.foreign.source.confirm(&mut self.foreign.primaries)?;
         self.compare_definitions()?;
         let (keys, since) = (self.target.finish()?, date(self.meter.read().started_ms));
         Ok(format!("copied {keys} keys once; writes to the source since {since} may be missing"))

@@ -143,6 +143,8 @@ pub(crate) struct Target {
     stale: Stale,
     linked: LinkedKeys,
     batches: Batches,
+    /// Until its user has read what it has. An earlier connection may have lost writes.
+    pub(crate) is_new: bool,
 }
 
 fn libraries_of(node: &mut Connection) -> Result<Vec<Vec<u8>>> {
@@ -195,19 +197,22 @@ impl Target {
             stale: Stale::of(SlotSet::new()),
             linked: LinkedKeys::default(),
             batches: Batches::default(),
+            is_new: true,
         })
     }
 
     /// Deletes all keys, functions and search definitions. This must precede any write.
     pub(crate) fn clear(&mut self) -> Result {
+        self.linked.is_complete = true;
         self.primaries
             .iter_mut()
             .try_for_each(|one| one.node.call(&["HOLDFAST", "LOAD-BEGIN"]).map(drop))
     }
 
-    /// The number of keys that earlier attempts have left.
-    pub(crate) fn keys_at_connect(&self) -> u64 {
-        self.primaries.iter().map(|one| one.position.keys).sum()
+    /// The number of keys, whether or not they fit.
+    pub(crate) fn keys_held(&mut self) -> Result<u64> {
+        self.flush()?;
+        self.primaries.iter_mut().map(|one| Ok(one.node.position()?.keys)).sum()
     }
 
     /// The sources of each primary's function libraries.
@@ -216,13 +221,12 @@ impl Target {
         self.primaries.iter_mut().map(|one| libraries_of(&mut one.node)).collect()
     }
 
-    /// Replaces the libraries of each primary in one step, and waits for that.
+    /// Queues one request that replaces the libraries of each primary.
     pub(crate) fn replace_libraries(&mut self, sources: &[Arc<[u8]>]) -> Result {
         self.functions.apply(&[b"FUNCTION", b"FLUSH"])?;
         sources.iter().try_for_each(|source| self.library(source))?;
         let payload = libraries_payload(self.functions.libraries(), WriterOptions::default());
-        self.broadcast(0, &[b"FUNCTION", b"RESTORE", &payload, b"FLUSH"])?;
-        self.flush()
+        self.broadcast(0, &[b"FUNCTION", b"RESTORE", &payload, b"FLUSH"])
     }
 
     pub(crate) fn databases(&self) -> usize {

@@ -66,6 +66,12 @@ pub enum Replayed {
 }
 
 impl Definitions {
+    /// Those of a server other than Holdfast, from a catalog that was combined from them.
+    pub fn recalled(catalog: &Catalog) -> Self {
+        let entries = catalog.definitions().map(|(key, it)| (key.clone(), it.clone()));
+        Self { foreign: entries.collect(), ..Self::default() }
+    }
+
     /// Adds those in an auxiliary field of a snapshot. False if it is about something else. Only
     /// Holdfast's own field can fail.
     pub fn read_aux(&mut self, key: &[u8], value: &[u8]) -> Result<bool, Error> {

@@ -1,9 +1,9 @@
 //! Runs one attempt of an import, and obeys the user's requests during it.
 //!
 //! ```text
-//!   read the record ─> check the source ─> replace the copy ─> follow <─> resume
-//!          │                  │                                   │
-//!          └── force          └── SourceLostData                  └── cutover, force, recopy
+//!   read the record ─┬─ it has positions ────────────────────┬─> follow
+//!          │         └─> check the source ─> replace the copy ─┘      │
+//!          └── force            └── SourceLostData                   └── cutover, force, recopy
 //! ```
 //!
 //! A call to the source can block for a minute. A second thread therefore refuses the cutovers that
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use holdfast_wire::backup_agent::{Cutover, ImportJob};
 
 use super::Agent;
-use crate::error::{Error, Reason, Result, lock};
+use crate::error::{Reason, Result, lock};
 use crate::import::{Import, Record};
 use crate::net::Sockets;
 use crate::target::Target;
@@ -56,6 +56,10 @@ pub(super) fn attempt(
     });
     if matches!(result, Ok(Some(_))) || !importer.is_forced() {
         return result;
+    }
+    if result.is_err() {
+        // Its queue may end within a transaction.
+        *target = Target::connect(&agent.nodes)?;
     }
     let keys = target.finish().inspect_err(|error| {
         if let Some(request) = importer.request().filter(|_| error.reason == Reason::TargetTooSmall)
@@ -128,55 +132,65 @@ impl Importer<'_> {
     }
 
     fn run(&self, old: Record, target: &mut Target) -> Result<Option<String>> {
-        let meter = &self.agent.load;
-        let mut import = Import::connect(self.job, old, &self.sockets, target, meter)?;
-        if self.consent(&import.record).is_none() {
-            import.check_loss()?;
+        let has_consent = self.consent(&old).is_some();
+        let mut import = Import::new(self.job, old, &self.sockets, target, &self.agent.load);
+        let mut begun = Ok(());
+        if has_consent || !import.resume()? {
+            import.connect()?;
+            if self.consent(import.record()).is_none() {
+                import.check_loss()?;
+            }
+            while !self.is_forced() && !import.is_delivering()? {}
+            if self.is_forced() {
+                return Ok(None);
+            }
+            self.is_whole.store(false, SeqCst);
+            let recopy = lock(&self.agent.state).instructions.recopy.clone();
+            begun = match import.replace_copy(recopy) {
+                // With TargetTooSmall, the older copy leaves no room even for the record.
+                Err(error) if error.reason != Reason::TargetTooSmall => return Err(error),
+                result => result,
+            };
         }
-        while !self.is_forced() && !import.is_delivering()? {}
-        if self.is_forced() {
-            return Ok(None);
-        }
-        self.is_whole.store(false, SeqCst);
-        let recopy = lock(&self.agent.state).instructions.recopy.clone();
-        let result = match import.replace_copy(recopy) {
-            Ok(()) => self.follow(&mut import),
-            // The older copy leaves no room even for the record.
-            Err(error) if error.reason == Reason::TargetTooSmall => Err(error),
-            Err(error) => return Err(error),
-        };
+        let result = begun.and_then(|()| self.follow(&mut import));
+        let (is_whole, has_older) = (import.record().is_whole, import.record().has_older);
         match result.as_ref().map_err(|error| error.reason) {
             Ok(Some(_)) | Err(Reason::ClusterUnavailable) => {}
             Ok(None) => import.save()?,
             // This copy cannot be completed. The error of the attempt says more than one from here.
             // An older copy that overfills the cluster cannot be opened either.
             Err(reason @ (Reason::TargetTooSmall | Reason::UnsupportedData))
-                if !import.record.is_whole
-                    && (reason == Reason::TargetTooSmall || !import.record.has_older) =>
+                if !is_whole && (reason == Reason::TargetTooSmall || !has_older) =>
             {
                 self.is_whole.store(false, SeqCst);
                 let _ = Target::connect(&self.agent.nodes).and_then(|mut target| target.clear());
             }
+            // The stream would bring the same request again, even after a repair of the source.
+            Err(Reason::TargetTooSmall | Reason::UnsupportedData) => self.start_over(&mut import),
             Err(_) => drop(import.save()),
         }
         result
     }
 
+    /// Keeps the copy, but makes the next attempt replace it.
+    fn start_over(&self, import: &mut Import<'_>) {
+        let _ = import.save();
+        let _ = Target::connect(&self.agent.nodes).and_then(|mut target| target.keep());
+    }
+
     fn follow(&self, import: &mut Import<'_>) -> Result<Option<String>> {
         let mut checked = Instant::now();
-        self.is_whole.store(import.record.can_open(), SeqCst);
-        while self.consent(&import.record).is_none() {
+        self.is_whole.store(import.record().can_open(), SeqCst);
+        while self.consent(import.record()).is_none() {
             if self.is_forced() {
-                return if import.is_copied() {
+                return if import.is_following() {
                     import.drain(true).map(|_| None)
                 } else {
                     Ok(None)
                 };
             }
-            match self.step(import, &mut checked) {
-                Ok(None) => {}
-                Ok(summary) => return Ok(summary),
-                Err(error) => self.resume(import, error)?,
+            if let Some(summary) = self.step(import, &mut checked)? {
+                return Ok(Some(summary));
             }
         }
         Ok(None)
@@ -190,48 +204,30 @@ impl Importer<'_> {
                 Ok(Err(why)) => self.refuse(request, why.to_string()),
                 Err(error) => {
                     self.refuse(request, error.to_string());
+                    if error.reason == Reason::ContentMismatch {
+                        self.start_over(import);
+                    }
                     return Err(error);
                 }
             }
         }
         import.run_for(STEP)?;
-        if checked.elapsed() < CHECK_INTERVAL && import.is_copied() == import.record.is_whole {
+        if checked.elapsed() < CHECK_INTERVAL && import.is_following() == is_following {
             return Ok(None);
         }
-        import.record.refused_cutover.clone_from(&lock(&self.agent.state).refused_cutover);
+        import.record().refused_cutover.clone_from(&lock(&self.agent.state).refused_cutover);
         let lag = import.check()?;
-        self.is_whole.store(import.record.can_open(), SeqCst);
-        if self.job.once && import.record.is_whole {
+        self.is_whole.store(import.record().can_open(), SeqCst);
+        if self.job.once && import.record().is_whole {
             return import.finish_once().map(Some);
+        }
+        // The failure of an earlier attempt stays until this one knows better.
+        let (hold, known) = (import.hold(), self.agent.load.read().failure);
+        if (hold.is_some() || lag.is_some()) && hold.map(Into::into) != known {
+            hold.iter().for_each(|error| tracing::warn!("Not following: {error}."));
+            self.agent.load.update(|now| now.failure = hold.map(Into::into));
         }
         (lock(&self.agent.state).lag, *checked) = (lag, Instant::now());
         Ok(None)
-    }
-
-    /// Waits for the source, and continues its streams. Fails if that needs a new copy.
-    fn resume(&self, import: &mut Import<'_>, error: Error) -> Result {
-        if error.reason != Reason::SourceUnavailable || !import.is_resumable() {
-            return Err(error);
-        }
-        tracing::warn!("Lost the source; trying to resume: {error}.");
-        let report = |error: Option<&Error>| {
-            self.agent.load.update(|now| now.failure = error.map(Into::into));
-        };
-        lock(&self.agent.state).lag = None;
-        report(Some(&error));
-        import.save()?;
-        while !self.is_forced() && self.consent(&import.record).is_none() {
-            std::thread::sleep(CHECK_INTERVAL);
-            match import.resume() {
-                Ok(true) => {
-                    report(None);
-                    return Ok(());
-                }
-                Ok(false) => break,
-                Err(next) if next.reason == Reason::SourceUnavailable => report(Some(&next)),
-                Err(next) => return Err(next),
-            }
-        }
-        Err(error)
     }
 }

@@ -73,8 +73,8 @@ fn load(agent: &Agent, job: &Job) {
             let _ = Target::connect(&agent.nodes).and_then(|mut target| target.clear());
         }
         let is_cheap = agent.load.read().bytes == 0 && started.elapsed() < CHEAP_RETRY_MAX;
-        lock(&agent.state).lag = None;
-        if matches!(job, Job::Import(_)) && started.elapsed() > 2 * RETRY_MAX {
+        let has_followed = lock(&agent.state).lag.take().is_some() && error.reason.is_transient();
+        if has_followed || matches!(job, Job::Import(_)) && started.elapsed() > 2 * RETRY_MAX {
             delay = Duration::ZERO;
         }
         delay = (delay * 2)

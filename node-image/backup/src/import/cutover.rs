@@ -8,6 +8,7 @@ use holdfast_wire::backup_agent::Cutover;
 use super::Import;
 use super::compare::{extra_destinations, is_same};
 use super::pause::Pause;
+use super::scan::Scan;
 use crate::error::{Error, Reason, Result};
 use crate::meter::{date, now_ms};
 use crate::scratch::shown;
@@ -45,6 +46,13 @@ enum Difference {
 
 impl Import<'_> {
     pub(crate) fn cut_over(&mut self, request: &Cutover) -> Result<Verdict> {
+        self.foreign.is_pinned = true;
+        let verdict = self.pause_and_finish(request);
+        self.foreign.is_pinned = false;
+        verdict
+    }
+
+    fn pause_and_finish(&mut self, request: &Cutover) -> Result<Verdict> {
         if request.pause_seconds == 0 {
             return self.finish(request.full);
         }
@@ -53,14 +61,14 @@ impl Import<'_> {
             Err(error) => Ok(Err(Refusal::Unpaused(error))),
         };
         if let Some(pause) = self.pause.take().filter(|_| !matches!(verdict, Ok(Ok(_)))) {
-            pause.cancel(&self.source, &mut self.primaries);
+            pause.cancel(&self.foreign.source, &mut self.foreign.primaries);
         }
         verdict
     }
 
     fn start_pause(&mut self, seconds: u32) -> Result {
-        let pause = Pause::plan(&mut self.source, &mut self.primaries, seconds)?;
-        self.pause.insert(pause).start(&mut self.primaries)
+        let pause = Pause::plan(&mut self.foreign.source, &mut self.foreign.primaries, seconds)?;
+        self.pause.insert(pause).start(&mut self.foreign.primaries)
     }
 
     fn finish(&mut self, is_full: bool) -> Result<Verdict> {
@@ -72,7 +80,8 @@ impl Import<'_> {
         // A proxy may count too few. Then each key of the copy must turn out to be equal.
         let is_full = is_full
             || !(keys_min..=keys_max).contains(&keys)
-            || self.feeds.iter().any(|feed| !feed.is_reliable());
+            || self.foreign.record.doubts.is_uncertain
+            || !self.scans.iter().flatten().all(Scan::is_reliable);
         let compared = self.compare(is_full, writes)?;
         self.run_for(QUIET.saturating_sub(started.elapsed()))?;
         if let Some(why) =
@@ -80,7 +89,7 @@ impl Import<'_> {
         {
             return Ok(Err(why));
         }
-        self.source.confirm(&mut self.primaries)?;
+        self.foreign.source.confirm(&mut self.foreign.primaries)?;
         let left = self.target.keys()?;
         let counted = compared.and_then(|equal| {
             (keys <= keys_max || left <= equal)
@@ -97,14 +106,14 @@ impl Import<'_> {
             format!("imported {} keys and compared {compared}", self.target.finish()?);
         // The wait for the new replicas can outlast a short pause.
         if let Some(pause) = &mut self.pause
-            && let Err(error) = pause.seal(&mut self.source, &mut self.primaries)
+            && let Err(error) = pause.seal(&mut self.foreign.source, &mut self.foreign.primaries)
         {
             return Ok(Err(Refusal::Unpaused(error)));
         }
         if let Some(why) = self.unrest(writes)? {
             return Ok(Err(why));
         }
-        self.source.check(&mut self.primaries)?;
+        self.foreign.source.check(&mut self.foreign.primaries)?;
         if let Some(pause) = &self.pause {
             summary += &format!("; the source accepts writes again at {}", date(pause.until_ms()));
         }
@@ -119,24 +128,28 @@ impl Import<'_> {
     }
 
     fn source_keys(&mut self) -> Result<u64> {
-        self.primaries.iter_mut().try_fold(0, |sum, one| Ok(one.info()?.keys().saturating_add(sum)))
+        self.foreign
+            .primaries
+            .iter_mut()
+            .try_fold(0, |sum, one| Ok(one.info()?.keys().saturating_add(sum)))
     }
 
     fn writes(&self) -> u64 {
-        self.feeds.iter().map(|feed| feed.writes()).sum()
+        self.scans.iter().flatten().map(Scan::writes).sum::<u64>() + self.foreign.writes()
     }
 
     /// Applies all that the source has done so far, and counts its writes. `None` after a timeout.
     pub(crate) fn drain(&mut self, is_final: bool) -> Result<Option<u64>> {
         self.set_goals(is_final)?;
         let started = Instant::now();
-        while self.feeds.iter().any(|feed| feed.lag().0 > 0) {
+        while self.lag().0 > 0 && self.is_following() {
             if started.elapsed() > DRAIN_TIMEOUT {
                 return Ok(None);
             }
+            self.streams.last_step = None;
             self.run_for(Duration::from_millis(1))?;
         }
-        Ok(Some(self.writes()))
+        Ok(self.is_following().then(|| self.writes()))
     }
 
     /// The number of equal keys, or the first difference. SCAN's order makes its start a sample.
@@ -145,12 +158,13 @@ impl Import<'_> {
         is_full: bool,
         writes: u64,
     ) -> Result<std::result::Result<u64, Difference>> {
-        let (mut equal, time) = (0, QUIET / self.primaries.len() as u32);
-        for index in 0..self.primaries.len() {
-            let (mut cursor, started) = (self.primaries[index].start_scan()?, Instant::now());
+        let (mut equal, time) = (0, QUIET / self.foreign.primaries.len() as u32);
+        for index in 0..self.foreign.primaries.len() {
+            let (mut cursor, started) =
+                (self.foreign.primaries[index].start_scan()?, Instant::now());
             while (is_full || started.elapsed() < time)
                 && self.writes() == writes
-                && let Some((db, keys)) = self.primaries[index].scan(&mut cursor)?
+                && let Some((db, keys)) = self.foreign.primaries[index].scan(&mut cursor)?
             {
                 match self.compare_keys(index, db, &keys)? {
                     Ok(count) => equal += count,
@@ -172,7 +186,7 @@ impl Import<'_> {
         let copies: BTreeMap<_, _> =
             keys.iter().map(Vec::as_slice).zip(self.target.fetch(db, keys)?).collect();
         let (mut equal, mut differing, mut extra_rules) = (0, None, Vec::new());
-        self.primaries[index].dump(db, keys, |key, original, _| {
+        self.foreign.primaries[index].dump(db, keys, |key, original, _| {
             let Some(original @ (value, expiry_ms)) = &original else { return Ok(()) };
             equal += 1;
             match copies.get(key).and_then(Option::as_ref) {
@@ -182,7 +196,7 @@ impl Import<'_> {
                 {
                     extra_rules.extend(extra.into_iter().map(|other| (key.to_vec(), other)));
                 }
-                None if self.feeds[index].adopt(db, key, value) => {
+                None if self.scans.as_mut().is_some_and(|all| all[index].adopt(db, key, value)) => {
                     self.target.put(db, key, value, *expiry_ms)?;
                 }
                 _ => differing = Some(key.to_vec()),

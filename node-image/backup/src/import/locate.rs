@@ -1,6 +1,6 @@
 //! Finds the primaries of a standalone, Sentinel or cluster source, and logs in to its servers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::source::{Info, Primary, TIMEOUT};
 use crate::error::{Reason, Result};
-use crate::net::topology::{Member, host_of, members, split_address, unserved};
+use crate::net::topology::{Member, Shard, host_of, members, split_address, unserved};
 use crate::net::{Connection, Sockets, Tls, read_password, text};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,7 +34,8 @@ pub(crate) struct Source<'a> {
     pub(super) peers: Vec<Peer>,
     sockets: &'a Sockets,
     sentinel: Option<Connection>,
-    is_cluster: bool,
+    pub(super) is_cluster: bool,
+    turns: usize,
     timeout: Duration,
 }
 
@@ -75,7 +76,7 @@ fn listed_by(sentinel: &mut Connection, kind: &str, name: &str) -> Result<Vec<St
 
 impl<'a> Source<'a> {
     pub(crate) fn new(job: &'a ImportJob, peers: Vec<Peer>, sockets: &'a Sockets) -> Self {
-        Self { job, peers, sockets, sentinel: None, is_cluster: false, timeout: TIMEOUT }
+        Self { job, peers, sockets, sentinel: None, is_cluster: false, turns: 0, timeout: TIMEOUT }
     }
 
     pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
@@ -164,9 +165,15 @@ impl<'a> Source<'a> {
         Ok(address)
     }
 
+    /// Those that have slots. Fails while the source is changing.
     pub(super) fn primaries(&mut self) -> Result<Vec<Primary>> {
+        self.ask_any(Self::primaries_of)
+    }
+
+    /// Asks the job's address, or else a known node.
+    fn ask_any<T>(&mut self, ask: impl Fn(&mut Self, Connection) -> Result<T>) -> Result<T> {
         let address = self.first_address()?;
-        let found = self.connect(&address).and_then(|server| self.primaries_of(server));
+        let found = self.connect(&address).and_then(|server| ask(self, server));
         found.or_else(|error| {
             let is_known = |peer: &Peer, node: &mut Connection| {
                 members_of(node)
@@ -177,18 +184,65 @@ impl<'a> Source<'a> {
                 let mut node = self.connect(&peer.address).ok()?;
                 is_known(peer, &mut node).then_some(node)
             });
-            self.primaries_of(node.ok_or(error)?)
+            ask(self, node.ok_or(error)?)
         })
     }
 
-    fn primaries_of(&mut self, mut server: Connection) -> Result<Vec<Primary>> {
-        let info = Info::of(&mut server)?;
+    /// Adds the primaries that are missing, also those without slots, and names those that are
+    /// outdated. An error leaves the others as they are.
+    pub(super) fn discover(
+        &mut self,
+        known: &mut Vec<Primary>,
+        outdated: &mut BTreeSet<String>,
+    ) -> Result {
+        // The nodes take turns, because one may be cut off from the others.
+        self.turns = self.turns.wrapping_add(1);
+        let turn = self.turns % known.len().max(1);
+        let shards = match known.get_mut(turn).map(|one| &mut one.server) {
+            Some(server) if self.is_cluster => {
+                let shards = self.learn_peers(server).and_then(|()| server.shards("CLUSTER"));
+                shards.inspect_err(|_| _ = outdated.insert(server.address.clone()))?
+            }
+            Some(server) => {
+                if self.first_address()? != server.address {
+                    outdated.insert(server.address.clone());
+                }
+                return Ok(());
+            }
+            None => self.ask_any(|source, mut server| {
+                if source.learn_mode(&mut server)? {
+                    return source.learn_peers(&mut server).and_then(|()| server.shards("CLUSTER"));
+                }
+                let (primary, slots) = (server.address, SlotSet::full());
+                Ok(vec![Shard { primary, slots, ..Shard::default() }])
+            })?,
+        };
+        let mut result = Ok(());
+        for Shard { primary: address, id, slots, .. } in shards {
+            if !known.iter().any(|one| one.server.address == address) {
+                match self.connect(&address).and_then(|server| Primary::new(server, id, slots)) {
+                    Ok(primary) => known.push(primary),
+                    Err(error) => result = Err(error),
+                }
+            }
+        }
+        known.sort_by(|a, b| a.id.cmp(&b.id));
+        result
+    }
+
+    /// True for a node of a cluster.
+    fn learn_mode(&mut self, server: &mut Connection) -> Result<bool> {
+        let info = Info::of(server)?;
         if !info.text("sentinel_masters").is_empty() {
             return Reason::InvalidSettings
                 .fail(format!("{} is a Sentinel; set sentinel.name", server.address));
         }
         self.is_cluster = info.number("cluster_enabled") == 1;
-        if !self.is_cluster {
+        Ok(self.is_cluster)
+    }
+
+    fn primaries_of(&mut self, mut server: Connection) -> Result<Vec<Primary>> {
+        if !self.learn_mode(&mut server)? {
             return Ok(vec![Primary::new(server, String::new(), SlotSet::full())?]);
         }
         let shards = server.shards("CLUSTER")?;
@@ -234,7 +288,8 @@ impl<'a> Source<'a> {
     /// move of an endpoint, and then shows an idle server while another one takes the writes.
     pub(super) fn confirm(&mut self, primaries: &mut [Primary]) -> Result {
         let run_ids = |primaries: &mut [Primary]| -> Result<Vec<String>> {
-            primaries.iter_mut().map(|one| Ok(one.info()?.text("run_id").to_owned())).collect()
+            let owners = primaries.iter_mut().filter(|one| !one.slots.is_empty());
+            owners.map(|one| Ok(one.info()?.text("run_id").to_owned())).collect()
         };
         if run_ids(&mut self.primaries()?)? == run_ids(primaries)? {
             return Ok(());

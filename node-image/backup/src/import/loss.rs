@@ -86,7 +86,7 @@ impl Census {
 
     /// Fails if a new copy would give up data. `now` are the source's current primaries.
     pub(super) fn check(&self, old: &Record, now: &[SourceShard], target: &mut Target) -> Result {
-        let held = target.keys_at_connect();
+        let held = target.keys_held()?;
         if held == 0 {
             return Ok(());
         }

@@ -1,47 +1,24 @@
-//! Follows a primary as a replica does: a snapshot, and then its replication stream.
+//! The replica's side of PSYNC: a snapshot, and a stream of which recent bytes can be read again.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_store::rdb::Item;
+use holdfast_wire::ledger::Point;
 
-use super::Feed;
 use super::locate::Source;
-use super::route::Router;
 use super::source::{Primary, TIMEOUT};
-use crate::error::Result;
-use crate::meter::Meter;
+use crate::error::{Error, Result};
+use crate::net::Connection;
 use crate::net::topology::full_sync;
-use crate::net::{Connection, Requests};
 use crate::restore::Rdb;
-use crate::scratch::is_one_of;
-use crate::target::{Sink, Target};
 
 const CAPABILITIES: [&str; 4] = ["eof", "psync2", "holdfast-rdb-14", "holdfast-types"];
 
 const ACK_INTERVAL: Duration = Duration::from_millis(200);
-
-enum Stage {
-    Header,
-    /// With the length of the mark that follows it.
-    Snapshot(Box<Rdb>, usize),
-    Stream,
-}
-
-pub(super) struct Psync {
-    link: Connection,
-    stage: Stage,
-    requests: Requests,
-    /// The start of a transaction. It waits for its end, because a forced cutover may come first.
-    transaction: Vec<u8>,
-    router: Router,
-    /// The replication ID, while the stream can be continued from `offset`.
-    history: Option<String>,
-    offset: u64,
-    goal: u64,
-    acked: Instant,
-    heard: Instant,
-}
+/// Kept before the last read, for slots that have missed a step.
+const BEHIND_BYTES: usize = 2 << 20;
+/// Received ahead of the last read.
+const AHEAD_BYTES: u64 = 16 << 20;
 
 /// Connects as a replica, and returns the first line of the reply to PSYNC.
 fn request_sync(
@@ -50,6 +27,8 @@ fn request_sync(
     from: [&str; 2],
 ) -> Result<(Connection, String)> {
     let mut link = source.connect(&primary.server.address)?;
+    // The source may be silent until it has forked.
+    link.set_timeout(TIMEOUT)?;
     let reply = link.try_call(
         &[&["REPLCONF"], CAPABILITIES.map(|one| ["capa", one]).as_flattened()].concat(),
     )?;
@@ -65,162 +44,195 @@ fn request_sync(
     Ok((link, line))
 }
 
-impl Psync {
-    /// `None` if the source or the spec forbids PSYNC.
-    pub(super) fn start(source: &Source<'_>, primary: &Primary) -> Result<Option<Self>> {
-        if source.job.scan_only || source.job.once {
-            return Ok(None);
-        }
+fn is_forbidden(line: &str) -> bool {
+    line.starts_with("-ERR") || line.starts_with("-NOPERM")
+}
+
+/// A full synchronization in progress.
+pub(super) struct Snapshot {
+    link: Connection,
+    pub(super) point: Point,
+    /// The length of the mark that follows it, once its header has arrived.
+    mark_bytes: Option<usize>,
+    rdb: Box<Rdb>,
+    heard: Instant,
+}
+
+impl Snapshot {
+    /// `None` if the source forbids PSYNC.
+    pub(super) fn request(source: &Source<'_>, primary: &Primary) -> Result<Option<Self>> {
         let (link, line) = request_sync(source, primary, ["?", "-1"])?;
-        if line.starts_with("-ERR") || line.starts_with("-NOPERM") {
-            tracing::info!("{} forbids replication ({line}); using SCAN and DUMP.", link.address);
+        if is_forbidden(&line) {
+            tracing::info!("{} forbids replication ({line}).", link.address);
             return Ok(None);
         }
-        let (history, offset) = full_sync(&line).ok_or_else(|| link.error(&line))?;
-        Ok(Some(Self {
-            link,
-            stage: Stage::Header,
-            requests: Requests::default(),
-            transaction: Vec::new(),
-            router: Router::new(primary)?,
-            history: Some(history),
-            offset,
-            goal: offset,
-            acked: Instant::now(),
-            heard: Instant::now(),
-        }))
+        let (stream, offset) = full_sync(&line).ok_or_else(|| link.error(&line))?;
+        let (point, heard) = (Point { stream, offset }, Instant::now());
+        let rdb = Box::new(Rdb::new(format!("the snapshot of {}", link.address)));
+        Ok(Some(Self { link, point, mark_bytes: None, rdb, heard }))
     }
 
-    fn apply(&mut self, bytes: &[u8], primary: &mut Primary, target: &mut Target) -> Result {
-        let mut apply = |args: &[&[u8]], raw: &[u8]| {
-            self.offset += raw.len() as u64;
-            self.router.apply(args, self.offset, primary, target)
-        };
-        let applied = self.requests.feed(bytes, |args, raw| {
-            if self.transaction.is_empty() && !is_one_of(args, &["multi"]) {
-                return apply(args, raw);
-            }
-            self.transaction.extend_from_slice(raw);
-            if is_one_of(args, &["exec"]) {
-                Requests::default().feed(&std::mem::take(&mut self.transaction), &mut apply)?;
-            }
-            Ok(())
-        });
-        applied.inspect_err(|_| self.history = None)?;
-        self.router.recopy(self.offset >= self.goal, primary, target)
+    /// Reads without waiting. True if the snapshot itself has bytes for [`Snapshot::parse`].
+    pub(super) fn poll(&mut self) -> Result<bool> {
+        if self.link.poll()? {
+            self.heard = Instant::now();
+        } else if self.heard.elapsed() > TIMEOUT {
+            return Err(self.link.error("the replication stream is silent"));
+        }
+        if self.mark_bytes.is_none()
+            && let Some(line) = self.link.buffered_line()?
+        {
+            let size = line.strip_prefix('$').ok_or_else(|| self.link.error(&line))?;
+            self.mark_bytes = Some(size.strip_prefix("EOF:").map_or(0, str::len));
+        }
+        Ok(self.mark_bytes.is_some() && !self.link.unread().is_empty())
+    }
+
+    /// Visits what has arrived, and returns its size.
+    pub(super) fn parse(&mut self, visit: impl FnMut(Item) -> Result) -> Result<u64> {
+        let bytes = self.link.take();
+        self.rdb.feed(bytes, visit).map(|()| bytes.len() as u64)
+    }
+
+    /// The start of the stream, once the snapshot has ended.
+    fn rest(&self) -> Option<&[u8]> {
+        self.rdb.reader.leftover().get(self.mark_bytes?..).filter(|_| self.rdb.reader.is_ended())
+    }
+
+    pub(super) fn is_ended(&self) -> bool {
+        self.rest().is_some()
     }
 }
 
-impl Feed for Psync {
-    fn step(&mut self, primary: &mut Primary, target: &mut Target, meter: &Meter) -> Result<bool> {
-        let is_busy = self.link.poll().map_err(|error| primary.explain_drop(error, "replica"))?;
-        if is_busy {
-            self.heard = Instant::now();
-        } else if self.heard.elapsed() > TIMEOUT && (!self.is_copied() || self.goal > self.offset) {
-            return Err(self.link.error("the replication stream is silent"));
-        }
-        match &mut self.stage {
-            Stage::Header => {
-                let Some(line) = self.link.buffered_line()? else { return Ok(is_busy) };
-                let size = line.strip_prefix('$').ok_or_else(|| self.link.error(&line))?;
-                let rdb = Box::new(Rdb::new(format!("the snapshot of {}", self.link.address)));
-                self.stage = Stage::Snapshot(rdb, size.strip_prefix("EOF:").map_or(0, str::len));
-            }
-            Stage::Snapshot(rdb, mark_bytes) => {
-                let (bytes, mut keys) = (self.link.take(), 0);
-                rdb.feed(bytes, |item| match item {
-                    Item::Entry { db, key, value, expires_at_ms, .. } if primary.owns(&key) => {
-                        keys += 1;
-                        self.router.note_loaded(db as usize, &key, &value);
-                        target.put(db as usize, &key, &value, expires_at_ms.map(|at| at as i64))
-                    }
-                    Item::Library(source) => {
-                        self.router.apply(&[b"FUNCTION", b"LOAD", &source], 0, primary, target)
-                    }
-                    Item::Aux { key, value } if key == b"repl-stream-db" => {
-                        self.router.apply(&[b"SELECT", &value], 0, primary, target)
-                    }
-                    Item::Aux { key, value } => primary.search.read_aux(&key, &value),
-                    _ => Ok(()),
-                })?;
-                meter.add(keys, bytes.len() as u64);
-                let rest =
-                    rdb.reader.leftover().get(*mark_bytes..).filter(|_| rdb.reader.is_ended());
-                if let Some(rest) = rest.map(<[u8]>::to_vec) {
-                    primary.end_copy(target)?;
-                    primary.search.on_snapshot_end();
-                    // That can take minutes, and the source is silent until it is acknowledged.
-                    (self.stage, self.heard) = (Stage::Stream, Instant::now());
-                    self.apply(&rest, primary, target)?;
-                }
-            }
-            Stage::Stream => {
-                let bytes = self.link.take().to_vec();
-                self.apply(&bytes, primary, target)?;
-                if self.acked.elapsed() >= ACK_INTERVAL {
-                    let sent = self.link.send(&["REPLCONF", "ACK", &self.offset.to_string()]);
-                    sent.map_err(|error| primary.explain_drop(error, "replica"))?;
-                    self.acked = Instant::now();
-                }
-            }
-        }
-        Ok(is_busy)
+/// A stretch of the stream, and the link that continues it.
+struct Reader {
+    link: Option<Connection>,
+    /// That of the buffer's first byte.
+    start: Point,
+    buffer: Vec<u8>,
+    /// The offset up to which bytes are received.
+    wanted: u64,
+    acknowledged: Option<Instant>,
+    /// Since when a read has waited for bytes in vain.
+    starved: Option<Instant>,
+}
+
+impl Reader {
+    fn new(link: Option<Connection>, start: Point, buffer: Vec<u8>) -> Self {
+        let wanted = start.offset.saturating_add(AHEAD_BYTES);
+        Self { link, start, buffer, wanted, acknowledged: None, starved: None }
     }
 
-    fn is_delivering(&self) -> bool {
-        !matches!(self.stage, Stage::Header)
+    fn end(&self) -> u64 {
+        self.start.offset.saturating_add(self.buffer.len() as u64)
     }
 
-    fn is_resumable(&self) -> bool {
-        self.is_copied() && self.history.is_some()
+    fn has(&self, from: u64) -> bool {
+        let slack = if self.link.is_some() { AHEAD_BYTES } else { 0 };
+        (self.start.offset..=self.end().saturating_add(slack)).contains(&from)
     }
 
-    fn resume(&mut self, source: &Source<'_>, primary: &mut Primary) -> Result<bool> {
-        let Some(history) = &mut self.history else { return Ok(false) };
-        // A request that the source cannot serve would make it fork.
-        let (info, next) = (primary.info()?, self.offset + 1);
-        let is_shared = info.text("master_replid") == history
-            || info.text("master_replid2") == history && next <= info.number("second_repl_offset");
-        if !is_shared || !(1..=next).contains(&info.number("repl_backlog_first_byte_offset")) {
-            return Ok(false);
+    /// After an error, it has no link.
+    fn pump(&mut self) -> Result {
+        let Some(mut link) = self.link.take() else { return Ok(()) };
+        self.buffer.extend_from_slice(link.take());
+        while self.end() < self.wanted && link.poll()? {
+            self.buffer.extend_from_slice(link.take());
+            self.starved = None;
         }
-        let (link, line) = request_sync(source, primary, [history, &next.to_string()])?;
-        let Some(renamed) = line.strip_prefix("+CONTINUE") else { return Ok(false) };
-        if !renamed.is_empty() {
-            renamed.trim().clone_into(history);
+        if self.starved.take_if(|since| since.elapsed() > TIMEOUT).is_some() {
+            return Err(link.error("the replication stream is silent"));
         }
-        self.router.resume();
-        (self.link, self.requests, self.transaction) = (link, Requests::default(), Vec::new());
-        (self.goal, self.heard) = (self.offset, Instant::now());
-        Ok(true)
-    }
-
-    fn is_copied(&self) -> bool {
-        matches!(self.stage, Stage::Stream)
-    }
-
-    fn set_goal(&mut self, primary: &mut Primary, is_final: bool) -> Result {
-        self.router.set_goal(is_final);
-        if self.is_copied() && self.goal <= self.offset {
-            self.heard = Instant::now();
+        if self.acknowledged.is_none_or(|at| at.elapsed() >= ACK_INTERVAL) {
+            link.send(&["REPLCONF", "ACK", &self.end().to_string()])?;
+            self.acknowledged = Some(Instant::now());
         }
-        self.goal = primary.info()?.number("master_repl_offset");
+        self.link = Some(link);
         Ok(())
     }
 
-    fn lag(&self) -> (u64, &'static str) {
-        (self.goal.saturating_sub(self.offset).max(self.router.is_behind().into()), "bytes")
+    /// False if the source no longer has the next byte.
+    fn attach(&mut self, source: &Source<'_>, primary: &mut Primary) -> Result<bool> {
+        // A request that the source cannot serve would make it fork.
+        let (info, next) = (primary.info()?, self.end().saturating_add(1));
+        if info.text("master_replid") != self.start.stream {
+            return Err(primary.server.error("the server has another stream by now"));
+        }
+        if !(1..=next).contains(&info.number("repl_backlog_first_byte_offset")) {
+            return Ok(false);
+        }
+        let (link, line) = request_sync(source, primary, [&self.start.stream, &next.to_string()])?;
+        match line.strip_prefix("+CONTINUE").map(str::trim) {
+            Some(stream) if stream.is_empty() || stream == self.start.stream => {}
+            None if is_forbidden(&line) || full_sync(&line).is_some() => return Ok(false),
+            _ => return Err(link.error(&line)),
+        }
+        tracing::info!("Resumed the stream of {} at offset {}.", link.address, self.end());
+        self.link = Some(link);
+        Ok(true)
     }
 
-    fn writes(&self) -> u64 {
-        self.router.writes
+    fn read(&mut self, from: u64, bytes_max: usize) -> Vec<u8> {
+        let behind = (from.saturating_sub(self.start.offset) as usize).min(self.buffer.len());
+        let rest = &self.buffer[behind..];
+        let bytes = rest.get(..bytes_max).unwrap_or(rest).to_vec();
+        self.starved = (bytes.len() < bytes_max).then(|| self.starved.unwrap_or_else(Instant::now));
+        if behind > 2 * BEHIND_BYTES {
+            self.buffer = self.buffer.split_off(behind - BEHIND_BYTES);
+            self.start.offset += (behind - BEHIND_BYTES) as u64;
+        }
+        bytes
+    }
+}
+
+/// The stream of one primary.
+#[derive(Default)]
+pub(super) struct Links {
+    /// The newest is last. An older one serves the slots that are behind the newest snapshot.
+    readers: Vec<Reader>,
+    /// Why a link has ended.
+    pub(super) dropped: Option<Error>,
+}
+
+impl Links {
+    pub(super) fn continue_after(&mut self, snapshot: Snapshot) {
+        let rest = snapshot.rest().unwrap_or_default().to_vec();
+        self.readers.push(Reader::new(Some(snapshot.link), snapshot.point, rest));
+        self.dropped = None;
     }
 
-    fn is_reliable(&self) -> bool {
-        self.router.is_reliable
+    pub(super) fn is_open(&self) -> bool {
+        self.readers.iter().any(|reader| reader.link.is_some())
     }
 
-    fn libraries(&self) -> Vec<Arc<[u8]>> {
-        self.router.scratch.libraries()
+    /// Reads what has arrived, so that the source need not keep it.
+    pub(super) fn pump(&mut self) {
+        for error in self.readers.iter_mut().filter_map(|reader| reader.pump().err()) {
+            tracing::info!("The source's stream has ended: {error}.");
+            self.dropped = Some(error);
+        }
+    }
+
+    /// See [`crate::follower::Source::read`].
+    pub(super) fn read(
+        &mut self,
+        (source, primary): (&Source<'_>, &mut Primary),
+        from: &Point,
+        bytes_max: usize,
+    ) -> Result<Option<Vec<u8>>> {
+        self.readers.retain(|reader| reader.start.stream == from.stream);
+        let found = self.readers.iter().rposition(|reader| reader.has(from.offset));
+        let mut reader = match found {
+            Some(at) => self.readers.remove(at),
+            None => Reader::new(None, from.clone(), Vec::new()),
+        };
+        if reader.link.is_none() && !reader.attach(source, primary)? {
+            return Ok(None);
+        }
+        reader.wanted = from.offset.saturating_add(AHEAD_BYTES.max(bytes_max as u64));
+        // No slot is further behind, so this reader replaces the older ones.
+        self.readers.splice(..found.unwrap_or(self.readers.len()), [reader]);
+        self.pump();
+        Ok(self.readers.first_mut().map(|reader| reader.read(from.offset, bytes_max)))
     }
 }

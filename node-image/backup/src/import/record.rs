@@ -29,6 +29,29 @@ pub(crate) struct Record {
     pub(crate) address: String,
     pub(crate) peers: Vec<Peer>,
     pub(super) shards: Vec<SourceShard>,
+    pub(super) doubts: Doubts,
+}
+
+/// What a cutover must make up for, whichever agent has seen it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct Doubts {
+    /// A request's effect on the keys was not certain.
+    pub(super) is_uncertain: bool,
+    /// They can change without a request in the stream.
+    pub(super) has_vector_sets: bool,
+    /// The open bucket of a series was computed from its samples.
+    pub(super) has_estimates: bool,
+}
+
+impl Doubts {
+    pub(super) fn and(self, other: Self) -> Self {
+        Self {
+            is_uncertain: self.is_uncertain || other.is_uncertain,
+            has_vector_sets: self.has_vector_sets || other.has_vector_sets,
+            has_estimates: self.has_estimates || other.has_estimates,
+        }
+    }
 }
 
 /// A primary of the source, as last seen.

@@ -11,7 +11,8 @@
 //!   an unknown one                            the same; the source names its keys
 //! ```
 //!
-//! A transaction's requests are sent one by one, because no client can see the target.
+//! A request counts only for the slots that are at its point. If it also has keys of other slots,
+//! the keys that it writes are copied from the source.
 
 mod flush;
 mod modules;
@@ -19,19 +20,24 @@ mod recopy;
 mod request;
 mod script;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use holdfast_search::{Definitions, Replayed};
 use holdfast_wire::resp::Value;
 use holdfast_wire::slot::{SlotSet, key_slot};
 
+use super::record::Doubts;
 use super::source::Primary;
+use super::{scan, series};
 use crate::error::{Reason, Result};
+use crate::follower::Request;
 use crate::meter::now_ms;
 use crate::net::text;
 use crate::scratch::{Scratch, is_filler, is_one_of, shown};
 use crate::target::{Target, no_database};
 use modules::Modules;
-use recopy::{Part, Recopies};
+use recopy::{At, Part, Recopies};
 pub(crate) use request::{Keys, number};
 
 /// The time between two goals for running requests across shards here. Each moves whole keys, so
@@ -39,23 +45,29 @@ pub(crate) use request::{Keys, number};
 const LOCAL_TIME_MAX: Duration = Duration::from_millis(100);
 
 pub(super) struct Router {
+    /// Those of the request that is being applied.
     slots: SlotSet,
+    /// That request needs a new copy of them.
+    is_lost: bool,
     is_redis_7: bool,
     db: usize,
     /// Has the source's functions and scripts, and keys only for one request.
     pub(super) scratch: Scratch,
     modules: Modules,
-    recopies: Recopies,
+    pub(super) recopies: Recopies,
+    pub(super) has_new_libraries: bool,
     local_time: Duration,
     pub(super) writes: u64,
     /// False after a request whose effect on the keys is not certain.
-    pub(super) is_reliable: bool,
+    is_reliable: bool,
 }
 
 impl Router {
     pub(super) fn new(primary: &Primary) -> Result<Self> {
         Ok(Self {
-            slots: primary.slots.clone(),
+            slots: SlotSet::new(),
+            is_lost: false,
+            has_new_libraries: false,
             is_redis_7: primary.is_redis_7,
             db: 0,
             scratch: Scratch::new(now_ms())?,
@@ -67,45 +79,151 @@ impl Router {
         })
     }
 
-    /// Applies the request that ends at `offset`.
+    /// Applies the request that starts at `offset`. False if its slots need a new copy instead.
     pub(super) fn apply(
         &mut self,
-        args: &[&[u8]],
+        request: &Request<'_>,
         offset: u64,
         primary: &mut Primary,
         target: &mut Target,
+    ) -> Result<bool> {
+        if self.slots != *request.slots {
+            self.slots.clone_from(request.slots);
+        }
+        self.db = request.db;
+        self.recopies.start((offset, request.db));
+        self.route(request, primary, target)?;
+        Ok(!std::mem::take(&mut self.is_lost))
+    }
+
+    fn route(
+        &mut self,
+        request: &Request<'_>,
+        primary: &mut Primary,
+        target: &mut Target,
     ) -> Result {
+        let args = request.args;
         let is = |names: &[&str]| is_one_of(args, names);
-        self.recopies.advance(offset);
         if let Some(slots) = flush::named_slots(args) {
             return self.flush_slots(&slots, 0..target.databases(), target);
         }
         if is(&["script"]) && !self.is_redis_7 {
             return self.scratch.run(args);
         }
-        if is_filler(args) || is(&["multi", "exec"]) {
-            return Ok(());
-        }
-        if let ([_, db], true) = (args, is(&["select"])) {
-            self.db = number(db);
+        if is_filler(args) {
             return Ok(());
         }
         // Readers cause PFCOUNT, and expirations cause the others.
         self.writes += u64::from(!is(&["del", "unlink", "hdel", "pfcount"]));
-        if primary.search.replay(self.db, args)? {
+        let replayed = primary.search.replay(self.db, args)?;
+        if replayed != Replayed::Unrelated {
+            self.is_lost = replayed == Replayed::DeletesKeys;
             Ok(())
         } else if is(&["function"]) {
-            self.scratch.apply(args)
+            self.change_libraries(args)
         } else if is(&["eval", "evalsha"]) {
-            self.run_script(args, target)
+            self.run_script(args, &primary.slots, target)
         } else if is(&["flushall", "flushdb", "swapdb"]) {
             self.write_databases(self.db, args, target)
-        } else if let Some(keys) = Keys::of(args) {
+        } else if let Some(keys) = request.keys {
             self.learn_defaults(args, primary)?;
-            self.split(self.db, args, &keys, target)
+            self.split(self.db, args, keys, target)
         } else {
             self.copy_unknown(args, primary)
         }
+    }
+
+    /// Makes the keys due that an applied request has written. False if they cannot be known.
+    pub(super) fn recall(
+        &mut self,
+        at @ (_, db): At,
+        args: &[&[u8]],
+        slots: &SlotSet,
+        primary: &mut Primary,
+    ) -> Result<bool> {
+        let is = |names: &[&str]| is_one_of(args, names);
+        if is(&["eval", "evalsha", "flushall", "flushdb", "swapdb"])
+            || flush::named_slots(args).is_some_and(|named| named.intersects(slots))
+        {
+            return Ok(false);
+        }
+        self.recopies.start(at);
+        if let Some(keys) = Keys::of(args) {
+            for key in keys.written.iter().filter(|key| slots.contains(key_slot(key))) {
+                let both = [db].into_iter().chain(request::destination_db(args));
+                both.for_each(|db| self.recopies.add(db, key, Part::Whole));
+            }
+        } else if !is_filler(args)
+            && !is(&["multi", "exec", "discard", "function", "trimslots", "sflush"])
+            && Definitions::default().replay(db, args).is_ok_and(|it| it == Replayed::Unrelated)
+        {
+            self.db = db;
+            self.copy_unknown(args, primary)?;
+        }
+        Ok(true)
+    }
+
+    /// The libraries may already be those of a later point, and then the request changes nothing
+    /// that the rest of the stream does not restore.
+    fn change_libraries(&mut self, args: &[&[u8]]) -> Result {
+        let is = |name| is_one_of(args.get(1..).unwrap_or_default(), &[name]);
+        self.has_new_libraries = true;
+        match args {
+            [name, sub, .., code] if is("load") => {
+                let result = self.scratch.run(&[name, sub, b"REPLACE", code]);
+                result
+                    .or_else(|error| self.scratch.is_name_conflict(code).then_some(()).ok_or(error))
+            }
+            [name, sub, payload, policy @ ..]
+                if is("restore") && !is_one_of(policy, &["flush"]) =>
+            {
+                self.scratch.run(&[name, sub, payload, b"REPLACE"])
+            }
+            _ if is("delete") => self.scratch.run(args).or(Ok(())),
+            _ => self.scratch.run(args),
+        }
+    }
+
+    /// Of two that define the same name, the first one wins.
+    pub(super) fn set_libraries(&mut self, sources: &[Arc<[u8]>]) -> Result {
+        self.scratch.run(&[b"FUNCTION", b"FLUSH"])?;
+        sources.iter().try_for_each(|source| {
+            let result = self.scratch.run(&[b"FUNCTION", b"LOAD", source]);
+            result.or_else(|error| self.scratch.is_name_conflict(source).then_some(()).ok_or(error))
+        })
+    }
+
+    /// Asks the source for what an earlier router has learned from its snapshot and stream.
+    pub(super) fn ask(&mut self, doubts: Doubts, primary: &mut Primary) -> Result {
+        match scan::libraries_of(primary) {
+            Ok(sources) => self.set_libraries(&sources)?,
+            Err(error) if error.reason == Reason::AccessDenied => {}
+            Err(error) => return Err(error),
+        }
+        let kinds = [(doubts.has_vector_sets, "vectorset"), (doubts.has_estimates, series::TYPE)];
+        for (_, kind) in kinds.into_iter().filter(|(is_wanted, _)| *is_wanted) {
+            let mut cursor = primary.start_scan()?;
+            cursor.kind = Some(kind);
+            while let Some((db, keys)) = primary.scan(&mut cursor)? {
+                let Recopies { silent, estimated, .. } = &mut self.recopies;
+                let all = if kind == series::TYPE { estimated } else { silent };
+                all.extend(keys.into_iter().map(|key| (db, key)));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn doubts(&self) -> Doubts {
+        Doubts {
+            is_uncertain: !self.is_reliable,
+            has_vector_sets: !self.recopies.silent.is_empty(),
+            has_estimates: !self.recopies.estimated.is_empty(),
+        }
+    }
+
+    /// Whether the last request has made a key due.
+    pub(super) fn take_added(&mut self) -> bool {
+        std::mem::take(&mut self.recopies.has_added)
     }
 
     /// Makes [`Router::is_behind`] true until the keys that are due by the goal have been copied.
@@ -114,23 +232,8 @@ impl Router {
         self.recopies.set_goal(is_final);
     }
 
-    /// After a failover, a key that was read ahead of the stream may have writes that are lost.
-    pub(super) fn resume(&mut self) {
-        self.recopies.distrust_ahead();
-    }
-
     pub(super) fn is_behind(&self) -> bool {
         self.recopies.is_behind()
-    }
-
-    /// Copies the keys that are due from the source. It must be called between requests.
-    pub(super) fn recopy(
-        &mut self,
-        is_at_goal: bool,
-        primary: &mut Primary,
-        target: &mut Target,
-    ) -> Result {
-        self.recopies.copy(is_at_goal, primary, target)
     }
 
     fn write(&mut self, db: usize, args: &[&[u8]], target: &mut Target) -> Result {
@@ -167,10 +270,9 @@ impl Router {
         keys: &Keys<'_>,
         target: &mut Target,
     ) -> Result {
-        let Some(first) = keys.all.first().filter(|key| self.slots.contains(key_slot(key))) else {
-            // The source is importing the slot. The import starts again if that completes.
-            return Ok(());
-        };
+        let is_own = |key: &&&[u8]| self.slots.contains(key_slot(key));
+        let Some(first) = keys.all.iter().find(is_own) else { return Ok(()) };
+        let is_partly_own = keys.all.len() > 1 && !keys.all.iter().all(|key| is_own(&key));
         let to_db = request::destination_db(args).unwrap_or(db);
         if db.max(to_db) >= target.databases() {
             return Err(no_database(db.max(to_db)));
@@ -181,6 +283,7 @@ impl Router {
         let inputs = in_both.clone().flat_map(|db| keys.all.iter().map(move |key| (db, *key)));
         let mut part = inputs.filter_map(|(db, key)| self.recopies.part(db, key)).max();
         if !modules::follow_links(db, args, target)?
+            || is_partly_own
             || request::is_inexact(args, self.is_redis_7)
             || self.modules.is_inexact(args)
             || !is_one_shard && self.local_time > LOCAL_TIME_MAX
@@ -191,7 +294,8 @@ impl Router {
         }
         if let Some(part) = part {
             for db in in_both {
-                keys.written.iter().for_each(|key| self.recopies.add(db, key, part));
+                let own = keys.written.iter().filter(|key| self.slots.contains(key_slot(key)));
+                own.for_each(|key| self.recopies.add(db, key, part));
             }
         }
         match part {

@@ -12,7 +12,6 @@ use holdfast_store::rdb::payload_libraries;
 use holdfast_store::value::Value;
 use holdfast_wire::resp::request::encode;
 
-use super::Feed;
 use super::locate::Source;
 use super::source::{Cursor, Primary};
 use crate::error::{Reason, Result};
@@ -81,7 +80,7 @@ fn notification_classes(primary: &mut Primary) -> Result<Option<String>> {
     Ok(classes)
 }
 
-fn libraries_of(primary: &mut Primary) -> Result<Vec<Arc<[u8]>>> {
+pub(super) fn libraries_of(primary: &mut Primary) -> Result<Vec<Arc<[u8]>>> {
     if !primary.is_redis_7 {
         return Ok(Vec::new());
     }
@@ -166,10 +165,14 @@ impl Scan {
         })?;
         Ok(total)
     }
-}
 
-impl Feed for Scan {
-    fn step(&mut self, primary: &mut Primary, target: &mut Target, meter: &Meter) -> Result<bool> {
+    /// Does a bounded amount of work. False if there was none.
+    pub(super) fn step(
+        &mut self,
+        primary: &mut Primary,
+        target: &mut Target,
+        meter: &Meter,
+    ) -> Result<bool> {
         // The source drops a subscriber that falls behind, so notifications come first.
         for _ in 0..64 {
             self.read_events(primary)?;
@@ -196,11 +199,11 @@ impl Feed for Scan {
         primary.copy_with_linked(db, &mut keys, target, note).map(|()| true)
     }
 
-    fn is_copied(&self) -> bool {
+    pub(super) fn is_copied(&self) -> bool {
         self.cursor.is_none()
     }
 
-    fn set_goal(&mut self, primary: &mut Primary, is_final: bool) -> Result {
+    pub(super) fn set_goal(&mut self, primary: &mut Primary, is_final: bool) -> Result {
         self.libraries = libraries_of(primary)?;
         primary.search.on_time_passed();
         let Some(events) = &mut self.events else { return Ok(()) };
@@ -219,26 +222,30 @@ impl Feed for Scan {
         events.send(&["PING"]).map_err(|error| primary.explain_drop(error, "pubsub"))
     }
 
-    fn lag(&self) -> (u64, &'static str) {
+    /// The keys that are left to reach the goal.
+    pub(super) fn lag(&self) -> u64 {
         let unknown = if self.unanswered_pings > 0 { self.changed.len().max(1) } else { 0 };
-        ((self.copying.len() + unknown) as u64, "keys")
+        (self.copying.len() + unknown) as u64
     }
 
-    fn writes(&self) -> u64 {
+    /// How many changes it has seen that cannot be expirations.
+    pub(super) fn writes(&self) -> u64 {
         self.writes
     }
 
-    fn is_reliable(&self) -> bool {
+    /// False if it may have missed changes.
+    pub(super) fn is_reliable(&self) -> bool {
         // Keys that expire during the cutover could hide a new one from its count.
         self.is_reliable && (self.hears_new_keys || !self.silent.has_sketches)
     }
 
-    fn adopt(&mut self, db: usize, key: &[u8], value: &Value) -> bool {
+    /// Whether such a key can be created unnoticed. If so, it is followed from now on.
+    pub(super) fn adopt(&mut self, db: usize, key: &[u8], value: &Value) -> bool {
         self.silent.note(db, key, value);
         self.silent.is_sketch(value)
     }
 
-    fn libraries(&self) -> Vec<Arc<[u8]>> {
+    pub(super) fn libraries(&self) -> Vec<Arc<[u8]>> {
         self.libraries.clone()
     }
 }

@@ -26,6 +26,10 @@ impl Info {
         Ok(Self(text(&server.call(&["INFO"])?)))
     }
 
+    pub(super) fn of_section(server: &mut Connection, name: &str) -> Result<Self> {
+        Ok(Self(text(&server.call(&["INFO", name])?)))
+    }
+
     pub(super) fn text(&self, name: &str) -> &str {
         self.0
             .lines()
@@ -69,6 +73,8 @@ pub(super) struct Primary {
     pub(super) is_redis_7: bool,
     /// It dumps, replicates and notifies the types of Redis' modules completely.
     pub(super) is_holdfast: bool,
+    /// It has not refused HOLDFAST LINEAGE yet.
+    pub(super) has_lineage: bool,
     /// How many clients it had dropped for their output buffers, if it reports that.
     overflows: Option<u64>,
     pub(super) search: Search,
@@ -82,12 +88,16 @@ impl Primary {
                 server.error("it is a replica, and may lack writes; set address to its primary")
             );
         }
+        if info.number("loading") == 1 {
+            return Err(server.error("the server is loading its data"));
+        }
         // The documented ACL rules do not allow PING.
         server.keep_alive(&["INFO", "cluster"])?;
         let (is_redis_7, overflows) = (info.number("redis_version") >= 7, info.overflows());
         let is_holdfast = !info.text("holdfast_version").is_empty();
         Ok(Self {
             server,
+            has_lineage: is_holdfast && !id.is_empty(),
             id,
             slots,
             db: 0,
@@ -172,14 +182,20 @@ impl Primary {
                 break;
             }
         }
-        Ok(Cursor { databases: databases.into_iter().rev().collect(), at: "0".to_owned() })
+        Ok(Cursor {
+            databases: databases.into_iter().rev().collect(),
+            at: "0".to_owned(),
+            kind: None,
+        })
     }
 
     /// The next keys and their database, or `None` at the end.
     pub(super) fn scan(&mut self, cursor: &mut Cursor) -> Result<Option<(usize, Vec<Vec<u8>>)>> {
         let Some(&db) = cursor.databases.last() else { return Ok(None) };
         self.select(db)?;
-        let reply = self.server.call(&["SCAN", &cursor.at, "COUNT", "100"])?;
+        let mut args = vec!["SCAN", &cursor.at, "COUNT", "100"];
+        args.extend(cursor.kind.into_iter().flat_map(|kind| ["TYPE", kind]));
+        let reply = self.server.call(&args)?;
         let Some([at, Value::Array(keys)]) = reply.as_array() else {
             return Err(self.server.error("invalid reply to SCAN"));
         };
@@ -239,4 +255,6 @@ impl Primary {
 pub(super) struct Cursor {
     databases: Vec<usize>,
     at: String,
+    /// The only type that is wanted.
+    pub(super) kind: Option<&'static str>,
 }

@@ -16,6 +16,8 @@ use crate::scratch::shown;
 
 #[derive(Default)]
 pub(super) struct LinkedKeys {
+    /// Every key was written through this connection. Otherwise any key may have links.
+    pub(super) is_complete: bool,
     /// Of the names of all keys that have had a link, in any database.
     hashes: BTreeSet<u64>,
     /// For the database, source and destination of a rule across slots: whether the half that has
@@ -48,7 +50,13 @@ impl Target {
     }
 
     pub(crate) fn may_have_links(&self, key: &[u8]) -> bool {
-        self.linked.hashes.contains(&xxh3_64(key))
+        !self.linked.is_complete || self.linked.hashes.contains(&xxh3_64(key))
+    }
+
+    pub(crate) fn note_renamed(&mut self, from: &[u8], to: &[u8]) {
+        if self.linked.hashes.contains(&xxh3_64(from)) {
+            self.note_linked(to);
+        }
     }
 
     pub(crate) fn note_linked(&mut self, key: &[u8]) {

@@ -63,13 +63,6 @@ impl Target {
         })
     }
 
-    /// Deletes the keys of a database. FLUSHDB alone would also drop its indexes.
-    pub(crate) fn delete_keys(&mut self, db: usize) -> Result {
-        self.broadcast(db, &[b"FLUSHDB", b"ASYNC"])?;
-        let mut defined = self.primaries.iter_mut().filter(|one| !one.catalog.is_empty());
-        defined.try_for_each(Primary::write_catalog)
-    }
-
     /// Fails unless each primary has the definitions that it was given.
     pub(crate) fn check_catalogs(&mut self) -> Result {
         self.flush()?;

@@ -26,7 +26,7 @@ impl Stale {
 }
 
 impl Target {
-    /// Takes the place of [`Target::clear`], and deletes nothing. False if a node is too old.
+    /// Like [`Target::clear`], but deletes only the positions. False if a node is too old.
     pub(crate) fn keep(&mut self) -> Result<bool> {
         for primary in &mut self.primaries {
             let reply = primary.node.try_call(&["HOLDFAST", "LOAD-CONTINUE"])?;
@@ -35,8 +35,32 @@ impl Target {
             }
             primary.node.check(reply)?;
         }
-        self.stale = Stale::of(SlotSet::full());
+        (self.stale, self.linked.is_complete) = (Stale::of(SlotSet::full()), true);
         Ok(true)
+    }
+
+    /// Whether a slot has a point in this source's stream. Fails if a node is too old for that.
+    pub(crate) fn has_followed(&mut self, source: &str) -> Result<bool> {
+        let mut is_found = false;
+        for primary in &mut self.primaries {
+            let positions = primary.node.lineage()?.ledger.positions;
+            is_found |=
+                positions.iter().any(|(_, one)| one.cluster == source && one.point.is_some());
+        }
+        Ok(is_found)
+    }
+
+    /// Precedes a copy of these slots in a target with positions.
+    pub(crate) fn overwrite(&mut self, slots: &SlotSet) -> Result {
+        let mut filled = SlotSet::new();
+        self.flush()?;
+        for primary in &mut self.primaries {
+            filled.extend(primary.node.slot_sizes()?.into_iter().map(|(slot, _)| slot));
+        }
+        // One pass over all keys is cheaper than a request for each slot.
+        let is_all = slots.len() == SLOTS && !filled.is_empty();
+        self.stale = Stale::of(if is_all { slots.clone() } else { slots.intersection(&filled) });
+        Ok(())
     }
 
     /// Deletes the keys of these slots that only the old copy has. The slots must be all that have

@@ -181,7 +181,7 @@ fn a_replica_that_is_behind_is_not_paused_and_the_primary_is_released() {
 
 #[test]
 #[ignore = "needs tests/compat/suites/fetch redis-8.8.0"]
-fn a_promoted_replica_is_copied_again_but_a_restart_from_its_snapshot_is_not() {
+fn a_promoted_replica_is_followed_but_a_restart_from_its_snapshot_is_not() {
     let primary = Source::release(REDIS, &[]);
     primary.fill("k", 100);
     let mut replica = replica_of(REDIS, &primary, &[]);

@@ -161,6 +161,15 @@ impl Import {
         self.until("the agent answers", |_| true);
     }
 
+    /// Starts a node again from its files.
+    pub(crate) fn restart_node(&mut self, index: usize) {
+        let node = &mut self.nodes[index];
+        node.add_args(&["--holdfast-bootstrap", "yes"]);
+        node.restart();
+        let no_password = format!("AUTH {PASSWORD}\r\nACL SETUSER default nopass\r\n");
+        assert_eq!(node.connect().pipeline(no_password.as_bytes(), 2), ["OK"; 2]);
+    }
+
     /// Sends the instructions, and returns the agent's state.
     pub(crate) fn state(&self) -> Option<State> {
         exchange(self.control_port, &self.instructions)

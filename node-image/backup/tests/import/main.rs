@@ -13,6 +13,7 @@ mod harness;
 mod large;
 mod redis_modules;
 mod relay;
+mod resume;
 mod search;
 mod source_loss;
 mod standby;

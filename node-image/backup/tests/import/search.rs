@@ -2,6 +2,8 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread::{sleep, spawn};
 use std::time::Duration;
@@ -224,6 +226,9 @@ fn redis_in_front_of(backend: u16, snapshot: &[u8], stream: Receiver<Vec<u8>>) -
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let header = format!("+FULLRESYNC {} 0\r\n${}\r\n", "a".repeat(40), snapshot.len());
+    let offset = Arc::new(AtomicUsize::new(0));
+    let sent = Arc::clone(&offset);
+    let stream = stream.into_iter().inspect(move |bytes| _ = sent.fetch_add(bytes.len(), SeqCst));
     let mut sync = Some([header.as_bytes(), snapshot].concat()).into_iter().chain(stream);
     let (to_replica, replica) = channel::<TcpStream>();
     spawn(move || replica.recv().map(|mut link| sync.try_for_each(|bytes| link.write_all(&bytes))));
@@ -234,10 +239,15 @@ fn redis_in_front_of(backend: u16, snapshot: &[u8], stream: Receiver<Vec<u8>>) -
             let [mut from, mut to] = [&server, &client].map(|it| it.try_clone().unwrap());
             spawn(move || std::io::copy(&mut from, &mut to));
             let (to_replica, mut buffer) = (to_replica.clone(), vec![0; 1 << 16]);
+            let offset = Arc::clone(&offset);
             spawn(move || {
                 while let Ok(count @ 1..) = client.read(&mut buffer) {
                     if buffer[..count].windows(5).any(|one| one == b"PSYNC") {
                         return drop(to_replica.send(client));
+                    }
+                    if buffer[..count].windows(6).any(|one| one == b"\nINFO\r") {
+                        let _ = client.write_all(info_at(backend, offset.load(SeqCst)).as_bytes());
+                        continue;
                     }
                     let _ = server.write_all(&buffer[..count]);
                 }
@@ -248,9 +258,17 @@ fn redis_in_front_of(backend: u16, snapshot: &[u8], stream: Receiver<Vec<u8>>) -
     port
 }
 
+/// The backend's reply to INFO, after the fields that describe the other stream.
+fn info_at(backend: u16, offset: usize) -> String {
+    let rest = holdfast_testkit::Connection::open(backend).map(|mut one| one.text("INFO"));
+    let (id, rest) = ("a".repeat(40), rest.unwrap_or_default());
+    let info = format!("master_replid:{id}\r\nmaster_repl_offset:{offset}\r\n{rest}");
+    format!("${}\r\n{info}\r\n", info.len())
+}
+
 #[test]
 fn the_snapshot_and_the_stream_of_redis_define_the_indexes() {
-    // The backend answers everything but PSYNC, and refuses to say which indexes there are.
+    // The backend answers everything but PSYNC and INFO, and refuses to say which indexes there are.
     let backend = Source::ours(&[]);
     let rules = "-@all +info +scan +type +dump +pexpiretime +select +replconf +set";
     run(&backend, &[&format!("ACL SETUSER default {rules}")]);

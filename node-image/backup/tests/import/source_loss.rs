@@ -237,7 +237,8 @@ fn force_during_a_new_copy(interrupt: fn(&mut Source, &mut Import)) {
 #[test]
 fn a_new_copy_leaves_nothing_of_the_old_one() {
     for scan_only in [false, true] {
-        let source = Source::ours(&["--notify-keyspace-events", "EA"]);
+        let source =
+            Source::ours(&["--notify-keyspace-events", "EA", "--repl-backlog-size", "16kb"]);
         source.fill("k", 300);
         source.ask("RPUSH list a b");
         load_library(&mut source.connect(), "first");
@@ -247,8 +248,10 @@ fn a_new_copy_leaves_nothing_of_the_old_one() {
         for write in ["DEL k1 k2 k3 k4 list", "SET list text", "SADD k4 a", "FUNCTION FLUSH"] {
             assert!(!source.ask(write).starts_with('-'));
         }
+        // The backlog loses those writes.
+        (0..40).for_each(|_| drop(source.ask(&format!("SET big {}", "x".repeat(100_000)))));
         import.restart_agent();
-        import.until_following();
+        import.until("it follows", |state| state.lag.is_some() && import.copies() == 2);
         import.cut_over(Cutover::default()).unwrap();
         assert_same("import", &import.content(&[]), &content::of(&source, &[]));
         assert_eq!(import.copies(), 2);
@@ -319,14 +322,12 @@ fn one_small_shard_that_restarts_empty_is_noticed() {
     }
     let mut import = Import::start(1, large.job());
     import.until_following();
-    // A new copy deletes the keys that each shard has deleted, and no others.
     import.agent.kill();
     for node in [&large, &small] {
         assert_eq!(node.ask(&format!("DEL {}", node.ask("RANDOMKEY"))), "1");
     }
     import.restart_agent();
-    import.until_following();
-    assert_eq!(import.keys(), 1998);
+    import.until("it follows", |state| state.lag.is_some() && import.keys() == 1998);
     small.server.restart();
     assert!(import.until_failure("SourceLostData").contains("shard with slot 0 has 0 keys"));
     assert_eq!(import.keys(), 1998);

@@ -2,5 +2,6 @@
 
 mod clients;
 mod following;
+mod foreign;
 pub(crate) mod pair;
 mod roles;

@@ -5,6 +5,7 @@ use holdfast_wire::backup_agent::StandbyJob;
 use crate::error::{Reason, Result};
 use crate::follower::Source;
 use crate::follower::live::Live;
+use crate::import::Foreign;
 use crate::net::Sockets;
 use crate::target::Target;
 
@@ -16,7 +17,7 @@ pub(super) fn open<'a>(
         job.source.as_ref().ok_or(Reason::InvalidSettings.error("the job has no source"))?;
     match Live::connect(source, sockets)? {
         Some(live) => Ok(Box::new(live)),
-        None => Reason::InvalidSettings.fail("the source is not a Holdfast cluster"),
+        None => Ok(Box::new(Foreign::for_standby(source, sockets))),
     }
 }
 

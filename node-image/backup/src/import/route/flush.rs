@@ -6,8 +6,9 @@ use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 
 use super::Router;
 use super::request::number;
-use crate::error::{Reason, Result};
-use crate::scratch::{is_one_of, shown};
+use crate::error::Result;
+use crate::follower::Destination;
+use crate::scratch::is_one_of;
 use crate::target::{Target, no_database};
 
 /// The slots that Redis' TRIMSLOTS or SFLUSH, or Valkey's CLUSTER FLUSHSLOT, deletes.
@@ -46,8 +47,10 @@ impl Router {
                 both.iter().for_each(|db| self.recopies.add_all(*db, &both));
                 target.broadcast(0, args)
             }
-            _ => Reason::SourceUnavailable
-                .fail(format!("the source has run {}; copying again", shown(args))),
+            _ => {
+                self.is_lost = true;
+                Ok(())
+            }
         }
     }
 
@@ -63,19 +66,8 @@ impl Router {
             return Ok(());
         }
         self.writes += 1;
-        for db in databases {
-            self.recopies.add_all(db, &[db]);
-            if slots.len() == SLOTS {
-                target.delete_keys(db)?;
-            } else if target.has_keys(db)? {
-                for slot in slots.iter() {
-                    target.scan(db, Some(slot), |target, keys| {
-                        keys.iter().try_for_each(|key| target.replace(db, key, None))
-                    })?;
-                }
-            }
-        }
-        Ok(())
+        databases.clone().for_each(|db| self.recopies.add_all(db, &[db]));
+        target.flush_slots(&slots, (databases.len() == 1).then_some(databases.start))
     }
 }
 

@@ -220,7 +220,7 @@ pub(super) fn follow_links(db: usize, args: &[&[u8]], target: &mut Target) -> Re
             [source, destination].iter().for_each(|key| target.note_linked(key));
         }
         [_, from, to] if is(&["rename", "renamenx"]) && target.may_have_links(from) => {
-            target.note_linked(to);
+            target.note_renamed(from, to);
             return Ok(target.can_link(from, to));
         }
         [_, key, _, payload @ [MODULE_VALUE, ..], ..] if is(&["restore", "restore-asking"]) => {

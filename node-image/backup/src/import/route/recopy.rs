@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use holdfast_store::number::IntText;
+use holdfast_wire::slot::{SlotSet, key_slot};
 
 use crate::error::Result;
 use crate::import::source::Primary;
@@ -30,7 +31,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// What is wrong with the target's copy of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Part {
+pub(crate) enum Part {
     /// Only the time of its expiry. Writes are still applied.
     Expiry,
     Whole,
@@ -38,16 +39,22 @@ pub(super) enum Part {
 
 type ByKey<T> = BTreeMap<usize, BTreeMap<Vec<u8>, T>>;
 
+/// The offset before a request, and the database that is selected there.
+pub(crate) type At = (u64, usize);
+
 #[derive(Default)]
-pub(super) struct Recopies {
-    /// The end of the request that is being applied.
-    offset: u64,
-    due: ByKey<Part>,
-    /// With the source's offset after the read.
-    ahead: ByKey<(Part, u64)>,
+pub(crate) struct Recopies {
+    /// The request that is being applied, or is next.
+    at: At,
+    /// That request has made a key due.
+    pub(super) has_added: bool,
+    /// With the first request that has made it so since it was last read.
+    due: ByKey<(Part, At)>,
+    /// The same, with the source's offset after the read.
+    ahead: ByKey<(Part, At, u64)>,
     /// Series whose open buckets were computed from their samples. Those can differ from the
     /// source's, and so then can a destination. They are read once more for a cutover.
-    estimated: BTreeSet<(usize, Vec<u8>)>,
+    pub(super) estimated: BTreeSet<(usize, Vec<u8>)>,
     /// Keys that can change without a request in the stream. They are read for every cutover.
     pub(super) silent: BTreeSet<(usize, Vec<u8>)>,
     /// Whether the keys that are due must be read once the stream has reached its goal.
@@ -58,20 +65,41 @@ pub(super) struct Recopies {
 }
 
 impl Recopies {
-    pub(super) fn advance(&mut self, offset: u64) {
-        self.offset = offset;
+    pub(super) fn start(&mut self, at: At) {
+        (self.at, self.has_added) = (at, false);
+    }
+
+    /// All slots have reached this point.
+    pub(crate) fn advance(&mut self, at: At) {
+        self.start(at);
+        self.ahead.values_mut().for_each(|keys| keys.retain(|_, (_, _, until)| at.0 < *until));
+    }
+
+    /// Forgets the keys of other slots.
+    pub(crate) fn retain(&mut self, slots: &SlotSet) {
+        let is_own = |key: &Vec<u8>| slots.contains(key_slot(key));
+        self.due.values_mut().for_each(|keys| keys.retain(|key, _| is_own(key)));
+        self.ahead.values_mut().for_each(|keys| keys.retain(|key, _| is_own(key)));
+        self.due.retain(|_, keys| !keys.is_empty());
+    }
+
+    /// A point after which the stream writes each key that is not exact.
+    pub(crate) fn since(&self) -> Option<At> {
+        let due = self.due.values().flat_map(BTreeMap::values).map(|(_, since)| *since);
+        due.chain(self.ahead.values().flat_map(BTreeMap::values).map(|(_, since, _)| *since)).min()
     }
 
     /// `None` if the target has the key as of the current offset.
     pub(super) fn part(&self, db: usize, key: &[u8]) -> Option<Part> {
-        let due = self.due.get(&db).and_then(|keys| keys.get(key).copied());
+        let due = self.due.get(&db).and_then(|keys| keys.get(key)).map(|(part, _)| *part);
         let ahead = self.ahead.get(&db).and_then(|keys| keys.get(key));
-        due.max(ahead.filter(|(_, until)| self.offset <= *until).map(|(part, _)| *part))
+        due.max(ahead.filter(|(_, _, until)| self.at.0 < *until).map(|(part, ..)| *part))
     }
 
     pub(super) fn add(&mut self, db: usize, key: &[u8], part: Part) {
         let part = self.part(db, key).map_or(part, |known| known.max(part));
-        self.due.entry(db).or_default().insert(key.to_vec(), part);
+        let known = self.due.entry(db).or_default().entry(key.to_vec()).or_insert((part, self.at));
+        (*known, self.has_added) = ((part, known.1.min(self.at)), true);
     }
 
     /// A cutover may have begun while the stream was still behind.
@@ -94,18 +122,9 @@ impl Recopies {
         }
     }
 
-    pub(super) fn distrust_ahead(&mut self) {
-        for db in self.ahead.keys().copied().collect::<Vec<_>>() {
-            self.add_all(db, &[db]);
-        }
-    }
-
     pub(super) fn set_goal(&mut self, is_final: bool) {
         self.paused_until.take_if(|until| is_final || *until <= Instant::now());
         (self.is_wanted, self.is_final) = (self.paused_until.is_none(), is_final);
-        for keys in self.ahead.values_mut() {
-            keys.retain(|_, (_, until)| self.offset < *until);
-        }
         if is_final {
             for (db, key) in
                 std::mem::take(&mut self.estimated).into_iter().chain(self.silent.clone())
@@ -119,7 +138,8 @@ impl Recopies {
         self.is_wanted && !self.due.is_empty()
     }
 
-    pub(super) fn copy(
+    /// Copies the keys of these slots that are due. All of them must be at one point.
+    pub(crate) fn copy(
         &mut self,
         is_at_goal: bool,
         primary: &mut Primary,
@@ -148,12 +168,11 @@ impl Recopies {
                 }
             }
         }
-        // The keys stay due after an error, because the stream may be resumed.
         let until = primary.info()?.number("master_repl_offset");
         for (db, keys) in whole.into_iter().chain(expiring) {
             let (due, ahead) = (self.due.entry(db).or_default(), self.ahead.entry(db).or_default());
             let read = keys.iter().filter_map(|key| due.remove_entry(key));
-            ahead.extend(read.map(|(key, part)| (key, (part, until))));
+            ahead.extend(read.map(|(key, (part, since))| (key, (part, since, until))));
         }
         self.due.retain(|_, keys| !keys.is_empty());
         Ok(())
@@ -181,7 +200,7 @@ impl Recopies {
     fn batches(&self, part: Part) -> Vec<(usize, Vec<Vec<u8>>)> {
         let mut batches = Vec::new();
         for (db, due) in &self.due {
-            let keys = due.iter().filter(|(_, own)| **own == part).map(|(key, _)| key.clone());
+            let keys = due.iter().filter(|(_, own)| own.0 == part).map(|(key, _)| key.clone());
             let keys: Vec<_> = keys.collect();
             batches.extend(keys.chunks(BATCH_KEYS).map(|keys| (*db, keys.to_vec())));
         }

@@ -7,12 +7,13 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::time::Duration;
 
 use holdfast_node::commands::table;
 use holdfast_store::glob;
 use holdfast_wire::resp::value::Parser;
 use holdfast_wire::resp::{ReplyBuf, Value};
-use holdfast_wire::slot::key_slot;
+use holdfast_wire::slot::{SlotSet, key_slot};
 
 use super::Router;
 use super::recopy::Part;
@@ -84,7 +85,13 @@ fn sort(reply: &mut ReplyBuf) {
 }
 
 impl Router {
-    pub(super) fn run_script(&mut self, args: &[&[u8]], target: &mut Target) -> Result {
+    /// `owned` are all slots of the primary.
+    pub(super) fn run_script(
+        &mut self,
+        args: &[&[u8]],
+        owned: &SlotSet,
+        target: &mut Target,
+    ) -> Result {
         if let ([_, text, ..], true) = (args, is_one_of(args, &["eval"])) {
             // EVAL alone would let the cache evict it, and the source sends only EVALSHA next time.
             self.scratch.run(&[b"SCRIPT", b"LOAD", text])?;
@@ -99,14 +106,18 @@ impl Router {
             run.loaded.append(&mut run.missed);
             inputs = run.loaded;
         };
+        let elsewhere = owned.difference(&self.slots);
         let is_stale = run.loaded.iter().any(|input| match input {
+            Input::Key(_, key) if elsewhere.contains(key_slot(key)) => true,
             Input::Key(db, key) => self.recopies.part(*db, key) == Some(Part::Whole),
-            Input::Pattern(..) => false,
+            Input::Pattern(..) => !elsewhere.is_empty(),
         });
         self.is_reliable &= !run.is_uncertain && !is_stale;
         if is_stale {
             declared.iter().for_each(|key| self.recopies.add(self.db, key, Part::Whole));
         }
+        // Running a later write here would commit the earlier ones before their position.
+        let local_time = std::mem::replace(&mut self.local_time, Duration::MAX);
         for (db, write) in &run.writes {
             let write: Vec<_> = write.iter().map(Vec::as_slice).collect();
             // These use the clock or chance, so a server rewrites them before it sends them.
@@ -117,6 +128,7 @@ impl Router {
             }
             self.write(*db, &write, target)?;
         }
+        self.local_time = local_time;
         Ok(())
     }
 
@@ -154,10 +166,12 @@ impl Router {
             shared.borrow_mut().observe(db, args, reply);
         });
         // The source also replicates a script that has failed after a write.
-        let has_failed = self.scratch.run_observed(self.db, args, observer).is_err();
+        let failure = self.scratch.run_observed(self.db, args, observer).err();
+        // Only an earlier router has got its text.
+        self.is_lost |= failure.as_ref().is_some_and(|error| error.message.contains(": NOSCRIPT"));
         self.scratch.clear();
         let mut run = run.take();
-        run.is_uncertain |= has_failed;
+        run.is_uncertain |= failure.is_some();
         Ok(run)
     }
 }

@@ -1,0 +1,254 @@
+//! An import continues after faults on both sides, and copies only what it must.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::thread::{JoinHandle, sleep, spawn};
+use std::time::Duration;
+
+use holdfast_testkit::content::{self, Content, assert_same};
+use holdfast_testkit::writes::load_library;
+use holdfast_testkit::{Connection, eventually, free_port};
+use holdfast_wire::backup_agent::Cutover;
+use holdfast_wire::slot::{Slot, tag_of_slot};
+
+use crate::harness::{Import, Source};
+use crate::standby::pair::{self, Cluster};
+
+pub(crate) const REDIS: &str = "redis-8.8.0";
+const BACKLOG: [&str; 2] = ["--repl-backlog-size", "32mb"];
+const TAGS: u64 = 50;
+
+/// Sends writes that must not be repeated, each to the first of some servers that takes it.
+pub(crate) struct Writer {
+    is_over: Arc<AtomicBool>,
+    rounds: Arc<AtomicU64>,
+    thread: JoinHandle<()>,
+}
+
+impl Writer {
+    /// With `is_sharded`, the keys of a request are in one slot.
+    pub(crate) fn start(sources: &[Source], is_sharded: bool) -> Self {
+        let (is_over, rounds) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+        let (stops, count) = (Arc::clone(&is_over), Arc::clone(&rounds));
+        let mut clients: Vec<_> = sources.iter().map(|one| (one.port, None)).collect();
+        let thread = spawn(move || {
+            for round in (0..).take_while(|_| !stops.load(SeqCst)) {
+                let own = round % TAGS;
+                let other = if is_sharded { own } else { (7 * round + 1) % TAGS };
+                // The import cannot repeat SORT, so it reads that key ahead of the stream.
+                for line in [
+                    format!("INCR {{{own}}}count"),
+                    format!("RPUSH {{{own}}}list {round} {round}"),
+                    format!("LMOVE {{{own}}}list {{{other}}}moved LEFT RIGHT"),
+                    format!("SORT {{{own}}}list LIMIT 0 3 STORE {{{own}}}sorted{}", round % 3),
+                    format!("RPUSH {{{own}}}sorted{} {round}", (round + 1) % 3),
+                ] {
+                    clients.iter_mut().find_map(|(port, slot)| {
+                        let mut client = slot.take().or_else(|| Connection::open(*port).ok())?;
+                        let reply = client.call(&Vec::from_iter(line.split(' '))).ok()?;
+                        *slot = Some(client);
+                        (!reply.starts_with('-')).then_some(())
+                    });
+                }
+                count.fetch_add(1, SeqCst);
+                sleep(Duration::from_millis(5));
+            }
+        });
+        Self { is_over, rounds, thread }
+    }
+
+    pub(crate) fn go_on(&self) {
+        let goal = self.rounds.load(SeqCst) + TAGS;
+        eventually("the writer goes on", || self.rounds.load(SeqCst) >= goal);
+    }
+
+    pub(crate) fn stop(self) {
+        self.go_on();
+        self.is_over.store(true, SeqCst);
+        self.thread.join().unwrap();
+    }
+}
+
+/// Primaries of Redis, and then a replica of each of the first ones.
+pub(crate) fn redis_cluster(shards: usize, replicas: usize) -> Vec<Source> {
+    let buses: Vec<_> = (0..shards + replicas).map(|_| free_port().to_string()).collect();
+    let start = |bus: &String| {
+        let cluster = ["--cluster-enabled", "yes", "--cluster-port", bus];
+        Source::release(REDIS, &[&cluster[..], &BACKLOG].concat())
+    };
+    let nodes: Vec<_> = buses.iter().map(start).collect();
+    for (index, node) in nodes.iter().enumerate() {
+        assert_eq!(node.ask(&format!("CLUSTER SET-CONFIG-EPOCH {}", index + 1)), "OK");
+        if index < shards {
+            let (first, next) = (index * 16384 / shards, (index + 1) * 16384 / shards);
+            assert_eq!(node.ask(&format!("CLUSTER ADDSLOTSRANGE {first} {}", next - 1)), "OK");
+        }
+        for (other, bus) in nodes.iter().zip(&buses).take(index) {
+            node.ask(&format!("CLUSTER MEET 127.0.0.1 {} {bus}", other.port));
+        }
+    }
+    for (primary, replica) in nodes.iter().zip(&nodes[shards..]) {
+        let replicate = format!("CLUSTER REPLICATE {}", primary.ask("CLUSTER MYID"));
+        eventually("it replicates", || replica.ask(&replicate) == "OK");
+        eventually("it is in sync", || replica.info("master_link_status") == "up");
+    }
+    for node in &nodes {
+        eventually("the source forms", || {
+            node.ask("CLUSTER INFO").contains("cluster_state:ok")
+                && node.ask("CLUSTER NODES").matches("slave").count() == replicas
+        });
+    }
+    nodes
+}
+
+pub(crate) fn full_syncs(sources: &[Source]) -> Vec<u64> {
+    sources.iter().map(|source| source.info("sync_full").parse().unwrap()).collect()
+}
+
+pub(crate) fn content_of(sources: &[Source]) -> Content {
+    let primaries = sources.iter().filter(|source| source.info("role") == "master");
+    primaries.flat_map(|source| content::of(source, &[])).collect()
+}
+
+pub(crate) fn fail_over(replica: &Source, primary: &Source) {
+    assert_eq!(replica.ask("CLUSTER FAILOVER"), "OK");
+    eventually("the roles change", || primary.info("master_link_status") == "up");
+}
+
+#[track_caller]
+fn cut_over(import: &mut Import) {
+    // A request is refused until the agent has got over the last fault.
+    eventually("the cutover succeeds", || {
+        import.until_following();
+        import.cut_over(Cutover::default()).is_ok()
+    });
+}
+
+#[track_caller]
+fn assert_equal(import: &mut Import, sources: &[Source]) {
+    cut_over(import);
+    assert_same("import", &import.content(&[]), &content_of(sources));
+}
+
+#[track_caller]
+fn assert_one_copy(import: &mut Import, sources: &[Source], syncs: &[u64]) {
+    assert_equal(import, sources);
+    assert_eq!((import.copies(), &*full_syncs(sources)), (1, syncs), "{}", import.agent.log());
+}
+
+#[test]
+#[ignore = "needs tests/compat/suites/fetch redis-8.8.0"]
+fn an_import_from_six_redis_nodes_survives_a_failover_and_a_broken_link_without_a_full_sync() {
+    let sources = redis_cluster(3, 3);
+    let writer = Writer::start(&sources, true);
+    let mut import = Import::start(2, sources[0].job());
+    import.until_following();
+    let syncs = full_syncs(&sources);
+    assert_eq!(syncs, [2, 2, 2, 0, 0, 0]);
+    writer.go_on();
+    fail_over(&sources[3], &sources[0]);
+    writer.go_on();
+    for class in ["replica", "normal"] {
+        assert_ne!(sources[1].ask(&format!("CLIENT KILL TYPE {class}")), "0");
+        writer.go_on();
+    }
+    writer.stop();
+    assert_one_copy(&mut import, &sources, &syncs);
+}
+
+#[test]
+fn a_killed_agent_repeats_no_write_and_scans_no_key() {
+    let sources = [Source::ours(&BACKLOG)];
+    let writer = Writer::start(&sources, false);
+    let mut import = Import::start(3, sources[0].job());
+    import.until_following();
+    load_library(&mut sources[0].connect(), "first");
+    assert_eq!(sources[0].ask("ACL SETUSER default -scan -function|dump"), "OK");
+    for _ in 0..4 {
+        writer.go_on();
+        import.restart_agent();
+        import.until_following();
+    }
+    writer.stop();
+    assert_eq!(sources[0].ask("ACL SETUSER default +@all"), "OK");
+    assert_one_copy(&mut import, &sources, &[1]);
+}
+
+#[test]
+fn a_reshard_of_the_target_copies_nothing() {
+    let sources = [Source::ours(&BACKLOG)];
+    let writer = Writer::start(&sources, false);
+    let mut import = Import::start(2, sources[0].job());
+    import.until_following();
+    writer.go_on();
+    let (id, before) = (import.nodes[1].ask("CLUSTER MYID"), import.nodes[1].ask("CLUSTER SLOTS"));
+    let request = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 4000 NODE {id}");
+    assert_eq!(import.nodes[0].ask(&request), "OK");
+    eventually("the slots move", || import.nodes[1].ask("CLUSTER SLOTS") != before);
+    writer.stop();
+    assert_one_copy(&mut import, &sources, &[1]);
+}
+
+#[test]
+fn a_target_shard_that_restarts_from_an_older_file_catches_up() {
+    let sources = [Source::ours(&BACKLOG)];
+    let writer = Writer::start(&sources, false);
+    let mut import = Import::start(2, sources[0].job());
+    import.until_following();
+    writer.go_on();
+    assert_eq!(import.nodes[1].ask("SAVE"), "OK");
+    (0..3).for_each(|_| writer.go_on());
+    import.nodes[1].kill();
+    import.restart_node(1);
+    writer.stop();
+    assert_one_copy(&mut import, &sources, &[1]);
+}
+
+#[test]
+fn a_reshard_of_a_holdfast_source_copies_nothing() {
+    let mut source = Cluster::form('a', (2, 0), &[]);
+    let mut import = Import::start(2, source.job());
+    let writer = pair::Writer::start(&[&source]);
+    import.until_following();
+    let added = source.add_node(None);
+    source.migrate((0, 4000), 0, added);
+    writer.go_on();
+    import.agent.kill();
+    source.migrate((4001, 8191), 0, 1);
+    writer.go_on();
+    import.restart_agent();
+    writer.stop();
+    cut_over(&mut import);
+    assert_same("import", &import.content(&[]), &source.content());
+    assert_eq!(import.copies(), 1, "{}", import.agent.log());
+}
+
+#[test]
+#[ignore = "needs tests/compat/suites/fetch redis-8.8.0"]
+fn a_reshard_of_redis_copies_only_the_moved_slots_and_forks_once() {
+    let sources = redis_cluster(2, 0);
+    let key = |slot| format!("{{{}}}", tag_of_slot(Slot(slot)));
+    (0..40).for_each(|slot| assert_eq!(sources[0].ask(&format!("INCR {}", key(slot))), "1"));
+    let writer = Writer::start(&sources, true);
+    let mut import = Import::start(2, sources[0].job());
+    import.until_following();
+    let [from, to] = [0, 1].map(|index| sources[index].ask("CLUSTER MYID"));
+    for slot in 0..20 {
+        for (index, request) in [
+            (1, format!("CLUSTER SETSLOT {slot} IMPORTING {from}")),
+            (0, format!("CLUSTER SETSLOT {slot} MIGRATING {to}")),
+            (0, format!("MIGRATE 127.0.0.1 {} {} 0 5000", sources[1].port, key(slot))),
+            (1, format!("CLUSTER SETSLOT {slot} NODE {to}")),
+            (0, format!("CLUSTER SETSLOT {slot} NODE {to}")),
+        ] {
+            assert_eq!(sources[index].ask(&request), "OK", "{request}");
+            sleep(Duration::from_millis(10));
+        }
+    }
+    assert!(!sources[1].ask("CLUSTER MIGRATION IMPORT 20 39").starts_with('-'));
+    eventually("the rest moves at once", || sources[1].ask(&format!("INCR {}", key(39))) == "2");
+    eventually("they are copied", || import.agent.log().contains("copying 40 slots of"));
+    writer.stop();
+    assert_equal(&mut import, &sources);
+    assert_eq!((import.copies(), full_syncs(&sources)[1]), (2, 2), "{}", import.agent.log());
+}
