@@ -186,6 +186,11 @@ impl<'a> Import<'a> {
             && (self.scans.is_some() || is_steady && self.foreign.followed() == SlotSet::full())
     }
 
+    /// Whether the last error is that of a check, which says nothing against the copy.
+    pub(crate) fn is_refused(&self) -> bool {
+        self.streams.is_refused
+    }
+
     /// Why some slots do not advance for now.
     pub(crate) fn hold(&self) -> Option<&Error> {
         self.streams.stepped.hold.as_ref().map(|hold| &hold.error)

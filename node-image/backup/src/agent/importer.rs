@@ -157,6 +157,7 @@ impl Importer<'_> {
         match result.as_ref().map_err(|error| error.reason) {
             Ok(Some(_)) | Err(Reason::ClusterUnavailable) => {}
             Ok(None) => import.save()?,
+            Err(_) if import.is_refused() => drop(import.save()),
             // This copy cannot be completed. The error of the attempt says more than one from here.
             // An older copy that overfills the cluster cannot be opened either.
             Err(reason @ (Reason::TargetTooSmall | Reason::UnsupportedData))

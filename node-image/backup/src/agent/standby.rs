@@ -10,6 +10,7 @@ use holdfast_wire::backup_agent::StandbyJob;
 use super::Agent;
 use crate::error::{Error, Reason, Result, lock};
 use crate::follower::{Follower, Source, Stepped};
+use crate::import::Foreign;
 use crate::meter::now_ms;
 use crate::net::Sockets;
 use crate::target::Target;
@@ -53,7 +54,11 @@ impl Standby<'_> {
         };
         let source = match self.source.take() {
             Some(source) => self.source.insert(source),
-            None => self.source.insert(sources::open(self.job, self.sockets)?),
+            None => {
+                let mut source = sources::open(self.job, self.sockets)?;
+                Foreign::pass_on(sources::name(self.job), source.as_mut(), &mut target)?;
+                self.source.insert(source)
+            }
         };
         let stepped = self.follower.step(source.as_mut(), &mut target, consent, now_ms())?;
         // While nothing is written, no error would show that the nodes have changed.

@@ -29,6 +29,7 @@ use crate::error::{Error, Reason, Result};
 use crate::follower::{self, Destination, Request, ShardView, Size, View};
 use crate::net::Sockets;
 use crate::target::Target;
+use copy::LastSync;
 pub(super) use copy::Transfer;
 use mirror::Held;
 
@@ -69,6 +70,8 @@ pub(crate) struct Foreign<'a> {
     pub(super) cause: Option<Error>,
     /// Why a primary is missing.
     failure: Option<Error>,
+    /// By address.
+    syncs: BTreeMap<String, LastSync>,
     discovered: Option<Instant>,
     resharded: Option<Instant>,
     goals_set: Instant,
@@ -99,10 +102,34 @@ impl<'a> Foreign<'a> {
             wanted: None,
             cause: None,
             failure: None,
+            syncs: BTreeMap::new(),
             discovered: None,
             resharded: None,
             goals_set: Instant::now(),
         }
+    }
+
+    /// Gives the positions that name an address the source's own name, if it has their history. An
+    /// old Holdfast is known only by its address, until it is updated.
+    pub(crate) fn pass_on(
+        address: &str,
+        source: &mut dyn follower::Source<Target>,
+        target: &mut Target,
+    ) -> Result {
+        let positions = target.positions();
+        let own = positions.of(&positions.slots_where(|one| one.cluster == address));
+        let view = (!own.is_empty()).then(|| source.view()).transpose()?;
+        let Some(view) = view.filter(|view| view.cluster != address) else { return Ok(()) };
+        let mut points = own.iter().filter_map(|(_, one)| one.point.as_ref());
+        if points.any(|at| view.shards.iter().any(|shard| shard.shares(&at.stream).is_some())) {
+            for (slots, position) in own.iter() {
+                let mut position = position.clone();
+                position.cluster.clone_from(&view.cluster);
+                position.point.take_if(|_| position.inexact_from.take().is_some());
+                target.advance(slots, position);
+            }
+        }
+        target.commit()
     }
 
     /// After an error, the connection to that primary is not used again.
@@ -148,7 +175,11 @@ impl<'a> Foreign<'a> {
             let bytes = stream.goal.saturating_sub(offset.min().unwrap_or(u64::MAX));
             bytes.max(stream.router.is_behind().into())
         };
-        self.streams.values().map(lag).fold(0, u64::saturating_add)
+        self.streams
+            .values()
+            .filter(|stream| !stream.followed.is_empty())
+            .map(lag)
+            .fold(0, u64::saturating_add)
     }
 }
 
@@ -194,6 +225,7 @@ impl follower::Source<Target> for Foreign<'_> {
         if self.is_resharding() {
             return Ok(0);
         }
+        self.check_pace(shard, slots)?;
         if self.is_import {
             self.wanted = Some((shard.name.clone(), slots.clone()));
             return Ok(0);
@@ -203,8 +235,7 @@ impl follower::Source<Target> for Foreign<'_> {
 
     fn size(&mut self, shard: &ShardView) -> Result<Option<Size>> {
         let primary = self.primaries.iter_mut().find(|one| one.server.address == shard.name);
-        let info = primary.ok_or_else(|| lost(&shard.name))?.info();
-        let info = info.inspect_err(|_| _ = self.broken.insert(shard.name.clone()))?;
-        Ok(Some(Size { keys: info.keys(), bytes: info.number("used_memory_dataset") }))
+        let size = primary.ok_or_else(|| lost(&shard.name))?.size(&shard.slots);
+        size.inspect_err(|_| _ = self.broken.insert(shard.name.clone()))
     }
 }

@@ -32,6 +32,8 @@ pub(super) struct Streams {
     pub(super) transfer: Option<(Transfer, bool)>,
     /// The target has positions, and its queue ends at one.
     pub(super) is_active: bool,
+    /// The source has failed the checks before a copy.
+    pub(super) is_refused: bool,
 }
 
 impl Import<'_> {
@@ -78,7 +80,7 @@ impl Import<'_> {
         self.foreign.is_pinned = true;
         let checked = self.preflight().and_then(|()| self.check_loss());
         (self.foreign.is_pinned, self.foreign.wanted) = (false, None);
-        checked?;
+        checked.inspect_err(|_| self.streams.is_refused = true)?;
         self.announce(&slots);
         self.foreign.approved = slots;
         Ok(())

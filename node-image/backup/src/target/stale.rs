@@ -43,6 +43,12 @@ impl Target {
     pub(crate) fn has_followed(&mut self, source: &str) -> Result<bool> {
         let mut is_found = false;
         for primary in &mut self.primaries {
+            if text(&primary.node.try_call(&["HOLDFAST", "LINEAGE"])?).starts_with("ERR unknown") {
+                return Err(primary.node.error(
+                    "the node is too old for an import with PSYNC; update it with kubectl holdfast \
+                     restart, or set import.scanOnly",
+                ));
+            }
             let positions = primary.node.lineage()?.ledger.positions;
             is_found |=
                 positions.iter().any(|(_, one)| one.cluster == source && one.point.is_some());

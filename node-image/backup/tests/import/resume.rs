@@ -13,6 +13,7 @@ use holdfast_wire::slot::{Slot, tag_of_slot};
 
 use crate::harness::{Import, Source};
 use crate::standby::pair::{self, Cluster};
+use crate::stream::source_cluster;
 
 pub(crate) const REDIS: &str = "redis-8.8.0";
 const BACKLOG: [&str; 2] = ["--repl-backlog-size", "32mb"];
@@ -202,6 +203,60 @@ fn a_target_shard_that_restarts_from_an_older_file_catches_up() {
     import.restart_node(1);
     writer.stop();
     assert_one_copy(&mut import, &sources, &[1]);
+}
+
+#[test]
+fn a_refused_source_costs_no_position() {
+    let sources = source_cluster(Source::ours);
+    let mut import = Import::start(1, sources[0].job());
+    import.until_following();
+    import.agent.kill();
+    // The second shard needs a new copy, for which there is no room.
+    assert_eq!(sources[1].ask("CONFIG SET repl-backlog-size 16kb"), "OK");
+    let big = ["SET", "k1", &"x".repeat(1 << 20)];
+    (0..8).for_each(|_| assert_eq!(sources[1].connect().call(&big).unwrap(), "OK"));
+    assert_eq!(sources[1].ask("SETRANGE k1 60000000 x"), "60000001");
+    assert_eq!(import.nodes[0].ask("CONFIG SET maxmemory 48mb"), "OK");
+    import.restart_agent();
+    assert!(import.until_failure("TargetTooSmall").contains("the source has"));
+    assert_eq!(sources[1].ask("SET k1 small"), "OK");
+    assert_equal(&mut import, &sources);
+    assert_eq!(full_syncs(&sources), [1, 2]);
+}
+
+#[test]
+#[ignore = "needs tests/compat/suites/fetch valkey-9.1.0"]
+fn an_atomic_migration_of_valkey_copies_only_the_moved_slots() {
+    let sources = source_cluster(|args| Source::release("valkey-9.1.0", args));
+    let writer = Writer::start(&sources, true);
+    let mut import = Import::start(2, sources[0].job());
+    import.until_following();
+    let request =
+        format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 3999 NODE {}", sources[1].ask("CLUSTER MYID"));
+    assert_eq!(sources[0].ask(&request), "OK");
+    eventually("they are copied", || import.agent.log().contains("copying 4000 slots of"));
+    writer.stop();
+    assert_equal(&mut import, &sources);
+    assert_eq!(import.copies(), 2, "{}", import.agent.log());
+}
+
+#[test]
+#[ignore = "needs tests/compat/suites/fetch redis-8.8.0"]
+fn writes_that_a_failover_has_lost_leave_the_copy() {
+    let mut sources = redis_cluster(2, 1);
+    sources[..2].iter().for_each(|source| source.fill("k", 300));
+    let mut import = Import::start(2, sources[1].job());
+    import.until_following();
+    // The replica cannot connect again.
+    assert_eq!(sources[2].ask("CONFIG SET masterauth wrong"), "OK");
+    assert_eq!(sources[2].ask("CLIENT KILL TYPE master"), "1");
+    assert_eq!(sources[0].ask("SET b lost"), "OK");
+    eventually("it arrives", || import.keys() == 301);
+    sources.remove(0).server.kill();
+    assert_eq!(sources[1].ask("CLUSTER FAILOVER TAKEOVER"), "OK");
+    eventually("it is deleted", || import.keys() == 300);
+    assert_equal(&mut import, &sources);
+    assert_eq!(full_syncs(&sources), [1, 1]);
 }
 
 #[test]

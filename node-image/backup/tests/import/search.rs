@@ -268,7 +268,7 @@ fn info_at(backend: u16, offset: usize) -> String {
 
 #[test]
 fn the_snapshot_and_the_stream_of_redis_define_the_indexes() {
-    // The backend answers everything but PSYNC and INFO, and refuses to say which indexes there are.
+    // The backend answers all but PSYNC and INFO, and refuses to say which indexes there are.
     let backend = Source::ours(&[]);
     let rules = "-@all +info +scan +type +dump +pexpiretime +select +replconf +set";
     run(&backend, &[&format!("ACL SETUSER default {rules}")]);

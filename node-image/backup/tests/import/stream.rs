@@ -129,6 +129,10 @@ fn a_vector_that_redis_replaces_without_replicating_it_arrives() {
     let mut import = follow(&source, 2);
     assert_eq!([add("streamed", 1), source.ask("RENAME old renamed")], ["1", "OK"]);
     assert_eq!(["loaded", "streamed", "renamed"].map(|key| add(key, 2)), ["0"; 3]);
+    // A new agent has seen none of these keys arrive.
+    eventually("they arrive", || import.keys() == 103);
+    import.restart_agent();
+    import.until_following();
     assert_one_equal_copy(&source, &mut import);
 }
 

@@ -1,7 +1,7 @@
 //! Copies some slots of a primary. Its snapshot has all of its keys, and the others are skipped.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use holdfast_store::rdb::Item;
 use holdfast_store::value::Value;
@@ -10,12 +10,26 @@ use holdfast_wire::slot::{SlotSet, key_slot};
 
 use super::Foreign;
 use crate::error::{Reason, Result};
-use crate::follower::Destination;
+use crate::follower::{Destination, ShardView};
 use crate::import::number;
 use crate::import::psync::Snapshot;
 use crate::import::search::Search;
 use crate::meter::now_ms;
-use crate::target::Target;
+use crate::target::{Target, no_database};
+
+/// Each snapshot is a fork of the source, so the delay before the next one doubles up to this.
+const DELAY_MAX: Duration = Duration::from_secs(300);
+/// An attempt of an import ends if it needs the same slots again so soon, and the next one waits.
+const IMPORT_DELAY: Duration = Duration::from_secs(60);
+
+/// The last full synchronization with one address.
+pub(super) struct LastSync {
+    slots: SlotSet,
+    /// The stream that continues it, or why it has failed.
+    result: Result<String>,
+    ended: Instant,
+    delay: Duration,
+}
 
 /// A copy in progress.
 pub(crate) struct Transfer {
@@ -34,6 +48,30 @@ impl Transfer {
 }
 
 impl Foreign<'_> {
+    /// Fails for a while after a copy of these slots that has failed, or has not lasted.
+    pub(super) fn check_pace(&self, shard: &ShardView, slots: &SlotSet) -> Result {
+        let is_recent =
+            |last: &&LastSync| last.ended.elapsed() < last.delay && last.slots.intersects(slots);
+        let Some(last) = self.syncs.get(&shard.name).filter(is_recent) else { return Ok(()) };
+        if last.result.clone()? != shard.end.stream {
+            return Ok(());
+        }
+        let cause = self.cause.as_ref().map(|cause| format!(", after: {cause}"));
+        Reason::SourceUnavailable.fail(format!(
+            "the stream of {} cannot be continued soon after a copy; raise its repl-backlog-size{}",
+            shard.name,
+            cause.unwrap_or_default()
+        ))
+    }
+
+    fn note_sync(&mut self, address: &str, slots: &SlotSet, result: Result<String>) {
+        self.syncs.retain(|_, last| last.ended.elapsed() < 2 * DELAY_MAX);
+        let first = if self.is_import { IMPORT_DELAY } else { Duration::from_secs(1) };
+        let delay = self.syncs.get(address).map_or(first, |last| DELAY_MAX.min(2 * last.delay));
+        let last = LastSync { slots: slots.clone(), result, ended: Instant::now(), delay };
+        self.syncs.insert(address.to_owned(), last);
+    }
+
     /// Asks for a snapshot, and writes nothing. `None` if the source forbids that.
     pub(crate) fn request(&mut self, address: &str, slots: &SlotSet) -> Result<Option<Transfer>> {
         let primary = self.primaries.iter_mut().find(|one| one.server.address == address);
@@ -106,6 +144,7 @@ impl Foreign<'_> {
     /// Follows the stream after the snapshot, and queues its libraries and definitions.
     pub(crate) fn end(&mut self, transfer: Transfer, target: &mut Target) -> Result {
         let Transfer { address, slots, snapshot, libraries, .. } = transfer;
+        self.note_sync(&address, &slots, Ok(snapshot.point.stream.clone()));
         self.with(&address, |_, primary, stream| {
             stream.links.continue_after(snapshot);
             stream.followed = stream.followed.union(&slots);
@@ -118,12 +157,23 @@ impl Foreign<'_> {
 
     /// Copies slots that may have readers. The other streams are only received meanwhile.
     pub(super) fn swap(&mut self, address: &str, slots: &SlotSet, to: &mut Target) -> Result<u64> {
-        let Some(mut transfer) = self.request(address, slots)? else {
-            return Reason::InvalidSettings.fail(format!(
+        let info = self.with(address, |_, primary, _| primary.info())?;
+        if let Some(db) = info.databases().into_keys().find(|db| *db >= to.databases()) {
+            return Err(no_database(db));
+        }
+        let requested = self.request(address, slots);
+        let swapped = requested.and_then(|one| one.map(|one| self.swap_in(one, to)).transpose());
+        let swapped =
+            swapped.inspect_err(|error| self.note_sync(address, slots, Err(error.clone())));
+        swapped?.ok_or_else(|| {
+            Reason::InvalidSettings.error(format!(
                 "{address} forbids replication; allow PSYNC and REPLCONF for the user of \
                  spec.standby.source, or use spec.bootstrap.import instead"
-            ));
-        };
+            ))
+        })
+    }
+
+    fn swap_in(&mut self, mut transfer: Transfer, to: &mut Target) -> Result<u64> {
         self.begin(&transfer, to)?;
         to.commit()?;
         let position = &transfer.position;

@@ -6,11 +6,12 @@
 use std::time::{Duration, Instant};
 
 use holdfast_wire::ledger::{Lineage, Point};
+use holdfast_wire::resp::request::encode;
 use holdfast_wire::slot::{Slot, SlotSet};
 
 use super::{Foreign, lost};
 use crate::error::{Reason, Result};
-use crate::follower::{ShardView, View};
+use crate::follower::{ShardView, Size, View};
 use crate::import::source::{Info, Primary};
 use crate::meter::now_ms;
 use crate::net::text;
@@ -31,6 +32,26 @@ fn own_slots(lines: &str, id: &str) -> Option<(u64, SlotSet)> {
 }
 
 impl Primary {
+    /// `None` if it cannot count only some of its slots. The bytes are always those of all.
+    pub(super) fn size(&mut self, slots: &SlotSet) -> Result<Option<Size>> {
+        let info = self.info()?;
+        let bytes = info.number("used_memory_dataset");
+        if self.slots.is_subset(slots) {
+            return Ok(Some(Size { keys: info.keys(), bytes }));
+        }
+        let mut keys = Some(0_u64).filter(|_| !self.id.is_empty());
+        for db in info.databases().into_keys() {
+            self.request_all(db, &[], &[])?;
+            let count = |slot: Slot| encode(&["CLUSTER", "COUNTKEYSINSLOT", &slot.0.to_string()]);
+            self.server.write(&Vec::from_iter(slots.iter().flat_map(count)))?;
+            for _ in slots.iter() {
+                let count = self.server.reply()?.as_integer();
+                keys = keys.zip(count).map(|(sum, count)| sum.saturating_add_signed(count));
+            }
+        }
+        Ok(keys.map(|keys| Size { keys, bytes }))
+    }
+
     /// Fails unless it still is a primary.
     pub(super) fn view(&mut self) -> Result<ShardView> {
         let (name, time_ms) = (self.server.address.clone(), now_ms());
