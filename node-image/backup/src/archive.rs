@@ -17,15 +17,17 @@ mod chain;
 pub(crate) mod follow;
 mod history;
 mod publish;
+pub(crate) mod timeline;
 
 pub(crate) use catalog::{Catalog, ChainRange};
 pub(crate) use chain::Chain;
-pub(crate) use history::{Chunk, History};
+pub(crate) use history::{Chunk, Found, History};
 pub(crate) use publish::Urgency;
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
+use holdfast_wire::ledger::Lineage;
 use holdfast_wire::log_mark::{self, Position, StreamMark};
 use holdfast_wire::slot::SlotSet;
 
@@ -105,9 +107,17 @@ impl Archive {
     }
 
     /// Finds or starts the chain of a primary with these slots. Returns the offset to read from.
-    pub(crate) fn attach(&self, position: &Position, slots: &SlotSet) -> Option<u64> {
+    /// An older node reports no lineage.
+    pub(crate) fn attach(
+        &self,
+        position: &Position,
+        slots: &SlotSet,
+        lineage: Option<&Lineage>,
+    ) -> Option<u64> {
         let mut live = lock(&self.live);
-        live.is_owner.then(|| live.history.catalog.attach(position, slots))
+        let offset = live.is_owner.then(|| live.history.catalog.attach(position, slots))?;
+        lineage.iter().for_each(|lineage| live.history.catalog.describe(lineage));
+        Some(offset)
     }
 
     /// False if the stream's chain does not continue at `start`, as after a failover.
@@ -121,7 +131,15 @@ impl Archive {
             let before = before.map_or(chain.last_ms(), |(_, one)| one.mark.time_ms);
             (live.written_ms, live.has_writes) = (live.written_ms.max(next_second(before)), true);
         }
+        let before = chain.news();
         let is_open = live.history.append(stream, start, chunk);
+        // A standby waits for a token, a promotion or a handoff as it does for a write.
+        if let Some(chain) = live.history.catalog.open_chain(stream)
+            && chain.news() != before
+        {
+            live.written_ms = live.written_ms.max(next_second(chain.last_ms()));
+            live.has_writes = true;
+        }
         if let Some((_, mark)) = chunk.marks.last() {
             live.has_stopped = mark.is_final && live.history.catalog.has_stopped();
             if live.has_stopped {

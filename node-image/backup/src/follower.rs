@@ -14,6 +14,7 @@
 //! - Bytes are applied only up to a point at which their shard was known to have the whole slot.
 //! - No data is replaced by that of another history without consent (`guard.rs`).
 
+pub(crate) mod archived;
 mod checkpoints;
 pub(crate) mod exact;
 pub(crate) mod fuzz;
@@ -60,6 +61,10 @@ pub(crate) trait Source<T: Destination> {
     fn copy(&mut self, shard: &ShardView, slots: &SlotSet, target: &mut T) -> Result<u64>;
     /// What a shard has now in `slots`, which may be only some of its own. `None` if unknown.
     fn size(&mut self, shard: &ShardView) -> Result<Option<Size>>;
+    /// The same where `size` is an estimate. It may take as long as a copy.
+    fn exact_size(&mut self, shard: &ShardView) -> Result<Option<Size>> {
+        self.size(shard)
+    }
 }
 
 /// The cluster that follows. After an error, its queue is lost and it must be connected again.

@@ -38,7 +38,10 @@ pub fn parse_anything(bytes: &[u8]) {
     let keys = encryption::Keys::parse(&String::from_utf8_lossy(bytes)).unwrap_or_default();
     let _ = format::unpack("name", bytes.to_vec(), &keys);
     parse_definitions(bytes, &keys);
-    let chain = archive::Chain { streams: vec![("a".to_owned(), 0)], ..Default::default() };
+    let timeline =
+        archive::timeline::Timeline::starting_at(0, &holdfast_wire::ledger::Lineage::default());
+    let chain =
+        archive::Chain { streams: vec![("a".to_owned(), 0)], timeline, ..Default::default() };
     let mut history = archive::History::default();
     history.catalog.chains.push(chain);
     let _ = history.apply_entry(bytes);
@@ -47,6 +50,7 @@ pub fn parse_anything(bytes: &[u8]) {
     let _ = serde_json::from_slice::<archive::Catalog>(bytes).map(|catalog| catalog.windows());
     let _ = net::topology::parse(&String::from_utf8_lossy(bytes), "host");
     let _ = net::topology::members(&String::from_utf8_lossy(bytes), "host");
+    follower::archived::scan_anything(bytes);
     let _ = import::Record::parse(bytes);
     follower::fuzz::parse_anything(bytes);
     let _ = net::Requests::default().feed(bytes, |args, _| archive::mark_in(args).map(drop));

@@ -8,6 +8,7 @@ mod replay;
 mod select;
 
 pub(crate) use files::{read_file, read_files};
+pub(crate) use replay::load;
 pub(crate) use select::{Selection, clusters, find_cluster, is_meant, select};
 
 use holdfast_search::Definitions;
@@ -57,7 +58,7 @@ impl Rdb {
     }
 }
 
-fn read_snapshot(
+pub(crate) fn read_snapshot(
     store: &dyn Store,
     snapshot: &Snapshot,
     meter: &Meter,

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_wire::ledger::Lineage;
 use holdfast_wire::log_mark::Position;
 use holdfast_wire::slot::SlotSet;
 use serde::{Deserialize, Serialize};
 
 use super::Chain;
 use super::chain::next_second;
+use super::timeline::{Origin, Timeline};
 use crate::format::Snapshot;
 
 /// A slot that no shard has at the target time comes from one that claims it within this time.
@@ -31,6 +33,8 @@ pub(crate) struct Catalog {
     /// The name of the last journal entry that the segments replace.
     #[serde(default)]
     pub(crate) journaled: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<Origin>,
 }
 
 /// Slots to take from a snapshot, or from the state that a chain reaches from it at some time.
@@ -62,6 +66,18 @@ impl Catalog {
         let streams = vec![(position.stream.clone(), position.offset)];
         self.chains.push(Chain { streams, end: position.offset, ..Chain::default() });
         position.offset
+    }
+
+    /// Starts the timeline of a primary's chain, unless it has one.
+    pub(super) fn describe(&mut self, lineage: &Lineage) {
+        let since_ms = self.origin.as_ref().map_or(lineage.time_ms, |origin| origin.since_ms);
+        let (cluster_id, is_standalone) = (lineage.cluster_id.clone(), lineage.is_standalone);
+        self.origin = Some(Origin { cluster_id, is_standalone, since_ms });
+        if let Some(chain) = self.open_chain(&lineage.end.stream)
+            && chain.timeline.is_empty()
+        {
+            chain.timeline = Timeline::starting_at(chain.end, lineage);
+        }
     }
 
     pub(crate) fn add_base(&mut self, base: &Snapshot) {

@@ -10,14 +10,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use holdfast_wire::ledger::Point;
 use holdfast_wire::log_mark::{LogMark, StreamMark};
 use serde::{Deserialize, Serialize};
 
+use super::timeline::Timeline;
 use crate::format::Snapshot;
 
 /// A fork can discard only so many marks. An older one means that the shard has lost data, as in a
 /// restart from an old snapshot, and then the archive has the only copy.
-const RECENT_MARKS: usize = 8;
+pub(super) const RECENT_MARKS: usize = 8;
 
 /// The first whole second after a time.
 pub(super) fn next_second(at_ms: i64) -> i64 {
@@ -51,11 +53,18 @@ pub(crate) struct Chain {
     /// By public key, the offset up to which segments are encrypted for it.
     #[serde(default)]
     pub(crate) keys: BTreeMap<String, u64>,
+    #[serde(default, skip_serializing_if = "Timeline::is_empty")]
+    pub(crate) timeline: Timeline,
 }
 
 impl Chain {
     pub(crate) fn last_ms(&self) -> i64 {
         self.recent.last().map_or(0, |(_, time_ms)| *time_ms)
+    }
+
+    /// It changes when a standby would see the shard differently, even without a write.
+    pub(super) fn news(&self) -> usize {
+        if self.timeline.is_empty() { 0 } else { self.timeline.len() + self.changes.len() }
     }
 
     /// Closes the chain and returns false if the clock was set back.
@@ -76,6 +85,7 @@ impl Chain {
             self.changes.push(mark.clone());
         }
         self.is_final = written.is_final;
+        self.timeline.add_mark(offset, written);
         self.stops.retain(|(_, until_ms)| *until_ms <= mark.time_ms);
         self.recent.push((offset, mark.time_ms));
         self.recent.drain(..self.recent.len().saturating_sub(RECENT_MARKS));
@@ -93,6 +103,9 @@ impl Chain {
         self.unmarked.retain(|(_, until_ms)| *until_ms <= last_ms);
         self.stops.retain(|(from_ms, _)| *from_ms <= last_ms);
         self.is_final = false;
+        if let (Some((parent, _)), Some(mark)) = (self.streams.last(), self.changes.last()) {
+            self.timeline.fork(Point { stream: parent.clone(), offset }, &mark.slots);
+        }
         self.bases.retain(|base| base.offset <= offset);
         self.end = self.end.min(offset);
         self.streams.retain(|(_, start)| *start <= offset);
@@ -158,6 +171,7 @@ impl Chain {
         self.changes.drain(..self.changes_around(time_ms).0.len().saturating_sub(1));
         self.unmarked.retain(|(_, until_ms)| *until_ms > time_ms);
         self.stops.retain(|(from_ms, _)| *from_ms > time_ms);
+        self.timeline.trim(offset);
         self.keys.retain(|_, end| *end > offset);
         self.streams.drain(..self.ranges().take_while(|(_, range)| range.end <= offset).count());
         if let Some((_, start)) = self.streams.first_mut() {

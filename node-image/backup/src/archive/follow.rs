@@ -2,10 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use holdfast_wire::ledger::Lineage;
+
 use super::{Archive, Chunk};
 use crate::error::Result;
 use crate::net::topology::Shard;
-use crate::net::{Connection, Nodes, Requests};
+use crate::net::{Connection, Nodes, Requests, text};
 
 /// Reading stops while more than this waits for the store. The node keeps only its backlog.
 const PENDING_BYTES_MAX: usize = 24 << 20;
@@ -25,7 +27,12 @@ impl Follower {
         let (mut node, position) = nodes.primary(shard)?;
         node.set_timeout(SILENCE)?;
         node.call(&["REPLCONF", "holdfast-observer", "1", "capa", "psync2"])?;
-        let offset = archive.attach(&position, &shard.slots);
+        let reply = node.try_call(&["HOLDFAST", "LINEAGE"])?;
+        let lineage = serde_json::from_str::<Lineage>(&text(&reply)).ok();
+        if lineage.as_ref().is_some_and(|lineage| lineage.end.stream != position.stream) {
+            return Err(node.error("the node has another stream by now"));
+        }
+        let offset = archive.attach(&position, &shard.slots, lineage.as_ref());
         let offset = offset.ok_or_else(|| node.error("the archive is not open for writing"))?;
         let stream = position.stream;
         node.send(&["PSYNC", &stream, &(offset + 1).to_string()])?;

@@ -3,16 +3,18 @@
 //!
 //! A journal entry is a list of RESP arrays: a replication ID, an offset, and whole requests.
 
+use holdfast_wire::ledger::Note;
 use holdfast_wire::log_mark::StreamMark;
 use holdfast_wire::resp::request::encode_into;
 
-use super::{Catalog, mark_in};
+use super::timeline::note_in;
+use super::{Catalog, Chain, mark_in};
 use crate::encryption::Keys;
 use crate::error::{Error, Reason, Result};
 use crate::format::{CATALOG, JOURNAL, OBJECT_BYTES_MAX, pack, segment_name};
 use crate::meter::date;
 use crate::net::Requests;
-use crate::scratch::is_filler;
+use crate::scratch::{is_filler, is_one_of};
 use crate::store::{Store, Version, in_parallel};
 
 /// How often the catalog may be replaced while its journal is read.
@@ -24,6 +26,8 @@ pub(crate) struct Chunk {
     pub(crate) bytes: Vec<u8>,
     /// Each mark with the length of `bytes` after it.
     pub(crate) marks: Vec<(usize, StreamMark)>,
+    /// The same for the notes of the ledger.
+    notes: Vec<(usize, Note)>,
     /// The number of marks before the last write, if there is a write.
     pub(super) last_write: Option<usize>,
 }
@@ -35,7 +39,9 @@ impl Chunk {
         requests.feed(bytes, |args, raw| {
             chunk.bytes.extend_from_slice(raw);
             chunk.marks.extend(mark_in(args)?.map(|mark| (chunk.bytes.len(), mark)));
-            if !is_filler(args) {
+            chunk.notes.extend(note_in(args).map(|note| (chunk.bytes.len(), note)));
+            // A standby's notes come after a SELECT too.
+            if !is_filler(args) && !is_one_of(args, &["select"]) {
                 chunk.last_write = Some(chunk.marks.len());
             }
             Ok(())
@@ -80,6 +86,8 @@ pub(crate) struct Found {
     pub(crate) history: History,
     /// Why the history ends early: a journal entry is corrupt or missing, or its key is.
     pub(crate) unreadable: Option<Error>,
+    /// The name of the last journal entry that `history` has.
+    last_entry: String,
 }
 
 impl History {
@@ -87,7 +95,8 @@ impl History {
         for attempt in 1..=READ_ATTEMPTS {
             let (version, checkpoint) = read_checkpoint(store)?;
             let history = Self { catalog: checkpoint.clone(), tail: Vec::new() };
-            let mut found = Found { checkpoint, version, history, unreadable: None };
+            let last_entry = checkpoint.journaled.clone();
+            let mut found = Found { checkpoint, version, history, unreadable: None, last_entry };
             let is_whole = found.read_journal(store)?;
             // A new checkpoint deletes the journal of the one before. After some of those, the
             // catalog itself has all that was archived when the reading began.
@@ -107,8 +116,17 @@ impl History {
             return false;
         };
         chain.end += chunk.bytes.len() as u64;
-        let is_open =
-            chunk.marks.iter().all(|(end, mark)| chain.add_mark(start + *end as u64, mark));
+        let mut notes = chunk.notes.iter().peekable();
+        let mut add_notes = |chain: &mut Chain, until: usize| {
+            while let Some((end, note)) = notes.next_if(|(end, _)| *end <= until) {
+                chain.timeline.add_note(start + *end as u64, note);
+            }
+        };
+        let is_open = chunk.marks.iter().all(|(end, mark)| {
+            add_notes(chain, *end);
+            chain.add_mark(start + *end as u64, mark)
+        });
+        add_notes(chain, usize::MAX);
         for bytes in chunk.bytes.chunks(OBJECT_BYTES_MAX) {
             let continues = |one: &&mut Segment| one.stream == stream && one.end() == start;
             match self.tail.iter_mut().rfind(continues) {
@@ -175,10 +193,23 @@ pub(super) fn read_checkpoint(store: &dyn Store) -> Result<(Option<Version>, Cat
 }
 
 impl Found {
+    /// Reads only the new journal entries, unless the catalog has changed or one was unreadable.
+    pub(crate) fn refresh(&mut self, store: &dyn Store) -> Result {
+        let has_tag = self.version.as_ref().is_some_and(|version| version.e_tag.is_some());
+        let is_same =
+            has_tag && self.unreadable.is_none() && store.version(CATALOG)? == self.version;
+        if !(is_same && self.read_journal(store)? && self.unreadable.is_none()) {
+            // If this fails, the next call must not continue either.
+            self.version = None;
+            *self = History::read(store)?;
+        }
+        Ok(())
+    }
+
     /// False if an entry has disappeared.
     fn read_journal(&mut self, store: &dyn Store) -> Result<bool> {
-        let (entries, mut is_whole) =
-            (store.list(JOURNAL, &self.checkpoint.journaled, usize::MAX)?, true);
+        let (entries, mut is_whole) = (store.list(JOURNAL, &self.last_entry, usize::MAX)?, true);
+        let last_entry = entries.last().map_or(&self.last_entry, |entry| &entry.name).clone();
         let (keys, mut ahead) = (store.keys()?, Vec::new());
         let read = |entry: crate::store::Listed| {
             let object = store.get(&entry.name)?;
@@ -192,6 +223,7 @@ impl Found {
             }
             Ok(is_whole)
         })?;
+        self.last_entry = last_entry;
         let catalog = &mut self.history.catalog;
         if ahead
             .iter()

@@ -156,7 +156,7 @@ impl Archive {
         if claimed.is_err() && stored.version == Some(version) {
             return claimed.map(|_| false);
         }
-        let Found { checkpoint, version, history, unreadable } = History::read(store)?;
+        let Found { checkpoint, version, history, unreadable, .. } = History::read(store)?;
         match &unreadable {
             Some(error) if error.reason == Reason::AccessDenied => {
                 let error = error.reason.error(format!(

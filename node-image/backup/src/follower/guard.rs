@@ -185,7 +185,7 @@ fn has_shrunk<T: Destination>(
     if held < keys_min {
         return Ok(None);
     }
-    let found = round.source.size(shard)?.filter(|found| found.keys < held.div_ceil(2));
+    let found = round.source.exact_size(shard)?.filter(|found| found.keys < held.div_ceil(2));
     Ok(found
         .map(|found| format!("has {} keys, and this cluster {held} in those slots", found.keys)))
 }

@@ -50,7 +50,8 @@ fn slices(store: &dyn Store, chain: &Chain, mut offset: u64) -> Result<Vec<Slice
     Ok(slices)
 }
 
-fn load(scratch: &mut Scratch, item: Item) -> Result {
+/// Takes an item of a base.
+pub(crate) fn load(scratch: &mut Scratch, item: Item) -> Result {
     match item {
         Item::Entry { db, key, value, expires_at_ms, .. } => {
             let (keyspace, db) = (scratch.store(), db as usize);

@@ -102,7 +102,7 @@ impl Shard {
 
     pub(super) fn feed(&mut self, archive: &Archive) {
         self.position.offset = self.log.len() as u64;
-        if let Some(start) = archive.attach(&self.position, &self.mark.slots) {
+        if let Some(start) = archive.attach(&self.position, &self.mark.slots, None) {
             let chunk = Chunk::read(&mut Requests::default(), &self.log[start as usize..]);
             assert!(archive.append(&self.position.stream, start, &chunk.unwrap()));
         }

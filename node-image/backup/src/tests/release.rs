@@ -60,7 +60,7 @@ fn an_archive_of_format_version_1_continues_without_a_gap_or_a_new_base() {
     for chain in archive.with_catalog(|catalog| catalog.chains.clone()) {
         let (stream, last) = (&chain.streams.last().unwrap().0, chain.changes.last().unwrap());
         let position = Position { stream: stream.clone(), ..Position::default() };
-        assert_eq!(archive.attach(&position, &last.slots), Some(chain.end));
+        assert_eq!(archive.attach(&position, &last.slots, None), Some(chain.end));
         assert!(!archive.needs_base(stream, 0, None));
         let (time_ms, previous_ms) = (WINDOW.1 + 1000, chain.last_ms());
         let mark =

@@ -4,6 +4,7 @@ use holdfast_wire::backup_agent::StandbyJob;
 
 use crate::error::{Reason, Result};
 use crate::follower::Source;
+use crate::follower::archived::{Archived, Backed};
 use crate::follower::live::Live;
 use crate::import::Foreign;
 use crate::net::Sockets;
@@ -13,10 +14,16 @@ pub(super) fn open<'a>(
     job: &'a StandbyJob,
     sockets: &'a Sockets,
 ) -> Result<Box<dyn Source<Target> + 'a>> {
-    let source =
-        job.source.as_ref().ok_or(Reason::InvalidSettings.error("the job has no source"))?;
+    let source = match (&job.source, &job.archive) {
+        (Some(source), _) => source,
+        (None, Some(archive)) => return Ok(Box::new(Archived::new(archive, job.delay_ms))),
+        (None, None) => return Reason::InvalidSettings.fail("the job has no source"),
+    };
     match Live::connect(source, sockets)? {
-        Some(live) => Ok(Box::new(live)),
+        Some(live) => Ok(match &job.archive {
+            Some(archive) => Box::new(Backed::new(live, archive)),
+            None => Box::new(live),
+        }),
         None => Ok(Box::new(Foreign::for_standby(source, sockets))),
     }
 }

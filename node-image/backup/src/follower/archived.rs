@@ -1,0 +1,151 @@
+//! A cluster's continuous archive as a source. It only reads the store.
+//!
+//! Each chain is a shard, and ends at a mark: only there are its slots and its time known. With a
+//! delay, that is the last mark which is old enough, and the whole view is as of then. A chain
+//! always goes by its newest stream, so a position that is ahead of the view is still within it.
+
+mod backed;
+mod copy;
+mod ends;
+mod streams;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use holdfast_wire::backup_agent::RecoveryJob;
+use holdfast_wire::slot::SlotSet;
+
+use super::{ShardView, Size, Source, View};
+use crate::archive::Chain;
+use crate::error::{Error, Reason, Result};
+use crate::meter::{date, now_ms};
+use crate::target::Target;
+pub(crate) use backed::Backed;
+use ends::Scans;
+pub(crate) use ends::scan_anything;
+use streams::Streams;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(crate) struct Archived {
+    streams: Streams,
+    delay_ms: i64,
+    scans: Scans,
+    /// The last view, and when it was made.
+    view: Option<(Instant, Result<View>)>,
+    /// By the name of a shard in that view, the index of its chain.
+    chains: BTreeMap<String, usize>,
+    /// The archive has no state as old as the delay, so the view is of its oldest, at this time.
+    /// Only slots that have never had data may take that.
+    early_ms: Option<i64>,
+    /// The IDs of the bases that could not be read.
+    damaged: BTreeSet<String>,
+    /// By the name of a shard, its size and until when that is used.
+    sizes: BTreeMap<(String, copy::Effort), (Size, Instant)>,
+}
+
+impl Archived {
+    pub(crate) fn new(job: &RecoveryJob, delay_ms: i64) -> Self {
+        Self {
+            streams: Streams::new(job),
+            delay_ms,
+            scans: Scans::default(),
+            view: None,
+            chains: BTreeMap::new(),
+            early_ms: None,
+            damaged: BTreeSet::new(),
+            sizes: BTreeMap::new(),
+        }
+    }
+
+    fn poll(&mut self) -> Result<View> {
+        self.streams.poll()?;
+        let (found, catalog) = (&self.streams.found, &self.streams.found.history.catalog);
+        let mut at_ms = if self.delay_ms > 0 { now_ms() - self.delay_ms } else { i64::MAX };
+        if let Some(error) = found.unreadable.as_ref().filter(|_| at_ms > catalog.last_ms()) {
+            return Err(error.clone());
+        }
+        let origin = catalog.origin.clone().ok_or_else(|| {
+            Reason::SourceUnavailable.error(
+                "the store has no continuous archive that a standby can follow; the source needs \
+                 spec.backup with a continuous archive, and a node image as new as this cluster's",
+            )
+        })?;
+        if self.delay_ms > 0 {
+            let mut windows = catalog.windows().into_iter();
+            let (from_ms, _) =
+                windows.find(|(_, to_ms)| *to_ms > origin.since_ms).ok_or_else(|| {
+                    Reason::SourceUnavailable.error("the archive has no complete state yet")
+                })?;
+            // The state of a second is that at the first mark within it.
+            let oldest_ms = from_ms.max(origin.since_ms).saturating_add(999);
+            self.early_ms = Some(oldest_ms).filter(|oldest_ms| *oldest_ms > at_ms);
+            at_ms = at_ms.max(oldest_ms);
+        }
+        let shards = self.scans.shards(&self.streams, &origin, at_ms)?;
+        self.chains = shards.iter().map(|(index, shard)| (shard.name.clone(), *index)).collect();
+        self.sizes.retain(|_, (_, until)| *until > Instant::now());
+        let shards = shards.into_iter().map(|(_, shard)| shard).collect();
+        let (cluster, is_standalone) = (origin.cluster_id, origin.is_standalone);
+        Ok(View { cluster, is_standalone, shards, ..View::default() })
+    }
+
+    fn chain(&self, shard: &ShardView) -> Result<&Chain> {
+        let index = self.chains.get(&shard.name);
+        let chain = index.and_then(|index| self.streams.found.history.catalog.chains.get(*index));
+        chain.ok_or_else(|| Reason::SourceUnavailable.error(format!("lost {}", shard.name)))
+    }
+}
+
+fn too_young(oldest_ms: i64) -> Error {
+    Reason::OutsideWindow.error(format!(
+        "the archive begins at {}, which is later than spec.standby.archive.delay allows; wait, \
+         lower the delay, or raise the retention of the source's backups above it",
+        date(oldest_ms)
+    ))
+}
+
+fn is_damage(error: &Error) -> bool {
+    matches!(error.reason, Reason::MissingObject | Reason::CorruptObject)
+}
+
+impl Source<Target> for Archived {
+    fn view(&mut self) -> Result<View> {
+        if let Some((_, view)) = self.view.as_ref().filter(|(at, _)| at.elapsed() < POLL_INTERVAL) {
+            return view.clone();
+        }
+        let view = self.poll();
+        self.view = Some((Instant::now(), view.clone()));
+        view
+    }
+
+    fn read(&mut self, shard: &ShardView, from: u64, bytes_max: usize) -> Result<Option<Vec<u8>>> {
+        if let Some(oldest_ms) = self.early_ms {
+            let is_kept = self.streams.find(shard, from).is_some();
+            return if is_kept { Ok(Some(Vec::new())) } else { Err(too_young(oldest_ms)) };
+        }
+        let error = match self.streams.read_all(shard, from, bytes_max) {
+            Err(error) if is_damage(&error) => error,
+            result => return result.map(Some),
+        };
+        // Without a later base, a copy would need the same bytes. They may still arrive.
+        let base = self.base(shard).filter(|base| base.offset > from);
+        if base.is_none() && !shard.slots.is_empty() {
+            return Err(error);
+        }
+        tracing::warn!("The archive has a gap: {error}.");
+        Ok(None)
+    }
+
+    fn copy(&mut self, shard: &ShardView, slots: &SlotSet, target: &mut Target) -> Result<u64> {
+        self.copy_slots(shard, slots, target)
+    }
+
+    fn size(&mut self, shard: &ShardView) -> Result<Option<Size>> {
+        self.measure(shard, copy::Effort::Header).map(Some)
+    }
+
+    fn exact_size(&mut self, shard: &ShardView) -> Result<Option<Size>> {
+        self.measure(shard, copy::Effort::Replay).map(Some)
+    }
+}

@@ -1,0 +1,166 @@
+//! The bytes of an archive's streams, from its journal and its segments.
+//!
+//! They are found by stream and offset, in whichever chain has them. A shard's view says how far it
+//! shares each stream, so nothing beyond a fork is returned, even if the archive knows of none yet.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+
+use holdfast_wire::backup_agent::RecoveryJob;
+
+use crate::archive::Found;
+use crate::error::{Error, Reason, Result};
+use crate::follower::ShardView;
+use crate::format::{LOG, OBJECT_BYTES_MAX, parse_segment_name, segment_name};
+use crate::restore::find_cluster;
+use crate::store::{Bucket, Store};
+
+/// A segment is read in several parts, and with a delay twice.
+const CACHE_BYTES: usize = 64 << 20;
+
+pub(super) struct Streams {
+    job: RecoveryJob,
+    bucket: Option<Bucket>,
+    pub(super) found: Found,
+    cache: RefCell<Cache>,
+}
+
+#[derive(Default)]
+struct Cache {
+    /// By stream, the segments of the last listing.
+    listed: BTreeMap<String, Vec<Range<u64>>>,
+    /// Names and contents, most recently used first.
+    segments: VecDeque<(String, Vec<u8>)>,
+}
+
+fn missing(stream: &str, offset: u64) -> Error {
+    Reason::MissingObject.error(format!(
+        "the archive lacks {LOG}/{stream} at offset {offset}; take a backup of the source, from \
+         which this cluster can continue"
+    ))
+}
+
+/// The part of `wanted` that `bytes` has, which begin at the offset `start`.
+fn part<'a>(bytes: &'a [u8], start: u64, wanted: &Range<u64>) -> Option<&'a [u8]> {
+    let rest = bytes.get(usize::try_from(wanted.start.checked_sub(start)?).ok()?..)?;
+    let length = usize::try_from(wanted.end - wanted.start).unwrap_or(usize::MAX);
+    Some(rest.get(..length).unwrap_or(rest)).filter(|part| !part.is_empty())
+}
+
+impl Streams {
+    pub(super) fn new(job: &RecoveryJob) -> Self {
+        Self { job: job.clone(), bucket: None, found: Found::default(), cache: RefCell::default() }
+    }
+
+    pub(super) fn store(&self) -> Result<&dyn Store> {
+        let store = self.bucket.as_ref().map(|bucket| bucket as &dyn Store);
+        store.ok_or_else(|| Reason::StoreUnavailable.error("the archive has not been found yet"))
+    }
+
+    /// Reads what is new in the store.
+    pub(super) fn poll(&mut self) -> Result {
+        let bucket = match &mut self.bucket {
+            Some(bucket) => bucket,
+            none => none.insert(find_cluster(&self.job)?),
+        };
+        self.found.refresh(bucket)
+    }
+
+    /// Each archived range of the shard's history, with the stream under which it is stored.
+    fn ranges(&self, shard: &ShardView) -> impl Iterator<Item = (&str, Range<u64>)> {
+        self.found.history.catalog.chains.iter().flat_map(move |chain| {
+            chain.ranges().filter_map(move |(stream, range)| {
+                Some((stream, range.start..range.end.min(chain.end).min(shard.shares(stream)?)))
+            })
+        })
+    }
+
+    /// The stream that has the byte at `offset`, and the offset up to which it goes on.
+    pub(super) fn find(&self, shard: &ShardView, offset: u64) -> Option<(&str, u64)> {
+        let (stream, range) = self.ranges(shard).find(|(_, range)| range.contains(&offset))?;
+        Some((stream, range.end))
+    }
+
+    /// Up to `length` bytes. They are fewer only if the archive has nothing later.
+    pub(super) fn read(&self, shard: &ShardView, from: u64, length: usize) -> Result<Vec<u8>> {
+        let (mut bytes, until) = (Vec::new(), from.saturating_add(length as u64));
+        while bytes.len() < length {
+            let offset = from + bytes.len() as u64;
+            match self.find(shard, offset) {
+                Some((stream, end)) => {
+                    self.append(stream, &(offset..end.min(until)), &mut bytes)?
+                }
+                None if self.ranges(shard).any(|(_, range)| range.start > offset) => {
+                    return Err(missing(&shard.end.stream, offset));
+                }
+                None => break,
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// Exactly `length` bytes.
+    pub(super) fn read_all(&self, shard: &ShardView, from: u64, length: usize) -> Result<Vec<u8>> {
+        let bytes = self.read(shard, from, length)?;
+        if bytes.len() < length {
+            return Err(missing(&shard.end.stream, from + bytes.len() as u64));
+        }
+        Ok(bytes)
+    }
+
+    /// Appends at least the first byte of `wanted`.
+    fn append(&self, stream: &str, wanted: &Range<u64>, to: &mut Vec<u8>) -> Result {
+        let mut tail = self.found.history.tail.iter().filter(|one| one.stream == stream);
+        if let Some(bytes) = tail.find_map(|one| part(&one.bytes, one.start, wanted)) {
+            to.extend_from_slice(bytes);
+            return Ok(());
+        }
+        let (store, cache) = (self.store()?, &mut *self.cache.borrow_mut());
+        let range = cache.segment_with(store, stream, wanted.start)?;
+        let name = segment_name(stream, &range);
+        let bytes = match cache.load(store, &name) {
+            Ok(bytes) => part(bytes, range.start, wanted),
+            Err(error) => {
+                cache.listed.remove(stream);
+                return Err(error);
+            }
+        };
+        let short = || Reason::CorruptObject.error(format!("{name} is too short"));
+        to.extend_from_slice(bytes.ok_or_else(short)?);
+        Ok(())
+    }
+}
+
+impl Cache {
+    fn segment_with(&mut self, store: &dyn Store, stream: &str, offset: u64) -> Result<Range<u64>> {
+        let find = |all: &Vec<Range<u64>>| all.iter().rfind(|one| one.contains(&offset)).cloned();
+        if let Some(range) = self.listed.get(stream).and_then(find) {
+            return Ok(range);
+        }
+        let after = segment_name(stream, &(offset.saturating_sub(OBJECT_BYTES_MAX as u64)..0));
+        let listed = store.list(&format!("{LOG}/{stream}"), &after, usize::MAX)?;
+        let all = listed.iter().filter_map(|one| Some(parse_segment_name(&one.name)?.1)).collect();
+        let range = find(&all);
+        self.listed.insert(stream.to_owned(), all);
+        range.ok_or_else(|| missing(stream, offset))
+    }
+
+    fn load(&mut self, store: &dyn Store, name: &str) -> Result<&[u8]> {
+        let index = self.segments.iter().position(|(own, _)| own == name);
+        let mut segment = index.and_then(|index| self.segments.remove(index));
+        if segment.is_none() {
+            store.read_each([name.to_owned()].into_iter(), |bytes| {
+                segment = Some((name.to_owned(), bytes.to_vec()));
+                Ok(true)
+            })?;
+            let mut total = 0;
+            self.segments.retain(|(_, bytes)| {
+                total += bytes.len();
+                total < CACHE_BYTES
+            });
+        }
+        self.segments.push_front(segment.unwrap_or_default());
+        Ok(self.segments.front().map_or(&[], |(_, bytes)| bytes))
+    }
+}
