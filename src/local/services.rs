@@ -31,17 +31,24 @@ struct Forwarder {
     tasks: JoinSet<()>,
 }
 
+/// The address that each Service has had, by its namespace and name.
+type Addresses = BTreeMap<(String, String), Ipv4Addr>;
+
 /// Follows the Services until the task is dropped.
 pub(super) async fn run(api: Api) {
     let mut changes = api.changes();
     let mut forwarders: BTreeMap<String, Forwarder> = BTreeMap::new();
+    let mut given = Addresses::new();
     loop {
         changes.mark_unchanged();
         let all = api.read(forwarded);
         forwarders.retain(|uid, _| all.iter().any(|service| object::uid(service) == uid));
         for service in &all {
             let uid = object::uid(service).to_owned();
-            if let Some(mut forwarder) = forwarders.remove(&uid).or_else(|| reserve(service)) {
+            if let Some(mut forwarder) =
+                forwarders.remove(&uid).or_else(|| reserve(service, &given))
+            {
+                given.insert(key_of(service), forwarder.address);
                 forwarder.update(&api, service).await;
                 forwarders.insert(uid, forwarder);
             }
@@ -121,15 +128,23 @@ fn services() -> TypeId {
     TypeId::new("", "services")
 }
 
-/// Takes the Service's address from an earlier run if that is free, and otherwise the first one.
-fn reserve(service: &Value) -> Option<Forwarder> {
+fn key_of(service: &Value) -> (String, String) {
+    (object::namespace(service).to_owned(), object::name(service).to_owned())
+}
+
+/// Takes the Service's earlier address if that is free, and otherwise the first unused one. A
+/// recreated Service keeps its address, because an agent resolves its source only at its start.
+fn reserve(service: &Value, given: &Addresses) -> Option<Forwarder> {
     let earlier = text(service, &["spec", "clusterIP"]).parse().ok().filter(Ipv4Addr::is_loopback);
     let all = (0..=255).flat_map(|high| (1..255).map(move |low| Ipv4Addr::new(127, 11, high, low)));
-    earlier.into_iter().chain(all).find_map(|address| {
-        let reservation = UdpSocket::bind((address, crate::resources::CLIENT_PORT)).ok()?;
-        let (ports, tasks) = (BTreeMap::new(), JoinSet::new());
-        Some(Forwarder { address, _reservation: reservation, ports, tasks })
-    })
+    let unused = all.filter(|address| given.values().all(|used| used != address));
+    earlier.into_iter().chain(given.get(&key_of(service)).copied()).chain(unused).find_map(
+        |address| {
+            let reservation = UdpSocket::bind((address, crate::resources::CLIENT_PORT)).ok()?;
+            let (ports, tasks) = (BTreeMap::new(), JoinSet::new());
+            Some(Forwarder { address, _reservation: reservation, ports, tasks })
+        },
+    )
 }
 
 impl Forwarder {
@@ -200,4 +215,19 @@ fn selected(store: &ApiStore, service: &Value) -> Vec<(Ipv4Addr, bool)> {
         Some((address, is_ready(pod) && !object::is_terminating(pod)))
     };
     store.all(&pods()).filter(is_selected).filter_map(endpoint).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recreated_service_gets_its_address_back_and_no_other_does() {
+        let [east, west] = ["east", "west"].map(|name| json!({"metadata": {"name": name}}));
+        let first = reserve(&east, &Addresses::new()).unwrap().address;
+        let far = Ipv4Addr::new(127, 11, 250, 7);
+        let given = Addresses::from([(key_of(&east), far), (Default::default(), first)]);
+        assert_eq!(reserve(&east, &given).unwrap().address, far);
+        assert!(![first, far].contains(&reserve(&west, &given).unwrap().address));
+    }
 }
