@@ -125,7 +125,7 @@ pub(crate) struct Follower {
     due: BySlot<(Option<Point>, String)>,
     doubted_since_ms: Option<i64>,
     read_bytes: usize,
-    /// Counts the copies that have failed or brought nothing. Each passes the turn to another shard.
+    /// Counts the copies that have brought nothing. Each passes the turn to another shard.
     idle_copies: usize,
 }
 

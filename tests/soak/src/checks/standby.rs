@@ -38,8 +38,6 @@ pub(crate) struct Standby<'a> {
     emptied: Mutex<Option<String>>,
     /// The first crash of one of its processes.
     crash: Mutex<Option<Violation>>,
-    /// The address of the source's Service at the last check.
-    source_ip: Mutex<Value>,
 }
 
 impl<'a> Standby<'a> {
@@ -47,24 +45,13 @@ impl<'a> Standby<'a> {
         let mut spec = spec.clone();
         json_patch::merge(&mut spec, &json!({"standby": {"source": source(of.name, source_spec)}}));
         let cluster = Cluster::create(of.platform, NAME, &spec);
-        let (emptied, crash, source_ip) = Default::default();
-        Self { cluster, source: of, emptied, crash, source_ip }
+        let (emptied, crash) = Default::default();
+        Self { cluster, source: of, emptied, crash }
     }
 
     /// Does what a user must after a change of the source's password or TLS settings.
     pub(crate) fn point_at(&self, source_spec: &Value) {
         edit(&self.cluster, json!({"source": source(self.source.name, source_spec)}));
-    }
-
-    /// `holdfast local` has no DNS, and gives an agent the Service's address when it starts.
-    fn notice_new_service(&self) {
-        let platform = self.cluster.platform;
-        let ip = platform.get("services", self.source.name)["spec"]["clusterIP"].take();
-        let before = std::mem::replace(&mut *self.source_ip.lock().unwrap(), ip.clone());
-        if platform.is_local() && before.is_string() && before != ip {
-            log(format!("the source's Service is now at {ip}; the user restarts the agent"));
-            platform.delete("pods", &format!("{NAME}-standby-0"));
-        }
     }
 
     pub(crate) fn watch(&self, is_over: &AtomicBool) {
@@ -101,7 +88,6 @@ impl<'a> Standby<'a> {
         let mut consents = BTreeSet::new();
         self.point_at(spec);
         let mut follows = || {
-            self.notice_new_service();
             let object = self.cluster.object();
             if let Some(id) = object["status"]["standby"]["dataLossId"].as_str()
                 && has_lost
