@@ -81,7 +81,7 @@ pub(crate) struct History {
 pub(crate) struct Found {
     /// The catalog as it is stored, and its version.
     pub(super) checkpoint: Catalog,
-    pub(super) version: Option<Version>,
+    pub(crate) version: Option<Version>,
     /// The same with its journal.
     pub(crate) history: History,
     /// Why the history ends early: a journal entry is corrupt or missing, or its key is.

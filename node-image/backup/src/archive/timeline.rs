@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 
 use super::chain::RECENT_MARKS;
 
-/// A reader that wants a recent time scans at most this much of the stream.
+/// The least distance between two entries of the index. A reader scans the rest.
 const INDEX_BYTES: u64 = 32 << 20;
-/// A full index loses every second entry, so it is sparser for older times.
-const INDEX_MAX: usize = 256;
+/// A full index is thinned evenly, to about half.
+const INDEX_MAX: usize = 1024;
 const FORKS_MAX: usize = 64;
 
 /// The cluster whose archive this is.
@@ -146,7 +146,7 @@ impl Timeline {
         role.follows = self.positions.iter().map(|(_, one)| &one.cluster).max().cloned();
         if role.follows.is_some() {
             role.term.get_or_insert_default();
-        } else if !note.opens.is_empty() {
+        } else if !note.opens.is_empty() || !note.adds.ended_term.is_empty() {
             role = Role::default();
         }
         let (handoffs, promotions) = (note.adds.handoffs.clone(), note.adds.promotions.clone());
@@ -162,9 +162,19 @@ impl Timeline {
         role.token.clone_from(&written.token);
         self.push(offset, Note::default(), role);
         let stamp = Stamp::of(offset, &written.mark, &self.positions);
-        if self.index.last().is_none_or(|last| offset.saturating_sub(last.offset) >= INDEX_BYTES) {
+        let beyond = |entry: &Stamp| offset.saturating_sub(entry.offset);
+        // The spacing grows with the chain, for old and new entries alike.
+        let spacing = INDEX_BYTES.max(self.index.first().map_or(0, beyond) / INDEX_MAX as u64);
+        if self.index.last().is_none_or(|last| beyond(last) >= spacing) {
             if self.index.len() >= INDEX_MAX {
-                self.index = self.index.iter().copied().step_by(2).collect();
+                let mut next = 0;
+                self.index.retain(|entry| {
+                    let is_kept = entry.offset >= next;
+                    if is_kept {
+                        next = entry.offset.saturating_add(spacing.saturating_mul(2));
+                    }
+                    is_kept
+                });
             }
             self.index.push(stamp);
         }
@@ -265,7 +275,15 @@ mod tests {
     }
 
     #[test]
-    fn a_trim_keeps_the_ledger_and_the_index_stays_bounded() {
+    fn the_index_stays_bounded_and_even() {
+        let mut timeline = Timeline::starting_at(0, &Lineage::default());
+        (1..20_000).for_each(|step| timeline.add_mark(step * INDEX_BYTES, &mark(1, None)));
+        let widest = timeline.index.windows(2).map(|two| two[1].offset - two[0].offset).max();
+        assert!(timeline.index.len() <= INDEX_MAX && widest <= Some(100 * INDEX_BYTES));
+    }
+
+    #[test]
+    fn a_trim_keeps_the_ledger() {
         let mut timeline = Timeline::starting_at(0, &Lineage::default());
         for step in 1..1000 {
             let mut note = Note::default();
@@ -275,7 +293,6 @@ mod tests {
             timeline.add_mark(u64::from(step) * INDEX_BYTES, &mark(step.into(), None));
         }
         let (before, offset) = (timeline.clone(), 990 * INDEX_BYTES);
-        assert!(before.index.len() <= INDEX_MAX);
         timeline.trim(offset);
         assert_eq!((timeline.len(), timeline.at(offset - 1)), (10, None));
         assert!([offset, u64::MAX].iter().all(|at| timeline.at(*at) == before.at(*at)));

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use holdfast_wire::backup_agent::RecoveryJob;
 use holdfast_wire::slot::SlotSet;
 
-use super::{ShardView, Size, Source, View};
+use super::{Destination, ShardView, Size, Source, View};
 use crate::archive::Chain;
 use crate::error::{Error, Reason, Result};
 use crate::meter::{date, now_ms};
@@ -38,6 +38,8 @@ pub(crate) struct Archived {
     /// The archive has no state as old as the delay, so the view is of its oldest, at this time.
     /// Only slots that have never had data may take that.
     early_ms: Option<i64>,
+    /// Every slot has data, which is complete up to this time.
+    held_ms: Option<i64>,
     /// The IDs of the bases that could not be read.
     damaged: BTreeSet<String>,
     /// By the name of a shard, its size and until when that is used.
@@ -53,13 +55,14 @@ impl Archived {
             view: None,
             chains: BTreeMap::new(),
             early_ms: None,
+            held_ms: None,
             damaged: BTreeSet::new(),
             sizes: BTreeMap::new(),
         }
     }
 
     fn poll(&mut self) -> Result<View> {
-        self.streams.poll()?;
+        self.streams.poll(self.delay_ms)?;
         let (found, catalog) = (&self.streams.found, &self.streams.found.history.catalog);
         let mut at_ms = if self.delay_ms > 0 { now_ms() - self.delay_ms } else { i64::MAX };
         if let Some(error) = found.unreadable.as_ref().filter(|_| at_ms > catalog.last_ms()) {
@@ -71,23 +74,22 @@ impl Archived {
                  spec.backup with a continuous archive, and a node image as new as this cluster's",
             )
         })?;
-        if self.delay_ms > 0 {
-            let mut windows = catalog.windows().into_iter();
-            let (from_ms, _) =
-                windows.find(|(_, to_ms)| *to_ms > origin.since_ms).ok_or_else(|| {
-                    Reason::SourceUnavailable.error("the archive has no complete state yet")
-                })?;
-            // The state of a second is that at the first mark within it.
-            let oldest_ms = from_ms.max(origin.since_ms).saturating_add(999);
-            self.early_ms = Some(oldest_ms).filter(|oldest_ms| *oldest_ms > at_ms);
-            at_ms = at_ms.max(oldest_ms);
-        }
-        let shards = self.scans.shards(&self.streams, &origin, at_ms)?;
+        let window = (self.delay_ms > 0).then(|| catalog.windows().into_iter());
+        let window = window.and_then(|mut all| all.find(|(_, to_ms)| *to_ms > origin.since_ms));
+        // The state of a second is that at the first mark within it.
+        let oldest_ms = window.map(|(from_ms, _)| from_ms.max(origin.since_ms).saturating_add(999));
+        let oldest_ms = oldest_ms.filter(|oldest_ms| *oldest_ms > at_ms);
+        // Data that is old enough needs only the streams, and no base.
+        self.early_ms = oldest_ms.filter(|_| self.held_ms.is_none_or(|held_ms| held_ms > at_ms));
+        at_ms = self.early_ms.unwrap_or(at_ms);
+        let (shards, failure) = self.scans.shards(&self.streams, &origin, at_ms)?;
         self.chains = shards.iter().map(|(index, shard)| (shard.name.clone(), *index)).collect();
         self.sizes.retain(|_, (_, until)| *until > Instant::now());
         let shards = shards.into_iter().map(|(_, shard)| shard).collect();
         let (cluster, is_standalone) = (origin.cluster_id, origin.is_standalone);
-        Ok(View { cluster, is_standalone, shards, ..View::default() })
+        let mut view = View { cluster, is_standalone, shards, ..View::default() };
+        view.failure = failure.or(oldest_ms.map(too_young)).filter(|_| !view.unserved().is_empty());
+        Ok(view)
     }
 
     fn chain(&self, shard: &ShardView) -> Result<&Chain> {
@@ -117,6 +119,16 @@ impl Source<Target> for Archived {
         let view = self.poll();
         self.view = Some((Instant::now(), view.clone()));
         view
+    }
+
+    fn settle(&mut self, _: &View, target: &mut Target) -> Result {
+        let positions = target.positions();
+        let is_whole = positions.slots_where(|one| one.time_ms > 0) == SlotSet::full();
+        self.held_ms = positions.iter().map(|(_, one)| one.time_ms).min().filter(|_| is_whole);
+        if self.early_ms.is_some() && self.held_ms.is_some_and(|ms| ms < now_ms() - self.delay_ms) {
+            self.view = None;
+        }
+        Ok(())
     }
 
     fn read(&mut self, shard: &ShardView, from: u64, bytes_max: usize) -> Result<Option<Vec<u8>>> {

@@ -25,7 +25,10 @@ const STEP_WAIT: Duration = Duration::from_millis(100);
 /// A stream that does not get past an offset.
 struct Wait {
     from: u64,
-    since: Instant,
+    /// The time without a longer answer, apart from that in which the follower did not ask.
+    stalled: Duration,
+    asked: Instant,
+    length: usize,
     answer: Option<Receiver<Result<Vec<u8>>>>,
 }
 
@@ -51,7 +54,7 @@ impl<'a> Backed<'a> {
             let (streams, polled) = &mut *lock(&archive);
             let mut read = || {
                 if polled.is_none_or(|at| at.elapsed() >= POLL_INTERVAL) {
-                    streams.poll()?;
+                    streams.poll(0)?;
                     *polled = Some(Instant::now());
                 }
                 streams.read(&shard, from, bytes_max)
@@ -65,7 +68,15 @@ impl<'a> Backed<'a> {
 
     fn fill(&mut self, shard: &ShardView, from: u64, bytes_max: usize) -> Option<Vec<u8>> {
         let wait = self.waits.remove(&shard.end.stream).filter(|wait| wait.from == from);
-        let mut wait = wait.unwrap_or(Wait { from, since: Instant::now(), answer: None });
+        let mut wait = wait.unwrap_or(Wait {
+            from,
+            stalled: Duration::ZERO,
+            asked: Instant::now(),
+            length: 0,
+            answer: None,
+        });
+        wait.stalled +=
+            std::mem::replace(&mut wait.asked, Instant::now()).elapsed().min(POLL_INTERVAL);
         let answer = wait.answer.take().unwrap_or_else(|| self.ask(shard, from, bytes_max));
         let mut bytes = match answer.recv_timeout(STEP_WAIT) {
             Ok(Ok(bytes)) => bytes,
@@ -79,8 +90,10 @@ impl<'a> Backed<'a> {
                 Vec::new()
             }
         };
-        // Bytes can also end within a transaction.
-        if wait.since.elapsed() >= WAIT_MAX && bytes.len() < bytes_max {
+        // The same bytes again may end within a transaction.
+        if bytes.len() > wait.length || bytes.len() >= bytes_max {
+            (wait.stalled, wait.length) = (Duration::ZERO, bytes.len());
+        } else if wait.stalled >= WAIT_MAX {
             tracing::warn!("The archive has not filled a gap of {} in time.", shard.name);
             return None;
         }
@@ -92,7 +105,7 @@ impl<'a> Backed<'a> {
 
 impl Source<Target> for Backed<'_> {
     fn view(&mut self) -> Result<View> {
-        self.waits.retain(|_, wait| wait.since.elapsed() < 20 * WAIT_MAX);
+        self.waits.retain(|_, wait| wait.asked.elapsed() < 20 * WAIT_MAX);
         self.live.view()
     }
 

@@ -15,13 +15,14 @@ use crate::error::{Error, Reason, Result};
 use crate::follower::{Destination, ShardView, Size};
 use crate::format::Snapshot;
 use crate::import::{Keys, number};
-use crate::meter::Meter;
+use crate::meter::{Meter, now_ms};
 use crate::net::Requests;
 use crate::restore::{Rdb, load, read_snapshot};
 use crate::scratch::{Scratch, is_one_of};
 use crate::target::Target;
 
 const REPLAY_BYTES: u64 = 4 << 20;
+const SKEW_MS_MAX: i64 = 30_000;
 /// A guard that holds asks at every step.
 const SIZE_KEPT: Duration = Duration::from_secs(30);
 
@@ -45,7 +46,9 @@ fn no_base(shard: &ShardView) -> Error {
 fn has_reached(shard: &ShardView, position: &SourcePosition) -> bool {
     let point = position.point.as_ref();
     let offset = point.and_then(|point| Some(shard.shares(&point.stream)?.min(point.offset)));
-    shard.time_ms >= position.time_ms && Some(shard.end.offset) >= offset
+    // A time in the future is that of a clock which has been set back since.
+    let is_later = shard.time_ms >= position.time_ms || position.time_ms > now_ms() + SKEW_MS_MAX;
+    offset.map_or(is_later, |offset| shard.end.offset >= offset)
 }
 
 impl Archived {
@@ -159,15 +162,25 @@ impl Archived {
     pub(super) fn measure(&mut self, shard: &ShardView, effort: Effort) -> Result<Size> {
         let name = (format!("{} {:?}", shard.name, shard.slots.ranges()), effort);
         let started = Instant::now();
-        if let Some((size, _)) = self.sizes.get(&name) {
+        if let Some((size, until)) = self.sizes.get_mut(&name) {
+            // A hold lasts whatever the shard gains later, so one replay is enough.
+            if effort == Effort::Replay {
+                *until = started + SIZE_KEPT;
+            }
             return Ok(*size);
         }
         let Some(base) = self.base(shard).cloned() else { return Err(no_base(shard)) };
         let mut size = Size::default();
         if effort == Effort::Replay {
-            let (mut scratch, _) = self.rebuild(shard, &base, &shard.slots)?;
-            let keyspace = scratch.store();
-            size = Size { keys: keyspace.total_len() as u64, bytes: keyspace.used_bytes() as u64 };
+            size = match self.rebuild(shard, &base, &shard.slots) {
+                Ok((mut scratch, _)) => {
+                    let keyspace = scratch.store();
+                    Size { keys: keyspace.total_len() as u64, bytes: keyspace.used_bytes() as u64 }
+                }
+                // The copy reports that, and an error here would slow the other shards.
+                Err(error) if is_damage(&error) => self.measure(shard, Effort::Header)?,
+                Err(error) => return Err(error),
+            };
         } else {
             let mut rdb = Rdb::new(format!("snapshot {}", base.id));
             let result = self.streams.store()?.read_each(base.part_names().take(1), |bytes| {

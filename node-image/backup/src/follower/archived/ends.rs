@@ -1,6 +1,6 @@
 //! Describes each chain as a shard at some time: where it ends then, and which slots are its own.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use holdfast_wire::ledger::{Point, Positions};
 use holdfast_wire::log_mark::LogMark;
@@ -9,17 +9,20 @@ use holdfast_wire::slot::SlotSet;
 use super::streams::Streams;
 use crate::archive::timeline::{Origin, Stamp, move_positions, note_in};
 use crate::archive::{Chain, mark_in};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::follower::ShardView;
 use crate::net::Requests;
 
 const SCAN_BYTES: u64 = 1 << 20;
+/// One view reads no more than this of a chain, so that the other shards go on meanwhile.
+const VIEW_BYTES: u64 = 64 << 20;
 /// A chain whose last mark is this much older than another's has ended, whatever its epoch.
-const ENDED_MS: u64 = 30_000;
+const ENDED_MS: i64 = 30_000;
 
 /// Reads a stream ahead of the follower, to find the marks that the catalog does not have.
 #[derive(Default)]
 struct Scan {
+    stream: String,
     /// The last mark that is old enough, and those after it that have been read.
     end: Stamp,
     later: VecDeque<Stamp>,
@@ -50,14 +53,16 @@ impl Scan {
         })
     }
 
-    fn advance(&mut self, streams: &Streams, shard: &ShardView, at_ms: i64) -> Result<Stamp> {
+    fn advance(&mut self, streams: &Streams, shard: &ShardView, at_ms: i64) -> Result {
+        let until = shard.end.offset.min(self.read.saturating_add(VIEW_BYTES));
+        self.stream.clone_from(&shard.end.stream);
         loop {
             match self.later.front() {
-                Some(next) if next.time_ms > at_ms => return Ok(self.end),
+                Some(next) if next.time_ms > at_ms => return Ok(()),
                 Some(_) => self.end = self.later.pop_front().unwrap_or(self.end),
-                None if self.read >= shard.end.offset => return Ok(self.end),
+                None if self.read >= until => return Ok(()),
                 None => {
-                    let length = SCAN_BYTES.min(shard.end.offset - self.read) as usize;
+                    let length = SCAN_BYTES.min(until - self.read) as usize;
                     self.feed(&streams.read_all(shard, self.read, length)?)?;
                 }
             }
@@ -90,61 +95,111 @@ fn mark_at(chain: &Chain, time_ms: i64) -> Option<&LogMark> {
     change.or(chain.bases.iter().map(|base| &base.mark).find(|mark| mark.time_ms == time_ms))
 }
 
-/// By the name of a shard.
+/// A chain as of some mark.
 #[derive(Default)]
-pub(super) struct Scans(BTreeMap<String, Scan>);
+struct End {
+    index: usize,
+    mark_ms: i64,
+    is_closed: bool,
+    /// The slots that it has had up to then, each with the time until which it had them.
+    claims: Vec<(SlotSet, i64)>,
+    /// Its stream cannot be read any further.
+    is_stuck: bool,
+    shard: ShardView,
+}
+
+impl End {
+    fn of(chain: &Chain, origin: &Origin, mut shard: ShardView, end: Stamp) -> Option<Self> {
+        let (mark, (ledger, role)) = (mark_at(chain, end.time_ms)?, chain.timeline.at(end.offset)?);
+        (shard.epoch, shard.slots, shard.ledger) = (mark.epoch, mark.slots.clone(), ledger);
+        shard.ledger.positions = role.positions(&SlotSet::full(), end.complete_ms);
+        // A standby has no more than it has got from its own source.
+        let complete_ms = shard.ledger.positions.iter().map(|(_, one)| one.time_ms);
+        (shard.end.offset, shard.time_ms) = (end.offset, complete_ms.fold(end.time_ms, i64::min));
+        (shard.term, shard.token) = (role.term(&origin.cluster_id), role.token);
+        let changes = chain.changes.iter().filter(|mark| mark.time_ms <= end.time_ms);
+        let untils = changes.clone().skip(1).map(|mark| mark.time_ms).chain([end.time_ms]);
+        let claims = changes.map(|mark| mark.slots.clone()).zip(untils).collect();
+        let (mark_ms, is_closed) = (end.time_ms, chain.is_closed);
+        Some(Self { mark_ms, is_closed, claims, shard, ..Self::default() })
+    }
+
+    /// Whether the other has taken over after it was closed. Its clock may have been ahead.
+    fn precedes(&self, other: &Self) -> bool {
+        let is_continued = other.shard.shares(&self.shard.end.stream).is_some();
+        self.is_closed && self.index < other.index && is_continued
+    }
+
+    /// The slots that the other has had since this one ended.
+    fn lost_to(&self, other: &Self) -> SlotSet {
+        let is_later = |until_ms: i64| {
+            self.precedes(other)
+                || !other.precedes(self) && until_ms.saturating_sub(self.mark_ms) > ENDED_MS
+        };
+        let later = other.claims.iter().filter(|(_, until_ms)| is_later(*until_ms));
+        later.fold(SlotSet::new(), |all, (slots, _)| all.union(slots))
+    }
+}
+
+/// A shard, with the index of its chain.
+type Shards = Vec<(usize, ShardView)>;
+
+#[derive(Default)]
+pub(super) struct Scans(Vec<Scan>);
 
 impl Scans {
-    /// The shards at this time, newest first, each with the index of its chain.
+    /// The shards at this time, newest first, and why one of them is left without its slots.
     pub(super) fn shards(
         &mut self,
         streams: &Streams,
         origin: &Origin,
         at_ms: i64,
-    ) -> Result<Vec<(usize, ShardView)>> {
-        let (mut scans, mut all) = (std::mem::take(&mut self.0), Vec::new());
+    ) -> Result<(Shards, Option<Error>)> {
+        let (mut scans, mut all, mut failure) = (std::mem::take(&mut self.0), Vec::new(), None);
         for (index, chain) in streams.found.history.catalog.chains.iter().enumerate().rev() {
             let (Some((_, start)), Some((stream, _)), Some(mut end)) =
                 (chain.streams.first(), chain.streams.last(), known_end(chain, at_ms))
             else {
                 continue;
             };
-            let mut shard = ShardView {
+            let shard = ShardView {
                 name: format!("{stream}@{start}"),
                 end: Point { stream: stream.clone(), offset: chain.end },
                 forks: forks_of(chain),
                 ..ShardView::default()
             };
+            let mut is_stuck = false;
             if at_ms < chain.last_ms() {
-                let scan = scans.remove(&shard.name).filter(|scan| scan.end.offset >= end.offset);
-                // The clock may have been set back.
-                let scan = scan.filter(|scan| scan.end.time_ms <= at_ms && scan.read <= chain.end);
+                let fits = |scan: &mut Scan| {
+                    shard.shares(&scan.stream).is_some_and(|to| scan.read <= to.min(chain.end))
+                        && scan.end.offset >= end.offset
+                        && scan.end.time_ms <= at_ms
+                };
+                let scan = scans.extract_if(.., fits).next();
                 let mut scan = scan.unwrap_or_else(|| Scan::starting_at(chain, end));
-                match scan.advance(streams, &shard, at_ms) {
-                    Ok(found) => end = found,
-                    Err(error) => {
+                let result = scan.advance(streams, &shard, at_ms);
+                end = scan.end;
+                self.0.push(scan);
+                match result {
+                    Err(error) if error.reason.is_transient() => {
                         self.0.append(&mut scans);
                         return Err(error);
                     }
+                    Err(error) => {
+                        let why = format!("{error}. A new backup takes effect after the delay");
+                        (failure, is_stuck) = (Some(error.reason.error(why)), true);
+                    }
+                    Ok(()) => {}
                 }
-                self.0.insert(shard.name.clone(), scan);
             }
-            let (Some(mark), Some((ledger, role))) =
-                (mark_at(chain, end.time_ms), chain.timeline.at(end.offset))
-            else {
-                continue;
-            };
-            (shard.epoch, shard.slots, shard.ledger) = (mark.epoch, mark.slots.clone(), ledger);
-            shard.ledger.positions = role.positions(&SlotSet::full(), end.complete_ms);
-            // A standby has no more than it has got from its own source.
-            let complete_ms = shard.ledger.positions.iter().map(|(_, one)| one.time_ms);
-            (shard.end.offset, shard.time_ms) =
-                (end.offset, complete_ms.fold(end.time_ms, i64::min));
-            (shard.term, shard.token) = (role.term(&origin.cluster_id), role.token);
-            all.push((index, end.time_ms, shard));
+            all.extend(End::of(chain, origin, shard, end).map(|end| End {
+                index,
+                is_stuck,
+                ..end
+            }));
         }
-        settle(&mut all);
-        Ok(all.into_iter().map(|(index, _, shard)| (index, shard)).collect())
+        assign_slots(&mut all);
+        Ok((all.into_iter().map(|end| (end.index, end.shard)).collect(), failure))
     }
 }
 
@@ -160,37 +215,34 @@ fn forks_of(chain: &Chain) -> Vec<Point> {
     forks
 }
 
-/// Leaves each slot to one shard. Each comes with an index and the time of its mark.
-fn settle(all: &mut [(usize, i64, ShardView)]) {
-    let claims: Vec<_> = all
-        .iter()
-        .map(|(index, at_ms, one)| (one.epoch, *at_ms, *index, one.slots.clone()))
-        .collect();
-    let newest_ms = claims.iter().map(|claim| claim.1).max().unwrap_or(0);
-    for (index, own_ms, shard) in all.iter_mut() {
-        for (epoch, other_ms, other, slots) in &claims {
-            let is_newer = match other_ms.abs_diff(*own_ms) > ENDED_MS {
-                true => *other_ms > *own_ms,
-                false => (*epoch, *other_ms, *other) > (shard.epoch, *own_ms, *index),
-            };
-            if is_newer {
-                shard.slots = shard.slots.difference(slots);
-            }
-        }
-    }
-    let owners = all.iter().map(|(.., shard)| shard).filter(|shard| !shard.slots.is_empty());
-    let handed: Vec<Point> =
-        owners.flat_map(|shard| &shard.ledger.handoffs).map(|one| one.from.clone()).collect();
-    for (index, own_ms, shard) in all.iter_mut().filter(|(.., shard)| shard.slots.is_empty()) {
-        let has_ended = newest_ms.abs_diff(*own_ms) > ENDED_MS;
+/// Leaves each slot to one shard.
+fn assign_slots(all: &mut [End]) {
+    let remaining = |own: &End| {
+        let others = all.iter().filter(|other| other.index != own.index);
+        others.fold(own.shard.slots.clone(), |rest, other| rest.difference(&own.lost_to(other)))
+    };
+    let rank = |end: &End| (end.shard.epoch, end.mark_ms, end.index);
+    let claims: Vec<_> = all.iter().map(|end| (rank(end), remaining(end))).collect();
+    let owners = all.iter().zip(&claims).filter(|(_, (_, slots))| !slots.is_empty());
+    let newest_ms = owners.clone().map(|(end, _)| end.mark_ms).max().unwrap_or(0);
+    let handoffs = owners.flat_map(|(end, _)| &end.shard.ledger.handoffs);
+    let handed: Vec<Point> = handoffs.map(|one| one.from.clone()).collect();
+    for (End { shard, mark_ms, is_stuck, .. }, (own, slots)) in all.iter_mut().zip(&claims) {
+        let had_slots = !shard.slots.is_empty();
+        let higher = claims.iter().filter(|(other, _)| other > own);
+        shard.slots = higher.fold(slots.clone(), |rest, (_, taken)| rest.difference(taken));
+        let has_ended = newest_ms.saturating_sub(*mark_ms) > ENDED_MS;
         // What a replaced chain last said of its role is no longer true.
-        if claims.iter().any(|claim| claim.2 == *index && !claim.3.is_empty()) || has_ended {
+        if shard.slots.is_empty() && (had_slots || has_ended) {
             (shard.term, shard.token, shard.ledger.positions) = (None, None, Positions::default());
         }
         // If it has ended short of a handoff, a read must find that out.
-        if has_ended {
+        if shard.slots.is_empty() && has_ended {
             let own = handed.iter().filter(|from| shard.shares(&from.stream) >= Some(from.offset));
             shard.end.offset = own.map(|from| from.offset).fold(shard.end.offset, u64::max);
+        }
+        if *is_stuck {
+            shard.slots = SlotSet::new();
         }
     }
 }
@@ -199,16 +251,29 @@ fn settle(all: &mut [(usize, i64, ShardView)]) {
 mod tests {
     use super::*;
 
+    fn end(index: usize, epoch: u64, mark_ms: i64) -> End {
+        let shard = ShardView { epoch, slots: SlotSet::full(), ..ShardView::default() };
+        End { index, mark_ms, claims: vec![(SlotSet::full(), mark_ms)], shard, ..End::default() }
+    }
+
+    fn owners(mut all: [End; 2]) -> [bool; 2] {
+        assign_slots(&mut all);
+        all.map(|end| !end.shard.slots.is_empty())
+    }
+
     #[test]
-    fn a_slot_goes_to_the_higher_epoch_unless_that_chain_has_long_ended() {
-        let owner = |claims: [(u64, i64); 2]| {
-            let shard = |epoch| ShardView { epoch, slots: SlotSet::full(), ..ShardView::default() };
-            let mut all = [0, 1].map(|index| (index, claims[index].1, shard(claims[index].0)));
-            settle(&mut all);
-            all.map(|(.., shard)| !shard.slots.is_empty())
-        };
-        assert_eq!(owner([(2, 1000), (1, 2000)]), [true, false]);
-        assert_eq!(owner([(2, 1000), (2, 2000)]), [false, true]);
-        assert_eq!(owner([(2, 1000), (1, 60_000)]), [false, true]);
+    fn a_slot_goes_to_the_higher_epoch_unless_that_chain_has_ended() {
+        assert_eq!(owners([end(0, 2, 1000), end(1, 1, 2000)]), [true, false]);
+        assert_eq!(owners([end(0, 2, 1000), end(1, 2, 2000)]), [false, true]);
+        assert_eq!(owners([end(0, 2, 1000), end(1, 1, 60_000)]), [false, true]);
+        let ahead = End { is_closed: true, ..end(0, 2, 3_600_000) };
+        assert_eq!(owners([ahead, end(1, 2, 1000)]), [false, true]);
+    }
+
+    #[test]
+    fn a_replaced_chain_does_not_get_back_a_slot_that_is_moving() {
+        let mut newer = end(1, 2, 60_000);
+        newer.shard.slots = SlotSet::new();
+        assert_eq!(owners([end(0, 1, 1000), newer]), [false, false]);
     }
 }

@@ -6,23 +6,31 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
+use std::time::{Duration, Instant};
 
 use holdfast_wire::backup_agent::RecoveryJob;
 
 use crate::archive::Found;
 use crate::error::{Error, Reason, Result};
 use crate::follower::ShardView;
-use crate::format::{LOG, OBJECT_BYTES_MAX, parse_segment_name, segment_name};
+use crate::format::{CATALOG, LOG, OBJECT_BYTES_MAX, parse_segment_name, segment_name};
+use crate::meter::now_ms;
 use crate::restore::find_cluster;
 use crate::store::{Bucket, Store};
 
 /// A segment is read in several parts, and with a delay twice.
 const CACHE_BYTES: usize = 64 << 20;
+/// An object that is damaged, or whose key is missing, is not downloaded again for this long.
+const RETRY: Duration = Duration::from_secs(30);
+/// Even an idle archive advances within this time. Otherwise its cluster may have been replaced.
+const SILENCE: Duration = Duration::from_secs(7 * 60);
 
 pub(super) struct Streams {
     job: RecoveryJob,
     bucket: Option<Bucket>,
+    opened: Instant,
     pub(super) found: Found,
+    refreshed: Instant,
     cache: RefCell<Cache>,
 }
 
@@ -32,6 +40,8 @@ struct Cache {
     listed: BTreeMap<String, Vec<Range<u64>>>,
     /// Names and contents, most recently used first.
     segments: VecDeque<(String, Vec<u8>)>,
+    /// By stream and offset, the lasting errors and their times.
+    failures: BTreeMap<(String, u64), (Error, Instant)>,
 }
 
 fn missing(stream: &str, offset: u64) -> Error {
@@ -50,7 +60,14 @@ fn part<'a>(bytes: &'a [u8], start: u64, wanted: &Range<u64>) -> Option<&'a [u8]
 
 impl Streams {
     pub(super) fn new(job: &RecoveryJob) -> Self {
-        Self { job: job.clone(), bucket: None, found: Found::default(), cache: RefCell::default() }
+        Self {
+            job: job.clone(),
+            bucket: None,
+            opened: Instant::now(),
+            found: Found::default(),
+            refreshed: Instant::now(),
+            cache: RefCell::default(),
+        }
     }
 
     pub(super) fn store(&self) -> Result<&dyn Store> {
@@ -58,12 +75,23 @@ impl Streams {
         store.ok_or_else(|| Reason::StoreUnavailable.error("the archive has not been found yet"))
     }
 
-    /// Reads what is new in the store.
-    pub(super) fn poll(&mut self) -> Result {
+    /// Reads what is new in the store, for a reader that stays this far behind.
+    pub(super) fn poll(&mut self, delay_ms: i64) -> Result {
+        let silent_ms = (now_ms() - delay_ms).saturating_sub(self.found.history.catalog.last_ms());
+        if silent_ms > SILENCE.as_millis() as i64 && self.opened.elapsed() > SILENCE {
+            *self = Self::new(&self.job);
+        }
         let bucket = match &mut self.bucket {
             Some(bucket) => bucket,
             none => none.insert(find_cluster(&self.job)?),
         };
+        if self.found.unreadable.is_some()
+            && self.refreshed.elapsed() < RETRY
+            && bucket.version(CATALOG)? == self.found.version
+        {
+            return Ok(());
+        }
+        self.refreshed = Instant::now();
         self.found.refresh(bucket)
     }
 
@@ -117,22 +145,37 @@ impl Streams {
             return Ok(());
         }
         let (store, cache) = (self.store()?, &mut *self.cache.borrow_mut());
-        let range = cache.segment_with(store, stream, wanted.start)?;
-        let name = segment_name(stream, &range);
-        let bytes = match cache.load(store, &name) {
-            Ok(bytes) => part(bytes, range.start, wanted),
-            Err(error) => {
+        let key = (stream.to_owned(), wanted.start);
+        cache.failures.retain(|_, (_, at)| at.elapsed() < RETRY);
+        if let Some((error, _)) = cache.failures.get(&key) {
+            return Err(error.clone());
+        }
+        cache.append(store, stream, wanted, to).inspect_err(|error| {
+            if !error.reason.is_transient() {
                 cache.listed.remove(stream);
-                return Err(error);
+                cache.failures.insert(key, (error.clone(), Instant::now()));
             }
-        };
-        let short = || Reason::CorruptObject.error(format!("{name} is too short"));
-        to.extend_from_slice(bytes.ok_or_else(short)?);
-        Ok(())
+        })
     }
 }
 
 impl Cache {
+    fn append(
+        &mut self,
+        store: &dyn Store,
+        stream: &str,
+        wanted: &Range<u64>,
+        to: &mut Vec<u8>,
+    ) -> Result {
+        let range = self.segment_with(store, stream, wanted.start)?;
+        let name = segment_name(stream, &range);
+        let short = || Reason::CorruptObject.error(format!("{name} is too short"));
+        to.extend_from_slice(
+            part(self.load(store, &name)?, range.start, wanted).ok_or_else(short)?,
+        );
+        Ok(())
+    }
+
     fn segment_with(&mut self, store: &dyn Store, stream: &str, offset: u64) -> Result<Range<u64>> {
         let find = |all: &Vec<Range<u64>>| all.iter().rfind(|one| one.contains(&offset)).cloned();
         if let Some(range) = self.listed.get(stream).and_then(find) {
