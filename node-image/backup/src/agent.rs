@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use holdfast_node::config::secrets::hex;
@@ -34,6 +35,8 @@ struct Agent {
     load: Meter,
     /// See [`Moment::contact_ms`].
     contact_ms: Mutex<Option<i64>>,
+    /// Some primaries of an import's source forbid PSYNC, so all of them are scanned.
+    must_scan: AtomicBool,
 }
 
 /// Runs until the process is killed.
@@ -52,6 +55,7 @@ pub(crate) fn run(settings: &Settings, listener: &TcpListener) -> Result {
         tasks: Mutex::default(),
         load: Meter::default(),
         contact_ms: Mutex::default(),
+        must_scan: AtomicBool::default(),
     };
     std::thread::scope(|scope| {
         for _ in 0..CONNECTIONS_MAX {

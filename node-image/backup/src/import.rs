@@ -191,6 +191,11 @@ impl<'a> Import<'a> {
         self.streams.is_refused
     }
 
+    /// Whether a primary has forbidden PSYNC after another had allowed it.
+    pub(crate) fn is_forbidden(&self) -> bool {
+        self.streams.is_forbidden
+    }
+
     /// Why some slots do not advance for now.
     pub(crate) fn hold(&self) -> Option<&Error> {
         self.streams.stepped.hold.as_ref().map(|hold| &hold.error)

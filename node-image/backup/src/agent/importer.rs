@@ -41,6 +41,8 @@ pub(super) fn attempt(
     target: &mut Target,
 ) -> Result<Option<String>> {
     let record = Record::read(target)?;
+    let scan_only = job.scan_only || agent.must_scan.load(SeqCst);
+    let job = &ImportJob { scan_only, ..job.clone() };
     let (is_whole, is_over) = (record.can_open().into(), false.into());
     let importer = Importer { agent, job, sockets: Sockets::default(), is_whole, is_over };
     {
@@ -153,6 +155,7 @@ impl Importer<'_> {
             };
         }
         let result = begun.and_then(|()| self.follow(&mut import));
+        self.agent.must_scan.fetch_or(import.is_forbidden(), SeqCst);
         let (is_whole, has_older) = (import.record().is_whole, import.record().has_older);
         match result.as_ref().map_err(|error| error.reason) {
             Ok(Some(_)) | Err(Reason::ClusterUnavailable) => {}

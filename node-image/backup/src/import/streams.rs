@@ -34,6 +34,7 @@ pub(super) struct Streams {
     pub(super) is_active: bool,
     /// The source has failed the checks before a copy.
     pub(super) is_refused: bool,
+    pub(super) is_forbidden: bool,
 }
 
 impl Import<'_> {
@@ -66,9 +67,10 @@ impl Import<'_> {
             return Ok(is_busy);
         }
         let transfer = self.foreign.request(&address, &slots)?.ok_or_else(|| {
+            self.streams.is_forbidden = true;
             Reason::AccessDenied.error(format!(
-                "{address} forbids replication; allow PSYNC and REPLCONF on every primary, or set \
-                 import.scanOnly"
+                "{address} forbids replication, so the import starts again with SCAN; to avoid \
+                 that, allow PSYNC and REPLCONF on every primary"
             ))
         })?;
         self.streams.transfer = Some((transfer, false));

@@ -307,3 +307,19 @@ fn a_reshard_of_redis_copies_only_the_moved_slots_and_forks_once() {
     assert_equal(&mut import, &sources);
     assert_eq!((import.copies(), full_syncs(&sources)[1]), (2, 2), "{}", import.agent.log());
 }
+
+#[test]
+#[ignore = "needs tests/compat/suites/fetch redis-8.8.0"]
+fn a_source_with_one_primary_that_forbids_psync_is_scanned() {
+    let sources = redis_cluster(2, 0);
+    let last = sources.iter().max_by_key(|source| source.ask("CLUSTER MYID")).unwrap();
+    assert_eq!(last.ask("ACL SETUSER default -psync"), "OK");
+    for source in &sources {
+        assert_eq!(source.ask("CONFIG SET notify-keyspace-events EA"), "OK");
+    }
+    let writer = Writer::start(&sources, true);
+    let mut import = Import::start(1, sources[0].job());
+    import.until_following();
+    writer.stop();
+    assert_equal(&mut import, &sources);
+}
