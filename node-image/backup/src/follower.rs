@@ -135,6 +135,7 @@ struct Round<'a, T> {
     target: &'a mut T,
     view: &'a View,
     consent: Option<&'a str>,
+    now_ms: i64,
     stepped: Stepped,
 }
 
@@ -169,7 +170,8 @@ impl Follower {
         self.checkpoints.add(view);
         self.state.source_term = view.shards.iter().find_map(|shard| shard.term.clone());
         self.notice_changes(&target.positions());
-        let mut round = Round { source, target, view, consent, stepped: Stepped::default() };
+        let mut round =
+            Round { source, target, view, consent, now_ms, stepped: Stepped::default() };
         round.stepped.hold = guard::admit(&mut round)?;
         if round.stepped.hold.is_none() {
             self.cross(&mut round)?;
@@ -178,7 +180,7 @@ impl Follower {
             let (gaps, others) = self.split_off_gaps(view, legs);
             self.read_all(&mut round, &others)?;
             round.target.commit()?;
-            let gaps = self.guard(&mut round, gaps, now_ms)?;
+            let gaps = self.guard(&mut round, gaps)?;
             // The slots that were copied last must catch up, or their stream would soon be gone.
             if !round.stepped.is_busy {
                 self.copy_some(&mut round, &gaps)?;
@@ -282,25 +284,24 @@ impl Follower {
         &mut self,
         round: &mut Round<'_, T>,
         gaps: Vec<Leg>,
-        now_ms: i64,
     ) -> Result<Vec<Leg>> {
         round.stepped.gaps = gaps.iter().fold(SlotSet::new(), |all, leg| all.union(&leg.slots));
         let is_standby = round.target.identity().term.is_some();
         // Without a point, nothing shows that the source still has the history of these keys.
         let is_unproven = |position: &SourcePosition| {
-            position.point.is_none()
-                && position.time_ms > 0
-                && position.cluster == round.view.cluster
+            position.point.is_none() && position.cluster == round.view.cluster
         };
         let is_doubtful = |leg: &Leg| {
             leg.is_doubtful()
                 || is_standby && leg.next == Next::Copy(Gap::Missing) && is_unproven(&leg.position)
         };
         let (doubted, certain): (Vec<_>, Vec<_>) = gaps.into_iter().partition(is_doubtful);
-        let since_ms = self.doubted_since_ms.unwrap_or(now_ms);
+        let since_ms = self.doubted_since_ms.unwrap_or(round.now_ms);
         self.doubted_since_ms = (!doubted.is_empty()).then_some(since_ms);
-        for leg in doubted.iter().filter(|_| now_ms - since_ms >= DOUBT_MS) {
+        let is_settled = round.now_ms - since_ms >= DOUBT_MS;
+        for leg in doubted.iter().filter(|_| is_settled) {
             match guard::check_loss(round, leg, &self.checkpoints)? {
+                Some(hold @ Hold { consent: None, .. }) => round.stepped.hold = Some(hold),
                 Some(hold) => {
                     // Clients may fill the source again, and a new agent would lack the evidence.
                     let position = SourcePosition { is_held: true, ..leg.position.clone() };

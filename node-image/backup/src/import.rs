@@ -92,10 +92,11 @@ impl<'a> Import<'a> {
         let address = &self.foreign.source.job.address;
         if self.scans.is_some()
             || !self.target.has_followed(address)?
-            || self.foreign.record.address != *address
+            || self.foreign.record.address.is_empty()
         {
             return Ok(false);
         }
+        self.foreign.record.address.clone_from(address);
         self.target.read_positions()?;
         self.foreign.read_target(self.target)?;
         self.streams.is_active = true;

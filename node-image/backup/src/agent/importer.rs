@@ -16,7 +16,7 @@ use holdfast_wire::backup_agent::{Cutover, ImportJob};
 
 use super::Agent;
 use crate::error::{Reason, Result, lock};
-use crate::import::{Import, Record};
+use crate::import::{Foreign, Import, Record};
 use crate::net::Sockets;
 use crate::target::Target;
 
@@ -135,6 +135,9 @@ impl Importer<'_> {
 
     fn run(&self, old: Record, target: &mut Target) -> Result<Option<String>> {
         let has_consent = self.consent(&old).is_some();
+        if old.address != self.job.address && !self.job.scan_only && !self.job.once {
+            self.follow_address(&old.address, target)?;
+        }
         let mut import = Import::new(self.job, old, &self.sockets, target, &self.agent.load);
         let mut begun = Ok(());
         if has_consent || !import.resume()? {
@@ -155,7 +158,9 @@ impl Importer<'_> {
             };
         }
         let result = begun.and_then(|()| self.follow(&mut import));
-        self.agent.must_scan.fetch_or(import.is_forbidden(), SeqCst);
+        // A new copy at the user's request tries PSYNC again.
+        let is_kept = self.agent.must_scan.load(SeqCst) && !matches!(result, Ok(None));
+        self.agent.must_scan.store(is_kept || import.is_forbidden(), SeqCst);
         let (is_whole, has_older) = (import.record().is_whole, import.record().has_older);
         match result.as_ref().map_err(|error| error.reason) {
             Ok(Some(_)) | Err(Reason::ClusterUnavailable) => {}
@@ -174,6 +179,17 @@ impl Importer<'_> {
             Err(_) => drop(import.save()),
         }
         result
+    }
+
+    /// Keeps the positions if the new address leads to the same history, as after a failover.
+    fn follow_address(&self, old: &str, target: &mut Target) -> Result {
+        if !target.has_followed(old)? {
+            return Ok(());
+        }
+        // A new copy may still need `target` without positions.
+        let mut other = Target::connect(&self.agent.nodes)?;
+        other.read_positions()?;
+        Foreign::pass_on(&mut Foreign::for_standby(self.job, &self.sockets), &mut other)
     }
 
     /// Keeps the copy, but makes the next attempt replace it.

@@ -1,5 +1,5 @@
 //! The agent of `spec.standby`. It follows for as long as it runs, and takes no part in a demotion
-//! or a promotion: those must work without it.
+//! or a promotion: a forced one must work without it.
 
 mod sources;
 
@@ -56,7 +56,7 @@ impl Standby<'_> {
             Some(source) => self.source.insert(source),
             None => {
                 let mut source = sources::open(self.job, self.sockets)?;
-                Foreign::pass_on(sources::name(self.job), source.as_mut(), &mut target)?;
+                Foreign::pass_on(source.as_mut(), &mut target)?;
                 self.source.insert(source)
             }
         };

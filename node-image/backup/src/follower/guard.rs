@@ -159,9 +159,9 @@ fn ask_to_replace<T: Destination>(round: &Round<'_, T>, keys: u64) -> Option<Hol
         let since =
             if had_ms > 0 { format!("from {}", date(had_ms)) } else { "from its start".into() };
         let loss = format!(
-            "the source was promoted without this cluster's last writes. Following it replaces \
-             the {keys} keys here, and loses what this cluster accepted {since} until its demotion \
-             at {}; take a backup first to keep that",
+            "the source was promoted by force. Following it replaces the {keys} keys here, and \
+             loses what this cluster accepted {since} until its demotion at {}, if anything; take \
+             a backup first to keep that",
             date(until_ms)
         );
         return ask(round, Reason::Diverged, "diverged", &loss);
@@ -175,19 +175,21 @@ fn ask_to_replace<T: Destination>(round: &Round<'_, T>, keys: u64) -> Option<Hol
     ask(round, Reason::SourceChanged, "changed", &loss)
 }
 
-/// Says so if the source has less than half of the keys that this cluster has in these slots.
+/// Says so if the source has less than half of the keys that this cluster has in these slots. The
+/// inner error is the source's, which must not stop the other shards.
 fn has_shrunk<T: Destination>(
     round: &mut Round<'_, T>,
     shard: &ShardView,
     keys_min: u64,
-) -> Result<Option<String>> {
+) -> Result<Result<Option<String>>> {
     let held = round.target.keys_in(&shard.slots)?;
     if held < keys_min {
-        return Ok(None);
+        return Ok(Ok(None));
     }
-    let found = round.source.exact_size(shard)?.filter(|found| found.keys < held.div_ceil(2));
-    Ok(found
-        .map(|found| format!("has {} keys, and this cluster {held} in those slots", found.keys)))
+    Ok(round.source.exact_size(shard).map(|found| {
+        let keys = found.filter(|found| found.keys < held.div_ceil(2))?.keys;
+        Some(format!("has {keys} keys, and this cluster {held} in those slots"))
+    }))
 }
 
 /// Why the slots of a doubtful gap must not be copied from their owner.
@@ -208,13 +210,14 @@ pub(super) fn check_loss<T: Destination>(
     };
     let mut shrunk = has_shrunk(round, shard, 1)?;
     // The slots of a lost shard may have gone to one that has many keys of its own.
-    if shrunk.is_none() && leg.next == Next::Copy(Gap::Unrelated) && leg.slots != shard.slots {
+    if shrunk == Ok(None) && leg.next == Next::Copy(Gap::Unrelated) && leg.slots != shard.slots {
         let keys_min = if leg.slots.len() < MANY_SLOTS { MANY_KEYS } else { 1 };
         let part = ShardView { slots: leg.slots.clone(), ..shard.clone() };
         shrunk = has_shrunk(round, &part, keys_min)?;
     }
     let loss = match (shrunk, since_ms) {
-        (Some(loss), _) => loss,
+        (Err(error), _) => return Ok(Some(error.into())),
+        (Ok(Some(loss)), _) => loss,
         (_, Some(since_ms)) if position.time_ms - since_ms > LOST_MS_MAX => {
             format!("has lost its writes since {}", date(since_ms))
         }

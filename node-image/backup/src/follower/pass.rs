@@ -21,6 +21,8 @@ pub(super) const READ_BYTES: usize = 2 << 20;
 const BATCH_BYTES: usize = 512 << 10;
 /// A position that has only become newer is stored this often.
 const HEARTBEAT_MS: i64 = 400;
+/// A time that is further ahead is from a wrong clock, and would hide a lag after its correction.
+const CLOCK_SKEW_MS: i64 = 30_000;
 
 /// A request of a stream, other than SELECT and those that delimit a transaction.
 pub(crate) struct Request<'a> {
@@ -183,7 +185,7 @@ impl Follower {
             let position = SourcePosition { point: None, token: None, ..pass.position.clone() };
             round.target.advance(&slots, position);
         }
-        self.stamp(round.target, &pass, used > 0);
+        self.stamp(round, &pass, used > 0);
         Ok(())
     }
 
@@ -231,16 +233,19 @@ impl Follower {
     }
 
     /// Gives the shard's current slots the time and the token that their position has reached.
-    fn stamp(&self, target: &mut impl Destination, pass: &Pass<'_>, has_moved: bool) {
+    fn stamp<T: Destination>(&self, round: &mut Round<'_, T>, pass: &Pass<'_>, has_moved: bool) {
         let Pass { shard, position: old, .. } = pass;
         let Some(point) = &old.point else { return };
         let offset = old.inexact_from.map_or(point.offset, |(from, _)| from.min(point.offset));
         let exact = Point { offset, ..point.clone() };
-        let time_ms = self.checkpoints.time_at(&exact).unwrap_or(0).max(old.time_ms);
+        let time_ms = match self.checkpoints.time_at(&exact) {
+            Some(time_ms) if old.time_ms - round.now_ms > CLOCK_SKEW_MS => time_ms,
+            known => known.unwrap_or(0).max(old.time_ms),
+        };
         let is_at_end = point.offset >= shard.end.offset && shard.ledger.positions.is_empty();
         let token = shard.token.clone().filter(|_| is_at_end).or(pass.kept_token.clone());
-        if has_moved || token != old.token || time_ms - old.time_ms >= HEARTBEAT_MS {
-            target.advance(&pass.current, SourcePosition { time_ms, token, ..old.clone() });
+        if has_moved || token != old.token || (time_ms - old.time_ms).abs() >= HEARTBEAT_MS {
+            round.target.advance(&pass.current, SourcePosition { time_ms, token, ..old.clone() });
         }
     }
 }

@@ -109,23 +109,25 @@ impl<'a> Foreign<'a> {
         }
     }
 
-    /// Gives the positions that name an address the source's own name, if it has their history. An
-    /// old Holdfast is known only by its address, until it is updated.
+    /// Gives the positions that name an address the source's present name, if it has their history.
+    /// A promoted replica has another address, and an old Holdfast gets an ID when it is updated.
     pub(crate) fn pass_on(
-        address: &str,
         source: &mut dyn follower::Source<Target>,
         target: &mut Target,
     ) -> Result {
         let positions = target.positions();
-        let own = positions.of(&positions.slots_where(|one| one.cluster == address));
+        let own = positions.of(&positions.slots_where(|one| one.cluster.contains(':')));
         let view = (!own.is_empty()).then(|| source.view()).transpose()?;
-        let Some(view) = view.filter(|view| view.cluster != address) else { return Ok(()) };
+        let is_new = |view: &View| own.iter().any(|(_, one)| one.cluster != view.cluster);
+        let Some(view) = view.filter(is_new) else { return Ok(()) };
         let mut points = own.iter().filter_map(|(_, one)| one.point.as_ref());
         if points.any(|at| view.shards.iter().any(|shard| shard.shares(&at.stream).is_some())) {
             for (slots, position) in own.iter() {
                 let mut position = position.clone();
                 position.cluster.clone_from(&view.cluster);
-                position.point.take_if(|_| position.inexact_from.take().is_some());
+                if !view.cluster.contains(':') {
+                    position.point.take_if(|_| position.inexact_from.take().is_some());
+                }
                 target.advance(slots, position);
             }
         }

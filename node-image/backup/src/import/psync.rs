@@ -44,8 +44,9 @@ fn request_sync(
     Ok((link, line))
 }
 
+/// A fork that fails is no refusal.
 fn is_forbidden(line: &str) -> bool {
-    line.starts_with("-ERR") || line.starts_with("-NOPERM")
+    line.starts_with("-ERR") && !line.contains("BGSAVE") || line.starts_with("-NOPERM")
 }
 
 /// A full synchronization in progress.
@@ -132,8 +133,8 @@ impl Reader {
         (self.start.offset..=self.end().saturating_add(slack)).contains(&from)
     }
 
-    /// After an error, it has no link.
-    fn pump(&mut self) -> Result {
+    /// After an error, it has no link. The acknowledgement is off by `withheld` bytes.
+    fn pump(&mut self, withheld: u64) -> Result {
         let Some(mut link) = self.link.take() else { return Ok(()) };
         self.buffer.extend_from_slice(link.take());
         while self.end() < self.wanted && link.poll()? {
@@ -144,7 +145,7 @@ impl Reader {
             return Err(link.error("the replication stream is silent"));
         }
         if self.acknowledged.is_none_or(|at| at.elapsed() >= ACK_INTERVAL) {
-            link.send(&["REPLCONF", "ACK", &self.end().to_string()])?;
+            link.send(&["REPLCONF", "ACK", &self.end().abs_diff(withheld).to_string()])?;
             self.acknowledged = Some(Instant::now());
         }
         self.link = Some(link);
@@ -192,6 +193,8 @@ pub(super) struct Links {
     readers: Vec<Reader>,
     /// Why a link has ended.
     pub(super) dropped: Option<Error>,
+    /// The primary waits for its replicas before it shuts down.
+    pub(super) is_shutting_down: bool,
 }
 
 impl Links {
@@ -207,7 +210,10 @@ impl Links {
 
     /// Reads what has arrived, so that the source need not keep it.
     pub(super) fn pump(&mut self) {
-        for error in self.readers.iter_mut().filter_map(|reader| reader.pump().err()) {
+        // FAILOVER makes the first replica that has every byte the primary, and that must not be
+        // this one.
+        let withheld = u64::from(!self.is_shutting_down);
+        for error in self.readers.iter_mut().filter_map(|reader| reader.pump(withheld).err()) {
             tracing::info!("The source's stream has ended: {error}.");
             self.dropped = Some(error);
         }

@@ -1,7 +1,7 @@
 //! Reads the state and the keys of one primary of the source.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::encode_into;
@@ -75,6 +75,8 @@ pub(super) struct Primary {
     pub(super) is_holdfast: bool,
     /// It has not refused HOLDFAST LINEAGE yet.
     pub(super) has_lineage: bool,
+    /// When it was last asked whether it is shutting down, and its answer.
+    pub(super) shutdown: (Instant, bool),
     /// How many clients it had dropped for their output buffers, if it reports that.
     overflows: Option<u64>,
     pub(super) search: Search,
@@ -98,6 +100,7 @@ impl Primary {
         Ok(Self {
             server,
             has_lineage: is_holdfast && !id.is_empty(),
+            shutdown: (Instant::now(), false),
             id,
             slots,
             db: 0,

@@ -90,7 +90,8 @@ pub(crate) struct Import {
     pub(crate) instructions: Instructions,
     control_port: u16,
     requests: u32,
-    _root: TempDir,
+    settings: Settings,
+    root: TempDir,
 }
 
 fn form_cluster(root: &Path, shards: usize, args: &[&str]) -> Vec<Server> {
@@ -125,6 +126,13 @@ fn form_cluster(root: &Path, shards: usize, args: &[&str]) -> Vec<Server> {
     nodes
 }
 
+fn agent_with(settings: &Settings, root: &Path) -> Process {
+    let mut agent = Process::new(env!("CARGO_BIN_EXE_holdfast-backup"), root);
+    agent.add_args(&["agent", &serde_json::to_string(settings).unwrap()]);
+    agent.add_args(&["--bind", "127.0.0.1"]);
+    agent
+}
+
 impl Import {
     pub(crate) fn start(shards: usize, job: ImportJob) -> Self {
         Self::start_with(shards, &[], Job::Import(job))
@@ -146,14 +154,19 @@ impl Import {
             job: Some(job),
             standby: None,
         };
-        let mut agent = Process::new(env!("CARGO_BIN_EXE_holdfast-backup"), root.path());
-        agent.add_args(&["agent", &serde_json::to_string(&settings).unwrap()]);
-        agent.add_args(&["--bind", "127.0.0.1"]);
+        let agent = agent_with(&settings, root.path());
         let instructions = Instructions { seeds, load: true, ..Instructions::default() };
         let mut import =
-            Self { nodes, agent, instructions, control_port, requests: 0, _root: root };
+            Self { nodes, agent, instructions, control_port, requests: 0, settings, root };
         import.restart_agent();
         import
+    }
+
+    /// Starts the agent again with another job, as the operator does after an edit.
+    pub(crate) fn change_job(&mut self, job: ImportJob) {
+        self.settings.job = Some(Job::Import(job));
+        self.agent = agent_with(&self.settings, self.root.path());
+        self.restart_agent();
     }
 
     pub(crate) fn restart_agent(&mut self) {

@@ -46,7 +46,7 @@ impl Writer {
                 ] {
                     clients.iter_mut().find_map(|(port, slot)| {
                         let mut client = slot.take().or_else(|| Connection::open(*port).ok())?;
-                        let reply = client.call(&Vec::from_iter(line.split(' '))).ok()?;
+                        let reply = client.call(&line.split(' ').collect::<Vec<_>>()).ok()?;
                         *slot = Some(client);
                         (!reply.starts_with('-')).then_some(())
                     });
@@ -322,4 +322,49 @@ fn a_source_with_one_primary_that_forbids_psync_is_scanned() {
     import.until_following();
     writer.stop();
     assert_equal(&mut import, &sources);
+}
+
+#[test]
+#[ignore = "needs tests/compat/suites/fetch redis-8.8.0"]
+fn the_agent_neither_wins_a_failover_of_its_source_nor_delays_its_shutdown() {
+    let source = Source::release(REDIS, &[]);
+    source.fill("k", 10);
+    let import = Import::start(1, source.job());
+    import.until_following();
+    // It is the first replica, and the source is idle.
+    let replica = Source::release(REDIS, &["--replicaof", "127.0.0.1", &source.port.to_string()]);
+    eventually("it is in sync", || replica.info("master_link_status") == "up");
+    assert_eq!(source.ask("FAILOVER"), "OK");
+    eventually("the replica is promoted", || replica.info("role") == "master");
+    eventually("the failover ends", || source.info("master_failover_state") == "no-failover");
+    assert_eq!(replica.ask("FAILOVER"), "OK");
+    eventually("the roles are back", || source.info("connected_slaves") == "2");
+    assert_eq!(source.ask("CONFIG SET shutdown-timeout 3600"), "OK");
+    source.signal("TERM");
+    eventually("it ends", || Connection::open(source.port).is_err());
+}
+
+#[test]
+#[ignore = "needs tests/compat/suites/fetch redis-8.8.0"]
+fn an_import_and_a_standby_continue_at_the_address_of_a_promoted_replica() {
+    let first = Source::release(REDIS, &BACKLOG);
+    let port = first.port.to_string();
+    let sources = [first, Source::release(REDIS, &["--replicaof", "127.0.0.1", &port])];
+    let standby = Cluster::standby('b', (1, 0), &["--holdfast-mode", "standalone"]);
+    let (writer, mut import) = (Writer::start(&sources, false), Import::start(2, sources[0].job()));
+    let agent = pair::Agent::following(&standby, sources[0].job());
+    import.until_following();
+    standby.catch_up();
+    eventually("it is in sync", || sources[1].info("master_link_status") == "up");
+    let syncs = full_syncs(&sources);
+    assert_eq!(sources[0].ask("FAILOVER"), "OK");
+    eventually("the replica is promoted", || sources[1].info("role") == "master");
+    drop(agent);
+    let _agent = pair::Agent::following(&standby, sources[1].job());
+    import.change_job(sources[1].job());
+    writer.stop();
+    standby.catch_up();
+    assert_same("standby", &standby.content(), &content_of(&sources));
+    assert_equal(&mut import, &sources);
+    assert_eq!(full_syncs(&sources), syncs);
 }

@@ -117,7 +117,7 @@ impl Streams {
             let offset = from + bytes.len() as u64;
             match self.find(shard, offset) {
                 Some((stream, end)) => {
-                    self.append(stream, &(offset..end.min(until)), &mut bytes)?
+                    self.append(stream, &(offset..end.min(until)), &mut bytes)?;
                 }
                 None if self.ranges(shard).any(|(_, range)| range.start > offset) => {
                     return Err(missing(&shard.end.stream, offset));

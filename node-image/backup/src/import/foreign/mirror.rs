@@ -88,8 +88,9 @@ impl Foreign<'_> {
         }
         if libraries != self.held.libraries || self.held.record.as_ref() != Some(&self.record) {
             let record = self.is_import.then(|| self.record.library().into());
-            target
-                .replace_libraries(&Vec::from_iter(record.into_iter().chain(libraries.clone())))?;
+            target.replace_libraries(
+                &record.into_iter().chain(libraries.clone()).collect::<Vec<_>>(),
+            )?;
             (self.held.libraries, self.held.record) = (libraries, Some(self.record.clone()));
         }
         let owners = || self.primaries.iter().filter(|one| !one.slots.is_empty());

@@ -43,13 +43,22 @@ impl Primary {
         for db in info.databases().into_keys() {
             self.request_all(db, &[], &[])?;
             let count = |slot: Slot| encode(&["CLUSTER", "COUNTKEYSINSLOT", &slot.0.to_string()]);
-            self.server.write(&Vec::from_iter(slots.iter().flat_map(count)))?;
+            self.server.write(&slots.iter().flat_map(count).collect::<Vec<_>>())?;
             for _ in slots.iter() {
                 let count = self.server.reply()?.as_integer();
                 keys = keys.zip(count).map(|(sum, count)| sum.saturating_add_signed(count));
             }
         }
         Ok(keys.map(|keys| Size { keys, bytes }))
+    }
+
+    /// Asks only now and then, because that section of INFO is long.
+    fn is_shutting_down(&mut self) -> Result<bool> {
+        if self.shutdown.0.elapsed() > DISCOVERY_INTERVAL {
+            let info = Info::of_section(&mut self.server, "server")?;
+            self.shutdown = (Instant::now(), !info.text("shutdown_in_milliseconds").is_empty());
+        }
+        Ok(self.shutdown.1)
     }
 
     /// Fails unless it still is a primary.
@@ -107,8 +116,12 @@ impl Foreign<'_> {
         }
         let mut shards = Vec::new();
         for primary in &mut self.primaries {
-            match primary.view() {
-                Ok(shard) => shards.push(shard),
+            let stream = self.streams.get_mut(&primary.server.address);
+            match primary.view().and_then(|shard| Ok((shard, primary.is_shutting_down()?))) {
+                Ok((shard, is_shutting_down)) => {
+                    stream.into_iter().for_each(|it| it.links.is_shutting_down = is_shutting_down);
+                    shards.push(shard);
+                }
                 Err(error) => {
                     self.broken.insert(primary.server.address.clone());
                     if self.is_pinned {
