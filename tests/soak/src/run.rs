@@ -73,7 +73,7 @@ struct Run<'a> {
     workloads: &'a [Workload],
     counts: Counts,
     steps_ms: Vec<i64>,
-    /// The episodes that lost the search index, each until it was created again.
+    /// The periods without the search index: the start, and each episode that lost it.
     unindexed_ms: Vec<Range<i64>>,
 }
 
@@ -85,6 +85,8 @@ impl Run<'_> {
     fn all(&mut self, plan: &Plan) -> Verdict {
         recovery::wait(self.cluster, &plan.spec, Guarantee::COMPLETE)?;
         search::create(self.cluster)?;
+        // The first scheduled backup may be older.
+        self.unindexed_ms.push(0..now_ms());
         self.fill()?;
         self.check_at_rest(&plan.spec)?;
         self.check_standby(&plan.spec, false)?;
