@@ -125,7 +125,7 @@ impl std::fmt::Display for PromotionStatus {
         write!(f, "promoted by force at {}; ", self.time)?;
         match (&self.complete_until, self.incomplete_slots) {
             (Some(until), 0) => write!(f, "its data is complete until {until}"),
-            (None, 0) => f.write_str("it had no complete copy of a source, and keeps its data"),
+            (None, 0) => f.write_str("it keeps the data that it had, which is no copy of a source"),
             (_, slots) => write!(f, "{slots} slots were not a complete copy"),
         }
     }

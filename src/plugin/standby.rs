@@ -62,11 +62,8 @@ impl Promote {
             }
             StandbyStage::Primary | StandbyStage::Promoting if !is_enabled => {}
             _ if self.force => {
-                checks::is_active(&cluster).map_err(PluginError::Refused)?;
-                eprintln!(
-                    "Warning: the former primary is not fenced. If it still runs, it accepts \
-                     writes that {name} never gets. Demote it, or keep its clients away."
-                );
+                checks::can_force(&cluster).map_err(PluginError::Refused)?;
+                eprintln!("Warning: {}.", risk_of_force(name, &standby_of(&cluster)));
                 let fields =
                     json!({"enabled": false, "forcePromotion": true, "promotionToken": null});
                 edit(session, name, of_spec(fields)).await?;
@@ -137,6 +134,17 @@ impl Promote {
             if follows { "" } else { " It follows nothing until you set spec.standby.source." };
         session.say(format!("{} {from} is a standby.{rest}", promoted(name, promotion)));
         Ok(())
+    }
+}
+
+fn risk_of_force(name: &str, status: &StandbyStatus) -> String {
+    if status.has_first_term() || status.source_cluster.is_some() {
+        format!(
+            "the former primary is not fenced. If it still runs, it accepts writes that {name} \
+             never gets. Demote it, or keep its clients away"
+        )
+    } else {
+        format!("this undoes the demotion of {name}. No standby may have or get its token")
     }
 }
 

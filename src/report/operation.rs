@@ -34,6 +34,7 @@ pub(super) fn operation(
     let causes = [NEEDS_A_PERSON, &[WaitingFor::ProofOfDeath], STRANDED, &[WaitingFor::Secret]];
     let cause = causes.into_iter().find_map(|reasons| facts.waiting(reasons));
     let waited = (cause.map(ToString::to_string))
+        .or_else(|| facts.standby.as_ref()?.blocker())
         .or_else(|| facts.observed.obstacles.first().map(ToString::to_string))
         .or_else(|| disk_fault(facts.topology, |_| true))
         .or_else(|| plan.waiting_on.first().map(ToString::to_string));

@@ -11,7 +11,7 @@
 //! a new term. A demotion is undone only by force, because its token may have been used.
 
 use holdfast_wire::slot::SLOTS;
-use holdfast_wire::standby::{StandbyState, parse_token, token};
+use holdfast_wire::standby::{StandbyState, first_term, parse_token, token};
 
 use super::date;
 use crate::api::{PromotionStatus, StandbyStage, StandbyStatus, ms_of};
@@ -23,6 +23,9 @@ use crate::validate::ValidatedCluster;
 
 /// How far `completeUntil` or the lag may move before that alone is written.
 const FIGURES_MS: u64 = 10_000;
+
+/// The agent renews the time of an idle source's positions more often than this.
+const HEARTBEAT_MS: i64 = 1000;
 
 /// What the stage depends on.
 pub(super) struct Role<'f, 'a> {
@@ -99,7 +102,9 @@ impl Role<'_, '_> {
             // As after a rollback of the image. The token no longer stands for the final data.
             StandbyStage::Standby if self.open_primary().is_some() => {
                 if status.has_first_term() {
-                    status.stage = StandbyStage::Demoting;
+                    // The nodes may have ended the old term.
+                    let term = format!("{}.{}", first_term(self.cluster_id), self.observed.at_ms);
+                    (status.stage, status.term) = (StandbyStage::Demoting, Some(term));
                 } else {
                     self.demote(status);
                 }
@@ -129,7 +134,8 @@ impl Role<'_, '_> {
 
     fn await_token(&self, status: &mut StandbyStatus) {
         let requested = self.cluster.backups.standby.token();
-        if requested.is_some_and(|token| self.has_reached(token) && !is_spent(status, token)) {
+        let is_due = |token| self.has_reached(token) && !is_spent(status, token);
+        if requested.is_some_and(is_due) && self.is_confirmed(status) {
             self.promote(status, requested);
         } else if status.awaited_token.as_deref() != requested {
             status.awaited_token = requested.map(str::to_owned);
@@ -138,6 +144,17 @@ impl Role<'_, '_> {
             // A demoted cluster follows only once its standby is promoted.
             status.switching_since = None;
         }
+    }
+
+    /// Whether a live source was still demoted when its token was given. A cluster that is cut off
+    /// from it would not know that the demotion was undone. An idle archive is too slow for this.
+    fn is_confirmed(&self, status: &StandbyStatus) -> bool {
+        let settings = &self.cluster.backups.standby;
+        let is_awaited = status.awaited_token.as_deref() == settings.token();
+        let asked_ms = status.switching_since.as_deref().filter(|_| is_awaited).and_then(ms_of);
+        let since_ms = asked_ms.unwrap_or(self.observed.at_ms) - HEARTBEAT_MS;
+        settings.spec.as_ref().is_none_or(|spec| spec.source.is_none())
+            || status.complete_until.as_deref().and_then(ms_of) >= Some(since_ms)
     }
 
     /// A replica that is in sync must have the token too, because it may be elected next.
@@ -199,6 +216,21 @@ impl Role<'_, '_> {
         serving.filter_map(|member| state_of(member.pod))
     }
 
+    /// A demoted node takes slots without a position for its own final data. Once the cluster has
+    /// followed, they are those of a lost shard instead.
+    fn incomplete_slots(&self, old: &StandbyStatus) -> i32 {
+        let has_followed =
+            !old.has_first_term() && (old.complete_until.is_some() || old.incomplete_slots > 0);
+        let serving = self.topology.owners().filter(|member| member.is_serving_primary());
+        let counts = serving.filter_map(|member| {
+            let state = state_of(member.pod)?;
+            let is_lost = has_followed && state.complete_ms.is_none();
+            let lost = member.slots.len().saturating_sub(state.following_slots);
+            Some(i32::from(state.incomplete_slots) + if is_lost { lost.into() } else { 0 })
+        });
+        counts.sum::<i32>().min(SLOTS.into())
+    }
+
     /// While a shard has no primary, the figures stay, and so the lag grows.
     fn measure(&self, status: &mut StandbyStatus) {
         let term = status.term.as_deref();
@@ -210,8 +242,7 @@ impl Role<'_, '_> {
             };
             status.source_cluster = common(|state| &state.source_cluster);
             status.source_token = common(|state| &state.source_token);
-            let incomplete = self.primaries().map(|state| i32::from(state.incomplete_slots));
-            status.incomplete_slots = incomplete.sum::<i32>().min(SLOTS.into());
+            status.incomplete_slots = self.incomplete_slots(status);
             // A demoted node may still report the time of its last promotion.
             let times =
                 self.primaries().map(|it| it.complete_ms.filter(|_| it.following_slots > 0));

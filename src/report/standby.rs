@@ -128,8 +128,9 @@ impl Role<'_, '_> {
             StandbyStage::Promoting => (false, "Promoting", or_next(self.what_delays_promotion())),
             _ if is_forced => no("Promoting", "the promotion has not begun"),
             _ if !is_enabled && self.cluster.backups.standby.token().is_none() => {
-                let message = "the cluster stays read-only: set spec.standby.enabled to false \
-                               together with promotionToken or forcePromotion, or set it to true";
+                let message = "the cluster stays read-only: set spec.standby.enabled to true to \
+                               follow the source; a promotion needs promotionToken, or \
+                               forcePromotion if the source is gone";
                 no("PromotionRefused", message)
             }
             StandbyStage::Demoting => {
@@ -163,7 +164,12 @@ impl Role<'_, '_> {
             return following;
         }
         let cause = if following.0 { String::new() } else { format!(": {}", following.2) };
-        (false, "AwaitingToken", format!("waiting for the source's last writes{cause}"))
+        let what = if status.source_token.as_deref() == Some(token) {
+            "the source to confirm that it is still demoted; if it is gone, use forcePromotion"
+        } else {
+            "the source's last writes"
+        };
+        (false, "AwaitingToken", format!("waiting for {what}{cause}"))
     }
 
     fn judge_agent(&self, status: &StandbyStatus, state: &State) -> Judgement {

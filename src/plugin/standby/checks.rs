@@ -45,7 +45,7 @@ pub(super) fn progress(cluster: &RedisCluster) -> (bool, String) {
 }
 
 /// The error says why the operator would not change the cluster's role.
-pub(super) fn is_active(cluster: &RedisCluster) -> Result<(), String> {
+fn is_active(cluster: &RedisCluster) -> Result<(), String> {
     let name = cluster.name_any();
     let invalid = condition(cluster, "Ready").filter(|ready| ready.reason == "InvalidSpec");
     if cluster.spec.paused {
@@ -57,6 +57,19 @@ pub(super) fn is_active(cluster: &RedisCluster) -> Result<(), String> {
     } else {
         Ok(())
     }
+}
+
+/// Clients would take a standby that never had a copy for their data.
+pub(super) fn can_force(cluster: &RedisCluster) -> Result<(), String> {
+    let (name, status) = (cluster.name_any(), standby_of(cluster));
+    if status.has_first_term() && status.first_copy_time.is_none() && status.incomplete_slots > 0 {
+        return Err(format!(
+            "{name} has never had a complete copy: {} slots lack keys. To open it anyway, set \
+             spec.standby.enabled to false and spec.standby.forcePromotion to true",
+            status.incomplete_slots
+        ));
+    }
+    is_active(cluster)
 }
 
 /// The error says why `standby` would not take over from `primary` within seconds.
@@ -84,7 +97,12 @@ pub(super) fn can_switch_over(
                 status.cluster_id
             ));
         }
-        None => return Err(format!("{name} has no copy of {from}: {}", ours.message)),
+        None => {
+            let why = &ours.message;
+            return Err(format!(
+                "{name} does not follow {from} yet ({why}); try again when it does"
+            ));
+        }
     }
     if theirs.is_read_only() && (theirs.has_first_term() || theirs.complete_until.is_some()) {
         return Err(format!("{from} is itself a standby; promote it first"));

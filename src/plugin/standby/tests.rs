@@ -46,7 +46,7 @@ fn a_switchover_that_would_keep_writers_waiting_is_refused_with_its_remedy() {
     for (path, value, expected) in [
         ("/1/metadata/uid", json!("west"), "with --from"),
         ("/1/status/clusterId", json!("other"), "has the ID other"),
-        ("/0/status/standby/sourceCluster", Value::Null, "has no copy of east"),
+        ("/0/status/standby/sourceCluster", Value::Null, "does not follow east yet"),
         ("/0/status/standby/lagSeconds", json!(6), "6 s behind"),
         ("/0/status/standby/completeUntil", json!("2026-05-01T11:00:00Z"), "its operator runs"),
         ("/0/status/conditions/0/status", json!("False"), "is not following"),
@@ -113,4 +113,16 @@ fn a_preview_names_a_change_of_roles() {
     assert!(note(west(), Value::Null).contains("stays read-only"));
     assert!(note(west(), json!({"enabled": false, "forcePromotion": true})).contains("not fenced"));
     assert_eq!([note(west(), json!({})), note(east(), Value::Null)], ["", ""]);
+}
+
+#[test]
+fn a_standby_without_its_first_copy_is_not_forced() {
+    let force = |status: Value| {
+        let mut cluster = west();
+        let fields = cluster["status"]["standby"].as_object_mut().unwrap();
+        fields.extend(status.as_object().unwrap().clone());
+        checks::can_force(&serde_json::from_value(cluster).unwrap())
+    };
+    assert!(force(json!({"incompleteSlots": 9})).unwrap_err().contains("forcePromotion"));
+    assert_eq!(force(json!({"incompleteSlots": 9, "firstCopyTime": NOW})), Ok(()));
 }

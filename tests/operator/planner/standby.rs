@@ -375,3 +375,43 @@ fn the_agent_of_an_archive_gets_its_delay_and_the_memory_of_a_shard() {
     assert_eq!(agent["args"][2], "--needs-revision");
     assert_eq!(agent["resources"]["requests"]["memory"], "3136Mi");
 }
+
+#[test]
+fn an_old_primary_that_has_followed_and_then_lost_its_data_is_incomplete() {
+    let mut world = settled(json!({"enabled": false, "source": {"address": "west:6379"}}));
+    world.spec["standby"]["enabled"] = json!(true);
+    run(&mut world, 20);
+    assert_role(&world, "Standby True Following");
+    (world.standby.copy, world.standby.is_agent_down) = (None, true);
+    run(&mut world, 3);
+    promote_by_force(&mut world);
+    run(&mut world, 10);
+    assert_eq!(status(&world).promotion.unwrap().incomplete_slots, 16384);
+}
+
+#[test]
+fn a_standby_whose_nodes_have_ended_its_term_is_closed_with_a_new_one() {
+    let mut world = settled(following());
+    let first = status(&world).term.unwrap();
+    world.standby.ended.insert((0, first.clone()));
+    run(&mut world, 20);
+    assert!(world.open_pods().is_empty() && status(&world).term != Some(first));
+    assert_eq!(status(&world).demotion_token, None);
+}
+
+#[test]
+fn a_token_that_was_reached_before_the_link_broke_waits_for_the_source() {
+    let mut world = settled(following());
+    let token = token(SOURCE, world.now_ms);
+    world.standby.source_token = Some(token.clone());
+    run(&mut world, 3);
+    world.standby.failure = Some(("SourceUnavailable", None));
+    run(&mut world, 20);
+    set_token(&mut world, &token);
+    run(&mut world, 10);
+    assert_role(&world, "Standby False AwaitingToken");
+    assert!(status(&world).message.contains("still demoted"));
+    world.standby.failure = None;
+    run(&mut world, 10);
+    assert_role(&world, "Primary False Promoted");
+}

@@ -31,9 +31,9 @@ pub(crate) struct Standby {
     /// The node in this pod lacks the source's last writes.
     pub(crate) behind: Option<&'static str>,
     /// The term in which the slots have followed, their time and their token.
-    copy: Option<(String, i64, Option<String>)>,
+    pub(crate) copy: Option<(String, i64, Option<String>)>,
     /// The shards and terms that `HOLDFAST PROMOTE` has ended.
-    ended: BTreeSet<(u16, String)>,
+    pub(crate) ended: BTreeSet<(u16, String)>,
     /// The boot IDs and terms of `HOLDFAST SEAL`.
     sealed: BTreeSet<(String, String)>,
 }
