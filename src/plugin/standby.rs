@@ -130,9 +130,12 @@ impl Promote {
         let promotion =
             promotion.map_err(|why| PluginError::Refused(format!("{why}. {advice}")))?;
         let follows = primary.spec.standby.as_ref().is_some_and(|spec| spec.has_source());
-        let rest =
-            if follows { "" } else { " It follows nothing until you set spec.standby.source." };
-        session.say(format!("{} {from} is a standby.{rest}", promoted(name, promotion)));
+        let rest = if follows {
+            "Check with kubectl holdfast status that it follows."
+        } else {
+            "It follows nothing until you set spec.standby.source."
+        };
+        session.say(format!("{} {from} is a standby. {rest}", promoted(name, promotion)));
         Ok(())
     }
 }

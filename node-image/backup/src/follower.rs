@@ -28,7 +28,7 @@ use std::collections::BTreeSet;
 
 use holdfast_wire::ledger::{BySlot, Point, Positions, SourcePosition};
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
-use holdfast_wire::standby::FollowerState;
+use holdfast_wire::standby::{FollowerState, parse_token};
 
 use crate::error::{Error, Reason, Result};
 use crate::mutant::Mutant;
@@ -286,10 +286,12 @@ impl Follower {
         gaps: Vec<Leg>,
     ) -> Result<Vec<Leg>> {
         round.stepped.gaps = gaps.iter().fold(SlotSet::new(), |all, leg| all.union(&leg.slots));
-        let is_standby = round.target.identity().term.is_some();
+        let term = round.target.identity().term.as_deref();
+        let (is_standby, is_demoted) = (term.is_some(), term.and_then(parse_token).is_some());
         // Without a point, nothing shows that the source still has the history of these keys.
         let is_unproven = |position: &SourcePosition| {
-            position.point.is_none() && position.cluster == round.view.cluster
+            let was_complete = position.time_ms > 0 || is_demoted;
+            position.point.is_none() && was_complete && position.cluster == round.view.cluster
         };
         let is_doubtful = |leg: &Leg| {
             leg.is_doubtful()

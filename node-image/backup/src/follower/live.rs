@@ -11,7 +11,7 @@ use holdfast_wire::ledger::{Handoff, Lineage};
 use holdfast_wire::slot::SlotSet;
 
 use super::{ShardView, Size, Source, View};
-use crate::error::{Error, Result};
+use crate::error::{Error, Reason, Result};
 use crate::import::Locator;
 use crate::net::{Connection, Sockets, text};
 use crate::target::Target;
@@ -69,6 +69,11 @@ impl<'a> Live<'a> {
         let mut locator = Locator::new(job, Vec::new(), sockets).with_timeout(TIMEOUT);
         let address = locator.first_address()?;
         let reply = locator.connect(&address)?.try_call(&["HOLDFAST", "LINEAGE"])?;
+        if text(&reply).contains("through the gateway") {
+            return Reason::InvalidSettings.fail(format!(
+                "{address} is a gateway; set spec.standby.source.address to the source's nodes"
+            ));
+        }
         let is_unknown = text(&reply).starts_with("ERR unknown");
         let is_managed = serde_json::from_str::<Lineage>(&text(&reply))
             .map_or(!is_unknown, |lineage| !lineage.cluster_id.is_empty());
@@ -153,7 +158,7 @@ impl<'a> Live<'a> {
     }
 
     fn primary(&mut self, shard: &ShardView) -> Result<&mut Primary> {
-        let lost = || crate::error::Reason::SourceUnavailable.error(format!("lost {}", shard.name));
+        let lost = || Reason::SourceUnavailable.error(format!("lost {}", shard.name));
         self.primaries.get_mut(&shard.name).ok_or_else(lost)
     }
 

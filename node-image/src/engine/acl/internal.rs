@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn only_administrators_get_internal_commands_through_a_category() {
         let all = allowed("+@all ~*", is_internal);
-        assert!(all.contains("holdfast|feed holdfast|load holdfast|load-begin"));
+        assert!(all.contains("holdfast|feed holdfast|lineage holdfast|load holdfast|load-begin"));
         for category in super::super::commands::categories() {
             let expected =
                 if matches!(category, "admin" | "dangerous") { all.as_str() } else { "" };
