@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_testkit::content::{self, Content, assert_same};
 use holdfast_testkit::writes::load_library;
-use holdfast_testkit::{Connection, eventually, free_port};
+use holdfast_testkit::{Connection, eventually, free_port, poll};
 use holdfast_wire::backup_agent::Cutover;
 use holdfast_wire::slot::{Slot, tag_of_slot};
 
@@ -112,7 +112,12 @@ pub(crate) fn content_of(sources: &[Source]) -> Content {
 }
 
 pub(crate) fn fail_over(replica: &Source, primary: &Source) {
-    assert_eq!(replica.ask("CLUSTER FAILOVER"), "OK");
+    // Redis gives up after 5 s, as when the primary does not know its replica yet.
+    eventually("the replica is promoted", || {
+        let is_promoted = || (replica.info("role") == "master").then_some(());
+        replica.ask("CLUSTER FAILOVER");
+        poll(Duration::from_secs(6), is_promoted).is_some()
+    });
     eventually("the roles change", || primary.info("master_link_status") == "up");
 }
 
