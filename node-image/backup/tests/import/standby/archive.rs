@@ -82,6 +82,9 @@ fn an_encrypted_archive_is_followed_through_a_reshard_a_switchover_and_restarts(
     let (mut archiver, mut agent) = (archiving(&source), following(&standby, &source, 0));
     assert_equal("after the copy", &standby, &source);
     let (new, reader) = (source.add_node(None), Writer::start_reading(&standby));
+    eventually("the new shard is archived", || {
+        !source.nodes[new].ask("INFO stats").contains("sync_partial_ok:0")
+    });
     let writer = Writer::start(&[&source]);
     source.migrate((8192, 10000), 1, new);
     source.fail_over(replica, &[]);
