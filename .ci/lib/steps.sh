@@ -54,11 +54,12 @@ run_steps() {
   done
 }
 
-# The results of each step, and its log. They count only for the same content of the checkout.
+# The results of each step, and its log. They count only for the same content of the checkout. The
+# manual is not part of that, because only .ci/run checks it.
 results_folder() {
-  local content
-  content=$({ git rev-parse HEAD && git diff --binary HEAD &&
-    git ls-files -z --others --exclude-standard --exclude=/target | xargs -0r sha256sum; } | sha256sum)
+  local content code=(-- . ':!docs' ':!*.md')
+  content=$({ git ls-files --stage "${code[@]}" && git diff --binary "${code[@]}" &&
+    git ls-files -z --others --exclude-standard "${code[@]}" | xargs -0r sha256sum; } | sha256sum)
   echo "$OUT-results/${content:0:12}"
 }
 
