@@ -96,7 +96,7 @@ pub(super) fn arrived(ctx: &mut Ctx<'_>, db: usize, key: &[u8], renamed_from: Op
     if !ctx.core.store.has_objects() {
         return;
     }
-    let Some(Value::Object(object)) = ctx.core.store.peek_object(db, key, i64::MIN) else { return };
+    let Some(object) = ctx.core.store.peek_object(db, key, i64::MIN) else { return };
     let hook = object.data_type().arrived;
     ctx.effect_needs(Feature::Types);
     if let Some(hook) = hook {
@@ -138,7 +138,7 @@ fn with_keyspace<R>(
 /// `LATEST` on the destination of a rule shows the open bucket, which its source holds.
 fn invalidate_linked(ctx: &mut Ctx<'_>, key: &[u8]) {
     if ctx.core.tracking.is_used()
-        && let Some(Value::Object(object)) = ctx.core.store.peek_object(ctx.db, key, ctx.now_ms)
+        && let Some(object) = ctx.core.store.peek_object(ctx.db, key, ctx.now_ms)
     {
         let linked: Vec<Vec<u8>> = object.linked_keys().into_iter().map(Vec::from).collect();
         linked.iter().for_each(|key| ctx.core.invalidate(key, Some(ctx.client)));

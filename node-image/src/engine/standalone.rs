@@ -21,7 +21,6 @@ pub(crate) mod traffic;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdfast_store::Value;
 use holdfast_types::Links;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, Slot, key_slot};
@@ -184,10 +183,7 @@ pub(crate) fn rule_across_slots(core: &Core) -> Option<String> {
 }
 
 fn rule_across_slots_in(core: &Core, db: usize) -> Option<String> {
-    let source_of = |key: &[u8]| match core.store.peek_object(db, key, core.now_ms)? {
-        Value::Object(object) => Links::of(object.as_ref())?.source,
-        _ => None,
-    };
+    let source_of = |key: &[u8]| Links::of(core.store.peek_object(db, key, core.now_ms)?)?.source;
     core.store.objects(db).find_map(|(key, object)| {
         let is_across = |other: &&[u8]| {
             key_slot(other) != key_slot(key) && source_of(other).as_deref() == Some(key)

@@ -16,8 +16,6 @@
 //! ends a condition (the encoder, the disk, a timer) triggers a turn. A replica delays its
 //! primary's stream by not reading it.
 
-use holdfast_store::Value;
-
 use super::keys;
 use super::spec::{Command, Flags, KeyUse};
 use crate::engine::clients::ClientId;
@@ -61,7 +59,7 @@ fn must_not_add(core: &Core, id: ClientId, command: &'static Command, args: &[&[
         core.store.is_lent(client.db, key) || (is_crowded && core.store.is_unsaved(client.db, key))
     };
     let retains_more = |key: &&[u8]| match core.store.peek_object(client.db, key, core.now_ms) {
-        Some(Value::Object(object)) if object.linked_keys().into_iter().any(is_retained) => true,
+        Some(object) if object.linked_keys().into_iter().any(is_retained) => true,
         _ => is_retained(key),
     };
     let adds = |command: &Command, args: &[&[u8]]| {

@@ -27,7 +27,7 @@ use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 use holdfast_store::snapshot::Loan;
-use holdfast_store::{Limits, SnapshotFilter, SnapshotId, Value};
+use holdfast_store::{Limits, SnapshotFilter, SnapshotId};
 use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
 use super::rate_limit::{self, Allowance, ENTRY_BYTES};
@@ -237,11 +237,8 @@ pub(super) fn before_run(core: &mut Core, db: usize, command: &Command, args: &[
     }
     let mut named: Vec<&[u8]> = Vec::new();
     keys::visit(command, args, |at, _| named.extend(args.get(at).copied()));
-    let linked = named.iter().flat_map(|key| match core.store.peek_object(db, key, i64::MIN) {
-        Some(Value::Object(object)) => object.linked_keys(),
-        _ => Vec::new(),
-    });
-    let linked: Vec<Vec<u8>> = linked.map(Vec::from).collect();
+    let objects = named.iter().filter_map(|key| core.store.peek_object(db, key, i64::MIN));
+    let linked: Vec<Vec<u8>> = objects.flat_map(|one| one.linked_keys()).map(Vec::from).collect();
     for key in named.into_iter().chain(linked.iter().map(Vec::as_slice)) {
         let slot = key_slot(key);
         let jobs = core.migrations.exports.running.iter();

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use holdfast_store::Value;
 use holdfast_types::Links;
 use holdfast_wire::slot::key_slot;
 
@@ -171,10 +170,7 @@ pub(crate) fn pack(core: &mut Core, db: usize, key: &[u8]) -> Option<PackedKey> 
 /// The keys of its slot that compaction rules join with this one. They must move together, because
 /// a rule does not run while its keys are on different nodes.
 pub(super) fn linked(core: &Core, db: usize, key: &[u8]) -> BTreeSet<Vec<u8>> {
-    let links = |key: &[u8]| match core.store.peek_object(db, key, core.now_ms)? {
-        Value::Object(object) => Links::of(object.as_ref()),
-        _ => None,
-    };
+    let links = |key: &[u8]| Links::of(core.store.peek_object(db, key, core.now_ms)?);
     let Some(own) = links(key) else { return BTreeSet::new() };
     let siblings = own.source.as_deref().and_then(links).unwrap_or_default();
     let is_wanted =

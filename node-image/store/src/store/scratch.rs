@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use elsa::FrozenVec;
+use holdfast_types::Object;
 
 use super::{ExpiryRule, Store};
 use crate::entry::{Content, Entry};
@@ -54,10 +55,10 @@ impl Store {
     }
 
     /// Like [`Store::peek`], but only for a [`Value::Object`]. It never copies a value.
-    pub fn peek_object(&self, db: usize, key: &[u8], now_ms: i64) -> Option<&Value> {
+    pub fn peek_object(&self, db: usize, key: &[u8], now_ms: i64) -> Option<&dyn Object> {
         let entry = self.entry(db, self.locate(key), key)?;
         let hidden = entry.is_expired(now_ms) && self.rule != ExpiryRule::Ignore;
-        let Content::Value(value @ Value::Object(_)) = entry.content() else { return None };
-        (!hidden).then_some(value)
+        let Value::Object(object) = entry.boxed_value()? else { return None };
+        (!hidden).then_some(object.as_ref())
     }
 }
