@@ -188,6 +188,13 @@ pub struct Stats {
 }
 
 impl Stats {
+    /// Counts bytes that were written to a client's socket.
+    pub(crate) fn count_output(&self, bytes: usize, is_replica: bool) {
+        self.net_output_bytes.add(bytes as u64);
+        self.repl_output_bytes.add(if is_replica { bytes as u64 } else { 0 });
+        self.writes.add(u64::from(bytes > 0));
+    }
+
     /// CONFIG RESETSTAT.
     pub fn reset(&self) {
         let counters = [

@@ -72,11 +72,7 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
             // The remaining output is sent in a later turn.
             client.speaks_of_writes |= is_writing_turn && client.kind == ClientKind::Normal;
             client.speaks_of_writes &= !client.output.is_empty();
-            core.shared.stats.net_output_bytes.add(written as u64);
-            if client.kind == ClientKind::Replica {
-                core.shared.stats.repl_output_bytes.add(written as u64);
-            }
-            core.shared.stats.writes.add(u64::from(written > 0));
+            core.shared.stats.count_output(written, client.kind == ClientKind::Replica);
         }
         Err(error) => {
             tracing::debug!("failed to write to client {}: {error}", client.address);

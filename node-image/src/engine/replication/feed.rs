@@ -408,17 +408,17 @@ fn stream(core: &mut Core) {
         unread < core.memory.allowance(UNREAD_BYTES_MAX)
             || !(core.persistence.keeps_log() || replica.is_observer)
     };
-    let behind: Vec<(ClientId, u64)> = core
+    let behind: Vec<(ClientId, u64, bool)> = core
         .replication
         .feed
         .with_observers()
         .filter(|replica| replica.stage == Stage::Online && replica.given < end)
         .filter(|replica| replica.closes_at_ms.is_none())
         .filter(has_room)
-        .map(|replica| (replica.client, replica.given))
+        .map(|replica| (replica.client, replica.given, replica.is_observer))
         .collect();
-    for (client, given) in behind {
-        if !super::send::from_log(core, client, given..end) {
+    for (client, given, is_observer) in behind {
+        if !super::send::from_log(core, client, given..end, is_observer) {
             if !from_file::begin(core, client, given, true) {
                 // Its offset is no longer available. It will reconnect and resync.
                 core.close(client);
