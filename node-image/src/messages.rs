@@ -13,9 +13,10 @@ pub(crate) mod pubsub;
 pub mod reply;
 pub mod shared;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
-use std::sync::mpsc;
+use std::sync::{Arc, OnceLock, mpsc};
+use std::thread::{self, Thread};
+use std::time::Duration;
 
 use holdfast_wire::resp::ReplyBuf;
 
@@ -55,13 +56,20 @@ pub enum ToCore {
 pub struct Outbox<T> {
     sender: mpsc::Sender<T>,
     waker: Option<Arc<mio::Waker>>,
-    is_awake: Arc<AtomicBool>,
+    receiver: Arc<ReceiverState>,
+}
+
+#[derive(Default)]
+struct ReceiverState {
+    is_awake: AtomicBool,
+    /// The thread that calls [`Outbox::await_own`].
+    thread: OnceLock<Thread>,
 }
 
 impl<T> Clone for Outbox<T> {
     fn clone(&self) -> Self {
-        let (waker, is_awake) = (self.waker.clone(), Arc::clone(&self.is_awake));
-        Outbox { sender: self.sender.clone(), waker, is_awake }
+        let (waker, receiver) = (self.waker.clone(), Arc::clone(&self.receiver));
+        Outbox { sender: self.sender.clone(), waker, receiver }
     }
 }
 
@@ -70,17 +78,30 @@ impl<T> Outbox<T> {
     pub fn send(&self, message: T) {
         if self.sender.send(message).is_ok() {
             fence(Ordering::SeqCst);
-            if !self.is_awake.load(Ordering::Relaxed) {
+            self.receiver.thread.get().into_iter().for_each(Thread::unpark);
+            if !self.receiver.is_awake.load(Ordering::Relaxed) {
                 self.wake();
             }
         }
+    }
+
+    /// Takes the next message from `inbox`, the other end of this mailbox. It may return early
+    /// without one. `recv_timeout` would be woken under the channel's lock, and a receiver that
+    /// preempts the sender then blocks on that lock, which costs two more context switches.
+    pub(crate) fn await_own(&self, inbox: &mpsc::Receiver<T>, timeout: Duration) -> Option<T> {
+        self.receiver.thread.get_or_init(thread::current);
+        fence(Ordering::SeqCst);
+        inbox.try_recv().ok().or_else(|| {
+            thread::park_timeout(timeout);
+            inbox.try_recv().ok()
+        })
     }
 
     /// While the receiver says that it is awake, senders save the system call that wakes it. It
     /// must look into its mailbox after it has said otherwise, and before it blocks in epoll. The
     /// fences ensure that it finds the message, or that the sender finds the flag cleared.
     pub(crate) fn set_awake(&self, is_awake: bool) {
-        self.is_awake.store(is_awake, Ordering::Relaxed);
+        self.receiver.is_awake.store(is_awake, Ordering::Relaxed);
         fence(Ordering::SeqCst);
     }
 
@@ -97,16 +118,32 @@ impl<T> Outbox<T> {
 /// Creates a mailbox. A thread that blocks in epoll passes its waker, one that uses `recv` none.
 pub fn mailbox<T>(waker: Option<Arc<mio::Waker>>) -> (Outbox<T>, mpsc::Receiver<T>) {
     let (sender, receiver) = mpsc::channel();
-    (Outbox { sender, waker, is_awake: Arc::default() }, receiver)
+    (Outbox { sender, waker, receiver: Arc::default() }, receiver)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use mio::{Events, Poll, Token, Waker};
 
     use super::*;
+
+    #[test]
+    fn no_message_is_slept_through() {
+        let ((there, requests), (back, answers)) = (mailbox(None), mailbox(None));
+        let next = |own: &Outbox<u32>, inbox: &mpsc::Receiver<u32>| {
+            let began = std::time::Instant::now();
+            let found = std::iter::repeat_with(|| own.await_own(inbox, Duration::from_secs(60)));
+            let message = found.flatten().next().unwrap();
+            assert!(began.elapsed() < Duration::from_secs(60));
+            message
+        };
+        let (own, other) = (there.clone(), back.clone());
+        thread::spawn(move || (0..10_000).for_each(|_| other.send(next(&own, &requests))));
+        for number in 0..10_000 {
+            there.send(number);
+            assert_eq!(next(&back, &answers), number);
+        }
+    }
 
     #[test]
     fn only_a_receiver_that_may_block_is_woken() {

@@ -137,9 +137,10 @@ impl EventLoop {
         let deadline = Instant::now() + self.may_wait(core, Some(WRITE_WAIT_MS));
         loop {
             let left = deadline.checked_duration_since(Instant::now())?;
-            match self.mailbox.recv_timeout(left).ok()? {
-                ToCore::Io(ready) => self.reported.extend(ready),
-                message => return Some(message),
+            match core.to_core.await_own(&self.mailbox, left) {
+                Some(ToCore::Io(ready)) => self.reported.extend(ready),
+                Some(message) => return Some(message),
+                None => {}
             }
         }
     }

@@ -4,7 +4,6 @@ use holdfast_wire::gateway::{Frame, Hello};
 
 use super::event_loop::Bus;
 use crate::config::Name;
-use crate::messages::ToCore;
 use crate::messages::gateway::NewLink;
 use crate::net::buffered::Stream;
 
@@ -17,8 +16,7 @@ impl Bus {
                     let Stream { socket, inbox: input, peer_ip, .. } = stream;
                     let (gateway_id, address) = (hello.gateway_id, peer_ip.to_string());
                     self.shared.bus.gateways.put(NewLink { socket, gateway_id, address, input });
-                    // This only wakes the command thread.
-                    self.to_core.send(ToCore::Io(Vec::new()));
+                    self.to_core.wake();
                 }
             }
         }

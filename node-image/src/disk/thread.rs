@@ -12,7 +12,7 @@ mod sync;
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 use holdfast_store::aof::batch::{BatchLine, StreamNames};
@@ -62,15 +62,11 @@ pub struct Setup {
     pub waiting_bytes: Arc<Gauge>,
 }
 
-/// Runs until its mailbox is closed or [`ToDisk::Stop`] came.
+/// Runs until [`ToDisk::Stop`] comes. `setup.own` must be the sending end of `mailbox`.
 pub fn run(setup: Setup, mailbox: &Receiver<ToDisk>) {
     let mut disk = Disk::new(setup);
     loop {
-        let mut message = match mailbox.recv_timeout(disk.timeout()) {
-            Ok(message) => Some(message),
-            Err(RecvTimeoutError::Timeout) => None,
-            Err(RecvTimeoutError::Disconnected) => return,
-        };
+        let mut message = disk.setup.own.await_own(mailbox, disk.timeout());
         let mut taken = 0;
         while let Some(next) = message {
             if let ToDisk::Stop { answer } = next {
@@ -233,13 +229,13 @@ impl Disk {
         self.said = Some(batch.names);
         if batch.bytes.len() >= UNCOPIED_BYTES && !self.refused {
             self.write();
+            // Unless the disk has refused the header.
+            if self.pending.is_empty() {
+                self.pending = batch.bytes;
+                return self.write();
+            }
         }
-        if self.pending.is_empty() {
-            self.pending = batch.bytes;
-            self.write();
-        } else {
-            self.pending.extend_from_slice(&batch.bytes);
-        }
+        self.pending.extend_from_slice(&batch.bytes);
     }
 
     fn write_mark(&mut self, has_data: bool) {
