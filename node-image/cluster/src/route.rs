@@ -141,6 +141,8 @@ pub struct SlotMap {
     /// Every known node that is no longer in handshake, sorted by id.
     pub nodes: Vec<RoutedNode>,
     pub(crate) owners: Box<[u16]>,
+    /// A sixteenth of the size of `owners`, so that it stays in the CPU cache.
+    pub(crate) own_slots: SlotSet,
     pub(crate) migrating: BTreeMap<Slot, NodeId>,
     pub(crate) importing: BTreeMap<Slot, NodeId>,
     /// The state of atomic slot migrations. It does not affect routing.
@@ -163,6 +165,7 @@ impl SlotMap {
             ok: false,
             nodes: Vec::new(),
             owners: vec![0; usize::from(SLOTS)].into_boxed_slice(),
+            own_slots: SlotSet::new(),
             migrating: BTreeMap::new(),
             importing: BTreeMap::new(),
             transit: Transit::default(),
@@ -204,6 +207,12 @@ impl SlotMap {
     /// The number of a slot's owner in this map.
     pub fn owner_number(&self, slot: Slot) -> Option<u16> {
         self.owners.get(usize::from(slot.0)).copied().filter(|number| *number > 0)
+    }
+
+    /// Whether this node owns the slot, and has not marked it MIGRATING.
+    #[inline]
+    pub fn serves(&self, slot: Slot) -> bool {
+        self.own_slots.contains(slot) && !self.migrating.contains_key(&slot)
     }
 
     /// Whether this node's shard owns every slot, and none is being moved key by key. False on a

@@ -86,6 +86,9 @@ impl Node {
         for (owner, slots) in self.slots.iter() {
             let at = map.nodes.binary_search_by_key(&owner, |node| node.id);
             let Ok(at) = at else { continue };
+            if owner == self.id() {
+                map.own_slots.clone_from(slots);
+            }
             for (first, last) in slots.ranges() {
                 if let Some(run) = map.owners.get_mut(usize::from(first)..=usize::from(last)) {
                     run.fill(at as u16 + 1);

@@ -28,8 +28,6 @@ pub(super) struct FastPath {
     state: State,
     /// The client's database.
     db: usize,
-    /// This node's index in the slot table.
-    own: Option<u16>,
     /// The client, if its user lacks some permission.
     restricted: Option<ClientId>,
     /// Nobody reads the effect log.
@@ -65,7 +63,6 @@ impl FastPath {
         FastPath {
             state: State::Unknown,
             db: 0,
-            own: None,
             restricted: None,
             unread: false,
             clock: None,
@@ -96,7 +93,6 @@ impl FastPath {
                 self.state = State::Open;
                 self.db = client.db;
                 self.restricted = (!client.user.is_unrestricted()).then_some(id);
-                self.own = if core.is_cluster() { core.routing.own_number() } else { None };
                 self.unread = !is_log_read(core);
                 self.clock = Some(Instant::now());
             }
@@ -124,8 +120,8 @@ impl FastPath {
             self.report_last(core, id);
             return Passed::No;
         }
-        let Self { db, own, restricted, .. } = *self;
-        let mut request = PlainRequest { command, args, db, own, restricted, slot: None, reply };
+        let Self { db, restricted, .. } = *self;
+        let mut request = PlainRequest { command, args, db, restricted, slot: None, reply };
         if !checks::pass_plain(core, &mut request) {
             self.report_last(core, id);
             return Passed::No;
@@ -184,8 +180,6 @@ pub(super) struct PlainRequest<'a> {
     pub(super) command: &'static Command,
     pub(super) args: &'a [&'a [u8]],
     pub(super) db: usize,
-    /// This node's index in the slot table.
-    pub(super) own: Option<u16>,
     /// The client, if its user lacks some permission.
     pub(super) restricted: Option<ClientId>,
     /// The slot of its keys, set by [`PlainRequest::find_slot`].
@@ -202,9 +196,7 @@ impl PlainRequest<'_> {
         };
         self.slot = core.store.attend(first);
         let Some(slot) = self.slot else { return true };
-        self.own.is_some()
-            && core.routing.owner_number(slot) == self.own
-            && core.routing.migrating_to(slot).is_none()
+        core.routing.serves(slot)
             && (self.command.has_one_key()
                 || core.standalone.is_on()
                 || are_in(core, self.db, slot, self.command, self.args))

@@ -106,15 +106,8 @@ fn a_check_that_stops_a_request_also_keeps_it_off_the_fast_path() {
             let mut request = request(&core, id, command, command.flags, args, false).unwrap();
             if (check.decide)(&mut core, &mut request).is_err() {
                 let reply = &mut ReplyBuf::default();
-                let mut plain = PlainRequest {
-                    command,
-                    args,
-                    db: 0,
-                    own: None,
-                    restricted: Some(id),
-                    slot: None,
-                    reply,
-                };
+                let mut plain =
+                    PlainRequest { command, args, db: 0, restricted: Some(id), slot: None, reply };
                 let skips = (check.is_idle)(&core, core.clients.get(id).unwrap())
                     && check.passes.is_none_or(|passes| passes(&mut core, &mut plain));
                 assert!(!skips, "{name}: the fast path skips check {position}");

@@ -131,7 +131,13 @@ impl Bucket {
 
     /// Where the entry of a key is.
     pub(super) fn position(&self, tag: usize, key: &[u8]) -> Option<usize> {
-        self.iter().position(|entry| entry.tag() == tag && entry.key() == key)
+        self.iter().position(|entry| {
+            entry.tag() == tag && {
+                // The value's cache lines then arrive together with the key's.
+                prefetch_wanted(entry);
+                entry.key() == key
+            }
+        })
     }
 
     /// Adds an entry. Returns the number of bytes by which the overflow array grew.
