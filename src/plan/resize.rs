@@ -87,6 +87,14 @@ pub(super) fn is_unsettled(observed: &Observed, pod: &PodFact) -> bool {
     has_begun(pod) && observed.resources_of(pod).is_some_and(|live| live.pending.is_some())
 }
 
+/// Whether the pod can be resized, and its container has a higher memory limit than the spec.
+pub(super) fn shrinks(cluster: &ValidatedCluster, observed: &Observed, pod: &PodFact) -> bool {
+    observed.resources_of(pod).is_some_and(|live| {
+        let enacted = live.enacted.limits.get("memory");
+        is_below(cluster.memory_limit_bytes(), enacted.and_then(|limit| quantity::bytes(limit)))
+    })
+}
+
 /// Whether resizes, as far as is known now, bring every pod up to date.
 pub(crate) fn is_enough(cluster: &ValidatedCluster, observed: &Observed) -> bool {
     Context::new(cluster, observed).is_some_and(|context| {
@@ -147,9 +155,9 @@ pub(super) fn next(context: &Context<'_>, pod: &PodFact) -> Option<Verdict> {
             why => wait(why.unwrap_or_else(|| "the kubelet has not applied it".to_owned())),
         });
     }
-    let enacted_bytes = live.enacted.limits.get("memory").and_then(|limit| quantity::bytes(limit));
-    let lower = cluster.memory_limit_bytes().filter(|limit| is_below(Some(*limit), enacted_bytes));
-    if let Some(limit_bytes) = lower {
+    if let Some(limit_bytes) = cluster.memory_limit_bytes()
+        && shrinks(cluster, observed, pod)
+    {
         let Some(resident_bytes) = pod.view.state()?.resident_bytes else {
             let why = "this node version does not report its resident memory";
             return Some(Verdict::Replace(why.to_owned()));

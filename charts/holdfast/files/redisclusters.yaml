@@ -974,6 +974,11 @@ spec:
                     enum:
                     - none (the operator manages the nodes through it)
                     x-kubernetes-preserve-unknown-fields: true
+                  holdfast-drop-page-cache:
+                    description: Not allowed.
+                    enum:
+                    - none (the operator sets it while it lowers a memory limit)
+                    x-kubernetes-preserve-unknown-fields: true
                   holdfast-durability:
                     description: Not allowed.
                     enum:

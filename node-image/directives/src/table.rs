@@ -490,11 +490,11 @@ directives! {
         "The name under which `sentinel-port` reports the primary.";
     SearchTimeout "search-timeout" "" K::Number { min: 0, max: I64 }, "10000", Live,
         "Milliseconds after which a search command without `TIMEOUT` fails; 0 means no limit.";
-    SearchOnTimeout "search-on-timeout" "" K::Word(&["fail"]), "fail", Live,
-        "What a search does at its timeout. Holdfast never returns a partial result.";
+    SearchOnTimeout "search-on-timeout" "" K::Word(&["fail"]), "fail", Live, "What a search does at its timeout. Holdfast never returns a partial result.";
     SearchDefaultDialect "search-default-dialect" "" K::Number { min: 1, max: 4 }, "1", Live, "The syntax of a query without `DIALECT`.";
-    SearchMaxSearchResults "search-max-search-results" "" K::Number { min: 1, max: I64 }, "1000000", Live,
-        "Maximum of the offset plus the count of a search's `LIMIT`.";
+    SearchMaxSearchResults "search-max-search-results" "" K::Number { min: 1, max: I64 }, "1000000", Live, "Maximum of the offset plus the count of a search's `LIMIT`.";
     HoldfastStandby "holdfast-standby" "" K::Text, "", Live,
         "Unless empty, clients get READONLY for writes, keys neither expire nor are evicted, and the node accepts a standby's agent. The value identifies this period as a standby.";
+    HoldfastDropPageCache "holdfast-drop-page-cache" "" K::YesNo, "no", Live,
+        "Once a second, drop the files in `dir` from the page cache. The kubelet lowers no memory limit below a usage that includes them.";
 }

@@ -18,15 +18,11 @@ const MEASURE_EVERY: Duration = Duration::from_secs(1);
 pub fn start(shared: &Arc<Shared>) -> std::io::Result<()> {
     let shared = Arc::clone(shared);
     let run = move || {
-        let mut release = page_cache::Release::default();
         loop {
             let config = shared.config.load_full();
             let dir = config.text(Name::Dir);
             shared.stats.disk.space.store(measure(dir).map(Arc::new));
-            let limit_bytes = shared.report.load().memory_limit_bytes;
-            // Without an operator no resize follows, and `dir` may have the files of others.
-            let is_operated = config.int(Name::ControlPort) != 0;
-            if is_operated && release.is_due(config.size(Name::Maxmemory), limit_bytes) {
+            if config.yes(Name::HoldfastDropPageCache) {
                 page_cache::release(dir.as_ref(), 1);
             }
             std::thread::sleep(MEASURE_EVERY);

@@ -143,6 +143,26 @@ fn a_lower_limit_waits_for_maxmemory_and_for_the_resident_set() {
     }
 }
 
+/// With a fixed `maxMemory`, nothing else tells a node that its limit is about to fall.
+#[test]
+fn the_nodes_drop_their_cached_files_only_while_a_lower_limit_is_outstanding() {
+    let (start, _) = cluster_of(json!({"shards": 2, "maxMemory": "20Mi", "resources": limit(64)}));
+    let drops = |world: &World| {
+        world.objects.values().any(|one| one.to_string().contains("holdfast-drop-page-cache"))
+    };
+    for (mebibytes, is_lower) in [(32, true), (128, false)] {
+        let mut world = start.clone();
+        world.resizes.kubernetes = Resizing::Stuck("Deferred");
+        world.spec["resources"] = limit(mebibytes);
+        run(&mut world, 30);
+        assert!(world.resizes.requests > 0);
+        assert_eq!(drops(&world), is_lower);
+        world.resizes.kubernetes = Resizing::Works;
+        converge(&mut world);
+        assert!(!drops(&world));
+    }
+}
+
 #[test]
 fn an_undone_decrease_keeps_the_lower_maxmemory_until_the_kubelet_has_dropped_it() {
     let (mut world, uids) = cluster();
