@@ -44,4 +44,7 @@ rules:
   - apiGroups: [holdfast.dev]
     resources: [redisclusters/status, redisclusters/finalizers, redisbackups/status]
     verbs: [update, patch]
+  - apiGroups: [""]
+    resources: [pods/resize]
+    verbs: [patch]
 {{- end }}
