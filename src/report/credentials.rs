@@ -3,6 +3,7 @@
 use holdfast_wire::state::NodeState;
 
 use super::conditions::{Facts, Judgement};
+use crate::api::SecretKey;
 use crate::plan::{Step, passwords};
 use crate::resources::{Kind, users_text};
 use crate::validate::PasswordSource;
@@ -15,8 +16,16 @@ impl<'f> Facts<'f, '_> {
             Some(key) if !observed.passwords.contains_key(&key) => Err(key),
             _ => users_text(cluster, &observed.passwords),
         };
+        let is_own = |key: &SecretKey| {
+            !matches!(sources.desired, PasswordSource::Secret(_))
+                && sources.desired.secret(&cluster.name).as_ref() == Some(key)
+        };
         let desired = match missing {
             Ok((_, revision)) => revision,
+            Err(missing) if !self.formed && is_own(&missing) => {
+                let message = format!("the operator is creating Secret {}", missing.name);
+                return (false, "NodesPending", message);
+            }
             Err(missing) => {
                 let message =
                     format!("Secret {} has no key {:?}, or it is empty", missing.name, missing.key);

@@ -111,6 +111,14 @@ fn the_old_password_stays_valid_while_the_update_waits_for_approval() {
 }
 
 #[test]
+fn a_new_cluster_does_not_miss_the_secret_that_the_operator_is_about_to_create() {
+    let own = json!({"shards": 1, "auth": {"defaultUser": {"secretRef": {"name": "later"}}}});
+    for (spec, expected) in [(json!({"shards": 1}), "NodesPending"), (own, "SecretMissing")] {
+        assert_eq!(reason(&mut World::new(spec), "CredentialsApplied"), expected);
+    }
+}
+
+#[test]
 fn a_switch_changes_no_pod_until_the_secret_exists_and_the_nodes_support_it() {
     let mut world = cluster_with(json!({}));
     let (pods, template) = (uids(&world), world.sets["cache-0"].hash.clone());
