@@ -1,6 +1,8 @@
 //! Memory limits at all times, and bounds on everything else in a cluster at rest.
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -20,6 +22,9 @@ const USED_MEMORY_MAX: usize = 28 << 20;
 /// Longer than the agent's upload period and the operator's shortest timers.
 const QUIET_PERIOD: Duration = Duration::from_secs(4);
 
+/// The highest limit that each process has had, in MiB. Its high-water mark outlasts a resize.
+static LIMITS: Mutex<BTreeMap<u32, u64>> = Mutex::new(BTreeMap::new());
+
 fn process_status(pid: u32) -> impl Fn(&str) -> usize {
     let lines = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     move |name| field(&lines, name).trim_end_matches(" kB").parse().unwrap_or(0)
@@ -32,6 +37,9 @@ pub(crate) fn check_process(pod: &Pod) -> Verdict {
     let is_expected = exit["exitCode"].as_i64().is_none_or(|code| EXPECTED_EXITS.contains(&code));
     Check::Recovery.require(is_expected, || format!("{name} has crashed: {exit}"))?;
     let (Some(pid), Some(limit_mib)) = (pod.pid, pod.memory_limit_mib) else { return Ok(()) };
+    let limit_mib = LIMITS.lock().map_or(limit_mib, |mut limits| {
+        *limits.entry(pid).and_modify(|mib| *mib = limit_mib.max(*mib)).or_insert(limit_mib)
+    });
     let kib = process_status(pid);
     let peak_mib = kib("VmHWM").saturating_sub(kib("RssFile")) as u64 >> 10;
     Check::Memory

@@ -88,7 +88,7 @@ fn each<T: Send, R: Send>(
 #[test]
 #[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
 fn the_shapes_that_a_release_has_roll_to_this_one_with_all_their_data() {
-    let world = World::on_rig("upgrade");
+    let world = World::on_rig("release");
     let ((chart, fields), former, present) = (former_release(), other_tag(), present_tag());
     let (shapes, lacking): (Vec<_>, Vec<_>) =
         SHAPES.iter().partition(|shape| shape.fields().all(|field| fields.contains(field)));
