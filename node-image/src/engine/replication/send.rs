@@ -74,7 +74,7 @@ mod tests {
         let mut core = core();
         let (id, _other) = connect(&mut core);
         let start = core.log.end();
-        core.log.append_raw(EntryKind::Effect, 0, None, &[0; 2 * DIRECT_BYTES]);
+        core.log.append_raw(EntryKind::Effect, 0, None, &vec![0; 2 * DIRECT_BYTES]);
         assert!(from_log(&mut core, id, start..start + 2 * DIRECT_BYTES as u64, true));
         assert_eq!(core.clients.get(id).unwrap().output.len(), 2 * DIRECT_BYTES);
     }
