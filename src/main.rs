@@ -14,6 +14,11 @@ use holdfast::runtime::terminal::exit_code;
 use holdfast::validate::Defaults;
 use tokio::signal::unix::{SignalKind, signal};
 
+/// For `holdfast node`, whose accounting and release of memory rely on this allocator.
+#[cfg(feature = "local")]
+#[global_allocator]
+static ALLOCATOR: holdfast_node::Allocator = holdfast_node::Allocator;
+
 /// A Kubernetes operator for Redis Cluster, with online scaling, rolling updates and automatic
 /// failover.
 ///
