@@ -130,6 +130,8 @@ fn every_query_of_the_dashboards_returns_data() {
         query.replace("$__rate_interval", "1m")
     };
     let mut empty: Vec<String> = dashboard_queries().iter().map(with_variables).collect();
+    // Only a standby has this series.
+    empty.retain(|query| !query.starts_with("holdfast_source_lag_seconds{"));
     let of_dashboard = empty.len();
     let selected = |name| format!(r#"redis_{name}{{job="redis",namespace!="",instance!=""}}"#);
     empty.extend(EXPORTER_METRICS.split(' ').map(selected).chain(VALUES.map(str::to_owned)));
