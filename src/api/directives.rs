@@ -28,7 +28,7 @@ pub const NEWER: [&str; 5] = [
 ];
 
 /// The planner adds this to the live directives while a memory limit is to be lowered in place.
-pub(crate) const DROP_PAGE_CACHE: &str = "holdfast-drop-page-cache";
+pub(crate) const SHRINK: &str = "holdfast-shrink";
 
 /// Whether a directive is one of search. These are like [`NEWER`], but 0.2.0 lacks them too.
 pub(crate) fn is_of_search(name: &str) -> bool {

@@ -19,7 +19,7 @@ use holdfast_wire::state::{BootState, NodeState};
 
 use super::resize;
 use crate::api::ANNOTATION_EVICT;
-use crate::api::directives::DROP_PAGE_CACHE;
+use crate::api::directives::SHRINK;
 use crate::api::quantity::{self, in_mebibytes};
 use crate::facts::{MemoryResources, Observed, PodFact};
 use crate::resources::{Kind, backlog_in, max_memory_in, revision, revision_in};
@@ -89,7 +89,7 @@ pub(crate) fn settings(cluster: &ValidatedCluster, observed: &Observed) -> Setti
     }
     if !settings.stops_rollout && outdated.iter().any(|pod| resize::shrinks(cluster, observed, pod))
     {
-        settings.cluster.config.live.insert(DROP_PAGE_CACHE.to_owned(), "yes".to_owned());
+        settings.cluster.config.live.insert(SHRINK.to_owned(), "yes".to_owned());
     }
     settings.cluster.former_mode = super::persistence::former_mode(&settings.cluster, observed);
     settings

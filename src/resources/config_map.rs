@@ -15,7 +15,7 @@ use super::{
     ADMIN_PORT, BUS_PORT, CLIENT_PORT, CONTROL_PORT, Kind, Object, READ_PORT, SENTINEL_PORT,
     TLS_PORT, TLS_READ_PORT, common_labels, metadata,
 };
-use crate::api::directives::{DROP_PAGE_CACHE, NEWER, is_of_search};
+use crate::api::directives::{NEWER, SHRINK, is_of_search};
 use crate::api::{ClientAuth, Fsync, PersistenceMode, quantity};
 use crate::validate::{DurabilityStage, ValidatedCluster};
 
@@ -175,8 +175,7 @@ fn in_use(cluster: &ValidatedCluster) -> String {
         }
     }
     for (name, value) in &cluster.config.live {
-        let is_newer =
-            NEWER.contains(&name.as_str()) || is_of_search(name) || name == DROP_PAGE_CACHE;
+        let is_newer = NEWER.contains(&name.as_str()) || is_of_search(name) || name == SHRINK;
         let prefix = if is_newer { holdfast_directives::IF_KNOWN } else { "" };
         line(&format!("{prefix}{name}"), &quoted(value));
     }

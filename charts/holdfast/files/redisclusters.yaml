@@ -974,11 +974,6 @@ spec:
                     enum:
                     - none (the operator manages the nodes through it)
                     x-kubernetes-preserve-unknown-fields: true
-                  holdfast-drop-page-cache:
-                    description: Not allowed.
-                    enum:
-                    - none (the operator sets it while it lowers a memory limit)
-                    x-kubernetes-preserve-unknown-fields: true
                   holdfast-durability:
                     description: Not allowed.
                     enum:
@@ -1033,6 +1028,11 @@ spec:
                     minimum: 0.0
                     pattern: ^-?[0-9]+$
                     x-kubernetes-int-or-string: true
+                  holdfast-shrink:
+                    description: Not allowed.
+                    enum:
+                    - none (the operator sets it while it lowers a memory limit)
+                    x-kubernetes-preserve-unknown-fields: true
                   holdfast-silence-ms:
                     description: Milliseconds of silence after which Holdfast nodes suspect a primary; 0 uses only `cluster-node-timeout`.
                     maximum: 60000.0

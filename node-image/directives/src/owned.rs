@@ -71,7 +71,7 @@ const OWNED: &[(&str, &[Name])] = {
         ]),
         ("a pod must be able to start after a crash", &[N::AofLoadTruncated]),
         ("the operator sets it to the zone of each pod", &[N::AvailabilityZone]),
-        ("the operator sets it while it lowers a memory limit", &[N::HoldfastDropPageCache]),
+        ("the operator sets it while it lowers a memory limit", &[N::HoldfastShrink]),
         ("the nodes of a cluster share a seed already", &[N::HashSeed]),
         ("set spec.databases instead", &[N::Databases, N::ClusterDatabases]),
         ("set spec.mode instead", &[N::HoldfastMode, N::ReadPort, N::TlsReadPort]),

@@ -495,6 +495,6 @@ directives! {
     SearchMaxSearchResults "search-max-search-results" "" K::Number { min: 1, max: I64 }, "1000000", Live, "Maximum of the offset plus the count of a search's `LIMIT`.";
     HoldfastStandby "holdfast-standby" "" K::Text, "", Live,
         "Unless empty, clients get READONLY for writes, keys neither expire nor are evicted, and the node accepts a standby's agent. The value identifies this period as a standby.";
-    HoldfastDropPageCache "holdfast-drop-page-cache" "" K::YesNo, "no", Live,
-        "Once a second, drop the files in `dir` from the page cache. The kubelet lowers no memory limit below a usage that includes them.";
+    HoldfastShrink "holdfast-shrink" "" K::YesNo, "no", Live,
+        "Prepare for a lower memory limit: compact the keys as with `activedefrag`, and drop the files in `dir` from the page cache once a second.";
 }

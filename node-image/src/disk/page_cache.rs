@@ -1,7 +1,7 @@
 //! Keeps the data files out of the page cache before a lower memory limit (ADR 57).
 //!
 //! The kubelet lowers a running container's limit only if its usage is below the new one, and it
-//! counts cached files as usage. So the operator sets `holdfast-drop-page-cache` first.
+//! counts cached files as usage. So the operator sets `holdfast-shrink` first.
 
 use std::fs::{self, File};
 use std::path::Path;

@@ -22,7 +22,7 @@ pub fn start(shared: &Arc<Shared>) -> std::io::Result<()> {
             let config = shared.config.load_full();
             let dir = config.text(Name::Dir);
             shared.stats.disk.space.store(measure(dir).map(Arc::new));
-            if config.yes(Name::HoldfastDropPageCache) {
+            if config.yes(Name::HoldfastShrink) {
                 page_cache::release(dir.as_ref(), 1);
             }
             std::thread::sleep(MEASURE_EVERY);

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use holdfast_api_store::TypeId;
+use holdfast_api_store::patch::Patch;
+use holdfast_api_store::{Context, Target, TypeId};
 use serde_json::json;
 
 use crate::memory_policy::connect;
 use crate::operator::Operator;
-use crate::{all, kubernetes, set_spec, until_ready};
+use crate::{all, clusters, kubernetes, set_spec, until_ready};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_a_replica_keeps_its_connections_through_a_resize() {
@@ -33,5 +34,40 @@ async fn a_node_without_a_replica_keeps_its_connections_through_a_resize() {
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
         }
     }
+    kubernetes.stop(&folder).await;
+}
+
+/// An eviction leaves most pages partly used, so the node must compact its keys to fit.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_cache_without_a_replica_shrinks_in_place() {
+    let home = tempfile::tempdir().unwrap();
+    let (folder, kubernetes) = kubernetes(&home).await;
+    let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
+    let _operator = Operator::start(client, &Arc::default(), home.path()).await;
+    let spec = |limit: &str| {
+        let config = json!({"maxmemory-policy": "allkeys-random"});
+        let resources = json!({"limits": {"memory": limit}});
+        json!({"shards": 1, "replicasPerShard": 0, "config": config, "resources": resources})
+    };
+    set_spec(api, "cache", spec("256Mi"));
+    until_ready(api, || ()).await;
+    let mut node = connect(api).remove(0);
+    for batch in 0..160 {
+        let mut writes = redis::pipe();
+        for key in 0..1000 {
+            writes.set(format!("{batch}:{key}"), &[b'x'; 1000][..]);
+        }
+        writes.exec(&mut node).unwrap();
+    }
+    let annotations = json!({"holdfast.dev/evict-down-to": "96Mi"});
+    let target = Target::new(&clusters(), "default", "cache");
+    let patch = Patch::Merge(json!({"metadata": {"annotations": annotations}}));
+    api.write(|store, now_ms| store.patch(&target, &patch, &Context::new(now_ms, "user"))).unwrap();
+    set_spec(api, "cache", spec("128Mi"));
+    until_ready(api, || ()).await;
+    let pod = all(api, &TypeId::new("", "pods")).remove(0);
+    assert_eq!(pod["status"]["containerStatuses"][0]["resources"]["limits"]["memory"], "128Mi");
+    let keys: usize = redis::cmd("DBSIZE").query(&mut node).unwrap();
+    assert!((80_000..100_000).contains(&keys), "{keys}");
     kubernetes.stop(&folder).await;
 }

@@ -145,10 +145,10 @@ fn a_lower_limit_waits_for_maxmemory_and_for_the_resident_set() {
 
 /// With a fixed `maxMemory`, nothing else tells a node that its limit is about to fall.
 #[test]
-fn the_nodes_drop_their_cached_files_only_while_a_lower_limit_is_outstanding() {
+fn the_nodes_shrink_only_while_a_lower_limit_is_outstanding() {
     let (start, _) = cluster_of(json!({"shards": 2, "maxMemory": "20Mi", "resources": limit(64)}));
     let drops = |world: &World| {
-        world.objects.values().any(|one| one.to_string().contains("holdfast-drop-page-cache"))
+        world.objects.values().any(|one| one.to_string().contains("holdfast-shrink"))
     };
     for (mebibytes, is_lower) in [(32, true), (128, false)] {
         let mut world = start.clone();

@@ -3,6 +3,8 @@
 //! Waste is resident memory beyond `used_memory`. As in Redis, a run starts above the thresholds,
 //! and its share of time grows with the waste. If a run gains nothing, the waste cannot be moved,
 //! and the next run waits until there is more. The store's `defrag.rs` selects the keys.
+//!
+//! Before a lower memory limit (`holdfast-shrink`), small waste counts too, at the highest share.
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
@@ -68,7 +70,8 @@ impl Defragmentation {
 /// Begins a run when it is worth it.
 pub(crate) fn cron(core: &mut Core) {
     let (config, state) = (&core.config, &mut core.memory.defrag);
-    if !config.yes(Name::Activedefrag) && !state.is_forced {
+    let is_shrinking = config.yes(Name::HoldfastShrink);
+    if !config.yes(Name::Activedefrag) && !is_shrinking && !state.is_forced {
         (state.run, state.waste_bytes) = (None, None);
         return;
     }
@@ -85,9 +88,11 @@ pub(crate) fn cron(core: &mut Core) {
     let (least, most) =
         (config.int(Name::ActiveDefragCycleMin), config.int(Name::ActiveDefragCycleMax));
     let share = least + (most - least).max(0) * above.clamp(0, span) / span;
+    let (share, ignored_bytes) =
+        if is_shrinking { (most, 0) } else { (share, config.size(Name::ActiveDefragIgnoreBytes)) };
     if state.run.is_some() {
         state.share = state.share.max(share);
-    } else if above < 0 || waste < config.size(Name::ActiveDefragIgnoreBytes) {
+    } else if above < 0 || waste < ignored_bytes {
         state.waste_bytes = None;
     } else if state.waste_bytes.is_none_or(|before| before.abs_diff(waste) > before / NOTABLE_PART)
     {
