@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use holdfast_store::store::Defrag;
 
 use super::memory::kernel_bytes;
-use crate::config::{Name, allocator};
+use crate::config::{Config, Name, allocator};
 use crate::engine::core::Core;
 
 /// The time spent defragmenting in one turn.
@@ -55,6 +55,33 @@ impl Defragmentation {
         self.is_forced
     }
 
+    /// Begins a run for this many used and wasted bytes, or raises the share of the current one.
+    fn on_sample(&mut self, config: &Config, used: usize, waste: usize) {
+        let is_shrinking = config.yes(Name::HoldfastShrink);
+        let lower = config.int(Name::ActiveDefragThresholdLower);
+        let above = (waste * 100 / used) as i64 - lower;
+        let span = (config.int(Name::ActiveDefragThresholdUpper) - lower).max(1);
+        let least = config.int(Name::ActiveDefragCycleMin);
+        let most = config.int(Name::ActiveDefragCycleMax).max(least);
+        let share =
+            if is_shrinking { most } else { least + (most - least) * above.clamp(0, span) / span };
+        let is_small = above < 0 || waste < config.size(Name::ActiveDefragIgnoreBytes);
+        let is_new = |before: usize| before.abs_diff(waste) > before / NOTABLE_PART;
+        if self.run.is_some() {
+            self.share = self.share.max(share);
+        } else if is_small && !is_shrinking {
+            self.waste_bytes = None;
+        } else if self.waste_bytes.is_none_or(is_new) {
+            tracing::info!(
+                "Starting active defragmentation: {waste} bytes are wasted, {used} are in use."
+            );
+            // A repeated run keeps the share of the one before it, within the configured range.
+            let repeats = self.waste_bytes.is_some();
+            self.share = if repeats { self.share.clamp(share, most) } else { share };
+            (self.run, self.waste_bytes) = (Some(Defrag::default()), Some(waste));
+        }
+    }
+
     /// Appends its INFO fields.
     pub fn append_info(&self, out: &mut String) {
         let share = if self.run.is_some() { self.share } else { 0 };
@@ -70,8 +97,7 @@ impl Defragmentation {
 /// Begins a run when it is worth it.
 pub(crate) fn cron(core: &mut Core) {
     let (config, state) = (&core.config, &mut core.memory.defrag);
-    let is_shrinking = config.yes(Name::HoldfastShrink);
-    if !config.yes(Name::Activedefrag) && !is_shrinking && !state.is_forced {
+    if !config.yes(Name::Activedefrag) && !config.yes(Name::HoldfastShrink) && !state.is_forced {
         (state.run, state.waste_bytes) = (None, None);
         return;
     }
@@ -82,27 +108,7 @@ pub(crate) fn cron(core: &mut Core) {
     state.next_check_ms = core.now_ms + CHECK_MS;
     let used = core.shared.stats.used_bytes.get().max(1) as usize;
     let waste = (kernel_bytes("/proc/self/status", "RssAnon:") as usize).saturating_sub(used);
-    let lower = config.int(Name::ActiveDefragThresholdLower);
-    let above = (waste * 100 / used) as i64 - lower;
-    let span = (config.int(Name::ActiveDefragThresholdUpper) - lower).max(1);
-    let (least, most) =
-        (config.int(Name::ActiveDefragCycleMin), config.int(Name::ActiveDefragCycleMax));
-    let share = least + (most - least).max(0) * above.clamp(0, span) / span;
-    let (share, ignored_bytes) =
-        if is_shrinking { (most, 0) } else { (share, config.size(Name::ActiveDefragIgnoreBytes)) };
-    if state.run.is_some() {
-        state.share = state.share.max(share);
-    } else if above < 0 || waste < ignored_bytes {
-        state.waste_bytes = None;
-    } else if state.waste_bytes.is_none_or(|before| before.abs_diff(waste) > before / NOTABLE_PART)
-    {
-        tracing::info!(
-            "Starting active defragmentation: {waste} bytes are wasted, {used} are in use."
-        );
-        // A repeated run does not get a lower share than the one before it.
-        state.share = if state.waste_bytes.is_some() { state.share.max(share) } else { share };
-        (state.run, state.waste_bytes) = (Some(Defrag::default()), Some(waste));
-    }
+    state.on_sample(config, used, waste);
 }
 
 /// Runs one slice of defragmentation, if it is due.
@@ -122,5 +128,41 @@ pub(crate) fn on_turn(core: &mut Core) {
     if !goes_on {
         allocator::give_back();
         (state.run, state.is_forced, state.next_check_ms) = (None, false, core.now_ms + CHECK_MS);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn shrinking() -> Config {
+        let mut config = Config::default();
+        config.set(crate::config::table::find("holdfast-shrink").unwrap(), &["yes"]).unwrap();
+        config
+    }
+
+    #[test]
+    fn before_a_lower_limit_any_waste_begins_a_run_once() {
+        let mut state = Defragmentation::default();
+        state.on_sample(&Config::default(), 100 * MIB, 6 * MIB);
+        assert!(state.run.is_none());
+        state.on_sample(&shrinking(), 100 * MIB, 6 * MIB);
+        assert!(state.run.take().is_some());
+        assert_eq!(state.share, 25);
+        state.on_sample(&shrinking(), 100 * MIB, 6 * MIB);
+        assert!(state.run.is_none());
+    }
+
+    #[test]
+    fn the_share_of_a_forced_run_does_not_pass_to_the_next() {
+        let mut state = Defragmentation::default();
+        state.on_sample(&shrinking(), 100 * MIB, 50 * MIB);
+        state.force();
+        state.run = None;
+        state.on_sample(&shrinking(), 100 * MIB, 30 * MIB);
+        assert!(state.run.is_some());
+        assert_eq!(state.share, 25);
     }
 }
