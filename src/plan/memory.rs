@@ -87,8 +87,7 @@ pub(crate) fn settings(cluster: &ValidatedCluster, observed: &Observed) -> Setti
             settings.hold_switchover(observed, &outdated, desired);
         }
     }
-    if !settings.stops_rollout && outdated.iter().any(|pod| resize::shrinks(cluster, observed, pod))
-    {
+    if !settings.stops_rollout && resize::any_shrinks_in_place(cluster, observed, &outdated) {
         settings.cluster.config.live.insert(SHRINK.to_owned(), "yes".to_owned());
     }
     settings.cluster.former_mode = super::persistence::former_mode(&settings.cluster, observed);

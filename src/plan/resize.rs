@@ -87,8 +87,23 @@ pub(super) fn is_unsettled(observed: &Observed, pod: &PodFact) -> bool {
     has_begun(pod) && observed.resources_of(pod).is_some_and(|live| live.pending.is_some())
 }
 
-/// Whether the pod can be resized, and its container has a higher memory limit than the spec.
-pub(super) fn shrinks(cluster: &ValidatedCluster, observed: &Observed, pod: &PodFact) -> bool {
+/// Whether a resize is to lower the memory limit of one of the pods. This ignores the timeouts,
+/// so that the answer stays the same while a pod can be neither resized nor replaced.
+pub(super) fn any_shrinks_in_place(
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+    pods: &[&PodFact],
+) -> bool {
+    let mut pods = pods.iter().filter(|pod| shrinks(cluster, observed, pod)).peekable();
+    pods.peek().is_some()
+        && Context::new(cluster, observed).is_some_and(|context| {
+            let mut records = pods.filter_map(|pod| recorded(&context, pod));
+            records.any(|(.., former)| obstacle(&former, cluster).is_none())
+        })
+}
+
+/// Whether the kubelet reports a higher memory limit for the pod's container than the spec has.
+fn shrinks(cluster: &ValidatedCluster, observed: &Observed, pod: &PodFact) -> bool {
     observed.resources_of(pod).is_some_and(|live| {
         let enacted = live.enacted.limits.get("memory");
         is_below(cluster.memory_limit_bytes(), enacted.and_then(|limit| quantity::bytes(limit)))

@@ -143,23 +143,44 @@ fn a_lower_limit_waits_for_maxmemory_and_for_the_resident_set() {
     }
 }
 
+fn is_shrinking(world: &World) -> bool {
+    world.objects.values().any(|one| one.to_string().contains("holdfast-shrink"))
+}
+
 /// With a fixed `maxMemory`, nothing else tells a node that its limit is about to fall.
 #[test]
 fn the_nodes_shrink_only_while_a_lower_limit_is_outstanding() {
     let (start, _) = cluster_of(json!({"shards": 2, "maxMemory": "20Mi", "resources": limit(64)}));
-    let drops = |world: &World| {
-        world.objects.values().any(|one| one.to_string().contains("holdfast-shrink"))
-    };
     for (mebibytes, is_lower) in [(32, true), (128, false)] {
         let mut world = start.clone();
         world.resizes.kubernetes = Resizing::Stuck("Deferred");
         world.spec["resources"] = limit(mebibytes);
         run(&mut world, 30);
         assert!(world.resizes.requests > 0);
-        assert_eq!(drops(&world), is_lower);
+        assert_eq!(is_shrinking(&world), is_lower);
         world.resizes.kubernetes = Resizing::Works;
         converge(&mut world);
-        assert!(!drops(&world));
+        assert!(!is_shrinking(&world));
+    }
+}
+
+#[test]
+fn the_nodes_do_not_shrink_for_pods_that_are_replaced_anyway() {
+    let (start, _) = cluster_of(json!({"shards": 2, "maxMemory": "20Mi", "resources": limit(64)}));
+    let edits: [Edit; 2] = [
+        |world| world.spec["image"] = json!({"tag": "2"}),
+        |world| world.spec["resources"]["limits"]["cpu"] = json!("1"),
+    ];
+    for edit in edits {
+        let mut world = start.clone();
+        world.spec["resources"] = limit(32);
+        edit(&mut world);
+        for _ in 0..10 {
+            reconcile(&mut world);
+            assert!(!is_shrinking(&world));
+        }
+        converge(&mut world);
+        assert_eq!(world.resizes.requests, 0);
     }
 }
 
