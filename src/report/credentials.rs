@@ -23,7 +23,11 @@ impl<'f> Facts<'f, '_> {
         let desired = match missing {
             Ok((_, revision)) => revision,
             Err(missing) if !self.formed && is_own(&missing) => {
-                let message = format!("the operator is creating Secret {}", missing.name);
+                let message = format!(
+                    "the operator has not created Secret {} yet; if this lasts, see the StepFailed \
+                     events",
+                    missing.name
+                );
                 return (false, "NodesPending", message);
             }
             Err(missing) => {
