@@ -11,8 +11,8 @@ use crate::net::transport::Socket;
 /// a system call with the turn's other output.
 const DIRECT_BYTES: usize = 16 * 1024;
 
-/// False if the log no longer has the range. An observer's part is always queued, because it waits
-/// for the write lease and has a send budget.
+/// False if the log no longer has the range. An observer's part is always queued, because it has a
+/// send budget, and waits for the write lease in a turn that has written.
 pub(super) fn from_log(
     core: &mut Core,
     id: ClientId,
