@@ -9,6 +9,8 @@ from pathlib import Path
 from .cases import Case
 
 COLUMNS = ("passed", "failed", "excused", "skipped")
+# A test whose reason begins like this passes in some runs.
+AT_RANDOM = "at random: "
 
 
 def read_excuses(file: Path, label: str, labels: Collection[str]) -> dict[str, str]:
@@ -68,7 +70,7 @@ def judge(
             print(f"  excused: {name}: {excuses[name]}")
         else:
             problems.append(f"{name}: {' '.join(message.split())[:200]}")
-    stale = excuses.keys() - failed.keys()
+    stale = {name for name, why in excuses.items() if not why.startswith(AT_RANDOM)} - failed.keys()
     ran = len(cases) - counts["skipped"]
     if expected_to_run is None:
         stale &= {case.name for case in cases}
