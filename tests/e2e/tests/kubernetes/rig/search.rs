@@ -34,9 +34,11 @@ fn service_url(world: &World) -> String {
     format!("redis://default:{password}@{}", address(&ip, 6379))
 }
 
+/// The first `resources` cannot be applied in place. Unlike `podTemplate`, they leave the gateway
+/// and its connections alone.
 fn replace_every_pod(world: &World) {
     let before = world.pods("cache");
-    world.change("cache", json!({"podTemplate": {"annotations": {"round": "2"}}}));
+    world.change("cache", json!({"resources": {"requests": {"cpu": "60m"}}}));
     assert!(world.pods("cache").iter().zip(before).all(|(new, old)| new.uid != old.uid));
 }
 
