@@ -57,9 +57,11 @@ run_steps() {
 # The results of each step, and its log. They count only for the same content of the checkout. The
 # manual is not part of that, because only .ci/run checks it.
 results_folder() {
-  local content code=(-- . ':!docs' ':!*.md')
-  content=$({ git ls-files --stage "${code[@]}" && git diff --binary "${code[@]}" &&
-    git ls-files -z --others --exclude-standard "${code[@]}" | xargs -0r sha256sum; } | sha256sum)
+  local content
+  # An index of its own, so that committing a change does not alter the checksum.
+  cp "$(git rev-parse --git-path index)" "$OUT/index"
+  content=$(export GIT_INDEX_FILE=$OUT/index && git add --all &&
+    git ls-files --stage -- . ':!docs' ':!*.md' | sha256sum)
   echo "$OUT-results/${content:0:12}"
 }
 
