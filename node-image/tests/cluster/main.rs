@@ -10,6 +10,7 @@ mod client;
 mod client_state;
 mod databases;
 mod durable_mode;
+mod expired_keys;
 mod external;
 mod failover;
 mod final_marks;

@@ -59,13 +59,17 @@ fn take_in(core: &mut Core, db: usize, slots: &SlotSet, target: NodeId) -> Optio
                 break 'slots;
             }
             for key in keys::linked(core, db, &key).into_iter().chain([key]) {
-                if !core.migrations.locks.holds(db, &key)
-                    && let Some(one) = keys::pack(core, db, &key)
-                    && taken.insert(key)
-                {
-                    bytes += one.bytes();
-                    packed.push(one);
+                if core.migrations.locks.holds(db, &key) || taken.contains(&key) {
+                    continue;
                 }
+                // Nothing else deletes a standby's expired key, and the slot would never drain.
+                let Some(one) = keys::pack(core, db, &key) else {
+                    keys::delete(core, db, &key);
+                    continue;
+                };
+                taken.insert(key);
+                bytes += one.bytes();
+                packed.push(one);
             }
         }
     }

@@ -189,7 +189,8 @@ fn delete_some(core: &mut Core, slot: Slot, count: usize) -> usize {
     });
     let mut args: Vec<&[u8]> = vec![b"DEL"];
     for key in &keys {
-        core.store.remove(db, key, core.now_ms);
+        // `remove` would leave an expired key while those are only hidden, as on a standby.
+        core.store.evict(db, key);
         core.touched(db, key);
         args.push(key);
     }
