@@ -46,4 +46,5 @@ fn movekeys_drains_a_slot_with_an_expired_key() {
     });
     send(target, format!("SETSLOTS NODE {}", target.id()));
     until("the target serves the slot", || (target.ask("GET {b}live") == "1").then_some(()));
+    until("the other key is hidden", || (target.ask("EXISTS {b}expired") == "0").then_some(()));
 }

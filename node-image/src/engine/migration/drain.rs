@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use holdfast_store::ExpiryRule;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
@@ -46,7 +47,14 @@ pub(crate) fn on_request(core: &mut Core, request: DrainRequest) {
 pub(crate) fn take(core: &mut Core, slots: &SlotSet, target: NodeId) -> Option<DrainBatch> {
     let suspected = core.migrations.locks.suspects().map(|(db, _)| db);
     let used: BTreeSet<usize> = databases::filled(core).chain(suspected).collect();
-    used.into_iter().find_map(|db| take_in(core, db, slots, target))
+    // A standby does not delete its expired keys, so they must move too.
+    let rule = core.store.expiry_rule();
+    if core.replication.standby.is_on() {
+        core.store.set_expiry_rule(ExpiryRule::Ignore);
+    }
+    let batch = used.into_iter().find_map(|db| take_in(core, db, slots, target));
+    core.store.set_expiry_rule(rule);
+    batch
 }
 
 fn take_in(core: &mut Core, db: usize, slots: &SlotSet, target: NodeId) -> Option<DrainBatch> {
@@ -59,17 +67,13 @@ fn take_in(core: &mut Core, db: usize, slots: &SlotSet, target: NodeId) -> Optio
                 break 'slots;
             }
             for key in keys::linked(core, db, &key).into_iter().chain([key]) {
-                if core.migrations.locks.holds(db, &key) || taken.contains(&key) {
-                    continue;
+                if !core.migrations.locks.holds(db, &key)
+                    && let Some(one) = keys::pack(core, db, &key)
+                    && taken.insert(key)
+                {
+                    bytes += one.bytes();
+                    packed.push(one);
                 }
-                // Nothing else deletes a standby's expired key, and the slot would never drain.
-                let Some(one) = keys::pack(core, db, &key) else {
-                    keys::delete(core, db, &key);
-                    continue;
-                };
-                taken.insert(key);
-                bytes += one.bytes();
-                packed.push(one);
             }
         }
     }

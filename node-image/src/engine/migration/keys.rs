@@ -195,20 +195,16 @@ pub(crate) fn finish(core: &mut Core, lock: u64, arrived: &[usize]) -> bool {
     // A node that has become a replica meanwhile must not delete: that is up to its primary.
     if !core.replication.is_replica() {
         for (db, key, _) in go {
-            delete(core, *db, key);
+            ledger::before_moving_key(core, key_slot(key));
+            // It may have expired, and a standby only hides such a key.
+            if core.store.evict(*db, key) {
+                core.record_own_effect(*db, key, &[&b"DEL"[..], &key[..]]);
+                core.touched(*db, key);
+            }
+            core.end_unit();
         }
     }
     !stay.is_empty()
-}
-
-/// Deletes a key that leaves this node, even if it has expired and is only hidden.
-pub(super) fn delete(core: &mut Core, db: usize, key: &[u8]) {
-    ledger::before_moving_key(core, key_slot(key));
-    if core.store.evict(db, key) {
-        core.record_own_effect(db, key, &[&b"DEL"[..], key]);
-        core.touched(db, key);
-    }
-    core.end_unit();
 }
 
 /// Packs and locks the keys of a MIGRATE. Returns `None` if none of them exists, and an error if
