@@ -3,8 +3,8 @@
 //! Keys are also removed by deletion, expiry, eviction and migration, so a lower count alone proves
 //! nothing. All of those advance the shard's replication offset, which continues across a failover
 //! and a restart from disk. A loss is a new primary process with fewer keys *and* a lower offset
-//! than the previous one, or slots that the operator reassigns empty. After a hibernation in
-//! `snapshot` mode, the lower offset is enough.
+//! than the previous one, or slots that the operator gives to a node without a copy. After a
+//! hibernation in `snapshot` mode, the lower offset is enough.
 //!
 //! `status.lastServed` names the last primary process of each shard. It is updated in the same
 //! write that records the loss, so each loss is recorded once, even across a restart of the
@@ -23,7 +23,7 @@ use crate::api::{
 use crate::facts::Observed;
 use crate::plan::hibernation::written_mode;
 use crate::plan::topology::{Leader, Topology};
-use crate::plan::{Step, slots_text};
+use crate::plan::{FailoverMode, Step, slots_text};
 
 /// The limit in the CRD schema.
 const RECENT_MAX: usize = 8;
@@ -62,6 +62,7 @@ impl IncidentLog {
             }
         }
         history.note_reassigned_slots(observed, topology, outcome);
+        history.note_empty_successors(observed, topology, outcome);
         history.note_primaries(observed, topology, object.spec.shards);
         history.note_oom_kills(observed);
         history
@@ -87,6 +88,26 @@ impl IncidentLog {
         }
     }
 
+    /// This cannot wait for the next observation: by then, clients may have written more to the
+    /// successor than its predecessor had.
+    fn note_empty_successors(&mut self, seen: &Observed, topology: &Topology<'_>, did: &Outcome) {
+        for step in &did.done {
+            let (Step::Failover { on, mode: FailoverMode::Takeover, .. } | Step::AcceptLoss { on }) =
+                step
+            else {
+                continue;
+            };
+            let Some(member) = topology.members.get(&on.node_id) else { continue };
+            let now = LastServed::of(member.pod.shard, member.state);
+            if now.keys > 0 || member.state.has_copy.unwrap_or(now.offset > 0) {
+                continue;
+            }
+            if let Some(before) = self.replace(now.clone()).filter(|before| before.keys > 0) {
+                self.note_return(seen, &on.pod, (&before, &now), "");
+            }
+        }
+    }
+
     fn note_primaries(&mut self, observed: &Observed, topology: &Topology<'_>, shards: u16) {
         let exists = |shard: i32| observed.pods.iter().any(|pod| i32::from(pod.shard) == shard);
         self.last_served.retain(|last| last.shard < i32::from(shards) || exists(last.shard));
@@ -106,15 +127,24 @@ impl IncidentLog {
             let was_to_save = written_mode(observed) == Some(PersistenceMode::Snapshot);
             if is_behind && (now.keys < before.keys || was_to_save) {
                 let cause = if was_to_save { ", and its last snapshot is missing" } else { "" };
-                let message = format!(
-                    "shard {shard} came back on {} with {} keys; it had {} keys when last \
-                     seen{cause}",
-                    primary.pod.name, now.keys, before.keys
-                );
-                self.events.push(note(true, "DataLost", message.clone()));
-                record(&mut self.data_losses, incident(observed.at_ms, &now.boot_id, message));
+                self.note_return(observed, &primary.pod.name, (&before, &now), cause);
             }
         }
+    }
+
+    fn note_return(
+        &mut self,
+        seen: &Observed,
+        pod: &str,
+        (before, now): (&LastServed, &LastServed),
+        cause: &str,
+    ) {
+        let message = format!(
+            "shard {} came back on {pod} with {} keys; it had {} keys when last seen{cause}",
+            now.shard, now.keys, before.keys
+        );
+        self.events.push(note(true, "DataLost", message.clone()));
+        record(&mut self.data_losses, incident(seen.at_ms, &now.boot_id, message));
     }
 
     fn replace(&mut self, now: LastServed) -> Option<LastServed> {

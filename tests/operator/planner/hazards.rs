@@ -113,6 +113,20 @@ fn a_shard_that_comes_back_empty_is_reported_once_and_until_it_is_acknowledged()
 }
 
 #[test]
+fn an_empty_successor_is_a_loss_even_if_it_has_passed_the_old_offset_when_it_is_next_seen() {
+    let mut cluster = Watched::new(limited(1));
+    cluster.world.kill("cache-0-0", false);
+    cluster.world.kill("cache-0-1", false);
+    let takes_over = |step: &Step| matches!(step, Step::Failover { .. });
+    assert!((0..200).any(|_| cluster.reconcile(|_| ()).steps.iter().any(takes_over)));
+    for _ in 0..20 {
+        cluster.reconcile(|observed| (0..2).for_each(|pod| node(observed, pod).offset = 1 << 40));
+    }
+    assert_eq!((cluster.losses(), cluster.warned("DataLost")), (1, 1));
+    cluster.assert("DataLost", "True KeysLost");
+}
+
+#[test]
 fn only_a_new_process_with_fewer_keys_and_a_lower_offset_is_a_loss() {
     for (boot_id, keys, offset, is_loss) in [
         ("new", 900, 4000, true),
