@@ -3,6 +3,8 @@
 //! [`crate::commands::table`] builds it from the handlers, and the core receives it at startup. The
 //! engine therefore names no handler.
 
+use std::collections::BTreeMap;
+
 use super::context::{Ctx, Outcome};
 use super::spec::{Begin, Command, Find, Flags, Group, KeySpec, KeyUse};
 use crate::messages::reply::CommandError;
@@ -18,6 +20,8 @@ pub struct CommandTable {
     sorted: Vec<&'static Command>,
     /// A hash table with linear probing; see [`place_of`].
     by_name: [Option<&'static Command>; NAME_BUCKETS],
+    /// By ACL category, without its `@`.
+    by_category: BTreeMap<&'static str, Vec<&'static Command>>,
 }
 
 impl CommandTable {
@@ -49,7 +53,17 @@ impl CommandTable {
                 *free = Some(command);
             }
         }
-        CommandTable { sorted, by_name }
+        let mut table = CommandTable { sorted, by_name, by_category: BTreeMap::new() };
+        for command in table.with_subcommands().collect::<Vec<_>>() {
+            for category in command.categories() {
+                table
+                    .by_category
+                    .entry(category.trim_start_matches('@'))
+                    .or_default()
+                    .push(command);
+            }
+        }
+        table
     }
 
     /// Every command, sorted by name.
@@ -94,8 +108,7 @@ impl CommandTable {
 
     /// The commands and subcommands of an ACL category, which is given without its `@`.
     pub fn in_category(&self, category: &str) -> impl Iterator<Item = &'static Command> {
-        let category = format!("@{category}");
-        self.with_subcommands().filter(move |one| one.categories().contains(&category.as_str()))
+        self.by_category.get(category).into_iter().flatten().copied()
     }
 
     /// What `rename-command` needs to know about a name; see [`crate::config::renamed::Lookup`].
