@@ -358,10 +358,10 @@ fn get_keys_in_slot(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Comman
     let (Some(slot), Ok(count)) = (slot, count) else {
         return Err(CommandError::new("ERR Invalid slot or number of keys"));
     };
-    let keys = ctx.core.keys_in_slot(ctx.db, slot, count.min(visible_keys_in(ctx, slot)));
-    ctx.reply.array(keys.len());
-    for key in &keys {
-        ctx.reply.bulk(key);
+    let count = count.min(visible_keys_in(ctx, slot));
+    ctx.reply.array(count);
+    for view in ctx.core.store.keys_of_slot(ctx.db, slot).take(count) {
+        ctx.reply.bulk(view.key);
     }
     Ok(Outcome::Done)
 }

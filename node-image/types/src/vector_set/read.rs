@@ -193,11 +193,13 @@ pub(super) fn range(keys: &mut dyn Keyspace, reply: &mut ReplyBuf, args: &[&[u8]
         return Err(Error::new("ERR '-' can only be used as first argument, '+' only as second"));
     }
     let set = keys.get::<VectorSet>(key)?;
-    let names = set.into_iter().flat_map(|set| set.elements.starting_at(bounds.0));
-    let names = names.map(|(_, element)| &*element.name).take_while(|name| bounds.contains(name));
-    let names: Vec<_> = names.take(usize::try_from(count).unwrap_or(usize::MAX)).collect();
-    reply.array(names.len());
-    names.into_iter().for_each(|name| reply.bulk(name));
+    let names = || {
+        let elements = set.into_iter().flat_map(|set| set.elements.starting_at(bounds.0));
+        let names = elements.map(|(_, one)| &*one.name).take_while(|name| bounds.contains(name));
+        names.take(usize::try_from(count).unwrap_or(usize::MAX))
+    };
+    reply.array(names().count());
+    names().for_each(|name| reply.bulk(name));
     Ok(())
 }
 
