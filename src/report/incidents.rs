@@ -99,11 +99,13 @@ impl IncidentLog {
             };
             let Some(member) = topology.members.get(&on.node_id) else { continue };
             let now = LastServed::of(member.pod.shard, member.state);
-            if now.keys > 0 || member.state.has_copy.unwrap_or(now.offset > 0) {
-                continue;
-            }
-            if let Some(before) = self.replace(now.clone()).filter(|before| before.keys > 0) {
-                self.note_return(seen, &on.pod, (&before, &now), "");
+            let has_copy = now.keys > 0 || member.state.has_copy.unwrap_or(now.offset > 0);
+            let had_keys = self.last_served.iter().any(|it| it.shard == now.shard && it.keys > 0);
+            if had_keys
+                && !has_copy
+                && let Some(before) = self.replace(now.clone())
+            {
+                self.note_return(seen, &on.pod, &before, &now);
             }
         }
     }
@@ -124,21 +126,14 @@ impl IncidentLog {
             let now = LastServed::of(shard, primary.state);
             let Some(before) = self.replace(now.clone()) else { continue };
             let is_behind = before.boot_id != now.boot_id && now.offset < before.offset;
-            let was_to_save = written_mode(observed) == Some(PersistenceMode::Snapshot);
-            if is_behind && (now.keys < before.keys || was_to_save) {
-                let cause = if was_to_save { ", and its last snapshot is missing" } else { "" };
-                self.note_return(observed, &primary.pod.name, (&before, &now), cause);
+            if is_behind && (now.keys < before.keys || was_to_save(observed)) {
+                self.note_return(observed, &primary.pod.name, &before, &now);
             }
         }
     }
 
-    fn note_return(
-        &mut self,
-        seen: &Observed,
-        pod: &str,
-        (before, now): (&LastServed, &LastServed),
-        cause: &str,
-    ) {
+    fn note_return(&mut self, seen: &Observed, pod: &str, before: &LastServed, now: &LastServed) {
+        let cause = if was_to_save(seen) { ", and its last snapshot is missing" } else { "" };
         let message = format!(
             "shard {} came back on {pod} with {} keys; it had {} keys when last seen{cause}",
             now.shard, now.keys, before.keys
@@ -205,6 +200,10 @@ impl IncidentLog {
         status.oom_kills = Some(self.oom_kills).filter(|kills| kills.total > 0);
         self.events
     }
+}
+
+fn was_to_save(observed: &Observed) -> bool {
+    written_mode(observed) == Some(PersistenceMode::Snapshot)
 }
 
 /// Whole seconds, so that the times sort as text.
