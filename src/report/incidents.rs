@@ -21,9 +21,10 @@ use crate::api::{
     RedisClusterStatus,
 };
 use crate::facts::Observed;
+use crate::plan::FailoverMode::Takeover;
 use crate::plan::hibernation::written_mode;
 use crate::plan::topology::{Leader, Topology};
-use crate::plan::{FailoverMode, Step, slots_text};
+use crate::plan::{Step, slots_text};
 
 /// The limit in the CRD schema.
 const RECENT_MAX: usize = 8;
@@ -92,9 +93,7 @@ impl IncidentLog {
     /// successor than its predecessor had.
     fn note_empty_successors(&mut self, seen: &Observed, topology: &Topology<'_>, did: &Outcome) {
         for step in &did.done {
-            let (Step::Failover { on, mode: FailoverMode::Takeover, .. } | Step::AcceptLoss { on }) =
-                step
-            else {
+            let (Step::Failover { on, mode: Takeover, .. } | Step::AcceptLoss { on }) = step else {
                 continue;
             };
             let Some(member) = topology.members.get(&on.node_id) else { continue };
