@@ -80,6 +80,8 @@ pub(crate) trait Destination {
     fn write(&mut self, db: usize, key: &[u8], args: &[&[u8]]) -> Result;
     /// Queues a request without keys for each owner of these slots.
     fn write_to(&mut self, slots: &SlotSet, db: usize, args: &[&[u8]]) -> Result;
+    /// Queues what a FUNCTION command of the source of these slots does.
+    fn write_function(&mut self, slots: &SlotSet, args: &[&[u8]]) -> Result;
     /// Queues the deletion of the keys of these slots in one database, or in all.
     fn flush_slots(&mut self, slots: &SlotSet, db: Option<usize>) -> Result;
     fn queued_bytes(&self) -> usize;

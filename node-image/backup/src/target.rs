@@ -4,6 +4,7 @@
 //! that the nodes have. So a failover or a slot migration cannot lose a write unnoticed.
 
 mod batches;
+mod libraries;
 mod links;
 mod scan;
 mod search;
@@ -59,6 +60,8 @@ struct Primary {
     unanswered: usize,
     /// The search definitions that it has once the batch has run.
     catalog: Catalog,
+    /// `None` until a standby's libraries change.
+    holders: Option<libraries::Holders>,
     /// Its batch is sent only together with positions.
     has_positions: bool,
 }
@@ -184,6 +187,7 @@ impl Target {
                 db: 0,
                 unanswered: 0,
                 catalog: Catalog::default(),
+                holders: None,
                 has_positions: false,
             });
         }

@@ -31,16 +31,8 @@ pub(crate) fn apply(
         _ if is("flushall") => target.flush_slots(slots, None)?,
         _ if is("flushdb") => target.flush_slots(slots, Some(db))?,
         _ if is("swapdb") && slots.len() < SLOTS => return Ok(Some(slots.clone())),
-        // A shard of the target can get the same library from several shards of the source.
-        [name, sub, .., code] if is("function") && is_sub("load") => {
-            target.write_to(slots, 0, &[name, sub, b"REPLACE", code])?;
-        }
-        [name, sub, payload, policy @ ..]
-            if is("function") && is_sub("restore") && !is_one_of(policy, &["flush"]) =>
-        {
-            target.write_to(slots, 0, &[name, sub, payload, b"REPLACE"])?;
-        }
-        _ if is("function") || is("swapdb") || is("holdfast") && is_sub("search-define") => {
+        _ if is("function") => target.write_function(slots, args)?,
+        _ if is("swapdb") || is("holdfast") && is_sub("search-define") => {
             target.write_to(slots, 0, args)?;
         }
         _ => {

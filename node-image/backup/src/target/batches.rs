@@ -142,6 +142,10 @@ impl Destination for Target {
         owners.try_for_each(|primary| primary.write(db, args))
     }
 
+    fn write_function(&mut self, slots: &SlotSet, args: &[&[u8]]) -> Result {
+        self.change_libraries(slots, args)
+    }
+
     fn flush_slots(&mut self, slots: &SlotSet, db: Option<usize>) -> Result {
         match db {
             Some(db) if db >= self.databases() => Ok(()),

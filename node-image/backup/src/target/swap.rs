@@ -42,6 +42,8 @@ pub(crate) struct Swap<'a> {
     db: usize,
     pub(crate) libraries: Vec<Arc<[u8]>>,
     pub(crate) catalog: Catalog,
+    /// Further slots of the source shard, if `libraries` is what it has now.
+    pub(crate) shard_slots: SlotSet,
 }
 
 impl Target {
@@ -69,6 +71,7 @@ impl Target {
             db: 0,
             libraries: Vec::new(),
             catalog: Catalog::default(),
+            shard_slots: SlotSet::new(),
         }
     }
 }
@@ -165,18 +168,16 @@ impl Swap<'_> {
 
     /// Completes the copy with the source's libraries and search definitions.
     pub(crate) fn finish(mut self, position: SourcePosition) -> Result {
-        // A shard mirrors the one that has its first slot, and adds what the others have.
         let payload =
             libraries_payload(std::mem::take(&mut self.libraries), WriterOptions::default());
+        let owners = self.target.primaries.iter().map(|primary| &primary.shard.slots);
+        let scope = owners
+            .filter(|own| own.intersects(&self.slots))
+            .fold(self.slots.clone(), |all, own| all.union(&own.intersection(&self.shard_slots)));
+        self.target.change_libraries(&scope, &[b"FUNCTION", b"RESTORE", &payload, b"FLUSH"])?;
         let (catalog, has_first) = (self.catalog.encode(), self.slots.contains(Slot(0)));
         for primary in &mut self.target.primaries {
             let is_owner = primary.shard.slots.intersects(&self.slots);
-            if is_owner {
-                let is_first =
-                    primary.shard.slots.iter().next().is_some_and(|one| self.slots.contains(one));
-                let policy: &[u8] = if is_first { b"FLUSH" } else { b"REPLACE" };
-                primary.write(0, &[b"FUNCTION", b"RESTORE", &payload, policy])?;
-            }
             // The owner of slot 0 has seen every change of the definitions.
             if has_first || is_owner && !self.catalog.is_empty() {
                 primary.write(0, &Catalog::command(&catalog, has_first))?;

@@ -27,6 +27,11 @@ use crate::lua::shebang::ScriptFlags;
 use crate::messages::migration::Libraries;
 use crate::messages::reply::CommandError;
 
+/// The name in the first line of a library. `None` if that line is invalid.
+pub fn library_name(source: &[u8]) -> Option<String> {
+    header::of_library(source).ok().map(|head| head.name)
+}
+
 /// How a load treats the existing libraries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Existing {

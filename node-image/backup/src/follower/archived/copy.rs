@@ -111,6 +111,7 @@ impl Archived {
         let (mut scratch, db) = self.rebuild(shard, &base, &ready)?;
         let mut copy = target.begin_copy(&ready, cluster, is_whole);
         (copy.libraries, copy.catalog) = (scratch.libraries(), scratch.search_catalog().clone());
+        copy.shard_slots.clone_from(&shard.slots);
         let keyspace = scratch.store();
         for db in 0..keyspace.config().databases {
             for one in keyspace.keys(db) {

@@ -62,6 +62,7 @@ impl Live<'_> {
         let mark_bytes = line.strip_prefix("$EOF:").ok_or_else(|| link.refusal(&line))?.len();
         let (mut rdb, mut bytes) = (Rdb::new(format!("the snapshot of {}", link.address)), 0);
         let mut copy = target.begin_copy(&slots, &self.cluster_id, is_whole);
+        copy.shard_slots = now.slots;
         loop {
             bytes += link.unread().len() as u64;
             rdb.feed(link.take(), |item| copy.item(item))?;

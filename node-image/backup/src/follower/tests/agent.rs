@@ -307,6 +307,10 @@ impl Destination for Target<'_> {
         self.queue(|own| own.intersects(slots), queued(db, args))
     }
 
+    fn write_function(&mut self, slots: &SlotSet, args: &[&[u8]]) -> Result {
+        self.write_to(slots, 0, args)
+    }
+
     fn flush_slots(&mut self, slots: &SlotSet, db: Option<usize>) -> Result {
         self.queue(|own| own.intersects(slots), Queued::FlushSlots(slots.clone(), db))
     }

@@ -139,6 +139,49 @@ fn a_gap_in_the_backlog_is_copied_without_emptying_a_slot() {
 }
 
 #[test]
+fn a_library_stays_until_every_shard_of_the_source_has_dropped_it() {
+    let source = Cluster::form('a', (2, 0), &["--repl-backlog-size", "16kb"]);
+    let standby = Cluster::standby('b', (1, 0), &[]);
+    let [first, second] = &source.nodes[..] else { unreachable!() };
+    let expect = |wanted: &[&str]| {
+        standby.catch_up();
+        let list = standby.ask("FUNCTION LIST");
+        let names = ["left", "right", "both", "gone"].into_iter();
+        assert_eq!(names.filter(|name| list.contains(name)).collect::<Vec<_>>(), wanted);
+    };
+    for (node, own) in [(first, "left"), (second, "right")] {
+        for name in [own, "both", "gone"] {
+            writes::load_library(&mut node.connect(), name);
+        }
+    }
+    let mut agent = Agent::following(&standby, source.job());
+    expect(&["left", "right", "both", "gone"]);
+
+    // Each shard in turn is copied again, and then both are.
+    for tags in [&["b"][..], &["a"], &["a", "b"]] {
+        agent.process.kill();
+        let mut wanted = vec!["left", "right", "both", "gone"];
+        if tags.len() == 2 {
+            assert_eq!([first, second].map(|node| node.ask("FUNCTION DELETE gone")), ["OK"; 2]);
+            wanted.pop();
+        }
+        for tag in tags.iter().cycle().take(80) {
+            assert_eq!(source.ask(&format!("SET {tag} {}", "x".repeat(30_000))), "OK");
+        }
+        agent.restart();
+        expect(&wanted);
+        assert!(agent.figures().recopied_bytes > 0);
+    }
+
+    assert_eq!(first.ask("FUNCTION FLUSH"), "OK");
+    expect(&["right", "both"]);
+    writes::load_library(&mut first.connect(), "right");
+    assert_eq!(second.ask("FUNCTION DELETE right"), "OK");
+    assert_eq!(second.ask("FUNCTION DELETE both"), "OK");
+    expect(&["right"]);
+}
+
+#[test]
 fn every_type_database_library_and_index_follows_in_standalone_mode() {
     let source = Cluster::form('a', (1, 0), &STANDALONE);
     let standby = Cluster::standby('b', (1, 0), &STANDALONE);
