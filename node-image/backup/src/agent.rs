@@ -2,6 +2,7 @@
 
 mod archiver;
 mod backups;
+mod followers;
 mod importer;
 mod load;
 mod standby;

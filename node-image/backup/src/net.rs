@@ -8,7 +8,7 @@ pub(crate) mod topology;
 
 pub(crate) use connection::{Connection, Sockets, Tls, text};
 pub(crate) use lineage::sum_of;
-pub(crate) use nodes::Nodes;
+pub(crate) use nodes::{NOT_SERVING, Nodes};
 
 use holdfast_wire::resp::request::{Limits, Parser, Step};
 

@@ -75,6 +75,20 @@ pub struct Position {
     pub is_full: bool,
 }
 
+/// The reply to `HOLDFAST POSITION` as a node sends it: one JSON object with the fields of both.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct PositionReply {
+    /// What every release reports.
+    #[serde(flatten)]
+    pub position: Position,
+    /// The node is a primary that was just promoted or has just lost the backup agent. Its stream
+    /// continues the shard's history, even if the cluster is down.
+    #[serde(default)]
+    pub expects_observer: bool,
+}
+
 /// Serializes a [`SlotSet`] as pairs of a first and a last slot.
 pub mod as_ranges {
     use serde::de::Error as _;

@@ -1,12 +1,12 @@
-//! Keeps a follower on every primary, gives each chain a base, and publishes the archive.
+//! Finds the primaries to follow, gives each chain a base, and publishes the archive.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::thread::{ScopedJoinHandle, sleep};
 use std::time::{Duration, Instant};
 
 use super::Agent;
-use crate::archive::follow::Follower;
+use super::followers::Followers;
+use crate::archive::follow::SILENCE;
 use crate::archive::{Archive, Catalog, Offer, Urgency};
 use crate::error::{Reason, lock};
 use crate::format::OBJECT_BYTES_MAX;
@@ -32,28 +32,22 @@ struct Archiver<'a> {
     agent: &'a Agent,
     store: &'a dyn Store,
     archive: &'a Archive,
-    /// By node ID, the stream that is being followed.
-    streams: Mutex<BTreeMap<String, String>>,
+    followers: Followers<'a>,
 }
 
 pub(super) fn run(agent: &Agent, store: &dyn Store, archive: &Archive) {
-    let archiver = &Archiver { agent, store, archive, streams: Mutex::default() };
+    let archiver = &Archiver { agent, store, archive, followers: Followers::new(agent, archive) };
     std::thread::scope(|scope| {
         scope.spawn(|| archiver.publish());
-        let [mut followers, mut bases]: [BTreeMap<String, ScopedJoinHandle<'_, ()>>; 2] =
-            Default::default();
+        let mut bases: BTreeMap<String, ScopedJoinHandle<'_, ()>> = BTreeMap::new();
         loop {
-            followers.retain(|_, thread| !thread.is_finished());
             bases.retain(|_, thread| !thread.is_finished());
             // An agent that was replaced leaves the nodes alone.
             let shards = archive.is_owner().then(|| agent.note("nodes", agent.nodes.shards()));
             for shard in shards.flatten().unwrap_or_default() {
                 let may_start = bases.len() < BASES_AT_ONCE || shard.slots.is_empty();
-                if !followers.contains_key(&shard.id) {
-                    followers
-                        .insert(shard.id.clone(), scope.spawn(move || archiver.follow(&shard)));
-                } else if may_start && !bases.contains_key(&shard.id) && archiver.needs_base(&shard)
-                {
+                archiver.followers.ensure(scope, &shard);
+                if may_start && !bases.contains_key(&shard.id) && archiver.needs_base(&shard) {
                     bases.insert(shard.id.clone(), scope.spawn(move || archiver.take_base(&shard)));
                 }
             }
@@ -67,8 +61,7 @@ pub(super) fn finish(agent: &Agent, store: &dyn Store, archive: &Archive) {
     tracing::info!("Finishing the archive.");
     let (started, asked_ms) = (Instant::now(), now_ms());
     let (mut last_ms, mut advanced) = (0, started);
-    // A primary writes a mark every second, so after this time without one, no more will come.
-    while started.elapsed() < FINISH_TIMEOUT && advanced.elapsed() < FINISH_DELAY {
+    while started.elapsed() < FINISH_TIMEOUT && advanced.elapsed() < SILENCE {
         let catalog = archive.with_catalog(|catalog| catalog.clone());
         if catalog.last_ms() > last_ms {
             (last_ms, advanced) = (catalog.last_ms(), Instant::now());
@@ -124,16 +117,8 @@ impl Archiver<'_> {
         }
     }
 
-    fn follow(&self, shard: &Shard) {
-        let follower = Follower::connect(&self.agent.nodes, shard, self.archive);
-        let Some(follower) = self.agent.note("stream", follower) else { return };
-        lock(&self.streams).insert(shard.id.clone(), follower.stream.clone());
-        self.agent.note("stream", follower.run(self.archive));
-        lock(&self.streams).remove(&shard.id);
-    }
-
     fn needs_base(&self, shard: &Shard) -> bool {
-        let Some(stream) = lock(&self.streams).get(&shard.id).cloned() else { return false };
+        let Some(stream) = self.followers.stream_of(shard) else { return false };
         let Ok(key) = self.store.keys().map(|keys| keys.current()) else { return false };
         self.archive.needs_base(&stream, now_ms() - BASE_AGE_MS_MAX, key.as_deref())
             && !lock(&self.agent.state).failures.contains_key("upload")

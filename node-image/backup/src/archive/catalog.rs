@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_wire::ledger::Lineage;
+use holdfast_wire::ledger::{Lineage, Point};
 use holdfast_wire::log_mark::Position;
 use holdfast_wire::slot::SlotSet;
 use serde::{Deserialize, Serialize};
@@ -48,6 +48,25 @@ impl Catalog {
     pub(crate) fn open_chain(&mut self, stream: &str) -> Option<&mut Chain> {
         let is_last = |chain: &Chain| chain.streams.last().is_some_and(|(last, _)| last == stream);
         self.chains.iter_mut().find(|chain| !chain.is_closed && is_last(chain))
+    }
+
+    /// The position with the fork at which it leaves an open chain, or `None` if it continues none.
+    /// A primary may have lasted so briefly that its stream is known only from the later `forks`.
+    pub(super) fn continuation(
+        &mut self,
+        position: &Position,
+        forks: &[Point],
+    ) -> Option<Position> {
+        if self.open_chain(&position.stream).is_some() {
+            return Some(position.clone());
+        }
+        let older = forks.iter().map(|point| (point.stream.clone(), point.offset));
+        let mut shared = u64::MAX;
+        position.fork.clone().into_iter().chain(older).find_map(|(stream, offset)| {
+            shared = shared.min(offset);
+            self.open_chain(&stream)?;
+            Some(Position { fork: Some((stream, shared)), ..position.clone() })
+        })
     }
 
     /// Finds or starts the chain of a primary with these slots. Returns the offset to read from.

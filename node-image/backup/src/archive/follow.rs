@@ -3,16 +3,18 @@
 use std::time::{Duration, Instant};
 
 use holdfast_wire::ledger::Lineage;
+use holdfast_wire::log_mark::PositionReply;
 
 use super::{Archive, Chunk};
 use crate::error::Result;
 use crate::net::topology::Shard;
-use crate::net::{Connection, Nodes, Requests, text};
+use crate::net::{Connection, NOT_SERVING, Nodes, Requests, text};
 
 /// Reading stops while more than this waits for the store. The node keeps only its backlog.
 const PENDING_BYTES_MAX: usize = 24 << 20;
-/// A primary writes a mark every second.
-const SILENCE: Duration = Duration::from_secs(5);
+/// A primary writes a mark every second, but none during a switchover. That fails after 5.5 seconds
+/// if the voters have shut down.
+pub(crate) const SILENCE: Duration = Duration::from_secs(8);
 /// Reading less often takes the writes of many turns at once.
 const READ_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -20,11 +22,25 @@ pub(crate) struct Follower {
     node: Connection,
     pub(crate) stream: String,
     offset: u64,
+    /// False if the cluster was down when it connected.
+    pub(crate) is_serving: bool,
 }
 
 impl Follower {
-    pub(crate) fn connect(nodes: &Nodes, shard: &Shard, archive: &Archive) -> Result<Self> {
-        let (mut node, position) = nodes.primary(shard)?;
+    /// Without `may_start`, it only continues a chain.
+    pub(crate) fn connect(
+        nodes: &Nodes,
+        shard: &Shard,
+        archive: &Archive,
+        may_start: bool,
+    ) -> Result<Self> {
+        let (mut node, _) = nodes.connect(&shard.primary)?;
+        let PositionReply { position, expects_observer, .. } = node.position_reply()?;
+        // While all shards shut down, the last ones have the end of a stream but do not serve.
+        let is_serving = position.is_serving;
+        if !is_serving && !expects_observer {
+            return Err(node.error(NOT_SERVING));
+        }
         node.set_timeout(SILENCE)?;
         node.call(&["REPLCONF", "holdfast-observer", "1", "capa", "psync2"])?;
         let reply = node.try_call(&["HOLDFAST", "LINEAGE"])?;
@@ -32,6 +48,12 @@ impl Follower {
         if lineage.as_ref().is_some_and(|lineage| lineage.end.stream != position.stream) {
             return Err(node.error("the node has another stream by now"));
         }
+        let forks = lineage.as_ref().map_or(&[][..], |lineage| &lineage.forks);
+        let position = match archive.with_catalog(|all| all.continuation(&position, forks)) {
+            Some(position) => position,
+            None if is_serving && may_start => position,
+            None => return Err(node.error(NOT_SERVING)),
+        };
         let offset = archive.attach(&position, &shard.slots, lineage.as_ref());
         let offset = offset.ok_or_else(|| node.error("the archive is not open for writing"))?;
         let stream = position.stream;
@@ -47,7 +69,7 @@ impl Follower {
             return Err(node.error(line));
         }
         tracing::info!("Archiving {} from offset {offset}.", node.address);
-        Ok(Self { node, stream, offset })
+        Ok(Self { node, stream, offset, is_serving })
     }
 
     /// Returns once another stream has replaced this one.

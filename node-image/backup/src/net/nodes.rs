@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_node::config::Config;
 use holdfast_node::config::secrets::peer_password;
 use holdfast_wire::backup_agent::Settings;
-use holdfast_wire::log_mark::Position;
+use holdfast_wire::log_mark::{Position, PositionReply};
 
 use super::topology::{self, Shard, host_of};
 use super::{Connection, Tls, read_password, text};
@@ -17,6 +17,7 @@ use crate::meter::now_ms;
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// How many nodes are asked for the topology, because one may be cut off from the others.
 const VIEWS: usize = 2;
+pub(crate) const NOT_SERVING: &str = "the primary is not serving";
 
 pub(crate) struct Nodes {
     settings: Settings,
@@ -27,6 +28,10 @@ pub(crate) struct Nodes {
 
 impl Connection {
     pub(crate) fn position(&mut self) -> Result<Position> {
+        Ok(self.position_reply()?.position)
+    }
+
+    pub(crate) fn position_reply(&mut self) -> Result<PositionReply> {
         let reply = self.try_call(&["HOLDFAST", "POSITION"])?;
         if text(&reply).starts_with("ERR unknown") {
             return Err(self.error("the node is too old; update it with kubectl holdfast restart"));
@@ -80,11 +85,7 @@ impl Nodes {
 
     pub(crate) fn primary(&self, shard: &Shard) -> Result<(Connection, Position)> {
         let (node, position) = self.connect(&shard.primary)?;
-        if position.is_serving {
-            Ok((node, position))
-        } else {
-            Err(node.error("the primary is not serving"))
-        }
+        if position.is_serving { Ok((node, position)) } else { Err(node.error(NOT_SERVING)) }
     }
 
     /// In standalone mode, a replica's client port would lead to its primary.

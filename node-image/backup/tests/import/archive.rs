@@ -33,7 +33,7 @@ fn write(cluster: &Import, name: &str) {
 }
 
 /// The output, or the error output.
-fn run(verb: &str, store: &Path, options: &[&str]) -> Result<String, String> {
+pub(crate) fn run(verb: &str, store: &Path, options: &[&str]) -> Result<String, String> {
     let mut program = Command::new(env!("CARGO_BIN_EXE_holdfast-backup"));
     let done = program.arg(verb).arg(store).args(options).output().unwrap();
     let [output, errors] = [done.stdout, done.stderr].map(|text| String::from_utf8(text).unwrap());

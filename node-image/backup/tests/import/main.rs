@@ -7,6 +7,7 @@
 mod archive;
 mod connections;
 mod databases;
+mod deletion;
 mod every_write;
 mod failover;
 mod harness;

@@ -1,6 +1,6 @@
 //! Two clusters of node processes, and an agent that makes one follow the other.
 
-mod archive;
+pub(crate) mod archive;
 mod clients;
 mod following;
 mod foreign;

@@ -2,7 +2,7 @@
 
 use holdfast_store::rdb::dump_payload;
 use holdfast_store::store::ExpiryRule;
-use holdfast_wire::log_mark::Position;
+use holdfast_wire::log_mark::{Position, PositionReply};
 use holdfast_wire::slot::Slot;
 
 use crate::commands::parse::integer;
@@ -34,7 +34,9 @@ pub(super) fn position(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
         is_closed: config.yes(Name::HoldfastBootstrap),
         is_full: core.memory.limit > 0 && core.memory.is_short,
     };
-    ctx.reply.bulk_str(&serde_json::json!(position).to_string());
+    let mut reply = PositionReply::default();
+    (reply.position, reply.expects_observer) = (position, marks::expects_observer(core));
+    ctx.reply.bulk_str(&serde_json::json!(reply).to_string());
     DONE
 }
 

@@ -60,6 +60,12 @@ pub(crate) fn is_serving(core: &Core) -> bool {
     is_primary(core) && core.routing.ok && !core.routing.lame
 }
 
+/// True for a primary whose stream the backup agent should read, whatever the cluster's state.
+pub(crate) fn expects_observer(core: &Core) -> bool {
+    let is_expected = core.replication.feed.observers.is_expected(core.now_ms);
+    is_expected && is_primary(core) && !core.routing.lame
+}
+
 fn is_primary(core: &Core) -> bool {
     core.is_cluster()
         && !core.replication.is_replica()

@@ -16,6 +16,8 @@ use crate::engine::core::Core;
 
 /// How long observers have to acknowledge the end of a stream.
 pub(crate) const WAIT_MS: i64 = 2000;
+/// How long the agent may take to find a new primary, or to connect again.
+const EXPECTED_MS: i64 = 10_000;
 
 /// What is known about observers that are not connected.
 #[derive(Debug, Default)]
@@ -29,7 +31,11 @@ pub(crate) struct Observers {
 impl Observers {
     /// The agent is about to connect: this node was promoted, or the agent's connection has ended.
     pub(super) fn expect(&mut self, now_ms: i64) {
-        self.expected_until_ms = now_ms + WAIT_MS;
+        self.expected_until_ms = now_ms + EXPECTED_MS;
+    }
+
+    pub(super) fn is_expected(&self, now_ms: i64) -> bool {
+        now_ms < self.expected_until_ms
     }
 
     pub(super) fn on_promotion(&mut self, now_ms: i64) {
@@ -55,7 +61,7 @@ pub(crate) fn lack_the_end(core: &Core) -> bool {
         let end = replica.closes_at_ms.map_or(final_end, |_| Some(replica.given));
         reads_stream(replica) && end.is_some_and(|end| replica.acked < end)
     };
-    let is_expected = core.now_ms < feed.observers.expected_until_ms
+    let is_expected = feed.observers.is_expected(core.now_ms)
         && final_end.is_some_and(|end| feed.observers.acked < end);
     is_expected || feed.replicas.iter().any(lags)
 }

@@ -12,7 +12,7 @@ use holdfast_wire::backup_agent::{BackupJob, Job, Location, RecoveryJob, Standby
 
 use super::pair::{Agent, Cluster, LISTS, Writer};
 
-const MARKS: [&str; 2] = ["--holdfast-log-marks", "yes"];
+pub(crate) const MARKS: [&str; 2] = ["--holdfast-log-marks", "yes"];
 
 fn location(cluster: &Cluster) -> Location {
     let key = Some(cluster.root.path().join("age.key")).filter(|path| path.exists());
@@ -24,7 +24,7 @@ fn directory(cluster: &Cluster) -> PathBuf {
     Path::new(&location(cluster).url).join("cache.default.1")
 }
 
-fn archiving(cluster: &Cluster) -> Agent {
+pub(crate) fn archiving(cluster: &Cluster) -> Agent {
     std::fs::create_dir_all(directory(cluster)).unwrap();
     let (location, directory) = (location(cluster), "cache.default.1".to_owned());
     let job = BackupJob { location, directory, continuous: true, retention_ms: None };
