@@ -249,7 +249,9 @@ pub(super) fn before_run(core: &mut Core, db: usize, command: &Command, args: &[
         let wants: Vec<u64> = wants.collect();
         for job in wants {
             let Some(one) = super::keys::pack(core, db, key) else { continue };
-            let expires_at_ms = (one.ttl_ms > 0).then(|| core.now_ms as u64 + one.ttl_ms);
+            // A standby keeps expired keys, whose TTL would not give the time.
+            let expires_at_ms = core.store.expiry_ms(db, key, core.now_ms).flatten();
+            let expires_at_ms = expires_at_ms.map(|at_ms| at_ms.max(1) as u64);
             let (db_of_entry, usage) = (db as u32, None);
             let entry = SnapshotEntry {
                 db: db_of_entry,
