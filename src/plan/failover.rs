@@ -192,8 +192,7 @@ fn best_replica<'t, 'a>(
 }
 
 fn has_a_copy(member: &Member<'_>, down: &FailedPrimary<'_, '_>) -> bool {
-    let state = &member.state;
-    let holds_something = state.has_copy.unwrap_or(state.offset > 0 || state.keys > 0);
+    let holds_something = member.has_copy();
     match down.how {
         // An empty replica counts if the primary itself reported that nothing was ever written.
         FailureKind::Silent(_) => {

@@ -98,7 +98,8 @@ pub(super) fn any_shrinks_in_place(
     pods.peek().is_some()
         && Context::new(cluster, observed).is_some_and(|context| {
             let mut records = pods.filter_map(|pod| recorded(&context, pod));
-            records.any(|(.., former)| obstacle(&former, cluster).is_none())
+            context.storage.remaining == 0
+                && records.any(|(.., former)| obstacle(&former, cluster).is_none())
         })
 }
 

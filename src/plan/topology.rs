@@ -182,6 +182,11 @@ impl Member<'_> {
         self.state.boot == BootState::Ready
     }
 
+    /// Whether this replica has a copy of its shard's data. An older node does not report that.
+    pub(crate) fn has_copy(&self) -> bool {
+        self.state.has_copy.unwrap_or(self.state.offset > 0 || self.state.keys > 0)
+    }
+
     pub(crate) fn has_lost_data(&self) -> bool {
         self.state.boot == BootState::Lame
     }

@@ -98,7 +98,7 @@ impl IncidentLog {
             };
             let Some(member) = topology.members.get(&on.node_id) else { continue };
             let now = LastServed::of(member.pod.shard, member.state);
-            let has_copy = now.keys > 0 || member.state.has_copy.unwrap_or(now.offset > 0);
+            let has_copy = now.keys > 0 || member.has_copy();
             let had_keys = self.last_served.iter().any(|it| it.shard == now.shard && it.keys > 0);
             if had_keys
                 && !has_copy
