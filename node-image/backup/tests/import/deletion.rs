@@ -80,6 +80,8 @@ fn a_primary_that_the_agent_has_never_seen_leaves_no_gap() {
         cluster.fail_over(index, &[]);
         eventually("it writes", || cluster.nodes[index].ask(&format!("SET {key} 1")) == "OK");
     }
+    // A new chain would lack a whole second.
+    sleep(Duration::from_secs(2));
     agent.process.signal("CONT");
     let written_ms = unix_ms() as i64;
     let state = agent.until("it goes on", |state| state.archived_ms > Some(written_ms));
