@@ -11,6 +11,7 @@ mod search;
 mod stale;
 mod swap;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +30,7 @@ use crate::net::topology::{Shard, unserved};
 use crate::net::{Connection, Nodes};
 use crate::scratch::{Scratch, limits, shown};
 use batches::Batches;
+pub(crate) use libraries::Lacking;
 use links::LinkedKeys;
 pub(crate) use links::links_of;
 use stale::Stale;
@@ -60,8 +62,8 @@ struct Primary {
     unanswered: usize,
     /// The search definitions that it has once the batch has run.
     catalog: Catalog,
-    /// `None` until a standby's libraries change.
-    holders: Option<libraries::Holders>,
+    /// The names of its libraries. `None` until those of a standby change.
+    libraries: Option<BTreeSet<String>>,
     /// Its batch is sent only together with positions.
     has_positions: bool,
 }
@@ -146,6 +148,8 @@ pub(crate) struct Target {
     stale: Stale,
     linked: LinkedKeys,
     batches: Batches,
+    /// It describes the source, so it holds for the next connection too.
+    pub(crate) lacking: Lacking,
     /// Until its user has read what it has. An earlier connection may have lost writes.
     pub(crate) is_new: bool,
 }
@@ -187,7 +191,7 @@ impl Target {
                 db: 0,
                 unanswered: 0,
                 catalog: Catalog::default(),
-                holders: None,
+                libraries: None,
                 has_positions: false,
             });
         }
@@ -201,6 +205,7 @@ impl Target {
             stale: Stale::of(SlotSet::new()),
             linked: LinkedKeys::default(),
             batches: Batches::default(),
+            lacking: Lacking::new(),
             is_new: true,
         })
     }

@@ -13,7 +13,7 @@ use crate::follower::{Follower, Source, Stepped};
 use crate::import::Foreign;
 use crate::meter::now_ms;
 use crate::net::Sockets;
-use crate::target::Target;
+use crate::target::{Lacking, Target};
 
 /// Writes of this long go into one batch.
 const STEP_INTERVAL: Duration = Duration::from_millis(50);
@@ -30,13 +30,22 @@ struct Standby<'a> {
     follower: Follower,
     source: Option<Box<dyn Source<Target> + 'a>>,
     target: Option<Target>,
+    lacking: Lacking,
     failing_since: Option<Instant>,
 }
 
 pub(super) fn run(agent: &Agent, job: &StandbyJob) {
     let (sockets, follower) = (&Sockets::default(), Follower::default());
-    let mut standby =
-        Standby { agent, job, sockets, follower, source: None, target: None, failing_since: None };
+    let mut standby = Standby {
+        agent,
+        job,
+        sockets,
+        follower,
+        source: None,
+        target: None,
+        lacking: Lacking::new(),
+        failing_since: None,
+    };
     loop {
         let given = agent.wait(Duration::MAX, |given| given.load.then(|| given.recopy.clone()));
         let (consent, started) = (given.flatten(), Instant::now());
@@ -60,7 +69,10 @@ impl Standby<'_> {
                 self.source.insert(source)
             }
         };
-        let stepped = self.follower.step(source.as_mut(), &mut target, consent, now_ms())?;
+        target.lacking = std::mem::take(&mut self.lacking);
+        let stepped = self.follower.step(source.as_mut(), &mut target, consent, now_ms());
+        self.lacking = std::mem::take(&mut target.lacking);
+        let stepped = stepped?;
         // While nothing is written, no error would show that the nodes have changed.
         let is_idle =
             !stepped.is_busy && self.failing_since.is_some_and(|at| at.elapsed() > RETRY_MAX);

@@ -1,7 +1,7 @@
 //! Gives each shard of a standby the function libraries of all source shards whose slots it has.
 //!
 //! Those shards can differ, so a library is deleted only once each of them was seen without it.
-//! That is known only in memory. A new connection assumes that they all have what it finds.
+//! That is known only in memory. A new agent assumes that they all have what it finds.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,8 @@ use super::{Primary, Target, libraries_of};
 use crate::error::{Reason, Result};
 use crate::scratch::is_one_of;
 
-/// By the name of each library of a primary, the slots whose source shard may have it.
-pub(super) type Holders = BTreeMap<String, SlotSet>;
+/// By the name of a library, the slots whose source shard was seen without it.
+pub(crate) type Lacking = BTreeMap<String, SlotSet>;
 
 fn names_of(sources: &[Vec<u8>]) -> impl Iterator<Item = String> {
     sources.iter().filter_map(|source| library_name(source))
@@ -24,27 +24,32 @@ impl Primary {
     /// Records which libraries the source of `slots` has lost and gained, and queues the deletions.
     fn track_libraries(
         &mut self,
+        lacking: &mut Lacking,
         slots: &SlotSet,
         is_dropped: impl Fn(&str) -> bool,
         added: &[Vec<u8>],
     ) -> Result {
-        let mut holders = match self.holders.take() {
-            Some(holders) => holders,
-            None => names_of(&libraries_of(&mut self.node)?)
-                .map(|name| (name, self.shard.slots.clone()))
-                .collect(),
+        let mut names = match self.libraries.take() {
+            Some(names) => names,
+            None => names_of(&libraries_of(&mut self.node)?).collect(),
         };
-        for (_, holding) in holders.iter_mut().filter(|(name, _)| is_dropped(name)) {
-            *holding = holding.difference(slots);
+        let own = self.shard.slots.clone();
+        for name in names.iter().filter(|name| is_dropped(name)) {
+            let without = lacking.entry(name.clone()).or_default();
+            *without = without.union(&slots.intersection(&own));
         }
         for name in names_of(added) {
-            let holding = holders.entry(name).or_default();
-            *holding = holding.union(&slots.intersection(&self.shard.slots));
+            let without = lacking.entry(name.clone()).or_default();
+            if names.insert(name) {
+                *without = without.union(&own);
+            }
+            *without = without.difference(slots);
         }
-        for (name, _) in holders.extract_if(.., |_, holding| holding.is_empty()) {
+        let is_gone = |name: &String| lacking.get(name).is_some_and(|slots| own.is_subset(slots));
+        for name in names.extract_if(.., is_gone) {
             self.write(0, &[b"FUNCTION", b"DELETE", name.as_bytes()])?;
         }
-        self.holders = Some(holders);
+        self.libraries = Some(names);
         Ok(())
     }
 }
@@ -70,7 +75,7 @@ impl Target {
         }
         let is_dropped = |name: &str| drops_all || deleted == Some(name.as_bytes());
         for primary in self.primaries.iter_mut().filter(|one| one.shard.slots.intersects(slots)) {
-            primary.track_libraries(slots, is_dropped, &added)?;
+            primary.track_libraries(&mut self.lacking, slots, is_dropped, &added)?;
             if !request.is_empty() {
                 primary.write(0, &request)?;
             }
