@@ -83,8 +83,8 @@ pub struct PositionReply {
     /// What every release reports.
     #[serde(flatten)]
     pub position: Position,
-    /// The node is a primary that was just promoted or has just lost the backup agent. Its stream
-    /// continues the shard's history, even if the cluster is down.
+    /// The node is a primary that was just promoted, or was serving when it lost the backup agent.
+    /// Its stream continues the shard's history, even if the cluster is down.
     #[serde(default)]
     pub expects_observer: bool,
 }

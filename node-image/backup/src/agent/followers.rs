@@ -11,8 +11,7 @@ use std::time::{Duration, Instant};
 use super::Agent;
 use crate::archive::Archive;
 use crate::archive::follow::Follower;
-use crate::error::{Reason, lock};
-use crate::net::NOT_SERVING;
+use crate::error::lock;
 use crate::net::topology::Shard;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
@@ -112,16 +111,9 @@ impl<'a> Followers<'a> {
     /// Reads the stream until it ends.
     fn follow(&self, address: &str, follower: Follower) {
         self.with(address, |node| {
-            (node.stream, node.listed) = (Some(follower.stream.clone()), None)
+            (node.stream, node.listed) = (Some(follower.stream.clone()), None);
         });
-        if follower.is_serving {
-            self.agent.note("stream", follower.run(self.archive));
-        } else {
-            let why = format!("{address}: {NOT_SERVING}");
-            self.agent.note::<()>("stream", Reason::ClusterUnavailable.fail(why));
-            // Its silence is expected, and would hide the cause.
-            let _ = follower.run(self.archive);
-        }
+        self.agent.note("stream", follower.run(self.archive));
         self.with(address, |node| node.stream = None);
     }
 }

@@ -50,52 +50,54 @@ impl Catalog {
         self.chains.iter_mut().find(|chain| !chain.is_closed && is_last(chain))
     }
 
-    /// The position with the fork at which it leaves an open chain, or `None` if it continues none.
-    /// A primary may have lasted so briefly that its stream is known only from the later `forks`.
-    pub(super) fn continuation(
+    /// Finds or forks the chain of a primary with these slots. Returns the offset to read from.
+    /// A predecessor may have lasted so briefly that its stream is known only from `forks`.
+    pub(super) fn resume(
         &mut self,
         position: &Position,
+        slots: &SlotSet,
         forks: &[Point],
-    ) -> Option<Position> {
-        if self.open_chain(&position.stream).is_some() {
-            return Some(position.clone());
+    ) -> Option<u64> {
+        if let Some(chain) = self.open_chain(&position.stream) {
+            return Some(chain.end);
         }
         let older = forks.iter().map(|point| (point.stream.clone(), point.offset));
         let mut shared = u64::MAX;
-        position.fork.clone().into_iter().chain(older).find_map(|(stream, offset)| {
-            shared = shared.min(offset);
-            self.open_chain(&stream)?;
-            Some(Position { fork: Some((stream, shared)), ..position.clone() })
-        })
+        position.fork.clone().into_iter().chain(older).enumerate().find_map(
+            |(age, (parent, offset))| {
+                shared = shared.min(offset);
+                let chain = self.open_chain(&parent)?;
+                // A replica that leaves its shard forks the stream too.
+                let is_shard =
+                    chain.changes.last().is_some_and(|last| last.slots.intersects(slots));
+                // An older offset can be too low, and so is no reason to discard anything.
+                let is_exact = age == 0 || shared >= chain.end;
+                (is_shard && is_exact && chain.fork(&position.stream, shared)).then_some(chain.end)
+            },
+        )
     }
 
     /// Finds or starts the chain of a primary with these slots. Returns the offset to read from.
     pub(crate) fn attach(&mut self, position: &Position, slots: &SlotSet) -> u64 {
-        if let Some(chain) = self.open_chain(&position.stream) {
-            return chain.end;
-        }
-        // A replica that leaves its shard forks the stream too.
-        if let Some((parent, offset)) = &position.fork
-            && let Some(chain) = self.open_chain(parent)
-            && chain.changes.last().is_some_and(|last| last.slots.intersects(slots))
-            && chain.fork(&position.stream, *offset)
-        {
-            return chain.end;
+        if let Some(offset) = self.resume(position, slots, &[]) {
+            return offset;
         }
         let streams = vec![(position.stream.clone(), position.offset)];
         self.chains.push(Chain { streams, end: position.offset, ..Chain::default() });
         position.offset
     }
 
-    /// Starts the timeline of a primary's chain, unless it has one.
+    /// Starts or completes the timeline of a primary's chain.
     pub(super) fn describe(&mut self, lineage: &Lineage) {
         let since_ms = self.origin.as_ref().map_or(lineage.time_ms, |origin| origin.since_ms);
         let (cluster_id, is_standalone) = (lineage.cluster_id.clone(), lineage.is_standalone);
         self.origin = Some(Origin { cluster_id, is_standalone, since_ms });
-        if let Some(chain) = self.open_chain(&lineage.end.stream)
-            && chain.timeline.is_empty()
-        {
-            chain.timeline = Timeline::starting_at(chain.end, lineage);
+        match self.open_chain(&lineage.end.stream) {
+            Some(chain) if chain.timeline.is_empty() => {
+                chain.timeline = Timeline::starting_at(chain.end, lineage);
+            }
+            Some(chain) => chain.timeline.add_skipped(&lineage.forks),
+            None => {}
         }
     }
 

@@ -22,8 +22,6 @@ pub(crate) struct Follower {
     node: Connection,
     pub(crate) stream: String,
     offset: u64,
-    /// False if the cluster was down when it connected.
-    pub(crate) is_serving: bool,
 }
 
 impl Follower {
@@ -49,11 +47,10 @@ impl Follower {
             return Err(node.error("the node has another stream by now"));
         }
         let forks = lineage.as_ref().map_or(&[][..], |lineage| &lineage.forks);
-        let position = match archive.with_catalog(|all| all.continuation(&position, forks)) {
-            Some(position) => position,
-            None if is_serving && may_start => position,
-            None => return Err(node.error(NOT_SERVING)),
-        };
+        let resumed = archive.with_catalog(|all| all.resume(&position, &shard.slots, forks));
+        if resumed.is_none() && !(is_serving && may_start) {
+            return Err(node.error(NOT_SERVING));
+        }
         let offset = archive.attach(&position, &shard.slots, lineage.as_ref());
         let offset = offset.ok_or_else(|| node.error("the archive is not open for writing"))?;
         let stream = position.stream;
@@ -69,7 +66,7 @@ impl Follower {
             return Err(node.error(line));
         }
         tracing::info!("Archiving {} from offset {offset}.", node.address);
-        Ok(Self { node, stream, offset, is_serving })
+        Ok(Self { node, stream, offset })
     }
 
     /// Returns once another stream has replaced this one.

@@ -194,6 +194,14 @@ impl Timeline {
         self.forks.truncate(FORKS_MAX);
     }
 
+    /// Adds the streams that came after its newest fork, and that the agent has never read.
+    pub(super) fn add_skipped(&mut self, forks: &[Point]) {
+        let newest = self.forks.first().map(|fork| &fork.stream);
+        let count = forks.iter().position(|fork| Some(&fork.stream) == newest).unwrap_or(0);
+        self.forks.splice(..0, forks[..count].iter().cloned());
+        self.forks.truncate(FORKS_MAX);
+    }
+
     /// Merges what precedes this offset.
     pub(super) fn trim(&mut self, offset: u64) {
         let count = self.events.partition_point(|event| event.offset <= offset);

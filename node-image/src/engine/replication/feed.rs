@@ -370,9 +370,11 @@ pub(crate) fn close_costliest(core: &mut Core) -> bool {
 
 /// Called when a connection closes.
 pub fn on_client_closed(core: &mut Core, client: ClientId) {
+    let is_serving = super::marks::is_serving(core);
     let feed = &mut core.replication.feed;
     let before = feed.replicas.len();
-    if feed.get_mut(client).is_some_and(|replica| observers::reads_stream(replica)) {
+    // A primary that is cut off may have been replaced, and must not extend the archive.
+    if is_serving && feed.get_mut(client).is_some_and(|replica| observers::reads_stream(replica)) {
         feed.observers.expect(core.now_ms);
     }
     feed.replicas.retain(|replica| replica.client != client);
