@@ -17,12 +17,13 @@ mod kube;
 mod nodes;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ::kube::ResourceExt;
 use futures::stream::{self, StreamExt};
 
-use crate::api::{Carried, RedisClusterStatus};
+use crate::api::{Carried, RedisCluster, RedisClusterStatus};
 use crate::observe::Observation;
 use crate::plan::{BackupStep, Plan, RoleCommand, Step};
 use crate::report::{Outcome, Report};
@@ -144,6 +145,22 @@ pub struct PublishState {
     at: Option<Instant>,
     /// Numbers have changed since the last write, so the next reconcile should come soon.
     pub pending: bool,
+    /// A status that could not be written, and the UID of its cluster.
+    unwritten: Option<(Option<String>, RedisClusterStatus)>,
+}
+
+impl PublishState {
+    /// Adds the incidents of a failed write to the status. They may never be observed again.
+    pub(crate) fn restore_incidents(&self, object: &mut Arc<RedisCluster>) {
+        if let Some((uid, unwritten)) = &self.unwritten
+            && *uid == object.metadata.uid
+            && let Some(status) = &mut Arc::make_mut(object).status
+        {
+            status.last_served.clone_from(&unwritten.last_served);
+            status.data_losses.clone_from(&unwritten.data_losses);
+            status.oom_kills.clone_from(&unwritten.oom_kills);
+        }
+    }
 }
 
 /// Sends these commands concurrently. A failure is logged, and the next reconcile tries again.
@@ -272,12 +289,16 @@ pub async fn publish(
         .clusters
         .get(&observation.key, &observation.key.name)
         .unwrap_or(observation.object.clone());
+    published.unwritten = None;
     published.pending = !needs_write(stands.status.as_ref(), &status, published.at);
     if published.pending || stands.status.as_ref() == Some(&status) {
         return Ok(());
     }
     published.at = Some(Instant::now());
-    perform(ctx, observation, &Effect::Status(Box::new(status))).await
+    let written = perform(ctx, observation, &Effect::Status(Box::new(status.clone()))).await;
+    written.inspect_err(|_| {
+        published.unwritten = Some((observation.object.metadata.uid.clone(), status));
+    })
 }
 
 fn count_losses(ctx: &OperatorContext, observation: &Observation, done: &[Step]) {

@@ -60,6 +60,7 @@ pub(super) async fn reconcile_with_policy(
     published: &mut PublishState,
 ) -> Result<Option<Pass>, ReconcileError> {
     let Some(mut observation) = observe::observe(ctx, key, history).await? else { return Ok(None) };
+    published.restore_incidents(&mut observation.object);
     let (cluster, mut faults) = validate_partially(&observation.object, &ctx.defaults);
     faults.extend(certificates.violations(&cluster));
     let (mut plan, faults) = match ctx.shelves.fault_of(key) {

@@ -56,6 +56,8 @@ pub(crate) struct Relay {
     pub(crate) faults: AtomicUsize,
     /// When set, a quarter of the writes fail and watches are faulty.
     pub(crate) is_failing: AtomicBool,
+    /// When set, every status that reports lost keys is refused.
+    pub(crate) refuses_losses: AtomicBool,
 }
 
 impl Relay {
@@ -82,6 +84,12 @@ impl Relay {
         let mut fault = None;
         if uri.contains(&format!("/namespaces/{GONE}/")) {
             fault = Some(Fault::Refused(403));
+        } else if self.refuses_losses.load(Relaxed)
+            && uri.contains("/status")
+            && String::from_utf8_lossy(&body).contains("KeysLost")
+        {
+            self.faults.fetch_add(1, Relaxed);
+            fault = Some(Fault::Refused(503));
         } else if !uri.contains("/leases") {
             let is_write = head.method != Method::GET;
             let number = if is_write { &self.writes } else { &self.reads }.fetch_add(1, Relaxed);
