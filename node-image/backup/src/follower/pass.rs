@@ -227,7 +227,7 @@ impl Follower {
                     keys.all.iter().map(|key| key_slot(key)).filter(|one| slots.contains(*one));
                 own.for_each(|slot| self.written[usize::from(slot.0)] = end);
             }
-            None if is_filler(args) || is_one_of(args, &["function", "holdfast"]) => {}
+            None if is_filler(args) || is_one_of(args, &["holdfast"]) => {}
             None => self.note_written(slots, end),
         }
     }

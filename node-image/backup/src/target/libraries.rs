@@ -34,13 +34,16 @@ impl Primary {
             None => names_of(&libraries_of(&mut self.node)?).collect(),
         };
         let own = self.shard.slots.clone();
-        for name in names.iter().filter(|name| is_dropped(name)) {
-            let without = lacking.entry(name.clone()).or_default();
+        for name in &names {
+            lacking.entry(name.clone()).or_default();
+        }
+        for (_, without) in lacking.iter_mut().filter(|(name, _)| is_dropped(name)) {
             *without = without.union(&slots.intersection(&own));
         }
         for name in names_of(added) {
             let without = lacking.entry(name.clone()).or_default();
-            if names.insert(name) {
+            // A library that the node has refused looks new again after each reconnect.
+            if names.insert(name) && !without.intersects(&own) {
                 *without = without.union(&own);
             }
             *without = without.difference(slots);

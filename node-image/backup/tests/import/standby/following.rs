@@ -99,6 +99,34 @@ fn failovers_and_restarts_on_both_sides_copy_nothing_again() {
     assert_eq!((figures.copied_bytes, figures.recopied_bytes), (0, 0));
 }
 
+fn disconnect_replica(source: &Cluster) {
+    // A paused replica applies nothing, and a dropped link takes what it has buffered.
+    assert_eq!(source.ask("WAIT 1 5000"), "1");
+    assert_eq!(source.nodes[1].ask("CONFIG SET masteruser nobody"), "OK");
+    source.nodes[1].ask("CLIENT KILL TYPE master");
+}
+
+#[test]
+fn a_fork_takes_back_the_lost_changes_of_libraries() {
+    let mut source = Cluster::form('a', (1, 1), &[]);
+    let standby = Cluster::standby('b', (2, 0), &[]);
+    writes::load_library(&mut source.nodes[0].connect(), "kept");
+    fill(&source);
+    let _agent = Agent::following(&standby, source.job());
+    standby.catch_up();
+    disconnect_replica(&source);
+    assert_eq!(source.ask("FUNCTION DELETE kept"), "OK");
+    writes::load_library(&mut source.nodes[0].connect(), "lost");
+    standby.catch_up();
+    assert!(standby.ask("FUNCTION LIST").contains("lost"));
+    source.nodes[0].server.kill();
+    source.fail_over(1, &["TAKEOVER"]);
+    standby.catch_up();
+    for list in standby.nodes.iter().map(|node| node.ask("FUNCTION LIST")) {
+        assert!(list.contains("kept") && !list.contains("lost"), "{list}");
+    }
+}
+
 #[test]
 fn a_fork_copies_only_the_slots_of_the_lost_writes() {
     let mut source = Cluster::form('a', (1, 1), &[]);
@@ -106,10 +134,7 @@ fn a_fork_copies_only_the_slots_of_the_lost_writes() {
     fill(&source);
     let agent = Agent::following(&standby, source.job());
     standby.catch_up();
-    // A paused replica applies nothing, and a dropped link takes what it has buffered.
-    assert_eq!(source.ask("WAIT 1 5000"), "1");
-    assert_eq!(source.nodes[1].ask("CONFIG SET masteruser nobody"), "OK");
-    source.nodes[1].ask("CLIENT KILL TYPE master");
+    disconnect_replica(&source);
     assert_eq!(source.ask("SET lost 1"), "OK");
     source.ask("RPUSH {7}list lost");
     standby.catch_up();
