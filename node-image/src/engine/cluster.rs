@@ -138,7 +138,7 @@ fn on_pause(core: &mut Core, pause: Pause) {
             durability::report_pause(core);
         }
         Pause::Resume => {
-            core.pauses.set_cluster(None);
+            core.pauses.set_cluster(core.shutdown.has_paused().then_some(i64::MAX));
             core.pauses.set_handing_over(false);
             core.choose_expiry_rule();
         }

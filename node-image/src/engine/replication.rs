@@ -422,6 +422,7 @@ pub fn on_client_closed(core: &mut Core, id: ClientId) {
 /// Reports to the bus thread once the applied offset reaches `offset`.
 pub fn watch_offset(core: &mut Core, offset: u64) {
     core.replication.watched_offset = Some(offset);
+    core.replication.feed.observers.on_switchover(core.now_ms);
 }
 
 fn fingerprint(core: &Core) -> Fingerprint {

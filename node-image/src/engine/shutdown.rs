@@ -4,12 +4,12 @@
 //!   request ──> switchover (a primary with a replica in sync; 5 s) ──> redirect (clients get
 //!           │   MOVED; 2 s, less without clients) ───────────────────────────┐
 //!           └─> wait for replicas (outside cluster mode; `shutdown-timeout`) ┴─> flush (log,
-//!               data files and nodes.conf reach the disk) ──> wait for the backup agent (2 s)
+//!               data files and nodes.conf reach the disk) ──> wait for the backup agent
 //!               ──> exit code 0
 //! ```
 //!
 //! A replica, a node without slots and a primary without a suitable replica go straight to the
-//! flush. From then on a replica applies no more of the stream, and does not run for election.
+//! flush. From then on a replica applies no more of the stream, and begins no election.
 //!
 //! Before the flush, SHUTDOWN ABORT cancels the shutdown, except during a switchover. A failed
 //! snapshot cancels it too, unless the slots have already moved. On a second signal, the signal
@@ -30,7 +30,7 @@ use crate::messages::bus::ToBus;
 use crate::messages::reply::{AnswerToken, CommandError};
 
 /// Timeout for the switchover.
-const SWITCHOVER_MS: u64 = 5000;
+pub(crate) const SWITCHOVER_MS: u64 = 5000;
 
 /// The bus thread times out a switchover itself. After this extra time it is assumed to be stuck.
 const GRACE_MS: i64 = 500;
@@ -108,6 +108,10 @@ enum Phase {
     },
     /// Writes have stopped; the first base of the append-only file is being written.
     AwaitingBase,
+    /// Writes have stopped. The backup agent gets the final mark before a save blocks this thread.
+    SendingMark {
+        until_ms: i64,
+    },
     /// Writes have stopped; the last turn's effects have yet to be sent to the disk thread.
     Draining {
         turns: u8,
@@ -153,6 +157,12 @@ impl Shutdown {
     pub fn has_closed(&self) -> bool {
         use Phase::{AwaitingObservers, Draining, Flushing};
         matches!(self.phase, Draining { .. } | Flushing { .. } | AwaitingObservers { .. })
+    }
+
+    /// True while writes are paused, and the shutdown can still be cancelled.
+    pub(crate) fn has_paused(&self) -> bool {
+        use Phase::{AwaitingBase, AwaitingReplicas, SendingMark};
+        matches!(self.phase, AwaitingReplicas { .. } | AwaitingBase | SendingMark { .. })
     }
 
     /// Returns the number of clients waiting in SHUTDOWN.
@@ -216,7 +226,7 @@ pub fn abort(core: &mut Core) -> Result<(), CommandError> {
     let pending = core.shutdown.signalled.take().is_some();
     match core.shutdown.phase {
         Phase::Serving if pending => core.shared.stats.shutdown_asked.set(0),
-        Phase::AwaitingReplicas { .. } | Phase::AwaitingBase => call_off(core),
+        _ if core.shutdown.has_paused() => call_off(core),
         Phase::SwitchingOver { .. } | Phase::Redirecting { .. } => {
             return Err(CommandError::new(
                 "ERR The shutdown cannot be aborted, because the switchover has already started.",
@@ -231,7 +241,10 @@ pub fn abort(core: &mut Core) -> Result<(), CommandError> {
 /// Cancels the shutdown and resumes normal service.
 fn call_off(core: &mut Core) {
     core.shutdown.phase = Phase::Serving;
-    core.pauses.set_cluster(None);
+    // A switchover that is still running ends the pause itself.
+    if !core.pauses.is_handing_over() {
+        core.pauses.set_cluster(None);
+    }
     if let Some(was) = core.shutdown.was.take() {
         core.shared.set_boot(was);
     }
@@ -317,8 +330,8 @@ pub(crate) fn give_way(core: &mut Core) {
 /// At the end of a turn: advances the shutdown to its next phase when that is due.
 pub fn on_turn(core: &mut Core) {
     obey(core);
-    if core.shutdown.has_closed() {
-        // An election that was under way can still promote this node.
+    if core.shutdown.has_closed() || core.shutdown.has_paused() {
+        // An election can still promote this node, and a pause can outlast the backup agent.
         marks::append_final(core);
     }
     match &core.shutdown.phase {
@@ -334,6 +347,11 @@ pub fn on_turn(core: &mut Core) {
                 flush(core);
             }
         }
+        Phase::SendingMark { until_ms } => {
+            if core.now_ms >= *until_ms || !observers::lack_final_mark(core) {
+                flush(core);
+            }
+        }
         Phase::SwitchingOver { until_ms } => {
             if core.now_ms >= *until_ms {
                 on_switchover(core, SwitchoverResult::Failed);
@@ -346,6 +364,7 @@ pub fn on_turn(core: &mut Core) {
                 flush(core);
             }
         }
+        Phase::Draining { .. } if !core.shutdown.how.now && observers::may_inherit(core) => {}
         Phase::Draining { turns: 0 } => stop_disk(core),
         Phase::Draining { turns } => {
             core.shutdown.phase = Phase::Draining { turns: turns - 1 };
@@ -386,6 +405,12 @@ fn flush(core: &mut Core) {
     }
     // Before the snapshot, so that a restart from it continues the stream after the mark.
     marks::append_final(core);
+    let is_sent = matches!(core.shutdown.phase, Phase::SendingMark { .. });
+    if !is_sent && !how.now && wants_snapshot(core, how) && observers::lack_final_mark(core) {
+        core.pauses.set_cluster(Some(i64::MAX));
+        core.shutdown.phase = Phase::SendingMark { until_ms: observers::begin_wait(core) };
+        return;
+    }
     if wants_snapshot(core, how)
         && let Err(error) = persistence::save::save_now(core)
     {
@@ -444,11 +469,8 @@ fn stop_disk(core: &mut Core) {
 }
 
 fn await_observers(core: &mut Core, exit_code: u8) {
-    let until_ms = core.now_ms + if core.shutdown.how.now { 0 } else { observers::WAIT_MS };
+    let until_ms = if core.shutdown.how.now { core.now_ms } else { observers::begin_wait(core) };
     core.shutdown.phase = Phase::AwaitingObservers { until_ms, exit_code };
-    if core.now_ms < until_ms && observers::lack_the_end(core) {
-        tracing::info!("Waiting for the backup agent to read the end of the replication stream.");
-    }
     end(core, until_ms, exit_code);
 }
 

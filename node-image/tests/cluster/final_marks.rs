@@ -170,3 +170,29 @@ fn after_a_switchover_both_streams_can_be_read_although_both_nodes_terminate() {
     assert_eq!(first.offset, fork);
     assert_eq!([old.exit_code(), new.exit_code()], [Some(0); 2]);
 }
+
+#[test]
+fn the_final_mark_does_not_wait_for_a_snapshot() {
+    let cluster = shard(0, &["--save", "3600 1", "--rdb-key-save-delay", "60000000"]);
+    let node = &cluster.nodes[0];
+    let mut observer = Observer::of(node);
+    assert_eq!(node.ask("SET last 1"), "OK");
+    node.signal("TERM");
+    assert!(observer.read_to("last") && observer.read_to("final"));
+    assert!(!node.log().contains("DB saved on disk"));
+}
+
+#[test]
+fn the_final_mark_does_not_wait_for_a_lagging_replica() {
+    let cluster = shard(0, &["--shutdown-timeout", "60", "--rdb-key-save-delay", "60000000"]);
+    let node = &cluster.nodes[0];
+    let (mut observer, mut replica) = (Observer::of(node), node.open());
+    assert_eq!(node.ask("SET last 1"), "OK");
+    replica.send(&["PSYNC", "?", "-1"]).unwrap();
+    eventually("it has a replica", || node.ask("INFO replication").contains("connected_slaves:1"));
+    node.signal("TERM");
+    assert!(observer.read_to("last") && observer.read_to("final"));
+    assert_eq!([node.ask("SHUTDOWN ABORT"), node.ask("SET after 1")], ["OK"; 2]);
+    assert!(observer.read_to("after"));
+    assert_eq!(observer.seen[observer.seen.len() - 2], "mark");
+}

@@ -23,8 +23,9 @@ const BASE_AGE_MS_MAX: i64 = 25 * 3_600_000;
 const BASES_AT_ONCE: usize = 2;
 /// Each attempt fills the store, and so holds up the streams.
 const FULL_RETRY: Duration = Duration::from_secs(60);
-/// The pod's grace period is 30 seconds.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(20);
+/// The last upload is retried for longer. The pod's grace period is 30 seconds.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(25);
 /// When a cluster is deleted, its nodes begin to shut down within this time of the agent.
 const FINISH_DELAY: Duration = Duration::from_secs(3);
 
@@ -79,7 +80,7 @@ pub(super) fn finish(agent: &Agent, store: &dyn Store, archive: &Archive) {
     archive.with_catalog(Catalog::seal);
     while archive.is_owner()
         && !publish(agent, store, archive, Urgency::Checkpoint)
-        && started.elapsed() < FINISH_TIMEOUT
+        && started.elapsed() < UPLOAD_TIMEOUT
     {
         sleep(Duration::from_secs(1));
     }

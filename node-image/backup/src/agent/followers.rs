@@ -95,9 +95,18 @@ impl<'a> Followers<'a> {
     /// Only the topology can start a chain: a node may have been replaced without knowing it.
     fn connect(&self, address: &str) -> Option<Follower> {
         let Self { agent, archive, .. } = *self;
-        if let Some(shard) = self.with(address, |node| node.listed.take()) {
-            return agent.note("stream", Follower::connect(&agent.nodes, &shard, archive, true));
-        }
+        let Some(shard) = self.with(address, |node| node.listed.take()) else {
+            return self.probe(address);
+        };
+        // A view from the middle of a failover lacks the slots by which the chain is found.
+        let probed = shard.slots.is_empty().then(|| self.probe(address)).flatten();
+        let start = || agent.note("stream", Follower::connect(&agent.nodes, &shard, archive, true));
+        probed.or_else(start)
+    }
+
+    /// Continues the chain of the slots that the node itself reports.
+    fn probe(&self, address: &str) -> Option<Follower> {
+        let Self { agent, archive, .. } = *self;
         // An agent that was replaced leaves the nodes alone.
         let (mut node, _) = archive.is_owner().then(|| agent.nodes.connect(address))?.ok()?;
         // In standalone mode, a replica relays this request to its primary.

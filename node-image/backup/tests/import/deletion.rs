@@ -5,6 +5,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use holdfast_node::base::clock::unix_ms;
+use holdfast_store::random::Random;
 use holdfast_testkit::eventually;
 
 use crate::archive::run;
@@ -15,6 +16,11 @@ use crate::standby::pair::{Agent, Cluster, Node};
 fn start() -> (Cluster, Agent) {
     let mut cluster = Cluster::form('a', (3, 0), &MARKS);
     cluster.add_node(Some(0));
+    archive_writes(cluster)
+}
+
+/// Starts the agent, and writes a key to each of three shards.
+fn archive_writes(cluster: Cluster) -> (Cluster, Agent) {
     let agent = archiving(&cluster);
     // The next mark, which would complete the second of the last writes, is far off.
     sleep(Duration::from_millis(1050 - unix_ms() % 1000));
@@ -69,6 +75,53 @@ fn a_successor_is_read_although_the_cluster_is_down() {
     terminate(&cluster, &[3]);
     agent.process.signal("TERM");
     assert_archived(&cluster, agent, 4);
+}
+
+#[test]
+fn a_successor_waits_for_an_agent_that_is_slow_to_find_it() {
+    let (cluster, agent) = start();
+    agent.process.signal("STOP");
+    switch_over(&cluster).connect().send(&["SHUTDOWN"]).unwrap();
+    // Longer than a node waits for an agent that is connected.
+    sleep(Duration::from_secs(4));
+    agent.process.signal("CONT");
+    terminate(&cluster, &[1, 2]);
+    agent.process.signal("TERM");
+    assert_archived(&cluster, agent, 4);
+}
+
+#[test]
+fn a_replica_awaits_the_election_that_it_has_begun() {
+    let (mut cluster, agent) = start();
+    cluster.nodes[1..3].iter().for_each(|voter| voter.server.signal("STOP"));
+    terminate(&cluster, &[0]);
+    let replica = &mut cluster.nodes[3].server;
+    eventually("it asks for votes", || replica.log().contains("manual failover can start"));
+    replica.signal("TERM");
+    sleep(Duration::from_secs(1));
+    assert!(replica.is_running());
+    cluster.nodes[1..3].iter().for_each(|voter| voter.server.signal("CONT"));
+    terminate(&cluster, &[1, 2]);
+    agent.process.signal("TERM");
+    assert_archived(&cluster, agent, 3);
+}
+
+/// `HOLDFAST_SEEDS` tries more orders.
+#[test]
+fn the_pods_may_terminate_in_any_sequence() {
+    for seed in 0..std::env::var("HOLDFAST_SEEDS").map_or(1, |count| count.parse().unwrap()) {
+        println!("seed {seed}");
+        let mut random = Random::new(seed);
+        let (cluster, agent) = archive_writes(Cluster::form('a', (3, 1), &MARKS));
+        let mut running: Vec<_> = cluster.nodes.iter().map(|node| &*node.server).collect();
+        running.push(&agent.process);
+        let spacing_ms = [3, 20, 300][seed as usize % 3];
+        while !running.is_empty() {
+            running.swap_remove(random.below(running.len() as u64) as usize).signal("TERM");
+            sleep(Duration::from_millis(random.below(spacing_ms)));
+        }
+        assert_archived(&cluster, agent, 3);
+    }
 }
 
 #[test]

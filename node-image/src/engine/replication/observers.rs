@@ -13,9 +13,10 @@ use super::resume::stream_end;
 use crate::config::Name;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
+use crate::engine::shutdown::SWITCHOVER_MS;
 
 /// How long observers have to acknowledge the end of a stream.
-pub(crate) const WAIT_MS: i64 = 2000;
+const WAIT_MS: i64 = 2000;
 /// How long the agent may take to find a new primary, or to connect again.
 const EXPECTED_MS: i64 = 10_000;
 
@@ -26,6 +27,8 @@ pub(crate) struct Observers {
     acked: u64,
     /// Until when one is likely to connect.
     expected_until_ms: i64,
+    /// Until when a switchover may promote this node.
+    candidate_until_ms: i64,
 }
 
 impl Observers {
@@ -36,6 +39,11 @@ impl Observers {
 
     pub(super) fn is_expected(&self, now_ms: i64) -> bool {
         now_ms < self.expected_until_ms
+    }
+
+    /// The primary has paused its writes for a switchover to this node.
+    pub(super) fn on_switchover(&mut self, now_ms: i64) {
+        self.candidate_until_ms = now_ms + SWITCHOVER_MS as i64;
     }
 
     pub(super) fn on_promotion(&mut self, now_ms: i64) {
@@ -66,8 +74,34 @@ pub(crate) fn lack_the_end(core: &Core) -> bool {
     is_expected || feed.replicas.iter().any(lags)
 }
 
+/// True until the agent has this node's final mark, if there is going to be one.
+pub(crate) fn lack_final_mark(core: &Core) -> bool {
+    may_inherit(core) || !core.replication.is_replica() && lack_the_end(core)
+}
+
+/// Announces a wait for the end of the stream to be read, and returns its deadline. An agent that
+/// has yet to find this primary gets longer.
+pub(crate) fn begin_wait(core: &Core) -> i64 {
+    if lack_the_end(core) {
+        tracing::info!("Waiting for the backup agent to read the end of the replication stream.");
+    }
+    let Observers { acked, expected_until_ms, candidate_until_ms } =
+        core.replication.feed.observers;
+    let written_ms = if may_inherit(core) { candidate_until_ms } else { core.now_ms };
+    (written_ms + WAIT_MS).max(if acked == 0 { expected_until_ms } else { 0 })
+}
+
+/// True while a switchover may leave the final mark to this node. The bus thread claims the slots
+/// before this thread learns of that, and the old primary then writes no mark.
+pub(crate) fn may_inherit(core: &Core) -> bool {
+    core.config.yes(Name::HoldfastLogMarks)
+        && core.now_ms < core.replication.feed.observers.candidate_until_ms
+        && core.replication.marks.final_end().is_none()
+}
+
 /// Queues the rest of this node's own stream. The successor has it too, but may be about to exit.
 pub(super) fn on_demotion(core: &mut Core) {
+    core.replication.feed.observers.candidate_until_ms = 0;
     if !core.config.yes(Name::HoldfastLogMarks) {
         return;
     }
