@@ -1,7 +1,5 @@
 //! A rendered object that is ready to be applied, and the kinds that it can have.
 
-use std::collections::BTreeMap;
-
 use kube::core::{ApiResource, GroupVersionKind};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -154,10 +152,11 @@ pub(super) fn hash(value: &Value) -> String {
 fn write_sorted(value: &Value, text: &mut String) {
     match value {
         Value::Object(fields) => {
-            let sorted: BTreeMap<&String, &Value> = fields.iter().collect();
+            let mut sorted: Vec<(&String, &Value)> = fields.iter().collect();
+            sorted.sort_unstable_by_key(|(key, _)| *key);
             text.push('{');
             for (key, field) in sorted {
-                text.push_str(&Value::from(key.as_str()).to_string());
+                write_string(key, text);
                 text.push(':');
                 write_sorted(field, text);
                 text.push(',');
@@ -172,8 +171,23 @@ fn write_sorted(value: &Value, text: &mut String) {
             }
             text.push(']');
         }
+        Value::String(string) => write_string(string, text),
         leaf => text.push_str(&leaf.to_string()),
     }
+}
+
+/// Writes a JSON string. Few need escaping, and the serializer would be much of a reconcile's time.
+fn write_string(string: &str, text: &mut String) {
+    let mut rest = string.as_bytes();
+    while let [first, tail @ ..] = rest {
+        if matches!(first, ..b' ' | b'"' | b'\\') {
+            return text.push_str(&Value::from(string).to_string());
+        }
+        rest = tail;
+    }
+    text.push('"');
+    text.push_str(string);
+    text.push('"');
 }
 
 fn is_empty(value: &Value) -> bool {
@@ -200,5 +214,20 @@ pub fn is_within(desired: &Value, live: &Value) -> bool {
                 && desired.iter().zip(live).all(|(desired, live)| is_within(desired, live))
         }
         (desired, live) => desired == live,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Any difference would change revisions, and so replace pods.
+    #[test]
+    fn strings_are_hashed_as_their_json() {
+        for character in ('\0'..='\u{ff}').chain(['\u{2028}', char::MAX]) {
+            let (string, mut text) = (format!("a{character}"), String::new());
+            write_string(&string, &mut text);
+            assert_eq!(text, json!(string).to_string());
+        }
     }
 }

@@ -40,7 +40,7 @@ pub fn revision(cluster: &ValidatedCluster, cluster_id: ClusterId) -> String {
     if scheduling.affinity.is_some() || !scheduling.topology_spread_constraints.is_empty() {
         parts.push(json!([scheduling.affinity, scheduling.topology_spread_constraints]));
     }
-    hash(&json!(parts))
+    hash(&Value::Array(parts))
 }
 
 pub(super) fn template(cluster: &ValidatedCluster, cluster_id: ClusterId, shard: u16) -> Value {
