@@ -127,51 +127,48 @@ fn survive(scenario: &Scenario, clean: &Clean, troubles: &[(usize, Trouble)]) ->
     run.unwrap_or_else(|why| panic!("{} {troubles:?}: {why}", scenario.name))
 }
 
-/// Runs all scenarios in parallel, so that one failure hides no other. Returns the total numbers of
-/// effects and runs.
-fn in_each_scenario(try_it: impl Fn(&Scenario, &Clean, Dice) -> usize + Sync) -> (usize, usize) {
-    let one = &|scenario, seed| {
+/// Returns the number of runs.
+fn interrupt_once(scenario: &Scenario, clean: &Clean, mut dice: Dice) -> usize {
+    let every = (0..clean.effects).flat_map(|effect| Trouble::ALL.map(|kind| (effect, kind)));
+    let mut chosen: Vec<(usize, Trouble)> = every.collect();
+    if !is_all_asked_for() {
+        chosen = (0..SAMPLE).map(|_| *dice.one_of(&chosen)).collect();
+    }
+    chosen.into_iter().filter(|trouble| survive(scenario, clean, &[*trouble])).count()
+}
+
+/// Returns the number of runs.
+fn crash_twice(scenario: &Scenario, clean: &Clean, mut dice: Dice) -> usize {
+    let each = if is_all_asked_for() { DOUBLE_CRASHES.div_ceil(scenarios().count()) } else { 1 };
+    let twice = std::iter::repeat_with(|| {
+        let first = dice.roll(clean.effects);
+        let second = first + 1 + dice.roll(12.min(clean.effects - first));
+        [first, second].map(|effect| (effect, *dice.one_of(&Trouble::DEATHS)))
+    });
+    twice.filter(|troubles| survive(scenario, clean, troubles)).take(each).count()
+}
+
+/// The scenarios run in parallel, so that one failure hides no other. Both kinds of runs are in one
+/// test to share the clean run, which is the longest.
+#[test]
+fn the_operator_may_be_interrupted_at_every_effect_and_so_may_the_next_one() {
+    let one = |scenario, seed| {
         let clean = run_clean(scenario);
-        (clean.effects, try_it(scenario, &clean, Dice(seed)))
+        let runs = interrupt_once(scenario, &clean, Dice(seed));
+        (clean.effects, runs, crash_twice(scenario, &clean, Dice(seed)))
     };
-    std::thread::scope(|scope| {
+    let (effects, runs, doubles) = std::thread::scope(|scope| {
         let start = |(scenario, seed)| scope.spawn(move || one(scenario, seed));
         let part = std::env::var("HOLDFAST_SCENARIO").unwrap_or_default();
         let chosen = scenarios().zip(1..).filter(|(one, _)| one.name.contains(&part));
         let threads: Vec<_> = chosen.map(start).collect();
         assert!(!threads.is_empty(), "no scenario's name contains {part:?}");
         let counts = threads.into_iter().map(|thread| thread.join().unwrap());
-        counts.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
-    })
-}
-
-#[test]
-fn the_operator_may_be_interrupted_at_every_effect() {
-    let (effects, runs) = in_each_scenario(|scenario, clean, mut dice| {
-        let every = (0..clean.effects).flat_map(|effect| Trouble::ALL.map(|kind| (effect, kind)));
-        let mut chosen: Vec<(usize, Trouble)> = every.collect();
-        if !is_all_asked_for() {
-            chosen = (0..SAMPLE).map(|_| *dice.one_of(&chosen)).collect();
-        }
-        chosen.into_iter().filter(|trouble| survive(scenario, clean, &[*trouble])).count()
+        counts.fold((0, 0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1, sum.2 + one.2))
     });
     let (scenarios, kinds) = (scenarios().count(), Trouble::ALL.len());
     println!(
         "crash points: {scenarios} scenarios, {effects} effects x {kinds} troubles; {runs} runs \
-         converged without a violation or a later effect"
+         and {doubles} double crashes converged without a violation or a later effect"
     );
-}
-
-#[test]
-fn an_operator_may_die_and_so_may_the_next_one() {
-    let each = if is_all_asked_for() { DOUBLE_CRASHES.div_ceil(scenarios().count()) } else { 1 };
-    let (_, runs) = in_each_scenario(|scenario, clean, mut dice| {
-        let twice = std::iter::repeat_with(|| {
-            let first = dice.roll(clean.effects);
-            let second = first + 1 + dice.roll(12.min(clean.effects - first));
-            [first, second].map(|effect| (effect, *dice.one_of(&Trouble::DEATHS)))
-        });
-        twice.filter(|troubles| survive(scenario, clean, troubles)).take(each).count()
-    });
-    println!("double crashes: {runs} converged without a violation or a later effect");
 }
