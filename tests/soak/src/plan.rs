@@ -82,6 +82,10 @@ impl Episode {
         self.steps.iter().filter_map(|it| if let Step::Edit(it) = &it.1 { Some(it) } else { None })
     }
 
+    pub(crate) fn edits_users(&self) -> bool {
+        self.edits().any(|edit| edit.name == "users")
+    }
+
     pub(crate) fn faults(&self) -> impl Iterator<Item = &Fault> {
         self.steps.iter().filter_map(|it| if let Step::Fault(it) = &it.1 { Some(it) } else { None })
     }

@@ -177,7 +177,7 @@ impl Run<'_> {
         }
         self.count(format!("episodes that may lose: {:?}", rules.loss), 1);
         resources::check_evictions(cluster)?;
-        self.check_writes(rules, &rules.losable_ms(began_ms, step_ms))?;
+        self.check_writes(episode, rules, &rules.losable_ms(began_ms, step_ms))?;
         access::connections_stay(cluster, episode, self.workloads)?;
         self.check_reported_loss(rules, losses)?;
         if rules.loss != Loss::Anything {
@@ -252,7 +252,12 @@ impl Run<'_> {
         step_ms
     }
 
-    fn check_writes(&mut self, rules: Guarantee, losable_ms: &Range<i64>) -> Verdict {
+    fn check_writes(
+        &mut self,
+        episode: &Episode,
+        rules: Guarantee,
+        losable_ms: &Range<i64>,
+    ) -> Verdict {
         for workload in self.workloads {
             let (kind, tag) = (workload.kind, &workload.tag);
             let content = content::read(self.cluster, workload)?;
@@ -268,7 +273,9 @@ impl Run<'_> {
                 // The group, the function and the documents are lost with their shard.
                 let needs_filling =
                     matches!(kind, Kind::StreamGroup | Kind::Function | Kind::Search);
-                let is_excused = rules.loss == Loss::Anything && needs_filling;
+                // A gateway says why it disconnects a client that a new primary has refused.
+                let is_removed = episode.edits_users() && error.starts_with("ERR The user 'app' ");
+                let is_excused = is_removed || rules.loss == Loss::Anything && needs_filling;
                 check.require(is_excused, || format!("{tag} got {error}"))?;
             }
         }

@@ -48,7 +48,7 @@ pub(crate) fn connections_stay(
     episode: &Episode,
     workloads: &[Workload],
 ) -> Verdict {
-    let is_excused = episode.edits().any(|edit| edit.name == "users");
+    let is_excused = episode.edits_users();
     let pods = cluster.refresh();
     for workload in workloads {
         for (gateway, at_ms) in std::mem::take(&mut workload.history.lock().unwrap().closes) {
