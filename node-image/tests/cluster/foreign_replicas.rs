@@ -1,5 +1,7 @@
 //! A PSYNC client that is not a member of the shard weakens no safeguard of a slot migration.
 
+use holdfast_testkit::cluster::Builder;
+
 use crate::atomic_migration::{EXTRA, job, start_migration, wait_job};
 use crate::nodes::{Cluster, Server, until};
 
@@ -19,13 +21,6 @@ fn wait_online(primary: &Server, replica: &Server) {
     until("it is online", || primary.ask("INFO replication").contains(&line).then_some(()));
 }
 
-fn wait_known_as_replica(nodes: &[Server], primary: &Server) {
-    let follows = format!("slave {}", primary.id());
-    until("all know the replica", || {
-        nodes.iter().all(|node| node.ask("CLUSTER NODES").contains(&follows)).then_some(())
-    });
-}
-
 /// How often a node has run a command.
 fn calls(node: &Server, command: &str) -> u64 {
     let stats = node.ask("INFO commandstats");
@@ -37,7 +32,6 @@ fn calls(node: &Server, command: &str) -> u64 {
 fn slots_wait_for_the_replica_of(side: usize, own_key: &str) {
     let cluster = Cluster::create(3, 1, &[EXTRA, SETTINGS].concat());
     let primary = &cluster.nodes[side];
-    wait_known_as_replica(&cluster.nodes, primary);
     let id = primary.id();
     let replica = cluster.nodes.iter().find(|node| node.state().primary_id == id).unwrap();
     let outsider = outsider(primary);
@@ -86,16 +80,14 @@ fn a_stock_replica_that_belongs_to_the_shard_counts_on_both_sides() {
     let named = ["--replica-announce-ip", "replica.invalid"];
     let redis = Server::stock(&primary.dir, &[&strict[..], &named].concat());
     let valkey = Server::valkey(&primary.dir, &strict);
-    let meet = format!("CLUSTER MEET 127.0.0.1 {} {}", primary.port, primary.bus_port);
-    let replicate = format!("CLUSTER REPLICATE {}", primary.id());
+    let mut builder = Builder::new(&cluster.nodes, Server::ask);
     for stock in [&valkey, &redis] {
-        assert_eq!(stock.ask(&meet), "OK");
-        until("it follows", || (stock.ask(&replicate) == "OK").then_some(()));
+        builder = builder.add_node(stock);
+        builder.replicate(&[(stock, primary)]);
         wait_online(primary, stock);
         let line = format!("port={},", stock.port);
         until("it is a member", || primary.ask("HOLDFAST REPLICAS").contains(&line).then_some(()));
     }
-    wait_known_as_replica(&cluster.nodes, primary);
     for (from, to) in [(0, 2), (2, 0)] {
         start_migration(&cluster, from, to);
         wait_job(&cluster, from);

@@ -6,11 +6,12 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use holdfast_testkit::cluster::Builder;
 use holdfast_testkit::{TIMEOUT, field, free_port, poll};
 
 use crate::load::{self, Connection, Run, Seen, Shape};
 use crate::report::median;
-use crate::servers::{Program, SLOTS_END, Server};
+use crate::servers::{Program, Server};
 use crate::workloads::{self, Keys, Random, Workload};
 use crate::{Args, Failure};
 
@@ -83,21 +84,12 @@ impl Subject {
             Program { path, port: free_port(), core: None, cluster: false }.start_with(&options)
         };
         let subject = Subject { name, servers: [start()?, start()?, start()?, start()?] };
-        let [primary, .., replica] = &subject.servers;
-        let ranges = [(0, SLOTS_END), (SLOTS_END + 1, 10922), (10923, 16383)];
-        for (n, (server, (first, last))) in subject.servers.iter().zip(ranges).enumerate() {
-            until(server, &format!("CLUSTER SET-CONFIG-EPOCH {}", n + 1), "+OK")?;
-            until(server, &format!("CLUSTER ADDSLOTSRANGE {first} {last}"), "+OK")?;
-        }
-        for other in &subject.servers[1..] {
-            until(primary, &format!("CLUSTER MEET 127.0.0.1 {}", other.port()), "+OK")?;
-        }
-        let id = ask(primary, "CLUSTER MYID")?;
-        let id = id.lines().last().unwrap_or_default();
-        until(replica, &format!("CLUSTER REPLICATE {id}"), "+OK")?;
-        for server in &subject.servers {
-            until(server, "CLUSTER INFO", "cluster_state:ok")?;
-        }
+        let ask = |server: &Server, line: &str| {
+            holdfast_testkit::Connection::open(server.port())
+                .map_or_else(|it| it.to_string(), |mut it| it.text(line))
+        };
+        Builder::new(&subject.servers, ask).form(3);
+        let primary = &subject.servers[0];
         subject.settle()?;
         let set = workload("set 128 p16")?;
         for keys in [&data.read, &data.written] {

@@ -73,11 +73,12 @@ impl<'a, N> Builder<'a, N> {
     }
 
     fn meet(&self, node: &N, other: &N) {
-        // The line begins with `ID IP:PORT@BUS_PORT`.
+        // The line begins with `ID IP:PORT@BUS_PORT`. A node may not know its IP address yet.
         let view = (self.ask)(other, "CLUSTER NODES");
         let own = view.lines().find(|line| line.contains("myself")).expect(&view);
-        let ports: Vec<_> = own.split([':', '@', ',', ' ']).skip(2).take(2).collect();
-        self.run(node, &format!("CLUSTER MEET 127.0.0.1 {}", ports.join(" ")));
+        let words: Vec<_> = own.split([':', '@', ',', ' ']).collect();
+        let ip = if words[1].is_empty() { "127.0.0.1" } else { words[1] };
+        self.run(node, &format!("CLUSTER MEET {ip} {} {}", words[2], words[3]));
     }
 
     fn wait_connected(&self) {

@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use holdfast_testkit::cluster::Builder;
+
 use super::container::{assert_converges, assert_within_limit, digest, limited_with, write};
 use super::number;
 use super::shapes::{Shape, peak_bytes};
@@ -61,13 +63,7 @@ fn rewrite(primary: &Node, shape: Shape, holder: &Node, release: impl FnOnce()) 
 fn check(name: &str, fill: Shape, shape: Shape) {
     let [primary, replica, target] = &[start(), start(), start()];
     let id = |node: &Node| node.client().ask("CLUSTER MYID");
-    ok(primary, "CLUSTER ADDSLOTSRANGE 0 16383");
-    for other in [replica, target] {
-        ok(primary, &format!("CLUSTER MEET 127.0.0.1 {}", other.port));
-    }
-    for node in [primary, replica, target] {
-        eventually("it serves", || node.client().ask("CLUSTER INFO").contains("cluster_state:ok"));
-    }
+    Builder::new([primary, replica, target], |node, line| node.client().ask(line)).form_at(&[0]);
     write(&mut primary.client(), fill, elements() + 200);
     let data = field(primary, "used_memory_dataset");
     assert!(data > maxmemory() / 3 * 2, "{data}");

@@ -12,6 +12,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use holdfast_testkit::Process;
+use holdfast_testkit::cluster::Builder;
 use holdfast_wire::resp::Value;
 use rustix::process::Signal;
 
@@ -242,7 +243,10 @@ impl Cluster {
         if !Rc::ptr_eq(program, voters) {
             cluster.victims = 1;
         }
-        cluster.join()?;
+        let ask = |server: &Server, line: &str| {
+            server.ask(line).map_or_else(|error| error.to_string(), |reply| text(&reply))
+        };
+        Builder::new(&cluster.servers, ask).form(SHARDS);
         cluster.wait_whole()?;
         Ok(cluster)
     }
@@ -278,27 +282,6 @@ impl Cluster {
         let Some(server) = self.servers.get_mut(n) else { return Err("no such server".into()) };
         server.process.spawn(&WRAPPER)?;
         server.wait_ready()
-    }
-
-    /// Assigns the slots to the first servers, and makes the others their replicas.
-    pub fn join(&self) -> Result<(), Failure> {
-        let Some((first, others)) = self.servers.split_first() else { return Ok(()) };
-        for (n, server) in self.servers.iter().enumerate() {
-            server.run_command(&format!("CLUSTER SET-CONFIG-EPOCH {}", n + 1))?;
-        }
-        for (server, borders) in self.servers.iter().zip(BORDERS.windows(2)) {
-            if let [from, to] = borders {
-                server.run_command(&format!("CLUSTER ADDSLOTSRANGE {from} {}", to - 1))?;
-            }
-        }
-        for other in others {
-            first.meet(other)?;
-        }
-        let (primaries, replicas) = self.servers.split_at(SHARDS);
-        for (primary, replica) in primaries.iter().cycle().zip(replicas) {
-            replica.follow(primary)?;
-        }
-        Ok(())
     }
 
     /// Waits until everybody takes everybody for well and each shard has a primary and a replica
