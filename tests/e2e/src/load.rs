@@ -7,12 +7,14 @@
 //! at least one. Not known here: which shard is being broken.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
-use std::thread::{JoinHandle, sleep, spawn};
+use std::iter::once;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use holdfast_testkit::history::{self, Outcome::AcknowledgedAt, Violation};
+use holdfast_testkit::writer::Writer;
 use holdfast_wire::slot::key_slot;
 use redis::Connection;
 
@@ -26,37 +28,45 @@ pub const TIME_OUT: Duration = Duration::from_millis(500);
 /// which shares the host. `holdfast-faults` tests at full speed.
 const PAUSE: Duration = Duration::from_millis(2);
 
+/// The pause after a refusal or a failed connection. A redirect is followed at once.
+const RETRY_PAUSE: Duration = Duration::from_millis(5);
+
 static LOADS: AtomicU32 = AtomicU32::new(0);
 
 /// A running load.
 pub struct Load {
-    stop: Arc<AtomicBool>,
-    /// Each writer, with the time of its last acknowledged write.
-    writers: Vec<(JoinHandle<Writer>, Arc<Mutex<Instant>>)>,
-    addresses: Option<JoinHandle<()>>,
+    /// Each list, with its writer.
+    writers: Vec<(String, Writer<Reply>)>,
+    /// Keeps the addresses of the pods current.
+    watcher: Writer,
+    started_at: Instant,
+    stopped_at: OnceLock<Instant>,
     password: String,
 }
 
-/// What a writer saw.
+/// What became of one write.
 #[derive(Debug)]
-struct Writer {
-    key: String,
-    acknowledged: Vec<Acknowledged>,
-    unknown: u64,
-    refused: BTreeMap<String, u64>,
-    longest_gap: Duration,
+enum Reply {
+    Acknowledged(Acknowledged),
+    /// An error reply, by its first word.
+    Refused(String),
+    /// The connection broke or timed out.
+    Unanswered {
+        has_timed_out: bool,
+    },
+    /// A redirect named a node that could not be reached.
+    Misdirected {
+        has_timed_out: bool,
+    },
 }
 
-impl Writer {
-    fn note_unanswered(&mut self, error: &redis::RedisError, token: &str) {
-        self.unknown += 1;
-        if !error.is_timeout() {
-            *self.refused.entry(token.to_owned()).or_insert(0) += 1;
-        }
+impl Reply {
+    fn acknowledged(&self) -> Option<&Acknowledged> {
+        if let Self::Acknowledged(write) = self { Some(write) } else { None }
     }
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 struct Acknowledged {
     id: u64,
     position: usize,
@@ -94,67 +104,56 @@ impl Load {
     /// The same with another pause between a writer's writes.
     pub fn with_pause(world: &World, cluster: &str, writers: u16, pause: Duration) -> Self {
         let password = world.password(cluster);
-        let stop = Arc::new(AtomicBool::new(false));
         let addresses: Addresses = Arc::new(Mutex::new(current(world, cluster)));
         let watcher = {
-            let (stop, addresses) = (Arc::clone(&stop), Arc::clone(&addresses));
+            let (addresses, cluster) = (Arc::clone(&addresses), cluster.to_owned());
             let world = World { namespace: world.namespace.clone() };
-            let cluster = cluster.to_owned();
-            spawn(move || {
-                while !stop.load(Ordering::Relaxed) {
-                    let seen = current(&world, &cluster);
-                    if let (false, Ok(mut known)) = (seen.is_empty(), addresses.lock()) {
-                        *known = seen;
-                    }
-                    sleep(Duration::from_millis(700));
-                }
+            Writer::start(Duration::from_millis(700), move |_| {
+                let seen = Some(current(&world, &cluster)).filter(|seen| !seen.is_empty())?;
+                *addresses.lock().unwrap() = seen;
+                Some(())
             })
         };
         // Each load uses new keys, because rereading the lists of earlier loads gets ever slower.
         let load = LOADS.fetch_add(1, Ordering::Relaxed);
         let slots = (0..writers).map(|number| number * (16384 / writers) + 8192 / writers);
         let keys: Vec<String> = slots.map(|slot| format!("{}{load}", key_in_slot(slot))).collect();
-        let writers: Vec<_> = keys
-            .into_iter()
-            .map(|key| {
-                let (stop, addresses) = (Arc::clone(&stop), Arc::clone(&addresses));
-                let password = password.clone();
-                let last_ok = Arc::new(Mutex::new(Instant::now()));
-                let shown = Arc::clone(&last_ok);
-                (spawn(move || write(key, &password, pause, &stop, &addresses, &last_ok)), shown)
-            })
-            .collect();
-        Self { stop, writers, addresses: Some(watcher), password }
+        let start = |key: String| {
+            let (addresses, password) = (Arc::clone(&addresses), password.clone());
+            let mut client =
+                Client { key: key.clone(), password, addresses, turn: 0, connection: None };
+            (key, Writer::start(Duration::ZERO, move |id| client.write(id, pause)))
+        };
+        let (started_at, writers) = (Instant::now(), keys.into_iter().map(start).collect());
+        Self { writers, watcher, started_at, stopped_at: OnceLock::new(), password }
     }
 
     /// Whether every writer has had a write acknowledged since `moment`.
     pub fn has_written_since(&self, moment: Instant) -> bool {
-        self.writers.iter().all(|(_, last_ok)| *last_ok.lock().unwrap() > moment)
+        let latest = |all: &[Reply]| Some(all.iter().rev().find_map(Reply::acknowledged)?.at);
+        self.writers.iter().all(|(_, writer)| writer.inspect(latest) > Some(moment))
     }
 
     /// Stops the writers.
     pub fn stop(&self) {
-        self.stop.store(true, Ordering::Relaxed);
+        self.stopped_at.get_or_init(Instant::now);
+        self.writers.iter().for_each(|(_, writer)| writer.request_stop());
+        self.watcher.request_stop();
     }
 
     /// Stops the load and verifies every acknowledged write. `broken` lists the fault intervals. A
     /// lost write has age 0 if it was acknowledged during a fault, and otherwise the time until the
     /// next fault. A write acknowledged after the last fault must never be lost.
-    pub fn finish(
-        mut self,
-        world: &World,
-        cluster: &str,
-        broken: &[(Instant, Instant)],
-    ) -> Outcome {
+    pub fn finish(self, world: &World, cluster: &str, broken: &[(Instant, Instant)]) -> Outcome {
         self.stop();
-        if let Some(watcher) = self.addresses.take() {
-            watcher.join().expect("the watcher ends");
-        }
+        self.watcher.stop();
+        let period = (self.started_at, self.stopped_at.into_inner().expect("it has stopped"));
         let mut outcome = Outcome::default();
-        for (writer, _) in self.writers.drain(..) {
-            let writer = writer.join().expect("a writer ends");
-            let stored = stored_list(world, cluster, &self.password, &writer.key);
-            outcome.add(&writer, &stored, broken);
+        for (key, writer) in self.writers {
+            let replies = writer.stop();
+            let stored = stored_list(world, cluster, &self.password, &key);
+            outcome.count(&replies, period);
+            outcome.check(&replies, &stored, broken);
         }
         println!("{outcome}");
         outcome
@@ -175,19 +174,40 @@ pub fn beside_control<T>(
 }
 
 impl Outcome {
-    fn add(&mut self, writer: &Writer, stored: &[u64], broken: &[(Instant, Instant)]) {
-        self.acknowledged += writer.acknowledged.len() as u64;
-        self.unknown += writer.unknown;
-        for (token, count) in &writer.refused {
-            *self.refused.entry(token.clone()).or_insert(0) += count;
+    fn count(&mut self, replies: &[Reply], (started_at, stopped_at): (Instant, Instant)) {
+        let mut refuse = |token: &str| *self.refused.entry(token.to_owned()).or_insert(0) += 1;
+        for reply in replies {
+            match reply {
+                Reply::Acknowledged(_) => self.acknowledged += 1,
+                Reply::Refused(code) => refuse(code),
+                Reply::Unanswered { has_timed_out } => {
+                    self.unknown += 1;
+                    if !has_timed_out {
+                        refuse("(closed)");
+                    }
+                }
+                Reply::Misdirected { has_timed_out } => {
+                    self.unknown += 1;
+                    refuse("MOVED");
+                    if !has_timed_out {
+                        refuse("(unreachable)");
+                    }
+                }
+            }
         }
-        self.longest_gaps.push(writer.longest_gap);
-        let writes = writer.acknowledged.iter().map(|it| (it.id, AcknowledgedAt(it.position)));
+        let times = || replies.iter().filter_map(Reply::acknowledged).map(|write| write.at);
+        let gaps = once(started_at).chain(times()).zip(times().chain([stopped_at]));
+        self.longest_gaps.extend(gaps.map(|(from, until)| until - from).max());
+    }
+
+    fn check(&mut self, replies: &[Reply], stored: &[u64], broken: &[(Instant, Instant)]) {
+        let acknowledged = || replies.iter().filter_map(Reply::acknowledged);
+        let writes = acknowledged().map(|it| (it.id, AcknowledgedAt(it.position)));
         let found = history::violations(writes, stored);
         self.doubled += found.iter().filter(|it| it.1 == Violation::Repeated).count() as u64;
         let lost = found.iter().filter(|it| matches!(it.1, Violation::Lost | Violation::Misplaced));
         let lost: BTreeSet<_> = lost.map(|it| it.0).collect();
-        for write in writer.acknowledged.iter().filter(|write| lost.contains(&write.id)) {
+        for write in acknowledged().filter(|write| lost.contains(&write.id)) {
             self.lost += 1;
             let next = broken.iter().find(|(_, until)| *until >= write.at);
             let age = next.map(|(from, _)| from.saturating_duration_since(write.at));
@@ -248,79 +268,50 @@ fn current(world: &World, cluster: &str) -> Vec<String> {
     pods.filter(|pod| !pod.ip.is_empty()).map(|pod| format!("{}:6379", pod.ip)).collect()
 }
 
-fn write(
+/// Writes one list, and follows redirects.
+struct Client {
     key: String,
-    password: &str,
-    pause: Duration,
-    stop: &AtomicBool,
-    addresses: &Addresses,
-    last_ok: &Mutex<Instant>,
-) -> Writer {
-    let mut writer = Writer {
-        key,
-        acknowledged: Vec::new(),
-        unknown: 0,
-        refused: BTreeMap::new(),
-        longest_gap: Duration::ZERO,
-    };
-    let mut next_address = 0;
-    let mut connection: Option<Connection> = None;
-    let mut id = 0;
-    while !stop.load(Ordering::Relaxed) {
-        let Some(open) = connection.as_mut() else {
-            connection = any_connection(addresses, &mut next_address, password);
-            continue;
-        };
-        id += 1;
-        let answer: redis::RedisResult<usize> =
-            redis::cmd("RPUSH").arg(&writer.key).arg(id).query(open);
-        match answer {
+    password: String,
+    addresses: Addresses,
+    turn: usize,
+    connection: Option<Connection>,
+}
+
+impl Client {
+    /// `None` if no node was reached, so that nothing was sent.
+    fn write(&mut self, id: u64, pause: Duration) -> Option<Reply> {
+        let mut connection = self.connection.take().or_else(|| self.any_connection())?;
+        let error = match redis::cmd("RPUSH").arg(&self.key).arg(id).query(&mut connection) {
             Ok(position) => {
-                let now = Instant::now();
-                let before = std::mem::replace(&mut *last_ok.lock().unwrap(), now);
-                writer.longest_gap = writer.longest_gap.max(now - before);
-                writer.acknowledged.push(Acknowledged { id, position, at: now });
+                self.connection = Some(connection);
+                let write = Acknowledged { id, position, at: Instant::now() };
                 sleep(pause);
+                return Some(Reply::Acknowledged(write));
             }
-            Err(error) => connection = after_error(&mut writer, &error, password),
-        }
-    }
-    writer.longest_gap = writer.longest_gap.max(last_ok.lock().unwrap().elapsed());
-    writer
-}
-
-fn after_error(
-    writer: &mut Writer,
-    error: &redis::RedisError,
-    password: &str,
-) -> Option<Connection> {
-    let Some(code) = error.code() else {
-        writer.note_unanswered(error, "(closed)");
-        return None;
-    };
-    *writer.refused.entry(code.to_owned()).or_insert(0) += 1;
-    let target = error.redirect_node().map(|(address, _)| address.to_owned());
-    match target {
+            Err(error) => error,
+        };
+        let Some(code) = error.code() else {
+            return Some(Reply::Unanswered { has_timed_out: error.is_timeout() });
+        };
         // ASK applies to one command only. The next round goes to the owner again.
-        Some(address) if code == "MOVED" => open_address(&address, password)
-            .inspect_err(|error| writer.note_unanswered(error, "(unreachable)"))
-            .ok(),
-        _ => {
-            sleep(Duration::from_millis(5));
-            None
+        match error.redirect_node().filter(|_| code == "MOVED") {
+            Some((address, _)) => match open_address(address, &self.password) {
+                Ok(connection) => self.connection = Some(connection),
+                Err(error) => {
+                    return Some(Reply::Misdirected { has_timed_out: error.is_timeout() });
+                }
+            },
+            None => sleep(RETRY_PAUSE),
         }
+        Some(Reply::Refused(code.to_owned()))
     }
-}
 
-fn any_connection(addresses: &Addresses, next: &mut usize, password: &str) -> Option<Connection> {
-    let known = addresses.lock().ok()?.clone();
-    *next += 1;
-    let address = known.get(*next % known.len().max(1))?;
-    let opened = open_address(address, password).ok();
-    if opened.is_none() {
-        sleep(Duration::from_millis(5));
+    fn any_connection(&mut self) -> Option<Connection> {
+        let known = self.addresses.lock().unwrap().clone();
+        self.turn += 1;
+        let address = known.get(self.turn % known.len().max(1))?;
+        open_address(address, &self.password).inspect_err(|_| sleep(RETRY_PAUSE)).ok()
     }
-    opened
 }
 
 fn open_address(address: &str, password: &str) -> redis::RedisResult<Connection> {

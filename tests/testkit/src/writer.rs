@@ -47,10 +47,20 @@ impl<T: Send + 'static> Writer<T> {
         assert!(!has_failed(), "the writer has failed");
     }
 
+    /// Looks at the results so far. The writer waits meanwhile.
+    pub fn inspect<R>(&self, look: impl FnOnce(&[T]) -> R) -> R {
+        look(&self.results.lock().unwrap())
+    }
+
+    /// Makes the current step the last, without waiting for it.
+    pub fn request_stop(&self) {
+        self.is_stopped.store(true, Relaxed);
+    }
+
     /// Stops after the current step, and returns all results. Panics if a step has panicked.
     #[track_caller]
     pub fn stop(mut self) -> Vec<T> {
-        self.is_stopped.store(true, Relaxed);
+        self.request_stop();
         assert!(self.thread.take().unwrap().join().is_ok(), "the writer has failed");
         std::mem::take(&mut self.results.lock().unwrap())
     }
