@@ -2,7 +2,7 @@
 
 mod plain;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
@@ -136,13 +136,16 @@ fn follow_a_switchover(world: &World, password: &str) {
     };
     let (old, new): (Vec<_>, Vec<_>) =
         world.pods("cache").into_iter().partition(|pod| info(pod).contains("role:master"));
-    let sentinel = |ip: &str, subcommand: &str| {
-        let mut connection = connect_to(ip, 26379, password, TIMEOUT).ok()?;
-        let reply = cmd("SENTINEL").arg(subcommand).arg("mymaster").query(&mut connection);
-        reply.ok().filter(|reply: &redis::Value| reply.as_sequence() != Some(&[]))
+    let sentinel = |ip: &str, subcommand: &str| -> redis::RedisResult<redis::Value> {
+        let mut connection = connect_to(ip, 26379, password, TIMEOUT)?;
+        cmd("SENTINEL").arg(subcommand).arg("mymaster").query(&mut connection)
     };
     for ip in [&old[0].ip, &new[0].ip, &service] {
-        world.wait("Sentinel knows the replica", WAIT_MAX, || sentinel(ip, "REPLICAS"));
+        world.wait("Sentinel knows that the replica is in sync", WAIT_MAX, || {
+            let replicas: Vec<BTreeMap<String, String>> =
+                redis::from_redis_value(sentinel(ip, "REPLICAS").ok()?).unwrap();
+            (replicas.first()?["master-link-status"] == "ok").then_some(())
+        });
     }
     let mut client = tethered(&[
         "env",
@@ -159,7 +162,7 @@ fn follow_a_switchover(world: &World, password: &str) {
         world.wait("redis-py writes", WAIT_MAX, || (stored().len() > count).then_some(()));
     };
     wait_for_writes();
-    world.wait("the switchover starts", WAIT_MAX, || sentinel(&service, "FAILOVER"));
+    assert_eq!(sentinel(&service, "FAILOVER").unwrap(), redis::Value::Okay);
     world.wait("the roles have changed", WAIT_MAX, || {
         info(&old[0]).contains("master_link_status:up").then_some(())
     });
