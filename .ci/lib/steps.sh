@@ -23,10 +23,11 @@ OUT=$ROOT/$OUT
 rm -rf "$OUT"
 mkdir -p "$OUT"
 
-STEP='' BEGAN=0 GROUPS_STARTED=() CLEAN_UP=: IS_MAKING=false
+STEP='' BEGAN=0 BUILD_BEGAN='' GROUPS_STARTED=() CLEAN_UP=: IS_MAKING=false
 finish() {
   local rc=$? group
   set +e
+  count_build
   for group in "${GROUPS_STARTED[@]}"; do kill -- "-$group" 2>/dev/null; done
   jobs -p | xargs -r kill 2>/dev/null
   $CLEAN_UP
@@ -72,17 +73,27 @@ make_once() (
   echo "$?" >"$OUT/$1.status"
 )
 
+# building COMMAND...: .ci/full subtracts this from the time of a part, also if the command fails.
+building() {
+  BUILD_BEGAN=$SECONDS
+  "$@"
+  count_build
+}
+
+count_build() {
+  [ -z "$BUILD_BEGAN" ] || $IS_MAKING || echo $((SECONDS - BUILD_BEGAN)) >>"$OUT/build-seconds"
+  BUILD_BEGAN=''
+}
+
 need() {
-  local name began=$SECONDS
+  local name
   for name; do
-    make_once "$name"
+    building make_once "$name"
     [ "$(<"$OUT/$name.status")" -ne 0 ] || continue
     tail -60 "$OUT/$name.log"
     echo "could not make $name"
     return 1
   done
-  # .ci/full does not count this in the time of a part.
-  $IS_MAKING || echo $((SECONDS - began)) >>"$OUT/build-seconds"
 }
 
 print_products() {

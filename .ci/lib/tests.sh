@@ -16,11 +16,11 @@ some_tests_pass() {
   }
 }
 
-# ignored_tests TIER [SHARE]: see .ci/tiers. With --workspace, nothing is compiled again.
+# ignored_tests TIER: see .ci/tiers. With --workspace, nothing is compiled again.
 ignored_tests() {
   need tests
   local names
-  names=$(.ci/tiers "$@")
+  names=$(.ci/tiers "$1")
   mapfile -t names <<<"$names"
   some_tests_pass timeout 30m cargo test --locked --workspace --no-fail-fast -- --ignored --exact "${names[@]}"
 }

@@ -20,5 +20,5 @@ enter_release_tree() {
   [ -e "$tree/Cargo.toml" ] || git -C "$root" archive "$commit" | tar -x -C "$tree"
   cd "$tree"
   unset CARGO_TARGET_DIR CARGO_BUILD_TARGET
-  export CARGO_INCREMENTAL=0
+  export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
 }
