@@ -40,15 +40,18 @@ fn a_source_that_dies_for_good_while_the_claim_waits_for_the_disk_leaves_the_slo
     let (mut cluster, keys) = five_shards();
     let successor = replica_of(&cluster, 0);
     assert_eq!(cluster.nodes[2].ask("DEBUG MIGRATION-HOLD 4"), "OK");
-    let began = Instant::now();
+    let mut looked_at = Instant::now();
     start_migration(&cluster, 0, 2);
-    until("the target claims", || {
-        cluster.nodes[2].log().contains("Taking over 2000").then_some(())
+    let unclaimed_at = until("the target claims", || {
+        let previous = std::mem::replace(&mut looked_at, Instant::now());
+        cluster.nodes[2].log().contains("Taking over 2000").then_some(previous)
     });
     cluster.nodes[0].kill();
     // The claim is on the disk after five seconds; an election takes one.
     let replica = &cluster.nodes[successor];
-    let waits = || replica.state().slots.is_empty() || began.elapsed() > Duration::from_secs(5);
+    let is_claimed = || unclaimed_at.elapsed() > Duration::from_secs(5);
+    assert!(!is_claimed(), "the source was killed too late to show anything");
+    let waits = || replica.state().slots.is_empty() || is_claimed();
     replica.assert_for(Duration::from_millis(2500), "it may not know whose the slots are", waits);
     until("the target has them", || {
         let slots = cluster.nodes[2].state().slots;

@@ -6,13 +6,14 @@
 use std::fs::File;
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use holdfast_testkit::Process;
 use holdfast_testkit::cluster::Builder;
+use holdfast_testkit::{Process, poll};
 use holdfast_wire::resp::Value;
 use rustix::process::Signal;
 
@@ -102,14 +103,9 @@ impl Server {
     /// Becomes a replica, as soon as it has heard of its primary.
     pub fn follow(&self, primary: &Server) -> Result<(), Failure> {
         let id = text(&primary.ask("CLUSTER MYID")?);
-        let began = Instant::now();
-        while let Err(error) = self.run_command(&format!("CLUSTER REPLICATE {id}")) {
-            if began.elapsed() > WHOLE {
-                return Err(error);
-            }
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        Ok(())
+        poll(WHOLE, || text(&self.ask("CLUSTER NODES").ok()?).contains(&id).then_some(()))
+            .ok_or_else(|| format!("{} does not hear of {}", self.ip, primary.ip))?;
+        self.run_command(&format!("CLUSTER REPLICATE {id}"))
     }
 
     /// What ROLE says: `master` with the number of replicas, or the state of the link.
@@ -243,10 +239,7 @@ impl Cluster {
         if !Rc::ptr_eq(program, voters) {
             cluster.victims = 1;
         }
-        let ask = |server: &Server, line: &str| {
-            server.ask(line).map_or_else(|error| error.to_string(), |reply| text(&reply))
-        };
-        Builder::new(&cluster.servers, ask).form(SHARDS);
+        cluster.join()?;
         cluster.wait_whole()?;
         Ok(cluster)
     }
@@ -282,6 +275,16 @@ impl Cluster {
         let Some(server) = self.servers.get_mut(n) else { return Err("no such server".into()) };
         server.process.spawn(&WRAPPER)?;
         server.wait_ready()
+    }
+
+    /// Assigns the slots to the first servers, and makes the others their replicas.
+    pub fn join(&self) -> Result<(), Failure> {
+        let ask = |server: &Server, line: &str| {
+            server.ask(line).map_or_else(|error| error.to_string(), |reply| text(&reply))
+        };
+        // The builder panics. As an error, it fails one episode and keeps its logs.
+        catch_unwind(AssertUnwindSafe(|| Builder::new(&self.servers, ask).form(SHARDS)))
+            .map_err(|_| "the cluster did not form".into())
     }
 
     /// Waits until everybody takes everybody for well and each shard has a primary and a replica

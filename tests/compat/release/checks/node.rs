@@ -51,6 +51,13 @@ impl Client {
         let what = format!("{line} answers {part}");
         eventually(&what, || text(&self.request(line)).contains(part));
     }
+
+    /// Becomes a replica, once it has heard of the primary.
+    pub fn follow(&mut self, primary: &mut Self) {
+        let id = primary.text("CLUSTER MYID");
+        self.repeat_until("CLUSTER NODES", &id);
+        assert_eq!(self.text(&format!("CLUSTER REPLICATE {id}")), "OK");
+    }
 }
 
 pub fn items(value: &Value) -> &[Value] {

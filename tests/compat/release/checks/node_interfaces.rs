@@ -105,8 +105,7 @@ fn fields_routes_and_metrics_of_a_primary_and_a_replica_are_kept() {
     let [(primary, ..), (replica, _, meet, _)] = &mut nodes;
     primary.call("CLUSTER ADDSLOTSRANGE 0 16383");
     primary.call(meet);
-    let follow = format!("CLUSTER REPLICATE {}", primary.text("CLUSTER MYID"));
-    replica.repeat_until(&follow, "OK");
+    replica.follow(primary);
     primary.repeat_until("SET a 1", "OK");
     primary.call("FT.CREATE index SCHEMA a TEXT");
     primary.repeat_until("WAIT 1 100", "1");

@@ -134,8 +134,7 @@ fn form_cluster(folder: &Path) -> Surface {
     for (_, address) in &MEMBERS[1..] {
         a.call(&format!("CLUSTER MEET {}", address.replace(':', " ")));
     }
-    let follow = format!("CLUSTER REPLICATE {}", a.text("CLUSTER MYID"));
-    replica.repeat_until(&follow, "OK");
+    replica.follow(a);
     a.repeat_until("SET {a}key 1", "OK");
     a.repeat_until("WAIT 1 100", "1");
     for (_, client) in &mut members {
