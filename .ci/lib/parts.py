@@ -1,6 +1,8 @@
 """The parts of .ci/full, and the committed record of their latest results."""
 
+import re
 import subprocess
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -30,14 +32,19 @@ class Result:
         return "passed" if self.passed else "FAILED"
 
 
-def rows(file: Path, columns: int) -> list[list[str]]:
-    """The lines of a table whose first column may contain spaces."""
-    lines = file.read_text().splitlines() if file.exists() else []
-    return [line.rsplit(None, columns - 1) for line in lines if line and not line.startswith("#")]
+def rows(file: Path, pattern: str, remedy: str) -> list[tuple[str, ...]]:
+    """The groups of `pattern` in each line of a table."""
+    found = []
+    for number, line in enumerate(file.read_text().splitlines() if file.exists() else [], 1):
+        if match := re.fullmatch(pattern, line.strip()):
+            found.append(match.groups())
+        elif line.strip() and not line.startswith("#"):
+            sys.exit(f"{file}:{number}: cannot read {line!r}: {remedy}")
+    return found
 
 
 def read_parts() -> list[Part]:
-    table = rows(ROOT / ".ci/parts.txt", 3)
+    table = rows(ROOT / ".ci/parts.txt", r"(\w.*?) +(\d+) +(rig|-)", "give a name, minutes, and rig or -")
     return [Part(name, int(minutes) * 60, needs) for name, minutes, needs in table]
 
 
@@ -50,6 +57,11 @@ class Record:
         """HEAD, marked if the checkout has other code."""
         is_dirty = self._git("status", "--porcelain", *CODE)
         return f"{self._git('rev-parse', '--short=8', 'HEAD')}{'-dirty' if is_dirty else ''}"
+
+    def has_changed_since(self, unix_s: float) -> bool:
+        """Whether code was written after that time, even if the edit has been undone."""
+        files = [self.root / name for name in (self._git("ls-files", "-z", *CODE) or "").split("\0") if name]
+        return any(not file.exists() or file.lstat().st_mtime > unix_s for file in files)
 
     def commits_behind(self, part: Part) -> int | None:
         """The changes of the code since the part ran. None if this clone lacks what it ran on."""
@@ -84,7 +96,9 @@ class Record:
         (self.root / RESULTS).write_text(HEADER + "".join(lines))
 
     def _read(self) -> dict[str, Result]:
-        table = rows(self.root / RESULTS, 4)
+        table = rows(self.root / RESULTS, r"(\w.*?) +(\S+) +(passed|FAILED) +(\d+)", "delete that line")
+        # A merge can leave two rows of a part. A failure is read last, so that no pass hides it.
+        table.sort(key=lambda row: row[2] != "passed")
         return {name: Result(commit, verdict == "passed", int(s)) for name, commit, verdict, s in table}
 
     def _git(self, *args: str) -> str | None:

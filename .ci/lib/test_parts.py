@@ -1,16 +1,17 @@
-"""Tests of the order in which `.ci/full --for` runs the parts, in a scratch repository."""
+"""Tests of .ci/full and its record, in a scratch repository."""
 
+import shutil
 import subprocess
 import tempfile
 import unittest
 from pathlib import Path
 
-from parts import PART_SECONDS_MAX, ROOT, Part, Record, Result, read_parts
+from parts import PART_SECONDS_MAX, RESULTS, ROOT, Part, Record, Result, read_parts
 
 A, B, C, D = PARTS = [Part(name, 600, "-") for name in ("a", "b 1/2", "c", "d")]
 
 
-class RecordTest(unittest.TestCase):
+class Repository(unittest.TestCase):
     def setUp(self):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
         (self.root / ".ci").mkdir()
@@ -30,6 +31,8 @@ class RecordTest(unittest.TestCase):
     def record(self):
         return Record(self.root, PARTS)
 
+
+class RecordTest(Repository):
     def ran(self, *parts, passed=True):
         for part in parts:
             self.record().store(part, Result(self.record().present_commit(), passed, 5))
@@ -64,6 +67,51 @@ class RecordTest(unittest.TestCase):
         self.ran(A)
         self.ran(B, passed=False)
         self.assertEqual([self.record().expected_s(part) for part in (A, B, C)], [5, 600, 600])
+
+    def test_a_merge_hides_no_failure_and_a_conflict_names_its_line(self):
+        (self.root / RESULTS).write_text("a 0123abcd FAILED 5\na 4567abcd passed 5\n")
+        self.assertFalse(self.record().results["a"].passed)
+        (self.root / RESULTS).write_text("a 0123abcd passed 5\n<<<<<<< HEAD\n")
+        self.assertRaisesRegex(SystemExit, "results.txt:2: .*delete that line", self.record)
+
+
+class RunnerTest(Repository):
+    def install(self, script):
+        """The runner, with `script` in place of every part."""
+        (self.root / ".ci/lib").mkdir()
+        for file in ".ci/full", ".ci/lib/parts.py":
+            shutil.copy(ROOT / file, self.root / file)
+        (self.root / ".ci/parts.txt").write_text("a 1 -\nc 30 -\nd 1 -\n")
+        (self.root / ".ci/lib/part").write_text(f"#!/bin/sh\n{script}\n")
+        (self.root / ".ci/lib/part").chmod(0o755)
+        self.commit("code")
+
+    def start(self, *args):
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
+        return self.enterContext(subprocess.Popen([".ci/full", *args], cwd=self.root, **pipes))
+
+    def verdicts(self):
+        return {name: result.verdict for name, result in self.record().results.items()}
+
+    def test_it_runs_what_fits_and_goes_on_after_a_failure(self):
+        self.install('[ "$2" != a ]')
+        self.assertEqual(self.start("--for", "5m").wait(), 1)
+        self.assertEqual(self.verdicts(), {"a": "FAILED", "d": "passed"})
+
+    def test_an_edit_that_is_undone_during_a_run_still_counts(self):
+        self.install("sleep 0.1; echo mended >code; git checkout -q code")
+        self.assertEqual(self.start("a").wait(), 0)
+        self.assertIn(A, self.record().outdated())
+
+    def test_a_part_runs_once_at_a_time_and_ends_with_the_runner(self):
+        self.install("sleep 60 & echo started; wait")
+        first = self.start("a")
+        self.assertEqual(first.stdout.readline(), "started\n")
+        self.assertIn("already running", self.start("a").communicate(timeout=30)[0])
+        first.terminate()
+        # The pipe closes only when `sleep` has ended too.
+        self.assertEqual(first.communicate(timeout=30)[0], "a was interrupted\n")
+        self.assertEqual(self.verdicts(), {})
 
 
 class TableTest(unittest.TestCase):
