@@ -1,7 +1,7 @@
 """Compares what the libraries' own tests said here with what they say of Redis 7.0.15.
 
 compare.py OUTPUT REFERENCE EXCUSED SKIPS REPORT [OPTION...]: the tool's output, its counts and
-failures of the reference, tests that may fail here with the reasons, redis-py's tests that are
+failures of the reference, tests that must fail here with the reasons, redis-py's tests that are
 skipped there, its report of this run, and the tool's options. With RECORD=1 in the environment SKIPS
 is written from REPORT instead.
 """
@@ -45,8 +45,6 @@ for library, (passed, failing, skipped) in counts.items():
         f"{known['passed']}, {known['failed']}, {known['skipped']}"
     )
     for name in failed.get(library, []):
-        if name in known["failing"]:
-            continue
         if name in excused:
             used.add(name)
             print(f"excused: {name}: {excused[name]}")
@@ -75,7 +73,10 @@ if "redis-py" in counts:
         )
         wrong += [f"redis-py: {name} is skipped here" for name in more if name not in excused]
         used |= set(more) & set(excused)
-        wrong += [f"{name} passes: take it off the excused" for name in sorted(set(excused) - used)]
+# The names of redis-py's tests are module paths.
+ran = {name for name in excused if ("redis-py" if name.startswith("tests.") else "go-redis") in counts}
+if not os.environ.get("RECORD"):
+    wrong += [f"{name} passes: take it off the excused" for name in sorted(ran - used)]
 for line in wrong:
     print(f"FAILED {line}")
 sys.exit(1 if wrong else 0)
