@@ -47,6 +47,7 @@ pub use secret::secret;
 pub(crate) use service::{is_optional_service, sentinel_name};
 pub use service::{nodes_name, replicas_name};
 pub use stateful_set::stateful_set;
+pub(crate) use stateful_set::stateful_set_at;
 #[cfg(feature = "client")]
 pub(crate) use users::KEYS as USERS_KEYS;
 pub(crate) use users::with_former_digests;

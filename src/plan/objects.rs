@@ -20,7 +20,7 @@ use crate::api::{DeletionPolicy, ExternalKind, RetentionPolicy, SecretPurpose};
 use crate::facts::{CertificateFact, ObjectFact, TakenName};
 use crate::resources::{
     Kind, Object, agent_name_with_nodes, foundations, is_optional_service, is_within, lacks_tls,
-    pod_of_external, standby_agent_objects, stateful_set,
+    pod_of_external, standby_agent_objects, stateful_set, stateful_set_at,
 };
 use crate::validate::{PasswordSource, ValidatedCluster};
 
@@ -224,9 +224,10 @@ fn apply_stateful_set(context: &Context<'_>, shard: u16, plan: &mut Plan) {
     }
     let pods = desired_pods(context, shard, plan);
     let set = context.stateful_set(shard);
-    let standing = as_it_stands(context, shard);
-    let cluster = standing.as_ref().unwrap_or(context.cluster);
-    let object = stateful_set(cluster, context.cluster_id, shard, pods);
+    let object = match as_it_stands(context, shard) {
+        Some(standing) => stateful_set(&standing, context.cluster_id, shard, pods),
+        None => stateful_set_at(context.cluster, &context.revision, shard, pods),
+    };
     if set.is_some_and(|set| !set.deleting && super::edits::undo(context, set, &object, plan)) {
         return;
     }

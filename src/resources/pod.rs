@@ -43,15 +43,16 @@ pub fn revision(cluster: &ValidatedCluster, cluster_id: ClusterId) -> String {
     hash(&Value::Array(parts))
 }
 
-pub(super) fn template(cluster: &ValidatedCluster, cluster_id: ClusterId, shard: u16) -> Value {
+pub(super) fn template(cluster: &ValidatedCluster, revision: &str, shard: u16) -> Value {
     let mut labels = with_shard(common_labels(cluster), shard);
-    labels.insert(LABEL_REVISION, revision(cluster, cluster_id));
+    labels.insert(LABEL_REVISION, revision.to_owned());
     let mut labels = json!(labels);
     if let Some(all) = labels.as_object_mut() {
         all.extend(cluster.pod_template.labels.iter().map(|(k, v)| (k.clone(), json!(v))));
     }
-    let metadata = json!({"labels": labels, "annotations": annotations(cluster)});
-    json!({"metadata": metadata, "spec": spec(cluster, Some(shard))})
+    let mut template = json!({"metadata": {"labels": labels, "annotations": annotations(cluster)}});
+    template["spec"] = spec(cluster, Some(shard));
+    template
 }
 
 /// The pod's annotations. The bus and the control port bypass service meshes, because a proxy
@@ -80,9 +81,9 @@ pub(super) fn spec(cluster: &ValidatedCluster, shard: Option<u16>) -> Value {
         "automountServiceAccountToken": false,
         "enableServiceLinks": false,
         "terminationGracePeriodSeconds": GRACE_SECONDS,
-        "containers": [container(cluster)],
-        "volumes": volumes(cluster),
     });
+    spec["containers"] = vec![container(cluster)].into();
+    spec["volumes"] = volumes(cluster);
     settings::apply(cluster, &mut spec);
     super::password_source::adapt(cluster, &mut spec);
     let Some(fields) = spec.as_object_mut() else { return spec };

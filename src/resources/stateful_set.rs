@@ -22,6 +22,16 @@ pub fn stateful_set(
     shard: u16,
     pods: u16,
 ) -> Object {
+    stateful_set_at(cluster, &pod::revision(cluster, cluster_id), shard, pods)
+}
+
+/// The same for a caller that has the cluster's revision, which is a third of the work.
+pub(crate) fn stateful_set_at(
+    cluster: &ValidatedCluster,
+    revision: &str,
+    shard: u16,
+    pods: u16,
+) -> Object {
     let name = shard_name(&cluster.name, shard);
     let mut spec = json!({
         "serviceName": service::nodes_name(&cluster.name),
@@ -31,8 +41,9 @@ pub fn stateful_set(
         "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Retain", "whenScaled": "Retain"},
         "revisionHistoryLimit": 2,
         "selector": {"matchLabels": with_shard(selector_labels(cluster), shard)},
-        "template": pod::template(cluster, cluster_id, shard),
     });
+    // `json!` would copy a whole value, so large ones are assigned.
+    spec["template"] = pod::template(cluster, revision, shard);
     super::persistence::pin_mode(cluster, &mut spec["template"]);
     if let (Some(claim), Some(fields)) = (volume_claim(cluster), spec.as_object_mut()) {
         fields.insert("volumeClaimTemplates".to_owned(), json!([claim]));
@@ -40,7 +51,8 @@ pub fn stateful_set(
     let labels = with_shard(common_labels(cluster), shard);
     let metadata =
         super::with_extra(metadata(cluster, &name, &labels), &cluster.objects.stateful_set);
-    let manifest = json!({"metadata": metadata, "spec": spec});
+    let mut manifest = json!({"metadata": metadata});
+    manifest["spec"] = spec;
     Object::new(Kind::StatefulSet, name, manifest)
 }
 
