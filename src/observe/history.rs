@@ -64,8 +64,9 @@ pub struct ClusterHistory {
     answering: BTreeMap<String, Answering>,
     incarnations: BTreeMap<String, KnownIncarnation>,
     spent_containers: BTreeSet<String>,
-    seen: BTreeMap<String, PodFact>,
-    secrets: BTreeMap<SecretPurpose, (Secret, Instant)>,
+    /// Large values are boxed, because even a map with one entry has room for eleven.
+    seen: BTreeMap<String, Box<PodFact>>,
+    secrets: BTreeMap<SecretPurpose, (Box<Secret>, Instant)>,
     /// Facts about referenced Secrets, by name. `None` for a missing one.
     references: BTreeMap<String, (Option<SecretFacts>, Instant)>,
     users: Option<(Option<ObjectFact>, Instant)>,
@@ -133,7 +134,7 @@ impl ClusterHistory {
 
     pub(super) fn secret(&self, purpose: SecretPurpose, age_max: Duration) -> Option<Secret> {
         let (secret, read_at) = self.secrets.get(&purpose)?;
-        (read_at.elapsed() < age_max).then(|| secret.clone())
+        (read_at.elapsed() < age_max).then(|| Secret::clone(secret))
     }
 
     /// Invalidates the cached objects that no watch covers, after the operator has written one.
@@ -149,7 +150,7 @@ impl ClusterHistory {
         match secret {
             Some(mut secret) => {
                 secret.metadata.managed_fields = None;
-                self.secrets.insert(purpose, (secret, Instant::now()))
+                self.secrets.insert(purpose, (Box::new(secret), Instant::now()))
             }
             None => self.secrets.remove(&purpose),
         };
@@ -203,7 +204,7 @@ impl ClusterHistory {
                 self.incarnations.get(&pod.uid).map(|incarnation| incarnation.incarnation.clone());
             // A view names every other node, and is of no use once the pod is gone.
             let view = std::mem::replace(&mut pod.view, NodeView::NotAsked);
-            self.seen.insert(pod.uid.clone(), pod.clone());
+            self.seen.insert(pod.uid.clone(), Box::new(pod.clone()));
             pod.view = view;
         }
         self.forget_settled(observed);
@@ -316,7 +317,7 @@ impl ClusterHistory {
                     .incarnations
                     .get(uid)
                     .map(|incarnation| incarnation.incarnation.clone()),
-                ..pod.clone()
+                ..PodFact::clone(pod)
             })
             .collect();
         departed.sort_by(|a, b| (&a.name, &a.uid).cmp(&(&b.name, &b.uid)));

@@ -14,7 +14,8 @@ use tokio::time::timeout;
 
 use super::DEADLINE;
 
-type Exchange = (Vec<u8>, oneshot::Sender<RedisResult<Value>>);
+/// Boxed, because an idle channel has room for 32.
+type Exchange = Box<(Vec<u8>, oneshot::Sender<RedisResult<Value>>)>;
 
 /// Clones share the socket, which is closed with the last of them.
 #[derive(Clone)]
@@ -44,7 +45,7 @@ impl Connection {
     pub(crate) async fn ask(&self, cmd: &Cmd) -> RedisResult<Value> {
         let (answer, reply) = oneshot::channel();
         // If the send fails, `answer` is dropped, which `reply` reports below.
-        let _ = self.0.send((cmd.get_packed_command(), answer));
+        let _ = self.0.send(Box::new((cmd.get_packed_command(), answer)));
         let reply = reply.await.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
         reply?.extract_error()
     }
@@ -58,7 +59,7 @@ async fn serve(mut stream: TcpStream, mut exchanges: mpsc::UnboundedReceiver<Exc
             // A node sends nothing unsolicited, so this is the end of the connection.
             _ = stream.peek(&mut unasked) => None,
         };
-        let Some((request, answer)) = next else { return };
+        let Some((request, answer)) = next.map(|boxed| *boxed) else { return };
         // Never send a command late, after its caller has given up.
         if answer.is_closed() {
             continue;
