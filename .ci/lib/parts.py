@@ -92,7 +92,7 @@ class Record:
         # Read again, because another run may have ended meanwhile.
         self.results = self._read() | {part.name: result}
         kept = [(one.name, self.results[one.name]) for one in self.parts if one.name in self.results]
-        lines = [f"{name:24} {it.commit:14} {it.verdict} {it.seconds:5}\n" for name, it in kept]
+        lines = [f"{name:26} {it.commit:14} {it.verdict} {it.seconds:5}\n" for name, it in kept]
         (self.root / RESULTS).write_text(HEADER + "".join(lines))
 
     def _read(self) -> dict[str, Result]:
