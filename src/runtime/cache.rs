@@ -51,10 +51,13 @@ pub struct Cache<K> {
     held: Mutex<Contents<K>>,
 }
 
+/// Boxed, because even a map with one entry has room for eleven.
+type ByName<K> = BTreeMap<String, Box<Entry<K>>>;
+
 struct Contents<K> {
-    current: BTreeMap<ClusterKey, BTreeMap<String, Entry<K>>>,
+    current: BTreeMap<ClusterKey, ByName<K>>,
     /// The list that is being received; it replaces `current` when it is complete.
-    incoming: BTreeMap<ClusterKey, BTreeMap<String, Entry<K>>>,
+    incoming: BTreeMap<ClusterKey, ByName<K>>,
     /// The resource version of the last deletion that each watch has reported, by namespace.
     deleted: BTreeMap<Option<String>, u64>,
 }
@@ -78,7 +81,7 @@ impl<K: Cacheable> Cache<K> {
             .get(cluster)
             .into_iter()
             .flat_map(BTreeMap::values)
-            .filter_map(Entry::object)
+            .filter_map(|entry| entry.object())
             .collect()
     }
 
@@ -139,7 +142,7 @@ impl<K: Cacheable> Cache<K> {
             Event::InitApply(object) => {
                 if let Some(key) = key_of(&object) {
                     let name = object.name_any();
-                    held.incoming.entry(key).or_default().insert(name, Entry::new(object));
+                    held.incoming.entry(key).or_default().insert(name, Entry::new(object).into());
                 }
                 Vec::new()
             }
@@ -163,11 +166,11 @@ impl<K: Cacheable> Cache<K> {
 
 /// Stores the object and returns true, unless the cache already has this version or a newer one. An
 /// event may be older than a response that we cached ourselves, or be its echo.
-fn keep_newer<K: Cacheable>(by_name: &mut BTreeMap<String, Entry<K>>, object: K) -> bool {
+fn keep_newer<K: Cacheable>(by_name: &mut ByName<K>, object: K) -> bool {
     let name = object.name_any();
     let is_known = by_name.get(&name).is_some_and(|kept| kept.is_as_new_as(&object));
     if !is_known {
-        by_name.insert(name, Entry::new(object));
+        by_name.insert(name, Entry::new(object).into());
     }
     !is_known
 }

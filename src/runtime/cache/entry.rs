@@ -2,11 +2,14 @@
 //!
 //! A parsed pod takes about 40 kB. Without unused fields it still takes 5 kB in a hundred small
 //! allocations. Those are interleaved with a reconcile's temporary data, and keep its pages from
-//! being returned to the kernel. So objects are stored as one JSON allocation, and parsed for each
-//! reconcile.
+//! being returned to the kernel. So objects are stored as compressed JSON in one allocation, and
+//! parsed for each reconcile.
 
+use std::io::{self, Read};
 use std::sync::Arc;
 
+use flate2::Compression;
+use flate2::bufread::{DeflateDecoder, DeflateEncoder};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{
     ConfigMap, Container, PersistentVolumeClaim, Pod, PodSpec, ResourceRequirements, Service,
@@ -71,8 +74,8 @@ impl<K: Cacheable> Entry<K> {
         object.meta_mut().managed_fields = Some(managers).filter(|kept| !kept.is_empty());
         object.strip_unused();
         let (uid, version) = (object.uid(), version_of(&object));
-        let form = match K::IS_PACKED.then(|| serde_json::to_vec(&object)) {
-            Some(Ok(json)) => Form::Packed(json.as_slice().into()),
+        let form = match K::IS_PACKED.then(|| pack(&object)) {
+            Some(Ok(bytes)) => Form::Packed(bytes),
             _ => Form::Whole(Arc::new(object)),
         };
         Self { uid, version, form }
@@ -82,7 +85,7 @@ impl<K: Cacheable> Entry<K> {
     pub(super) fn object(&self) -> Option<Arc<K>> {
         match &self.form {
             Form::Whole(object) => Some(Arc::clone(object)),
-            Form::Packed(json) => serde_json::from_slice(json).ok().map(Arc::new),
+            Form::Packed(bytes) => unpack(bytes).ok().map(Arc::new),
         }
     }
 
@@ -92,6 +95,19 @@ impl<K: Cacheable> Entry<K> {
         let reported = version_of(object);
         self.uid == object.uid() && reported.is_some() && self.version >= reported
     }
+}
+
+fn pack(object: &impl Serialize) -> io::Result<Box<[u8]>> {
+    let (json, mut packed) = (serde_json::to_vec(object)?, Vec::new());
+    DeflateEncoder::new(json.as_slice(), Compression::new(2)).read_to_end(&mut packed)?;
+    // A copy, because shrinking in place would leave a hole beside each object.
+    Ok(packed.as_slice().into())
+}
+
+fn unpack<K: DeserializeOwned>(packed: &[u8]) -> io::Result<K> {
+    let mut json = Vec::new();
+    DeflateDecoder::new(packed).read_to_end(&mut json)?;
+    Ok(serde_json::from_slice(&json)?)
 }
 
 pub(crate) fn version_of(object: &impl ResourceExt) -> Option<u64> {
