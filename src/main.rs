@@ -1,5 +1,8 @@
 //! The command line of `holdfast`: `run`, `check`, `local`, `node` and `crd`.
 
+#[cfg(target_env = "gnu")]
+mod heap;
+
 use std::error::Error;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -167,6 +170,8 @@ fn print_crd(backups: bool) -> Result<(), Box<dyn Error>> {
 }
 
 fn block_on(work: impl Future<Output = Result<(), Box<dyn Error>>>) -> Result<(), Box<dyn Error>> {
+    #[cfg(target_env = "gnu")]
+    heap::share();
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()

@@ -9,8 +9,9 @@ const BANNED_IN_NAMES: [&str; 5] = ["Manager", "Handler", "Util", "Helper", "Imp
 const BANNED_MODULES: [&str; 8] =
     ["manager", "handler", "handlers", "util", "utils", "helper", "helpers", "common"];
 /// The only places that may hold `unsafe`, see docs/architecture.md.
-const UNSAFE_ALLOWED: [&str; 5] = [
+const UNSAFE_ALLOWED: [&str; 6] = [
     "src/controller/allocator.rs",
+    "src/heap.rs",
     "node-image/src/config/allocator.rs",
     "node-image/store/src/table/",
     "node-image/store/src/entry.rs",
