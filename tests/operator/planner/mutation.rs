@@ -93,9 +93,12 @@ impl Walk {
     fn new() -> Self {
         let mut store = empty_store(1);
         seed_objects(&mut store, 0).unwrap();
-        let mut world = World::new(Value::Null);
-        world.arbiters.is_supported = true;
-        Self { store, world, story: String::new(), counts: Counts::default() }
+        Self {
+            store,
+            world: World::new(Value::Null),
+            story: String::new(),
+            counts: Counts::default(),
+        }
     }
 
     fn target(name: &str) -> Target {
@@ -227,6 +230,8 @@ fn live(world: &mut World, reconciles: usize) -> Plan {
 /// A cluster created directly with this spec.
 fn made(spec: &Value) -> World {
     let mut world = World::new(spec.clone());
+    // Otherwise the model's nodes would gain and lose that ability with edits of the spec.
+    world.arbiters.is_supported = true;
     world.passwords.insert("a".to_owned(), "digest".to_owned());
     live(&mut world, RECONCILES_MAX);
     world.write();
