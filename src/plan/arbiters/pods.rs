@@ -63,8 +63,10 @@ pub(super) fn replace(context: &Context<'_>, is_desired: bool, plan: &mut Plan) 
         plan.wait(WaitingFor::Update, &arbiters_name(&context.cluster.name), message);
     }
     let outdated: Vec<_> = outdated(context).filter(|pod| !pod.deleting).collect();
-    // Replacing a pod that does not vote costs nothing.
-    let votes = |pod: &PodFact| voting.voters.has_arbiters() && !cannot_start(pod);
+    // Replacing a pod that does not vote costs nothing, unless this plan makes it a voter.
+    let is_proposal = |step: &Step| matches!(step, Step::SetVoters { arbiters: Some(_), .. });
+    let may_vote = voting.voters.has_arbiters() || plan.steps.iter().any(is_proposal);
+    let votes = |pod: &PodFact| may_vote && !cannot_start(pod);
     if what_cannot_be_mounted(context).is_none() {
         let idle = outdated.iter().filter(|pod| !votes(pod));
         plan.steps.extend(idle.map(|pod| delete(pod, "its revision is outdated")));

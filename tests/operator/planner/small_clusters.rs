@@ -97,6 +97,20 @@ fn an_existing_cluster_gets_arbiters_only_on_request_and_with_nodes_that_support
 }
 
 #[test]
+fn arbiters_that_are_edited_as_they_become_the_voters_keep_their_majority() {
+    let without = created(json!({"shards": 1, "arbiters": {"enabled": false}}));
+    for reconciles in 1..10 {
+        let mut world = without.clone();
+        world.spec["arbiters"] = json!({"enabled": true});
+        steps(&mut world, reconciles);
+        world.spec["arbiters"]["resources"] = json!({"limits": {"cpu": "1"}});
+        converge(&mut world);
+        assert!(world.violations.is_empty(), "after {reconciles}: {:?}", world.violations);
+        assert!(arbiters_vote(&world));
+    }
+}
+
+#[test]
 fn elections_are_possible_throughout_scaling_and_updates() {
     let mut world = created(json!({"shards": 1}));
     for (field, value) in [
