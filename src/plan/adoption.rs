@@ -85,12 +85,17 @@ fn know_each_other(one: &Member<'_>, other: &Member<'_>) -> bool {
 
 /// Whether all volumes come from one cluster, or from one that was deleted while adopting its
 /// predecessor's. A volume it had not adopted yet must not win slots from one it has written to.
+/// That cluster may also have left blank volumes, which belong to no lineage.
 fn share_a_lineage(nodes: &[Member<'_>]) -> bool {
+    let is_blank = |one: &Member<'_>| {
+        one.is_empty() && one.state.peers.iter().all(|peer| peer.slots.is_empty())
+    };
     let fits = |one: &Member<'_>, other: &Member<'_>| {
         one.state.cluster_id == other.state.cluster_id
             || know_each_other(one, other) && !one.slots.intersects(&other.slots)
     };
-    nodes.iter().all(|one| nodes.iter().all(|other| fits(one, other)))
+    let used = || nodes.iter().filter(|one| !is_blank(one));
+    used().all(|one| used().all(|other| fits(one, other)))
 }
 
 /// Whether the node knows a member, or is known to one, and would win no slots from any owner.

@@ -126,6 +126,21 @@ fn assert_whole(world: &World) {
     assert_eq!(world.slots_with_their_key().len(), 16384);
 }
 
+#[test]
+fn the_blank_volumes_of_a_cluster_that_never_formed_do_not_prevent_adoption() {
+    for reconciles in 1..6 {
+        let mut world = World::new(set_spec(3, 1, 0));
+        converge(&mut world, 100);
+        world.write();
+        world.recreate();
+        world.spec = set_spec(4, 0, 0);
+        happen(&mut world, &Happening::Reconciles(reconciles), &mut 0);
+        world.recreate();
+        converge(&mut world, 800);
+        assert_whole(&world);
+    }
+}
+
 /// Few cases by default; `PROPTEST_CASES` asks for more. Each failure found becomes its own
 /// scenario, so no seeds are kept.
 fn config() -> ProptestConfig {
