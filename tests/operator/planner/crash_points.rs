@@ -161,7 +161,7 @@ fn share() -> (usize, usize) {
     let text = std::env::var("HOLDFAST_SHARE").unwrap_or_else(|_| "1/1".to_owned());
     let parse = |(k, n): (&str, &str)| k.parse().ok().zip(n.parse().ok());
     let share = text.split_once('/').and_then(parse).filter(|(k, n)| (1..=*n).contains(k));
-    share.expect("HOLDFAST_SHARE is K/N, such as 2/3")
+    share.unwrap_or_else(|| panic!("HOLDFAST_SHARE is {text:?}: write K/N, such as 2/3"))
 }
 
 /// The scenarios run in parallel, so that one failure hides no other. Both kinds of runs share the
