@@ -18,6 +18,8 @@ fn a_rolling_restart_costs_no_full_synchronisation_and_no_acknowledged_write() {
     let writer = write_lists(PLAIN, &cluster.ports(), 1000);
     let count = cluster.nodes.len();
     for at in 0..count {
+        // A node that has never had a write comes back with a full sync.
+        until("it has a key", || (cluster.nodes[at].ask("DBSIZE") != "0").then_some(()));
         until("the file is whole", || {
             (info(&cluster, at, "aof_rewrite_in_progress") == "0").then_some(())
         });
