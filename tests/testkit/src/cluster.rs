@@ -76,9 +76,9 @@ impl<'a, N> Builder<'a, N> {
         // The line begins with `ID IP:PORT@BUS_PORT`. A node may not know its IP address yet.
         let view = (self.ask)(other, "CLUSTER NODES");
         let own = view.lines().find(|line| line.contains("myself")).expect(&view);
-        let words: Vec<_> = own.split([':', '@', ',', ' ']).collect();
-        let ip = if words[1].is_empty() { "127.0.0.1" } else { words[1] };
-        self.run(node, &format!("CLUSTER MEET {ip} {} {}", words[2], words[3]));
+        let fields: Vec<_> = own.split([':', '@', ',', ' ']).collect();
+        let ip = if fields[1].is_empty() { "127.0.0.1" } else { fields[1] };
+        self.run(node, &format!("CLUSTER MEET {ip} {} {}", fields[2], fields[3]));
     }
 
     fn wait_connected(&self) {

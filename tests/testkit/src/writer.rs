@@ -47,9 +47,9 @@ impl<T: Send + 'static> Writer<T> {
         assert!(!has_failed(), "the writer has failed");
     }
 
-    /// Looks at the results so far. The writer waits meanwhile.
-    pub fn inspect<R>(&self, look: impl FnOnce(&[T]) -> R) -> R {
-        look(&self.results.lock().unwrap())
+    /// Reads the results so far. The writer waits meanwhile.
+    pub fn inspect<R>(&self, read: impl FnOnce(&[T]) -> R) -> R {
+        read(&self.results.lock().unwrap())
     }
 
     /// Makes the current step the last, without waiting for it.

@@ -3,7 +3,7 @@
 use crate::imports::assert_imports_point_down;
 
 /// A module may import only from those that follow it.
-const STAGES: [&str; 12] = [
+const STAGES: [&str; 13] = [
     "local",
     "plugin",
     "controller",
@@ -16,6 +16,7 @@ const STAGES: [&str; 12] = [
     "resources",
     "validate",
     "api",
+    "heap",
 ];
 
 #[test]
