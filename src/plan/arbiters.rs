@@ -134,7 +134,12 @@ fn are_skipped(context: &Context<'_>) -> bool {
 
 /// The arbiters' objects. They stay for as long as a node may need the arbiters' votes.
 pub(super) fn objects(context: &Context<'_>) -> Vec<Object> {
-    let may_vote = context.voting.voters.has_arbiters() || context.topology.members.is_empty();
+    // A node that has not joined yet knows no voters.
+    let is_new = |member: &Member<'_>| {
+        context.observed.carried.formed && member.slots.is_empty() && member.peers.is_empty()
+    };
+    let may_vote =
+        context.voting.voters.has_arbiters() || context.topology.members.values().all(is_new);
     if are_desired(context) || may_vote && context.observed.arbiter_set().is_some() {
         arbiter_objects(context.cluster, context.cluster_id)
     } else {
@@ -172,7 +177,8 @@ pub(super) fn change_voters(context: &Context<'_>, to_arbiters: bool, plan: &mut
     if to_arbiters {
         introduce(context, plan);
     }
-    let candidates = candidates(context).filter(|_| to_arbiters);
+    let candidates =
+        candidates(context).filter(|_| to_arbiters && !pods::are_replaced_together(context));
     // Without a majority of arbiters no write is acknowledged. The primaries then vote again.
     let is_stuck = !context.voting.has_majority()
         && context.topology.members.values().all(|member| !member.state.cluster_ok);

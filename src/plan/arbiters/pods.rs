@@ -35,6 +35,17 @@ fn outdated<'a>(context: &Context<'a>) -> impl Iterator<Item = &'a PodFact> {
     context.observed.arbiters.iter().filter(move |pod| pod.revision != revision)
 }
 
+/// Whether outdated arbiters are all replaced at once, which costs nothing until they vote. They
+/// must not be proposed meanwhile. A data node that does not respond may count their votes.
+pub(super) fn are_replaced_together(context: &Context<'_>) -> bool {
+    !context.voting.voters.has_arbiters()
+        && (!context.observed.carried.formed || context.all_pods_answer())
+        && !context.observed.arbiters.is_empty()
+        && outdated(context).next().is_some()
+        && has_current_template(context)
+        && what_cannot_be_mounted(context).is_none()
+}
+
 pub(super) fn replace(context: &Context<'_>, is_desired: bool, plan: &mut Plan) {
     let (pods, voting) = (&context.observed.arbiters, &context.voting);
     // One such process, should it still run, can form no majority.
@@ -63,12 +74,9 @@ pub(super) fn replace(context: &Context<'_>, is_desired: bool, plan: &mut Plan) 
         plan.wait(WaitingFor::Update, &arbiters_name(&context.cluster.name), message);
     }
     let outdated: Vec<_> = outdated(context).filter(|pod| !pod.deleting).collect();
-    // Replacing a pod that does not vote costs nothing, unless this plan makes it a voter.
-    let is_proposal = |step: &Step| matches!(step, Step::SetVoters { arbiters: Some(_), .. });
-    let may_vote = voting.voters.has_arbiters() || plan.steps.iter().any(is_proposal);
-    let votes = |pod: &PodFact| may_vote && !cannot_start(pod);
+    let together = are_replaced_together(context);
     if what_cannot_be_mounted(context).is_none() {
-        let idle = outdated.iter().filter(|pod| !votes(pod));
+        let idle = outdated.iter().filter(|pod| together || cannot_start(pod));
         plan.steps.extend(idle.map(|pod| delete(pod, "its revision is outdated")));
     }
     let is_calm = voting.is_complete()

@@ -1,10 +1,12 @@
 //! Arbiters and standalone mode. `model/arbiters.rs` and `model/mode.rs` check the invariants.
 
+use holdfast::facts::NodeView;
 use holdfast::plan::{Plan, Step, WaitingFor, plan_for_invalid_spec};
 use holdfast::report::{Outcome, report};
 use holdfast::resources::Kind;
 use holdfast_wire::slot::SLOTS;
 use holdfast_wire::state::ClientMode;
+use holdfast_wire::voters::Voters;
 use serde_json::{Value, json};
 
 use crate::model::World;
@@ -107,6 +109,53 @@ fn arbiters_that_are_edited_as_they_become_the_voters_keep_their_majority() {
         converge(&mut world);
         assert!(world.violations.is_empty(), "after {reconciles}: {:?}", world.violations);
         assert!(arbiters_vote(&world));
+    }
+}
+
+fn deletes_arbiters(plan: &Plan) -> bool {
+    say(plan)
+        .lines()
+        .any(|line| line.starts_with("step     delete") && line.contains("cache-arbiter"))
+}
+
+/// Only the data nodes say who votes.
+#[test]
+fn outdated_arbiters_stay_while_no_data_node_responds() {
+    let mut world = created(json!({"shards": 1}));
+    world.spec["image"] = json!({"tag": "2"});
+    step(&mut world);
+    world.pods.values_mut().for_each(|pod| pod.silenced = true);
+    let plan = plan_of(&mut world);
+    assert!(!deletes_arbiters(&plan), "{}", say(&plan));
+}
+
+#[test]
+fn disabled_arbiters_stay_while_only_a_new_data_node_responds() {
+    let mut world = created(json!({"shards": 1}));
+    world.pods.get_mut("cache-0-0").unwrap().silenced = true;
+    world.delete_claim("cache-0-1");
+    (0..4).for_each(|_| world.tick());
+    world.spec["arbiters"] = json!({"enabled": false});
+    let mut observed = world.observe();
+    let NodeView::Answered { state, .. } = &mut observed.pods[1].view else { panic!("silent") };
+    state.voting.as_mut().unwrap().voters = Voters::default();
+    let plan = holdfast::plan::plan(&world.cluster(), &observed);
+    assert!(!deletes_arbiters(&plan), "{}", say(&plan));
+}
+
+/// A lagging watch would otherwise show deleted arbiters as candidates.
+#[test]
+fn outdated_arbiters_are_replaced_before_they_are_proposed() {
+    let without = created(json!({"shards": 1, "arbiters": {"enabled": false}}));
+    for reconciles in 1..10 {
+        let mut world = without.clone();
+        world.spec["arbiters"] = json!({"enabled": true});
+        steps(&mut world, reconciles);
+        world.spec["arbiters"]["resources"] = json!({"limits": {"cpu": "1"}});
+        step(&mut world);
+        if !world.arbiters.voters.has_arbiters() {
+            assert!(deletes_arbiters(&plan_of(&mut world)), "after {reconciles}");
+        }
     }
 }
 
