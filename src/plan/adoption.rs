@@ -26,10 +26,12 @@ pub(super) fn adopt(context: &Context<'_>, plan: &mut Plan) {
     let is_complete = begins
         && context.every_pod_answers()
         && foreign.iter().all(|node| what_is_wrong(context, node).is_none());
+    // Blank volumes go first: they know no member, so they could not follow a slot owner.
+    let has_turn = |node: &Member<'_>| is_blank(node) || !foreign.iter().any(is_blank);
     let entering: Vec<_> = foreign
         .iter()
         .filter(|node| what_is_wrong(context, node).is_none())
-        .filter(|node| is_complete || may_rejoin(context, node))
+        .filter(|node| is_complete && has_turn(node) || may_rejoin(context, node))
         .collect();
     for node in foreign.iter().filter(|node| !node.pod.deleting) {
         let (pod, former) = (&node.pod.name, &node.state.cluster_id);
@@ -83,13 +85,17 @@ fn know_each_other(one: &Member<'_>, other: &Member<'_>) -> bool {
     one.peers.contains_key(&other.id) || other.peers.contains_key(&one.id)
 }
 
+/// Whether the volume has never been part of a formed cluster. Its keys are not loaded yet.
+fn is_blank(node: &Member<'_>) -> bool {
+    node.is_empty()
+        && !node.state.has_orphaned_data()
+        && node.state.peers.iter().all(|peer| peer.slots.is_empty())
+}
+
 /// Whether all volumes come from one cluster, or from one that was deleted while adopting its
 /// predecessor's. A volume it had not adopted yet must not win slots from one it has written to.
 /// That cluster may also have left blank volumes, which belong to no lineage.
 fn share_a_lineage(nodes: &[Member<'_>]) -> bool {
-    let is_blank = |one: &Member<'_>| {
-        one.is_empty() && one.state.peers.iter().all(|peer| peer.slots.is_empty())
-    };
     let fits = |one: &Member<'_>, other: &Member<'_>| {
         one.state.cluster_id == other.state.cluster_id
             || know_each_other(one, other) && !one.slots.intersects(&other.slots)

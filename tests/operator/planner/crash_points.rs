@@ -13,6 +13,7 @@
 //!
 //! `cargo test` runs a sample. `tests/operator/exhaustive` runs every case and prints the counts.
 
+mod adoption;
 mod backups;
 mod durability;
 mod gateway;
@@ -40,7 +41,9 @@ const QUIET_RECONCILES: usize = 4;
 const DOUBLE_CRASHES: usize = 20_000;
 
 fn scenarios() -> impl Iterator<Item = &'static Scenario> {
-    scenarios::SCENARIOS.iter().chain(standby::SCENARIOS).chain(resize::SCENARIOS)
+    [scenarios::SCENARIOS, adoption::SCENARIOS, standby::SCENARIOS, resize::SCENARIOS]
+        .into_iter()
+        .flatten()
 }
 
 /// The record of a scenario's fault-free run.

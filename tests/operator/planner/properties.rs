@@ -3,12 +3,13 @@
 //! The model records violated invariants (`model/effects.rs`): slots assigned twice, a last copy
 //! deleted, a takeover from a live primary, or a shard deleted before it was empty.
 
-use holdfast::plan::{Plan, Step};
+use holdfast::plan::{Plan, Step, WaitingFor};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use crate::model::World;
 use crate::script::{plan_of, say, show};
+use crate::small_clusters::waits_for;
 
 /// An event between two reconciles.
 #[derive(Clone, Debug)]
@@ -126,19 +127,48 @@ fn assert_whole(world: &World) {
     assert_eq!(world.slots_with_their_key().len(), 16384);
 }
 
+/// The volumes of three shards, and the object of a cluster with four that is about to adopt them.
+fn recreated_with_a_new_shard() -> World {
+    let mut world = World::new(set_spec(3, 1, 0));
+    converge(&mut world, 100);
+    world.write();
+    world.recreate();
+    world.spec = set_spec(4, 0, 0);
+    world
+}
+
 #[test]
 fn the_blank_volumes_of_a_cluster_that_never_formed_do_not_prevent_adoption() {
+    let recreated = recreated_with_a_new_shard();
     for reconciles in 1..6 {
-        let mut world = World::new(set_spec(3, 1, 0));
-        converge(&mut world, 100);
-        world.write();
-        world.recreate();
-        world.spec = set_spec(4, 0, 0);
+        let mut world = recreated.clone();
         happen(&mut world, &Happening::Reconciles(reconciles), &mut 0);
         world.recreate();
+        // The operator dies after each adoption.
+        for _ in 0..20 {
+            let mut plan = plan_of(&mut world);
+            let first = plan.steps.iter().position(|step| matches!(step, Step::Adopt { .. }));
+            plan.steps.truncate(first.map_or(usize::MAX, |at| at + 1));
+            carry_out_all(&mut world, &plan);
+        }
         converge(&mut world, 800);
         assert_whole(&world);
     }
+}
+
+#[test]
+fn a_volume_with_keys_is_not_blank_although_it_has_lost_its_slots() {
+    let mut world = recreated_with_a_new_shard();
+    while world.node_in("cache-3-0").is_none() {
+        happen(&mut world, &Happening::Reconciles(1), &mut 0);
+    }
+    let keyed = world.node_in("cache-0-0").unwrap().keyed.clone();
+    let node = world.node_in("cache-3-0").unwrap();
+    (node.is_successor, node.keyed) = (true, keyed);
+    world.recreate();
+    happen(&mut world, &Happening::Reconciles(20), &mut 0);
+    assert!(world.node_in("cache-3-0").unwrap().stays_out);
+    assert!(waits_for(&plan_of(&mut world), WaitingFor::ForeignState).contains("another cluster"));
 }
 
 /// Few cases by default; `PROPTEST_CASES` asks for more. Each failure found becomes its own

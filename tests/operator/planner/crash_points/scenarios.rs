@@ -54,11 +54,11 @@ fn nothing() -> Value {
     Value::Null
 }
 
-fn two_shards() -> Value {
+pub(super) fn two_shards() -> Value {
     json!({"shards": 2, "storage": {"size": "1Gi"}, "persistence": {"mode": "aof"}})
 }
 
-fn three_shards() -> Value {
+pub(super) fn three_shards() -> Value {
     json!({"shards": 3, "storage": {"size": "1Gi"}, "persistence": {"mode": "aof"}})
 }
 
@@ -70,7 +70,7 @@ fn in_memory() -> Value {
     json!({"shards": 3})
 }
 
-fn set_spec(world: &mut World, field: &str, value: Value) {
+pub(super) fn set_spec(world: &mut World, field: &str, value: Value) {
     world.spec[field] = value;
 }
 
@@ -412,20 +412,6 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "no budgets any more",
         before: two_shards,
         then: &[(0, |world| set_spec(world, "podDisruptionBudget", json!({"enabled": false})))],
-    },
-    Scenario {
-        name: "made anew over its volumes",
-        before: three_shards,
-        then: &[(0, World::recreate)],
-    },
-    Scenario {
-        name: "made anew with a shard less, and again meanwhile",
-        before: three_shards,
-        then: &[
-            (0, World::recreate),
-            (0, |world| set_spec(world, "shards", json!(2))),
-            (5, World::recreate),
-        ],
     },
     Scenario {
         name: "restored with running pods",

@@ -229,7 +229,9 @@ impl World {
                     ..MigrationState::default()
                 })
                 .collect(),
-            open_slots: self.open_slots_of(id),
+            // A node that stays out has not loaded its keys.
+            open_slots: (self.open_slots_of(id))
+                .map(|open| if node.stays_out { Default::default() } else { open }),
             tls_stage: self.tls_stage_of(id),
             certificate: (self.has_directive("tls-port") == Some(true)).then(certificate),
             mode: (!self.has_old_nodes).then_some(node.mode),
