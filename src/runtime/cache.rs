@@ -51,8 +51,8 @@ pub struct Cache<K> {
     held: Mutex<Contents<K>>,
 }
 
-/// Boxed, because even a map with one entry has room for eleven.
-type ByName<K> = BTreeMap<String, Box<Entry<K>>>;
+/// Entries are shared, so that they are unpacked without the lock.
+type ByName<K> = BTreeMap<String, Arc<Entry<K>>>;
 
 struct Contents<K> {
     current: BTreeMap<ClusterKey, ByName<K>>,
@@ -76,18 +76,21 @@ impl<K> Default for Cache<K> {
 impl<K: Cacheable> Cache<K> {
     /// All objects of a cluster, ordered by name.
     pub fn of(&self, cluster: &ClusterKey) -> Vec<Arc<K>> {
-        let held = self.lock();
-        held.current
+        let entries: Vec<_> = self
+            .lock()
+            .current
             .get(cluster)
             .into_iter()
             .flat_map(BTreeMap::values)
-            .filter_map(|entry| entry.object())
-            .collect()
+            .cloned()
+            .collect();
+        entries.iter().filter_map(|entry| entry.object()).collect()
     }
 
     /// One object of a cluster.
     pub fn get(&self, cluster: &ClusterKey, name: &str) -> Option<Arc<K>> {
-        self.lock().current.get(cluster)?.get(name)?.object()
+        let entry = Arc::clone(self.lock().current.get(cluster)?.get(name)?);
+        entry.object()
     }
 
     /// Clusters that have an object here.
