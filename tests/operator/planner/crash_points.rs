@@ -11,6 +11,8 @@
 //!                               ^ crash: a new operator continues, without any history
 //! ```
 //!
+//! Runs are deterministic, so one that reaches a state which another has survived ends there.
+//!
 //! `cargo test` runs a sample. `tests/operator/exhaustive` runs every case and prints the counts.
 
 mod adoption;
@@ -24,6 +26,8 @@ mod scenarios;
 mod search;
 mod standby;
 
+use std::collections::HashMap;
+
 use holdfast_wire::slot::SLOTS;
 
 use crate::is_all_asked_for;
@@ -36,6 +40,9 @@ const RECONCILES_MAX: usize = 200;
 
 /// Reconciles without effects that must follow each run with faults.
 const QUIET_RECONCILES: usize = 4;
+
+/// The states after its last fault that an exhaustive run compares with those of the others.
+const COMPARED_STATES: usize = 5;
 
 /// Runs with two operator crashes, in the exhaustive run.
 const DOUBLE_CRASHES: usize = 20_000;
@@ -52,6 +59,8 @@ struct Clean {
     passes: Vec<Operator>,
     effects: usize,
     end: String,
+    /// States from which a run has converged, with the reconciles that it still took.
+    survived: HashMap<u64, usize>,
 }
 
 fn run_clean(scenario: &Scenario) -> Clean {
@@ -64,14 +73,14 @@ fn run_clean(scenario: &Scenario) -> Clean {
     }
     check_end(scenario, &mut operator, None)
         .unwrap_or_else(|why| panic!("{}: {why}", scenario.name));
-    Clean { passes, effects: operator.effects, end: operator.shape() }
+    Clean { passes, effects: operator.effects, end: operator.shape(), survived: HashMap::new() }
 }
 
 /// Runs from the last pass before the first fault to the end. Returns whether every fault was
 /// injected. An error describes the violation.
 fn run_troubled(
     scenario: &Scenario,
-    clean: &Clean,
+    clean: &mut Clean,
     troubles: &[(usize, Trouble)],
 ) -> Result<bool, String> {
     let first = troubles.first().map_or(0, |(effect, _)| *effect);
@@ -79,15 +88,31 @@ fn run_troubled(
     let mut operator = before.ok_or("there is no such pass")?.clone();
     operator.troubles = troubles.to_vec();
     operator.is_at_rest = false;
-    let mut reconciles = 0;
-    while !operator.is_at_rest {
+    let (mut reconciles, mut states) = (0, Vec::new());
+    loop {
+        if operator.is_at_rest {
+            check_end(scenario, &mut operator, Some(&clean.end))?;
+            break;
+        }
         reconciles += 1;
         if reconciles > RECONCILES_MAX {
             return Err(format!("it does not converge: {}", operator.say_plan()));
         }
         operator.pass(scenario);
+        if is_all_asked_for()
+            && states.len() < COMPARED_STATES
+            && let Some(state) = operator.fingerprint()
+        {
+            match clean.survived.get(&state).filter(|rest| reconciles + **rest <= RECONCILES_MAX) {
+                Some(rest) => {
+                    reconciles += rest;
+                    break;
+                }
+                None => states.push((state, reconciles)),
+            }
+        }
     }
-    check_end(scenario, &mut operator, Some(&clean.end))?;
+    clean.survived.extend(states.into_iter().map(|(state, at)| (state, reconciles - at)));
     Ok(troubles.iter().all(|(effect, _)| *effect < operator.effects))
 }
 
@@ -122,13 +147,13 @@ fn check_end(
 }
 
 /// Runs with these faults. Returns false if the scenario finished before the last one.
-fn survive(scenario: &Scenario, clean: &Clean, troubles: &[(usize, Trouble)]) -> bool {
+fn survive(scenario: &Scenario, clean: &mut Clean, troubles: &[(usize, Trouble)]) -> bool {
     let run = run_troubled(scenario, clean, troubles);
     run.unwrap_or_else(|why| panic!("{} {troubles:?}: {why}", scenario.name))
 }
 
 /// Returns the number of runs: `sample`, unless the exhaustive run is requested.
-fn interrupt_once(scenario: &Scenario, clean: &Clean, sample: usize, mut dice: Dice) -> usize {
+fn interrupt_once(scenario: &Scenario, clean: &mut Clean, sample: usize, mut dice: Dice) -> usize {
     let every = (0..clean.effects).flat_map(|effect| Trouble::ALL.map(|kind| (effect, kind)));
     let mut chosen: Vec<(usize, Trouble)> = every.collect();
     if !is_all_asked_for() {
@@ -138,11 +163,12 @@ fn interrupt_once(scenario: &Scenario, clean: &Clean, sample: usize, mut dice: D
 }
 
 /// Returns the number of runs.
-fn crash_twice(scenario: &Scenario, clean: &Clean, mut dice: Dice) -> usize {
+fn crash_twice(scenario: &Scenario, clean: &mut Clean, mut dice: Dice) -> usize {
     let each = if is_all_asked_for() { DOUBLE_CRASHES.div_ceil(scenarios().count()) } else { 1 };
+    let effects = clean.effects;
     let twice = std::iter::repeat_with(|| {
-        let first = dice.roll(clean.effects);
-        let second = first + 1 + dice.roll(12.min(clean.effects - first));
+        let first = dice.roll(effects);
+        let second = first + 1 + dice.roll(12.min(effects - first));
         [first, second].map(|effect| (effect, *dice.one_of(&Trouble::DEATHS)))
     });
     twice.filter(|troubles| survive(scenario, clean, troubles)).take(each).count()
@@ -171,9 +197,9 @@ fn share() -> (usize, usize) {
 /// clean run, which is the longest.
 fn interrupt_each_scenario(sample: usize) {
     let one = |scenario, seed| {
-        let clean = run_clean(scenario);
-        let runs = interrupt_once(scenario, &clean, sample, Dice(seed));
-        (clean.effects, runs, crash_twice(scenario, &clean, Dice(seed)))
+        let mut clean = run_clean(scenario);
+        let runs = interrupt_once(scenario, &mut clean, sample, Dice(seed));
+        (clean.effects, runs, crash_twice(scenario, &mut clean, Dice(seed)))
     };
     let counts: Vec<_> = std::thread::scope(|scope| {
         let start = |(scenario, seed)| scope.spawn(move || one(scenario, seed));

@@ -42,7 +42,7 @@ pub(crate) use standby::SOURCE;
 pub(crate) const TICK_MS: i64 = 500;
 
 /// A StatefulSet.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct Set {
     pub(crate) uid: String,
     pub(crate) shard: u16,
@@ -59,7 +59,7 @@ pub(crate) struct Set {
 }
 
 /// A pod.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct Pod {
     pub(crate) uid: String,
     pub(crate) shard: u16,
@@ -84,7 +84,7 @@ pub(crate) struct Pod {
 }
 
 /// What the operator remembers; gone when it restarts.
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Memory {
     pub(crate) incarnations: BTreeMap<String, Incarnation>,
     pub(crate) silent_since_ms: BTreeMap<String, i64>,
@@ -95,7 +95,7 @@ pub(crate) struct Memory {
 }
 
 /// The world.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct World {
     /// Sequence number of the latest object with the cluster's name. Anything created later has a
     /// higher number.

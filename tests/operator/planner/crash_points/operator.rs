@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use holdfast::api::{BootstrapStage, Carried, RedisClusterStatus};
 use holdfast::facts::{NodeView, Observed};
@@ -59,7 +60,7 @@ impl Trouble {
 }
 
 /// One request.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 enum Effect {
     Step(Step),
     Role(RoleCommand),
@@ -114,6 +115,25 @@ impl Operator {
 
     pub(super) fn has_keys(&self) -> bool {
         !self.world.deleting && self.world.nodes.values().any(|node| !node.keyed.is_empty())
+    }
+
+    /// A hash of all that decides the rest of the run. `None` while a fault is still due.
+    pub(super) fn fingerprint(&self) -> Option<u64> {
+        let Self {
+            world,
+            effects,
+            is_at_rest,
+            troubles,
+            status,
+            late,
+            shelved,
+            dies_soon,
+            reconciles,
+        } = self;
+        troubles.iter().all(|(at, _)| at < effects).then(|| {
+            let state = (world, is_at_rest, status, late, shelved, dies_soon, reconciles);
+            BuildHasherDefault::<DefaultHasher>::new().hash_one(format!("{state:?}"))
+        })
     }
 
     /// The current plan, as text.

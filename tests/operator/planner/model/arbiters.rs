@@ -13,7 +13,7 @@ use holdfast_wire::voters::{VoterSet, Voters, VotingState};
 use super::World;
 
 /// An arbiter's pod, and the node in it.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct Arbiter {
     pub(crate) id: NodeId,
     pub(crate) kube_node: String,
@@ -25,7 +25,7 @@ pub(crate) struct Arbiter {
     knows: BTreeSet<NodeId>,
 }
 
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Arbiters {
     /// The nodes support arbiters. Otherwise they do only while the spec mentions them, which
     /// keeps the scenarios about other things short.

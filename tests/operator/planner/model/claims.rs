@@ -10,7 +10,7 @@ use super::{Pod, Set, World};
 const MISSING_CLASS: &str = "missing";
 
 /// What Kubernetes knows of claims, apart from their sizes and contents.
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Claims {
     pub(crate) classes: BTreeMap<String, String>,
     /// Claims that are deleted, and stay for as long as a scheduled pod uses them.

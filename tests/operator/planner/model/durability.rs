@@ -14,7 +14,7 @@ use super::World;
 
 const JOIN_TICKS: u8 = 3;
 
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct InSync {
     /// The version and the members, by the name of the shard.
     sets: BTreeMap<String, (u64, BTreeSet<NodeId>)>,

@@ -8,7 +8,7 @@ use super::World;
 
 const DRAIN_TICKS: u8 = 6;
 
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Gateway {
     /// The template of each running pod.
     pub(crate) pods: Vec<Value>,

@@ -16,7 +16,7 @@ use super::{Pod, World};
 type Objects = BTreeMap<(Kind, String), Value>;
 
 /// The state of the kubelets, by pod UID.
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Mounts {
     /// The objects as a slow kubelet last saw them.
     stale: BTreeMap<String, Rc<Objects>>,

@@ -9,7 +9,7 @@ use holdfast_wire::state::BootState;
 use super::World;
 
 /// A running job of CLUSTER MIGRATESLOTS.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct Job {
     pub(crate) target: NodeId,
     pub(crate) slots: SlotSet,
@@ -17,7 +17,7 @@ pub(crate) struct Job {
 }
 
 /// One node, alive or not.
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Node {
     pub(crate) alive: bool,
     /// The cluster that its files belong to.

@@ -7,7 +7,7 @@ use holdfast::facts::{Host, HostHealth, Observed, Placement};
 use super::World;
 
 /// What Kubernetes knows about placement.
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Scheduler {
     /// Pods go to the emptiest available Kubernetes node, instead of one given by their name.
     pub(crate) balances: bool,

@@ -14,7 +14,7 @@ use holdfast_wire::state::{OpenSlots, SlotMark};
 use super::World;
 
 /// The state that CLUSTER SETSLOT and related commands leave on a node. It is not replicated.
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Marks {
     migrating: BTreeMap<Slot, NodeId>,
     importing: BTreeMap<Slot, NodeId>,

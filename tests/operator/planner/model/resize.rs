@@ -29,7 +29,7 @@ pub(crate) enum Resizing {
     Stuck(&'static str),
 }
 
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Resizes {
     pub(crate) kubernetes: Resizing,
     /// What each node has resident beyond its data.

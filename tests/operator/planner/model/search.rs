@@ -9,7 +9,7 @@ use super::{Node, World};
 const VECTORS: u64 = 60_000;
 
 /// A node's progress with its indexes.
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Indexes {
     /// `None` once the backfill has finished.
     pub(crate) percent: Option<u8>,

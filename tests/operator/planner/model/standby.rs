@@ -18,7 +18,7 @@ pub(crate) const SOURCE: &str = "5ource";
 
 const AGENT: &str = "cache-standby";
 
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Standby {
     /// The revision and the state of the running agent.
     pub(crate) process: Option<(Value, State)>,
