@@ -1,5 +1,6 @@
 """Tests of .ci/full and its record, in a scratch repository."""
 
+import re
 import shutil
 import subprocess
 import tempfile
@@ -104,7 +105,7 @@ class RunnerTest(Repository):
         self.assertIn(A, self.record().outdated())
 
     def test_a_part_runs_once_at_a_time_and_ends_with_the_runner(self):
-        self.install("sleep 60 & echo started; wait")
+        self.install("""timeout 60 sh -c 'trap "" TERM; echo started; sleep 60' & wait""")
         first = self.start("a")
         self.assertEqual(first.stdout.readline(), "started\n")
         self.assertIn("already running", self.start("a").communicate(timeout=30)[0])
@@ -121,3 +122,9 @@ class TableTest(unittest.TestCase):
         parts = read_parts()
         self.assertEqual({"step_" + part.name.split()[0].replace("-", "_") for part in parts}, steps)
         self.assertLessEqual(max(part.estimate_s for part in parts), PART_SECONDS_MAX)
+
+    def test_a_check_that_is_divided_has_all_its_shares(self):
+        names = [part.name for part in read_parts()]
+        for check, count in re.findall(r"^(.*?)\d+/(\d+)$", "\n".join(names), re.MULTILINE):
+            shares = [f"{check}{index + 1}/{count}" for index in range(int(count))]
+            self.assertEqual([name for name in names if name.startswith(check)], shares)
