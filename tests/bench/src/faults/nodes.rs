@@ -103,7 +103,9 @@ impl Server {
     /// Becomes a replica, as soon as it has heard of its primary.
     pub fn follow(&self, primary: &Server) -> Result<(), Failure> {
         let id = text(&primary.ask("CLUSTER MYID")?);
-        poll(WHOLE, || text(&self.ask("CLUSTER NODES").ok()?).contains(&id).then_some(()))
+        // The line of another replica may name it earlier.
+        let lists_it = |nodes: String| nodes.lines().any(|line| line.starts_with(&id));
+        poll(WHOLE, || lists_it(text(&self.ask("CLUSTER NODES").ok()?)).then_some(()))
             .ok_or_else(|| format!("{} does not hear of {}", self.ip, primary.ip))?;
         self.run_command(&format!("CLUSTER REPLICATE {id}"))
     }
