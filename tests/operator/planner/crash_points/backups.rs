@@ -60,7 +60,8 @@ pub(super) const RETRY: &[Happening] = &[
 
 pub(super) const HIBERNATION: &[Happening] = &[
     (0, |world| world.spec["hibernate"] = json!(true)),
-    (40, |world| {
+    // The agent outlives the nodes by 12 reconciles, which each of three operators counts again.
+    (14 + 3 * 12, |world| {
         assert!(world.agent.status.phase == "Hibernated" && world.agent.process.is_none());
         world.spec["hibernate"] = json!(false);
     }),

@@ -44,7 +44,14 @@ impl World {
         let of_shard = || self.pods.values().filter(|pod| pod.shard == shard);
         for id in of_shard().filter(|pod| pod.ordinal >= pods).filter_map(|pod| pod.node) {
             let node = &self.nodes[&id];
-            if !node.jobs.is_empty() || !node.slots.is_empty() && of_shard().count() > 1 {
+            // After a switchover, the former primary keeps its claim until the next tick.
+            let is_succeeded = self.nodes.values().any(|other| {
+                other.alive
+                    && other.config_epoch > node.config_epoch
+                    && node.slots.is_subset(&other.slots)
+            });
+            let is_primary = !node.slots.is_empty() && !is_succeeded;
+            if !node.jobs.is_empty() || is_primary && of_shard().count() > 1 {
                 self.violations.push(format!("{} stops during a migration or too early", node.pod));
             }
         }
