@@ -1,6 +1,5 @@
 """Tests of .ci/full and its record, in a scratch repository."""
 
-import re
 import shutil
 import subprocess
 import tempfile
@@ -122,9 +121,3 @@ class TableTest(unittest.TestCase):
         parts = read_parts()
         self.assertEqual({"step_" + part.name.split()[0].replace("-", "_") for part in parts}, steps)
         self.assertLessEqual(max(part.estimate_s for part in parts), PART_SECONDS_MAX)
-
-    def test_a_check_that_is_divided_has_all_its_shares(self):
-        names = [part.name for part in read_parts()]
-        for check, count in re.findall(r"^(.*?)\d+/(\d+)$", "\n".join(names), re.MULTILINE):
-            shares = [f"{check}{index + 1}/{count}" for index in range(int(count))]
-            self.assertEqual([name for name in names if name.startswith(check)], shares)

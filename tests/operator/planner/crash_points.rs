@@ -185,14 +185,6 @@ fn each_scenario_survives_a_larger_sample_of_interruptions() {
     interrupt_each_scenario(6);
 }
 
-/// `HOLDFAST_SHARE=K/N` selects every N-th scenario, from the K-th on.
-fn share() -> (usize, usize) {
-    let text = std::env::var("HOLDFAST_SHARE").unwrap_or_else(|_| "1/1".to_owned());
-    let parse = |(k, n): (&str, &str)| k.parse().ok().zip(n.parse().ok());
-    let share = text.split_once('/').and_then(parse).filter(|(k, n)| (1..=*n).contains(k));
-    share.unwrap_or_else(|| panic!("HOLDFAST_SHARE is {text:?}: write K/N, such as 2/3"))
-}
-
 /// The scenarios run in parallel, so that one failure hides no other. Both kinds of runs share the
 /// clean run, which is the longest.
 fn interrupt_each_scenario(sample: usize) {
@@ -204,9 +196,7 @@ fn interrupt_each_scenario(sample: usize) {
     let counts: Vec<_> = std::thread::scope(|scope| {
         let start = |(scenario, seed)| scope.spawn(move || one(scenario, seed));
         let part = std::env::var("HOLDFAST_SCENARIO").unwrap_or_default();
-        let (share, shares) = share();
-        let chosen = scenarios().zip(1..).skip(share - 1).step_by(shares);
-        let chosen = chosen.filter(|(one, _)| one.name.contains(&part));
+        let chosen = scenarios().zip(1..).filter(|(one, _)| one.name.contains(&part));
         let threads: Vec<_> = chosen.map(start).collect();
         assert!(!threads.is_empty(), "no scenario's name contains {part:?}");
         threads.into_iter().map(|thread| thread.join().unwrap()).collect()
