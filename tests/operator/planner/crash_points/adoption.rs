@@ -6,7 +6,7 @@ use super::scenarios::{Scenario, set_spec, three_shards, two_shards};
 use crate::model::World;
 
 /// A cluster with a new shard is deleted as soon as that shard has its volumes.
-fn leave_blank_volumes(world: &mut World) {
+fn add_blank_volumes(world: &mut World) {
     world.recreate();
     set_spec(world, "shards", json!(3));
     while world.node_in("cache-2-0").is_none() {
@@ -33,6 +33,6 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "made anew over its volumes and blank ones",
         before: two_shards,
-        then: &[(0, leave_blank_volumes)],
+        then: &[(0, add_blank_volumes)],
     },
 ];

@@ -7,7 +7,7 @@ use holdfast::facts::*;
 use holdfast::resources::{AGAINST_PRUNING, Kind};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::state::{
-    BootState, CertificateState, MigrationState, NodeRole, NodeState, PeerState,
+    BootState, CertificateState, MigrationState, NodeRole, NodeState, OpenSlots, PeerState,
 };
 
 use super::World;
@@ -231,7 +231,7 @@ impl World {
                 .collect(),
             // A node that stays out has not loaded its keys.
             open_slots: (self.open_slots_of(id))
-                .map(|open| if node.stays_out { Default::default() } else { open }),
+                .map(|open| if node.stays_out { OpenSlots::default() } else { open }),
             tls_stage: self.tls_stage_of(id),
             certificate: (self.has_directive("tls-port") == Some(true)).then(certificate),
             mode: (!self.has_old_nodes).then_some(node.mode),
