@@ -125,6 +125,20 @@ fn an_idle_client_keeps_no_room_for_requests_and_little_for_replies() {
 }
 
 #[test]
+fn a_client_with_small_requests_keeps_at_most_4_kb_also_after_a_larger_one() {
+    let node = Node::start(&[]);
+    let (mut client, value) = (node.client(), "x".repeat(200));
+    let mut bytes_after_set = |value: &str| -> usize {
+        client.call(&["SET", "k", value]);
+        let line = client.ask("CLIENT INFO");
+        line.split(' ').find_map(|arg| arg.strip_prefix("tot-mem=")).unwrap().parse().unwrap()
+    };
+    assert!(bytes_after_set(&value) <= 4000);
+    assert!(bytes_after_set(&"x".repeat(3500)) > 4000);
+    eventually("its buffer shrinks while it is busy", || bytes_after_set(&value) <= 4000);
+}
+
+#[test]
 fn debug_object_reports_what_a_value_takes_in_a_snapshot_and_when_it_was_used() {
     let node = Node::start(&["--enable-debug-command", "yes"]);
     let mut client = node.client();

@@ -24,11 +24,12 @@ use crate::config::{Config, Name};
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory;
 
-/// The minimum capacity of the query buffer.
-const INPUT_BYTES_MIN: usize = 16 * 1024;
+/// The minimum capacity of the query buffer. Reads go through a scratch buffer, so a larger one
+/// would save no system call.
+const INPUT_BYTES_MIN: usize = 256;
 
 /// Query buffer capacity above this is released when it is not needed.
-const KEPT_INPUT_BYTES: usize = 32 * 1024;
+const KEPT_INPUT_BYTES: usize = 1024;
 
 /// By default, a large reply buffer keeps its size for this long.
 pub(crate) const REPLY_BUFFERS_KEEP_MS: i64 = 5000;
@@ -239,9 +240,9 @@ impl Client {
         self.input_peak = self.input_peak.max(self.input.len());
     }
 
-    /// Reserves `count` more bytes in `input`. The initial capacity fits most requests, and then it
-    /// doubles. If the request's length is known or can be estimated, the buffer grows fourfold at
-    /// each step, ending at that length, because each step is a copy.
+    /// Reserves `count` more bytes in `input`. The capacity doubles. If the request's length is
+    /// known or can be estimated, the buffer grows fourfold at each step, ending at that length,
+    /// because each step is a copy.
     pub(crate) fn make_input_room(&mut self, count: usize) {
         let needed = self.input.len() + count;
         if needed <= self.input.capacity() {
