@@ -1,18 +1,25 @@
 //! The pipeline of FT.AGGREGATE and FT.HYBRID: its steps, and what they need from the shards.
 //!
 //! ```text
-//!   shards ── the columns that the steps read ──> APPLY | FILTER | SORTBY, LIMIT | GROUPBY ...
-//!      └─ the first SORTBY and LIMIT, if nothing before them drops or merges rows
+//!   each shard                                    the node that got the command
+//!   load, APPLY | FILTER ─┬─ the first rows of a SORTBY, LIMIT ──> merge ──> the other steps
+//!                         └─ the partial groups of a GROUPBY ────> merge ──> the other steps
 //! ```
 //!
-//! The steps run on the node that got the command. Partial aggregates on each shard would send
-//! less, but a quantile or a count of distinct values could then not be exact.
+//! The shards send plain rows instead if only the join knows which rows count or how they score,
+//! as in a KNN query, or if one of the nodes is of release 0.3.0.
 //!
-//! Invariant: rows enter in an order that does not depend on their shards, and every step is
-//! deterministic, so the result does not depend on the shards either.
+//! Invariant: the result does not depend on the shards. Rows enter in an order that does not, and
+//! the reducers do not depend on the order.
 
+mod accumulator;
+mod fold;
+mod groups;
 mod reducers;
 mod steps;
+mod sum;
+
+use std::sync::Arc;
 
 use holdfast_types::Error;
 
@@ -22,6 +29,9 @@ use crate::command::columns::{COLUMNS_MAX, Columns, Origin};
 use crate::expression::Expression;
 use crate::rows::{Name, Ranking, Rows};
 use crate::schema::{Field, FieldKind, Schema, shown};
+use fold::End;
+pub(crate) use fold::{Fold, Folded, Folding, UNFOLDABLE};
+use groups::Grouping;
 use reducers::Reducer;
 use steps::{SortKey, Step, Window};
 
@@ -37,6 +47,18 @@ pub(crate) struct Pipeline {
     texts: Vec<Vec<u8>>,
     size: usize,
     has_load: bool,
+    /// The shards fill in the columns.
+    is_split: bool,
+}
+
+/// What the shards do of a pipeline.
+#[derive(Debug, Default)]
+pub(crate) struct Share {
+    pub(crate) fold: Option<Fold>,
+    /// `None` if the rows keep the order in which they enter.
+    pub(crate) ranking: Option<Ranking>,
+    /// The number of rows that the first window needs.
+    pub(crate) limit: Option<usize>,
 }
 
 impl Pipeline {
@@ -61,7 +83,7 @@ impl Pipeline {
                     reducers.push(Reducer::read(args)?);
                     self.size += 1;
                 }
-                self.steps.push(Step::Group(keys, reducers));
+                self.steps.push(Step::Group(Arc::new(Grouping { keys, reducers })));
             }
             "SORTBY" => {
                 let keys = SortKey::read_list(args)?;
@@ -95,6 +117,11 @@ impl Pipeline {
         !self.steps.is_empty()
     }
 
+    /// Whether no step needs more than one row at a time.
+    pub(crate) fn is_row_by_row(&self) -> bool {
+        self.steps.iter().all(Step::is_row_by_row)
+    }
+
     /// Ends the pipeline with the default window, unless it has one there.
     pub(crate) fn ensure_window(&mut self) {
         self.edit_window(|_| ());
@@ -123,7 +150,8 @@ impl Pipeline {
             }
             match step {
                 Step::Apply(_, name) => computed.push(name.clone()),
-                Step::Group(keys, reducers) => {
+                Step::Group(grouping) | Step::Merge(grouping) => {
+                    let Grouping { keys, reducers } = &**grouping;
                     computed.clear();
                     for name in keys.iter().chain(reducers.iter().map(|it| &it.name)) {
                         if computed.contains(name) {
@@ -144,19 +172,15 @@ impl Pipeline {
     /// Whether the result depends on the documents' scores.
     pub(crate) fn reads_scores(&self) -> bool {
         let takes_best = |step: &Step| match step {
-            Step::Group(_, reducers) => reducers.iter().any(Reducer::takes_first_row),
+            Step::Group(grouping) => grouping.reducers.iter().any(Reducer::takes_first_row),
             _ => false,
         };
         self.columns.has(&Origin::Score) || self.steps.iter().any(takes_best)
     }
 
-    /// Leaves the first window's sort to the shards, if they would rank the same rows first.
-    /// Returns the ranking, unless any will do, and the number of rows that the window needs.
-    pub(crate) fn delegate(
-        &mut self,
-        schema: &Schema,
-        distances: &[Name],
-    ) -> Option<(Option<Ranking>, usize)> {
+    /// Leaves the first window's sort to the shards, if their indexes rank the same rows first.
+    /// They then load only those.
+    pub(crate) fn delegate(&mut self, schema: &Schema, distances: &[Name]) -> Option<Share> {
         let mut computed = Vec::new();
         let window = self.steps.iter_mut().find_map(|step| match step {
             Step::Apply(_, name) => {
@@ -164,7 +188,7 @@ impl Pipeline {
                 None
             }
             Step::Window(window) => Some(Some(window)),
-            Step::Filter(_) | Step::Group(..) => Some(None),
+            Step::Filter(_) | Step::Group(_) | Step::Merge(_) => Some(None),
         })??;
         let ranking = match window.keys.as_slice() {
             [] => None,
@@ -187,12 +211,40 @@ impl Pipeline {
             _ => return None,
         };
         window.keys.clear();
-        Some((ranking, window.offset.saturating_add(window.count)))
+        Some(Share { fold: None, ranking, limit: Some(window.end()) })
+    }
+
+    /// Leaves the steps up to the first window or GROUPBY to the shards, if they reduce the rows.
+    pub(crate) fn split(&mut self) -> Share {
+        let at = self.steps.iter().take_while(|step| step.is_row_by_row()).count();
+        let has_filter = self.steps.iter().any(|step| matches!(step, Step::Filter(_)));
+        let mut share = Share::default();
+        let end = match self.steps.get_mut(at) {
+            Some(Step::Window(window)) => {
+                let descending = SortKey::descending(&window.keys);
+                share.ranking = (!window.keys.is_empty()).then_some(Ranking::Tuple { descending });
+                share.limit = Some(window.end());
+                End::Rows(std::mem::take(&mut window.keys))
+            }
+            Some(step) => {
+                let Step::Group(grouping) = step else { return share };
+                let grouping = Arc::clone(grouping);
+                *step = Step::Merge(Arc::clone(&grouping));
+                End::Groups(grouping)
+            }
+            None if has_filter => End::Rows(Vec::new()),
+            None => return share,
+        };
+        self.is_split = true;
+        let (columns, steps) = (self.columns.clone(), self.steps.drain(..at).collect());
+        Share { fold: Some(Fold { columns, steps, end }), ..share }
     }
 
     /// The total is the number of rows before the last window.
     pub(crate) fn run(&self, mut rows: Rows, joining: &Joining<'_>) -> Result<Rows, Error> {
-        self.columns.fill(&mut rows.rows, joining)?;
+        if !self.is_split {
+            self.columns.fill(&mut rows.rows, joining)?;
+        }
         for step in &self.steps {
             step.run(&mut rows, joining)?;
             joining.spend(0)?;

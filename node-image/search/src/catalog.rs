@@ -19,7 +19,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_types::Error;
-use holdfast_wire::resp::Protocol;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::{MALFORMED, Reader, Writer};
@@ -157,12 +156,7 @@ impl Catalog {
     /// The change that a command in another server's log makes. It depends on no clock, so every
     /// replica gets the same. `None` if the command does more or less than change definitions.
     pub fn replay(&self, db: usize, args: &[&[u8]]) -> Result<Option<Self>, Error> {
-        let settings = Settings {
-            default_dialect: 1,
-            results_max: 0,
-            timeout_ms: 0,
-            protocol: Protocol::Resp2,
-        };
+        let settings = Settings { default_dialect: 1, ..Settings::default() };
         Ok(match plan(self, db, args, &settings)?.action {
             Action::Change { edits, deletes: None, .. } => Some(self.change(edits, 0, 0)),
             _ => None,

@@ -22,11 +22,12 @@ mod call;
 mod coordinator;
 pub mod harness;
 mod message;
+mod room;
 mod shard;
 #[cfg(test)]
 mod tests;
 
 pub use call::{Call, Limits, MayAccess, SharedCursors};
-pub use coordinator::{Cluster, coordinate, spread, too_large};
+pub use coordinator::{Cluster, coordinate, serve_cursor, spread, too_large};
 pub use message::{Request, Response};
 pub use shard::{Job, Node, Step};

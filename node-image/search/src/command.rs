@@ -2,6 +2,7 @@
 //!
 //! Planning reads only the catalog, so each shard derives the same tasks from the same arguments.
 
+mod aggregate;
 pub(crate) mod arguments;
 pub(crate) mod columns;
 mod definitions;
@@ -21,6 +22,7 @@ use holdfast_wire::resp::Protocol;
 
 use crate::catalog::{Arguments, Catalog, Edit, Key, Kind};
 use crate::schema::{Schema, shown};
+use crate::task::Batch;
 use arguments::Reader;
 pub(crate) use read::{Joined, Joining, Progress, Read};
 use reply::Item;
@@ -29,15 +31,27 @@ pub use table::{COMMANDS, CommandInfo};
 /// The commands' pages, in the notation of the node's manual.
 pub const MANUAL: &str = include_str!("manual.txt");
 
+/// A client's command, with what else decides its plan.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Command {
+    pub(crate) db: usize,
+    pub(crate) args: Vec<Vec<u8>>,
+    pub(crate) settings: Settings,
+}
+
 /// What a command depends on, apart from its arguments and the catalog.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Settings {
     pub(crate) default_dialect: u32,
-    /// The most documents that a search pages through, or that enter a pipeline.
+    /// The most documents that a search pages through, or that enter a pipeline as rows.
     pub(crate) results_max: usize,
     /// For a command without TIMEOUT. 0 means none.
     pub(crate) timeout_ms: u64,
     pub(crate) protocol: Protocol,
+    /// The shards can begin a pipeline, and continue a cursor. Those of release 0.3.0 cannot.
+    pub(crate) streams: bool,
+    /// Where the command's cursor goes on.
+    pub(crate) batch: Option<Batch>,
 }
 
 #[derive(Debug)]
@@ -64,6 +78,13 @@ pub(crate) enum Action {
         count: Option<usize>,
         deletes: bool,
     },
+}
+
+impl Command {
+    pub(crate) fn plan(&self, catalog: &Catalog) -> Result<Plan, Error> {
+        let args: Vec<_> = self.args.iter().map(Vec::as_slice).collect();
+        plan(catalog, self.db, &args, &self.settings)
+    }
 }
 
 /// Plans a command of [`COMMANDS`]. `args` begins with its name.

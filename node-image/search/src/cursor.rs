@@ -1,16 +1,17 @@
 //! The open cursors of a node.
 //!
 //! ```text
-//!   id ──> the index, the rows that are left, and when it was last read
+//!   id ──> the index, the finished rows, the command that gives more, and when it was last read
 //! ```
 //!
-//! A cursor holds finished rows. A position in the index would need less memory, but a failover or
-//! a moved slot would then repeat or skip documents.
+//! Rows that are sorted or grouped are all finished at once. Others come in batches, in the order
+//! of their keys. A key is a position on every shard, so a failover or a moved slot neither repeats
+//! nor skips a document, as a position in one shard's index would.
 //!
 //! Invariants:
 //!
 //! - A cursor is removed with its last page.
-//! - `bytes` is the sum of the cursors' `bytes`, and at most [`BYTES_MAX`].
+//! - `bytes` is the sum of the cursors' `bytes`.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,13 +19,18 @@ use holdfast_types::Error;
 use holdfast_wire::resp::Protocol;
 
 use crate::catalog::Key;
+use crate::command::Command;
 use crate::command::arguments::{Reader, over_limit};
 use crate::command::reply::{self, Item};
 use crate::rows::{Row, Rows};
+use crate::task::Batch;
 
 pub(crate) const CURSORS_MAX: usize = 1024;
-const BYTES_MAX: usize = 256 << 20;
+pub(crate) const BYTES_MAX: usize = 256 << 20;
 const IDLE_MS_MAX: i64 = 300_000;
+
+/// A page stays short rather than take another batch beside this many bytes.
+const SHORT_PAGE_BYTES: usize = 1 << 20;
 
 /// Distinguishes the id of FT.HYBRID's second cursor. The low bits of an id name its node.
 const SECOND_BIT: u64 = 1 << 52;
@@ -47,6 +53,8 @@ pub(crate) struct Cursor {
     pub(crate) rows: Rows,
     /// FT.HYBRID has a second cursor, for its vector query.
     pub(crate) second: Option<Rows>,
+    /// Where the rows after these are.
+    pub(crate) rest: Option<Batch>,
 }
 
 #[derive(Debug, Default)]
@@ -56,15 +64,21 @@ pub(crate) struct Cursors {
 }
 
 #[derive(Debug)]
-struct Open {
+pub(crate) struct Open {
     paging: Paging,
     total: u64,
     rows: VecDeque<Row>,
+    /// Gives the next batch.
+    command: Option<Box<Command>>,
     bytes: usize,
     read_ms: i64,
 }
 
 impl Paging {
+    pub(crate) fn count(&self) -> usize {
+        self.count
+    }
+
     /// Reads what follows WITHCURSOR.
     pub(crate) fn read(
         args: &mut Reader<'_>,
@@ -91,16 +105,33 @@ impl Paging {
     }
 }
 
+impl Cursor {
+    /// The memory of its rows after the first page.
+    pub(crate) fn kept_bytes(&self) -> usize {
+        let rows = self.rows.rows.iter().skip(self.paging.count);
+        let rows = rows.chain(self.second.iter().flat_map(|second| &second.rows));
+        rows.map(|row| size_of::<Row>() + heap_bytes(row)).sum()
+    }
+}
+
 impl Cursors {
     /// Returns the first page, or for FT.HYBRID the two ids.
-    pub(crate) fn open(&mut self, cursor: Cursor, id: u64, now_ms: i64) -> Result<Vec<u8>, Error> {
+    pub(crate) fn open(
+        &mut self,
+        (cursor, command): (Cursor, &Command),
+        id: u64,
+        now_ms: i64,
+    ) -> Result<Vec<u8>, Error> {
         self.expire(now_ms);
-        let Cursor { paging, rows, second } = cursor;
+        let Cursor { paging, rows, second, rest } = cursor;
         let protocol = paging.protocol;
         let mut first = Open::new(paging.clone(), rows, now_ms);
+        if rest.is_some() {
+            first.continue_with(command, rest);
+        }
         let Some(second) = second else {
             let page = first.page(id, protocol);
-            return if first.rows.is_empty() {
+            return if first.is_done() {
                 Ok(page)
             } else {
                 self.keep([(id, first)]).map(|()| page)
@@ -112,27 +143,28 @@ impl Cursors {
         Ok(Item::record(ids).encode(protocol))
     }
 
-    /// The next page. A count also applies to later pages.
-    pub(crate) fn read(
+    /// Takes a cursor out, to read it. A count also applies to later pages.
+    pub(crate) fn take(
         &mut self,
         id: u64,
-        index: &[u8],
-        db: usize,
+        (index, db): (&[u8], usize),
         count: Option<usize>,
-        protocol: Protocol,
         now_ms: i64,
-    ) -> Result<Vec<u8>, Error> {
+    ) -> Result<Open, Error> {
         let open = self.remove(id, index, db).filter(|open| !open.is_expired(now_ms));
         let mut open = open.ok_or_else(|| {
             Error::text(format!("SEARCH_CURSOR_NOT_FOUND Cursor not found, id: {id}"))
         })?;
         open.paging.count = count.filter(|count| *count > 0).unwrap_or(open.paging.count);
-        open.read_ms = now_ms;
-        let page = open.page(id, protocol);
-        if !open.rows.is_empty() {
-            self.keep([(id, open)])?;
+        Ok(open)
+    }
+
+    pub(crate) fn put_back(&mut self, id: u64, mut open: Open, now_ms: i64) {
+        if !open.is_done() && !self.open.contains_key(&id) {
+            open.read_ms = now_ms;
+            self.bytes += open.bytes;
+            self.open.insert(id, open);
         }
-        Ok(page)
     }
 
     pub(crate) fn delete(&mut self, id: u64, index: &[u8], db: usize) -> Result<Vec<u8>, Error> {
@@ -182,17 +214,64 @@ impl Cursors {
 }
 
 impl Open {
-    fn new(paging: Paging, Rows { total, mut rows }: Rows, now_ms: i64) -> Self {
-        rows.shrink_to_fit();
-        let own = size_of::<Self>() + size_of_val(&*rows);
-        let bytes = own + rows.iter().map(heap_bytes).sum::<usize>();
-        Self { paging, total, rows: rows.into(), bytes, read_ms: now_ms }
+    /// Adds the batches that the next page needs. Where few keys match, those are several.
+    pub(crate) fn fill(
+        &mut self,
+        mut fetch: impl FnMut(Command) -> Result<Cursor, Error>,
+    ) -> Result<(), Error> {
+        while let Some(command) = &self.command
+            && self.rows.len() <= self.paging.count
+        {
+            let mut command = Command::clone(command);
+            command.settings.batch.iter_mut().for_each(|it| it.page_rows = self.paging.count);
+            self.add(fetch(command)?);
+            if self.bytes > SHORT_PAGE_BYTES && !self.rows.is_empty() {
+                break;
+            }
+        }
+        Ok(())
     }
 
-    fn page(&mut self, id: u64, protocol: Protocol) -> Vec<u8> {
+    fn add(&mut self, batch: Cursor) {
+        let before = self.rows.capacity();
+        self.bytes += batch.rows.rows.iter().map(heap_bytes).sum::<usize>();
+        self.rows.extend(batch.rows.rows);
+        self.rows.shrink_to_fit();
+        self.bytes =
+            self.bytes + self.rows.capacity() * size_of::<Row>() - before * size_of::<Row>();
+        self.command.take_if(|command| {
+            command.settings.batch = batch.rest;
+            command.settings.batch.is_none()
+        });
+    }
+
+    pub(crate) fn page(&mut self, id: u64, protocol: Protocol) -> Vec<u8> {
         let rows: Vec<_> = self.rows.drain(..self.paging.count.min(self.rows.len())).collect();
         self.bytes -= rows.iter().map(heap_bytes).sum::<usize>();
-        reply::page(protocol, self.total, &rows, if self.rows.is_empty() { 0 } else { id })
+        reply::page(protocol, self.total, &rows, if self.is_done() { 0 } else { id })
+    }
+
+    fn new(paging: Paging, Rows { total, mut rows }: Rows, now_ms: i64) -> Self {
+        rows.shrink_to_fit();
+        let own = size_of::<Self>() + rows.capacity() * size_of::<Row>();
+        let bytes = own + rows.iter().map(heap_bytes).sum::<usize>();
+        Self { paging, total, rows: rows.into(), command: None, bytes, read_ms: now_ms }
+    }
+
+    fn continue_with(&mut self, command: &Command, rest: Option<Batch>) {
+        let mut command = Box::new(command.clone());
+        command.settings.batch = rest;
+        // An alias may come to name another index.
+        if let Some(name) = command.args.get_mut(1) {
+            *name = self.paging.index.name.to_vec();
+        }
+        let arguments = command.args.iter().map(|arg| size_of_val(arg) + arg.len());
+        self.bytes += size_of::<Command>() + arguments.sum::<usize>();
+        self.command = Some(command);
+    }
+
+    fn is_done(&self) -> bool {
+        self.rows.is_empty() && self.command.is_none()
     }
 
     fn is_expired(&self, now_ms: i64) -> bool {

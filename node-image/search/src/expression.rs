@@ -17,9 +17,9 @@ use functions::Function;
 const VALUE_BYTES_MAX: usize = 16 << 20;
 
 /// All that one evaluation reads and builds.
-const COPIED_BYTES_MAX: usize = 64 << 20;
+pub(crate) const COPIED_BYTES_MAX: usize = 64 << 20;
 
-const COPIES_TOO_MUCH: Error = Error::new(
+pub(crate) const COPIES_TOO_MUCH: Error = Error::new(
     "SEARCH_LIMIT_OVER An expression copies more than 64 MiB for one row. Use fewer terms",
 );
 const TOO_LARGE: Error =
@@ -62,7 +62,7 @@ type Get<'a> = &'a dyn Fn(&str) -> Option<Value>;
 
 struct Evaluation<'a> {
     get: Get<'a>,
-    room_bytes: Cell<usize>,
+    room_bytes: &'a Cell<usize>,
 }
 
 impl Evaluation<'_> {
@@ -100,7 +100,16 @@ impl Expression {
 
     /// A property for which `get` has no value is an error, except in `exists`.
     pub(crate) fn evaluate(&self, get: Get<'_>) -> Result<Value, Error> {
-        self.root.evaluate(&Evaluation { get, room_bytes: Cell::new(COPIED_BYTES_MAX) })
+        self.evaluate_within(get, &Cell::new(COPIED_BYTES_MAX))
+    }
+
+    /// Takes what it copies from `room_bytes`.
+    pub(crate) fn evaluate_within(
+        &self,
+        get: Get<'_>,
+        room_bytes: &Cell<usize>,
+    ) -> Result<Value, Error> {
+        self.root.evaluate(&Evaluation { get, room_bytes })
     }
 }
 

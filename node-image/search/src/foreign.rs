@@ -166,7 +166,7 @@ impl Definitions {
             _ => {}
         }
         let protocol = Protocol::Resp2;
-        let settings = Settings { default_dialect: 1, results_max: 0, timeout_ms: 0, protocol };
+        let settings = Settings { default_dialect: 1, protocol, ..Settings::default() };
         let planned = plan(&catalog_of(&self.foreign), db, &[&[name], rest].concat(), &settings);
         match planned.map(|plan| plan.action) {
             Ok(Action::Change { deletes: Some(_), .. }) => Replayed::DeletesKeys,

@@ -22,6 +22,7 @@
 mod column;
 mod dictionary;
 mod document;
+mod keys;
 mod postings;
 mod record;
 mod slab;
@@ -39,6 +40,7 @@ use crate::schema::{Schema, shown};
 pub(crate) use column::{Column, Vectors, sortable_bits};
 pub(crate) use dictionary::Dictionary;
 pub(crate) use document::{Document, Occurrence, Terms};
+use keys::Keys;
 pub(crate) use postings::Postings;
 use record::Extract;
 pub(crate) use record::Record;
@@ -67,7 +69,7 @@ pub(crate) struct Index {
     schema: Schema,
     seed: u64,
     documents: Slab<Document>,
-    ids: BTreeMap<Arc<[u8]>, Id>,
+    ids: Keys,
     terms: Dictionary,
     /// One for each field.
     columns: Vec<Column>,
@@ -111,7 +113,7 @@ impl Index {
             schema,
             seed,
             documents: Slab::default(),
-            ids: BTreeMap::new(),
+            ids: Keys::default(),
             terms: Dictionary::default(),
             due: BTreeSet::new(),
             slot_lens: BTreeMap::new(),
@@ -134,7 +136,7 @@ impl Index {
         let value = stored.as_ref().map(|stored| stored.value());
         let record = value.as_deref().and_then(|it| Record::of(it, &self.schema, source.now_ms));
         let expiry_ms = stored.and_then(|stored| stored.expiry_ms);
-        let id = self.ids.get(key).copied();
+        let id = self.ids.get(key);
         let Some(record) = record else { return self.remove(id, key) };
         let extract = if record.passes(&self.schema, key) {
             record.extract(&self.schema).map_err(|reason| self.fail(reason, key)).ok()
@@ -184,10 +186,9 @@ impl Index {
         self.id(key).and_then(|id| self.document(id)).is_some()
     }
 
-    /// The keys from this one on, in order. Those that are not [`Index::contains`] are dormant.
-    pub(crate) fn keys_from(&self, first: &[u8]) -> impl DoubleEndedIterator<Item = &Arc<[u8]>> {
-        let range = (std::ops::Bound::Included(first), std::ops::Bound::Unbounded);
-        self.ids.range::<[u8], _>(range).map(|(key, _)| key)
+    /// Those that are not [`Index::contains`] are dormant.
+    pub(crate) fn keys(&self) -> &Keys {
+        &self.ids
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -213,11 +214,11 @@ impl Index {
             + self.columns.iter().map(Column::heap_bytes).sum::<usize>()
             + self.terms.heap_bytes()
             + self.table_bytes()
-            + heap::tree::<Arc<[u8]>, Id>(self.ids.len())
+            + self.ids.heap_bytes()
     }
 
     pub(crate) fn id(&self, key: &[u8]) -> Option<Id> {
-        self.ids.get(key).copied()
+        self.ids.get(key)
     }
 
     pub(crate) fn document(&self, id: Id) -> Option<&Document> {
@@ -272,7 +273,7 @@ impl Index {
             ("inverted_sz_mb", mb(self.terms.heap_bytes() + columns - vectors)),
             ("vector_index_sz_mb", mb(vectors)),
             ("doc_table_size_mb", mb(self.table_bytes())),
-            ("key_table_size_mb", mb(heap::tree::<Arc<[u8]>, Id>(self.ids.len()))),
+            ("key_table_size_mb", mb(self.ids.heap_bytes())),
             ("total_index_memory_sz_mb", mb(self.heap_bytes())),
             ("hash_indexing_failures", self.failures as f64),
             ("indexing failures", self.failures as f64),
@@ -318,7 +319,7 @@ impl Index {
         if let Some(document) = self.documents.remove(id) {
             self.totals.count(&document, usize::wrapping_sub);
         }
-        if self.ids.is_empty() {
+        if self.ids.last().is_none() {
             self.rewrites = VecDeque::new();
         }
     }

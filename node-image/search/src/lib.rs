@@ -31,7 +31,7 @@ pub use catalog::Catalog;
 pub use cluster::harness;
 pub use cluster::{
     Call, Cluster, Job, Limits, MayAccess, Node, Request, Response, SharedCursors, Step,
-    coordinate, spread, too_large,
+    coordinate, serve_cursor, spread, too_large,
 };
 pub use command::{COMMANDS, CommandInfo, MANUAL};
 pub use foreign::{Definitions, Replayed};

@@ -46,7 +46,9 @@ pub(crate) enum Ranking {
     Score,
     /// By a field of the schema or a distance that the query names. Rows without it come last.
     Field { name: Name, is_descending: bool },
-    /// Any order.
+    /// By each item of the sort key, which is a list, with a bit for each that is descending.
+    Tuple { descending: u16 },
+    /// By key.
     Any,
 }
 
@@ -60,8 +62,27 @@ pub(crate) fn compare(left: &Row, right: &Row, ranking: &Ranking) -> Ordering {
             let values = left.sort_key.sort(&right.sort_key, is_descending);
             values.then_with(|| if is_descending { keys().reverse() } else { keys() })
         }
+        Ranking::Tuple { descending } => match (&left.sort_key, &right.sort_key) {
+            (Value::List(left), Value::List(right)) => {
+                let reverses_ties = is_descending(descending, left.len().saturating_sub(1));
+                let values = compare_tuples(left, right, descending);
+                values.then_with(|| if reverses_ties { keys().reverse() } else { keys() })
+            }
+            (left, right) => left.compare(right),
+        },
         Ranking::Any => keys(),
     }
+}
+
+/// The order of a SORTBY with several keys. `descending` has a bit for each.
+pub(crate) fn compare_tuples(left: &[Value], right: &[Value], descending: u16) -> Ordering {
+    let pairs = left.iter().zip(right).enumerate();
+    let mut relations = pairs.map(|(at, (a, b))| a.sort(b, is_descending(descending, at)));
+    relations.find(|relation| relation.is_ne()).unwrap_or_else(|| left.len().cmp(&right.len()))
+}
+
+fn is_descending(bits: u16, position: usize) -> bool {
+    position < 16 && bits >> position & 1 == 1
 }
 
 /// Shorter keys first. Redis breaks ties by the time of insertion, which differs between nodes.
@@ -94,6 +115,15 @@ pub(crate) fn format_number(number: f64) -> String {
 }
 
 impl Row {
+    /// Stands for no document, but says that a shard has not looked beyond this key.
+    pub(crate) fn stop_at(key: &[u8]) -> Self {
+        Self { key: key.into(), score: f64::NAN, ..Self::default() }
+    }
+
+    pub(crate) fn is_stop(&self) -> bool {
+        self.score.is_nan()
+    }
+
     pub(crate) fn get(&self, name: &str) -> Option<&Value> {
         self.fields.iter().find(|(known, _)| **known == *name).map(|(_, value)| value)
     }

@@ -26,16 +26,19 @@ mod listing;
 mod load;
 mod markup;
 mod matcher;
+mod repeats;
 mod scoring;
 mod select;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use holdfast_types::Error;
 use holdfast_wire::slot::{SLOTS, SlotSet};
 
 use crate::index::{Index, Source};
-use crate::rows::{Ranking, Rows};
+use crate::rows::{Ranking, Row, Rows};
 use crate::task::Task;
 use best::Best;
 use listing::Listing;
@@ -64,6 +67,8 @@ enum Stage {
     /// The rows of an earlier attempt may be left.
     New,
     Selecting(Box<Select>),
+    /// The slots have changed.
+    Abandoned(Box<Select>),
     Listing(Listing),
     /// The rows move into one list. With the total.
     Finishing(u64),
@@ -121,7 +126,15 @@ impl Run {
     pub(crate) fn heap_bytes(&self) -> usize {
         let select =
             if let Stage::Selecting(select) = &self.stage { select.heap_bytes() } else { 0 };
-        self.best.heap_bytes() + select
+        self.row_bytes() + select
+    }
+
+    /// The part of its memory that its answer will take.
+    pub(crate) fn row_bytes(&self) -> usize {
+        let groups =
+            if let Stage::Selecting(select) = &self.stage { select.group_bytes() } else { 0 };
+        // Groups are freed as they become rows.
+        self.best.heap_bytes().max(groups)
     }
 
     fn step_with(
@@ -131,7 +144,15 @@ impl Run {
         slots: &SlotSet,
         work: &mut Work,
     ) -> Result<Option<Rows>, Error> {
-        if self.slots.take_if(|former| former != slots).is_some() {
+        if self.slots.take_if(|former| former != slots).is_some()
+            && let Stage::Selecting(select) | Stage::Abandoned(select) =
+                std::mem::replace(&mut self.stage, Stage::New)
+        {
+            self.stage = Stage::Abandoned(select);
+        }
+        if let Stage::Abandoned(select) = &mut self.stage
+            && select.clear_some(work)
+        {
             self.stage = Stage::New;
         }
         let rows = self.advance(index, source, slots, work)?;
@@ -158,6 +179,11 @@ impl Run {
                 }
                 Task::Statistics => {
                     return Ok(Some(Rows { total: 1, rows: vec![index.statistics(slots)] }));
+                }
+                Task::LastKey => {
+                    let row = |key: &Arc<[u8]>| Row { key: (**key).into(), ..Row::default() };
+                    let rows = Vec::from_iter(index.keys().last().map(row));
+                    return Ok(Some(Rows { total: 0, rows }));
                 }
                 _ => Stage::Listing(Listing::default()),
             };

@@ -1,5 +1,8 @@
 //! What a command asks of each shard's index.
 
+use std::sync::Arc;
+
+use crate::aggregate::Fold;
 use crate::query::Query;
 use crate::rows::Name;
 pub(crate) use crate::rows::Ranking;
@@ -11,6 +14,8 @@ pub(crate) enum Task {
     Select(Box<Selection>),
     /// One row with the numbers of FT.INFO under their names there.
     Statistics,
+    /// A row with the index's last key, unless it has none.
+    LastKey,
     /// A row for each distinct value of the tag field at this position, with the value as its key.
     TagValues(usize),
     /// A row for each indexed term within an edit distance of `term`, itself included. The key is
@@ -39,6 +44,22 @@ pub(crate) struct Selection {
     /// A JSON path gives the JSON array of all its matches, as in dialect 3, instead of the first.
     pub(crate) loads_all_matches: bool,
     pub(crate) markup: Markup,
+    /// Runs on each row before it is counted and ranked. With groups, it makes the rows.
+    pub(crate) fold: Option<Arc<Fold>>,
+    /// Only these keys are visited, until there are `limit` rows or too many keys gave none. Then
+    /// the last row is a [`crate::rows::Row::stop_at`].
+    pub(crate) batch: Option<Batch>,
+    /// Replaces `limit` once there are more rows than that, or they are large.
+    pub(crate) lower_limit: Option<usize>,
+}
+
+/// The keys that a cursor has yet to visit.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Batch {
+    pub(crate) after: Box<[u8]>,
+    pub(crate) last: Box<[u8]>,
+    /// The size of the cursor's pages.
+    pub(crate) page_rows: usize,
 }
 
 /// A scoring function.

@@ -115,14 +115,22 @@ fn dropping_an_index_with_its_documents_deletes_them_on_every_copy() {
 #[test]
 fn a_cursor_is_read_and_deleted_on_any_node() {
     let cluster = indexed_cluster(3, 1, &[]);
-    let open = "FT.AGGREGATE i * SORTBY 1 @n MAX 100 WITHCURSOR COUNT 7";
+    let sorted = "FT.AGGREGATE i * SORTBY 1 @n MAX 100 WITHCURSOR COUNT 7";
+    let in_batches = "FT.AGGREGATE i * LOAD 2 @padding @n APPLY 0 AS padding WITHCURSOR COUNT 7";
     let page = |node: &Server, line: &str| {
         let reply = node.ask(line);
         let (rows, id) = reply.trim_end_matches(']').rsplit_once(", ").unwrap();
         let numbers = rows.split("[n, ").skip(1).map(|it| it.split(']').next()?.parse().ok());
         (numbers.collect::<Option<Vec<usize>>>().unwrap(), id.to_owned())
     };
-    for holder in [&cluster.nodes[1], &cluster.nodes[5]] {
+    // Small rows would all be taken at once.
+    let (mut client, padding) =
+        (ClusterClient::new(&cluster.ports().repeat(3)), "x".repeat(30_000));
+    for n in 0..100 {
+        client.call(&["HSET", &format!("doc:{n}"), "padding", &padding], TIMEOUT).unwrap();
+    }
+    let holders = [&cluster.nodes[1], &cluster.nodes[5]];
+    for (holder, open) in holders.into_iter().flat_map(|it| [(it, sorted), (it, in_batches)]) {
         let ((mut all, mut id), mut nodes) = (page(holder, open), cluster.nodes.iter().cycle());
         while id != "0" {
             let (more, next) = page(nodes.next().unwrap(), &format!("FT.CURSOR READ i {id}"));

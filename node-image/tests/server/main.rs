@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
+mod aggregation;
 mod blocking;
 mod client_limits;
 mod configuration;

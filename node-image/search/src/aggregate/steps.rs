@@ -1,14 +1,17 @@
 //! What each step of a pipeline does to its rows.
 
+use std::cell::Cell;
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use holdfast_types::Error;
 
+use super::accumulator::Arrival;
+use super::groups::{Grouping, Groups};
 use super::reducers::Reducer;
 use crate::command::Joining;
 use crate::command::arguments::Reader;
-use crate::expression::Expression;
+use crate::expression::{COPIED_BYTES_MAX, Expression};
 use crate::rows::{Name, Row, Rows, Value, compare_keys};
 
 const SORT_KEYS_MAX: usize = 8;
@@ -18,7 +21,9 @@ pub(super) enum Step {
     Apply(Expression, Name),
     Filter(Expression),
     Window(Window),
-    Group(Vec<Name>, Vec<Reducer>),
+    Group(Arc<Grouping>),
+    /// The end of a GROUPBY that the shards have begun.
+    Merge(Arc<Grouping>),
 }
 
 /// SORTBY and LIMIT.
@@ -36,8 +41,8 @@ pub(super) struct SortKey {
 }
 
 /// A value as the key of a map.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Ordered<'a>(pub(super) &'a Value);
+#[derive(Debug)]
+pub(super) struct Ordered(pub(super) Value);
 
 impl Step {
     /// The properties that it reads.
@@ -45,29 +50,44 @@ impl Step {
         match self {
             Self::Apply(expression, _) | Self::Filter(expression) => expression.properties(),
             Self::Window(window) => window.keys.iter().map(|key| key.name.clone()).collect(),
-            Self::Group(keys, reducers) => {
-                keys.iter().chain(reducers.iter().flat_map(Reducer::inputs)).cloned().collect()
+            Self::Group(grouping) | Self::Merge(grouping) => {
+                let reduced = grouping.reducers.iter().flat_map(Reducer::inputs);
+                grouping.keys.iter().chain(reduced).cloned().collect()
             }
         }
     }
 
+    /// Whether it is an APPLY or a FILTER.
+    pub(super) fn is_row_by_row(&self) -> bool {
+        matches!(self, Self::Apply(..) | Self::Filter(_))
+    }
+
+    /// Runs an APPLY or a FILTER on one row, and returns whether the row stays.
+    pub(super) fn pass(&self, row: &mut Row, room_bytes: &Cell<usize>) -> Result<bool, Error> {
+        let (Self::Apply(expression, _) | Self::Filter(expression)) = self else { return Ok(true) };
+        let value = expression.evaluate_within(&|name| row.get(name).cloned(), room_bytes)?;
+        let Self::Apply(_, name) = self else { return Ok(value.is_true()) };
+        match row.fields.iter_mut().find(|(known, _)| known == name) {
+            Some((_, former)) => *former = value,
+            None => row.fields.push((name.clone(), value)),
+        }
+        Ok(true)
+    }
+
     pub(super) fn run(&self, input: &mut Rows, joining: &Joining<'_>) -> Result<(), Error> {
         let Rows { total, rows } = input;
+        let spend = &|bytes| joining.spend(bytes);
         match self {
-            Self::Apply(expression, name) => {
+            Self::Apply(_, name) => {
                 for row in rows {
-                    let value = expression.evaluate(&|name| row.get(name).cloned())?;
-                    joining.spend(value.bytes())?;
-                    match row.fields.iter_mut().find(|(known, _)| known == name) {
-                        Some((_, former)) => *former = value,
-                        None => row.fields.push((name.clone(), value)),
-                    }
+                    self.pass(row, &Cell::new(COPIED_BYTES_MAX))?;
+                    spend(row.get(name).map_or(0, Value::bytes))?;
                 }
             }
-            Self::Filter(expression) => {
-                for row in std::mem::take(rows) {
-                    joining.spend(0)?;
-                    if expression.evaluate(&|name| row.get(name).cloned())?.is_true() {
+            Self::Filter(_) => {
+                for mut row in std::mem::take(rows) {
+                    spend(0)?;
+                    if self.pass(&mut row, &Cell::new(COPIED_BYTES_MAX))? {
                         rows.push(row);
                     }
                 }
@@ -80,12 +100,30 @@ impl Step {
                 rows.drain(..window.offset.min(rows.len()));
                 rows.truncate(window.count);
             }
-            Self::Group(keys, reducers) => {
-                *rows = group(rows, keys, reducers, joining)?;
+            Self::Group(grouping) | Self::Merge(grouping) => {
+                let mut groups = Groups::new(grouping);
+                for (position, row) in std::mem::take(rows).into_iter().enumerate() {
+                    match self {
+                        Self::Merge(_) => groups.merge(row, spend)?,
+                        _ => groups.add(
+                            &row,
+                            Arrival { position: Some(position), times: 1 },
+                            spend,
+                        )?,
+                    }
+                }
+                *rows = groups.finish();
                 *total = rows.len() as u64;
             }
         }
         Ok(())
+    }
+}
+
+impl Window {
+    /// The number of rows that it needs.
+    pub(super) fn end(&self) -> usize {
+        self.offset.saturating_add(self.count)
     }
 }
 
@@ -105,6 +143,15 @@ impl SortKey {
         args.list(SORT_KEYS_MAX, Self::read)
     }
 
+    pub(super) fn values(keys: &[Self], row: &Row) -> impl Iterator<Item = Value> {
+        keys.iter().map(|key| value(row, &key.name).clone())
+    }
+
+    /// A bit for each key that is descending.
+    pub(super) fn descending(keys: &[Self]) -> u16 {
+        keys.iter().rev().fold(0, |bits, key| bits << 1 | u16::from(key.is_descending))
+    }
+
     /// Ties go as in [`crate::rows::compare`], so a shard can sort in its place.
     pub(super) fn compare(keys: &[Self], left: &Row, right: &Row) -> Ordering {
         let mut relations = keys
@@ -121,72 +168,22 @@ fn value<'a>(row: &'a Row, name: &str) -> &'a Value {
     row.get(name).unwrap_or(&Value::Null)
 }
 
-/// A row for each group, in the order of their keys. A list puts a row into a group for each item.
-fn group(
-    rows: &[Row],
-    keys: &[Name],
-    reducers: &[Reducer],
-    joining: &Joining<'_>,
-) -> Result<Vec<Row>, Error> {
-    let mut groups = BTreeMap::<Vec<Ordered<'_>>, Vec<&Row>>::new();
-    for row in rows {
-        let choices: Vec<_> = keys.iter().map(|name| distinct_items(value(row, name))).collect();
-        let count = choices.iter().fold(1_usize, |count, it| count.saturating_mul(it.len()));
-        joining.spend(count.saturating_mul(size_of::<&Row>()))?;
-        for mut combination in 0..count {
-            let key = choices.iter().filter_map(|items| {
-                let item = items.get(combination % items.len());
-                combination /= items.len();
-                item.copied()
-            });
-            let key: Vec<_> = key.collect();
-            let bytes = size_of::<Row>() + key.iter().map(|it| it.0.bytes()).sum::<usize>();
-            let members = groups.entry(key).or_default();
-            joining.spend(if members.is_empty() { bytes } else { 0 })?;
-            members.push(row);
-        }
-    }
-    let rows = groups.into_iter().map(|(key, members)| {
-        let mut fields: Vec<_> =
-            keys.iter().cloned().zip(key.iter().map(|it| it.0.clone())).collect();
-        for reducer in reducers {
-            let value = reducer.reduce(&members);
-            joining.spend(value.bytes())?;
-            fields.push((reducer.name.clone(), value));
-        }
-        Ok(Row { fields, ..Row::default() })
-    });
-    rows.collect()
-}
-
-/// Repeated items would multiply the combinations, and let a reducer build more than the rows have.
-fn distinct_items(value: &Value) -> Vec<Ordered<'_>> {
-    let mut items: Vec<_> = match value {
-        Value::List(items) if items.is_empty() => vec![Ordered(&Value::Null)],
-        Value::List(items) => items.iter().map(Ordered).collect(),
-        other => vec![Ordered(other)],
-    };
-    items.sort();
-    items.dedup();
-    items
-}
-
-impl Ord for Ordered<'_> {
+impl Ord for Ordered {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.0.compare(other.0)
+        self.0.compare(&other.0)
     }
 }
 
-impl PartialOrd for Ordered<'_> {
+impl PartialOrd for Ordered {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Ordered<'_> {
+impl PartialEq for Ordered {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for Ordered<'_> {}
+impl Eq for Ordered {}

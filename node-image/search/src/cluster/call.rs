@@ -7,16 +7,13 @@ use holdfast_types::Error;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::Protocol;
 
-use super::message::Command;
+use super::room::{Reservation, Room};
 use crate::catalog::Catalog;
-use crate::command::{Action, plan};
-use crate::cursor::{Cursor, Cursors};
+use crate::command::{Action, Command, Settings};
+use crate::cursor::{self, Cursor, Cursors};
 
 /// The low bits of a cursor's ID name the node that holds it, so any node can pass a read on.
 const NODE_BITS: u32 = 20;
-
-/// A command is small if its rows take at most this fraction of their limit.
-const SMALL_SHARE: usize = 32;
 
 /// Whether the user may read all keys that have a prefix, and with `true` also write them.
 pub type MayAccess = Box<dyn Fn(&[u8], bool) -> bool + Send>;
@@ -44,7 +41,7 @@ struct Held {
     cursors: Mutex<Cursors>,
     cursor_count: AtomicUsize,
     cursor_bytes: AtomicUsize,
-    row_bytes: AtomicUsize,
+    room: Room,
 }
 
 impl SharedCursors {
@@ -68,7 +65,24 @@ impl SharedCursors {
         self.0.cursor_bytes.load(Relaxed)
     }
 
-    pub(super) fn with<R>(&self, work: impl FnOnce(&mut Cursors) -> R) -> R {
+    /// The next page of the cursor that this FT.CURSOR READ names. `fetch` gets the index as that
+    /// names it, and runs without the lock. If it fails, no row is lost.
+    pub(crate) fn read(
+        &self,
+        command: &Command,
+        (id, count): (u64, Option<usize>),
+        now_ms: i64,
+        mut fetch: impl FnMut(&[u8], Command) -> Result<Cursor, Error>,
+    ) -> Result<Vec<u8>, Error> {
+        let index = (command.args.get(2).map_or(&[][..], Vec::as_slice), command.db);
+        let mut open = self.with(|all| all.take(id, index, count, now_ms))?;
+        let page = open.fill(|next| fetch(index.0, next));
+        let page = page.map(|()| open.page(id, command.settings.protocol));
+        self.with(|all| all.put_back(id, open, now_ms));
+        page
+    }
+
+    pub(crate) fn with<R>(&self, work: impl FnOnce(&mut Cursors) -> R) -> R {
         let mut cursors = self.0.cursors.lock().unwrap_or_else(PoisonError::into_inner);
         let result = work(&mut cursors);
         self.0.cursor_count.store(cursors.len(), Relaxed);
@@ -87,14 +101,7 @@ pub struct Call {
     pub(super) nonce: u64,
     pub(super) cursors: SharedCursors,
     may_access: MayAccess,
-    /// Its share of [`Held::row_bytes`].
-    held_bytes: usize,
-}
-
-impl Drop for Call {
-    fn drop(&mut self) {
-        self.hold(0);
-    }
+    pub(super) reservation: Reservation,
 }
 
 impl Call {
@@ -108,14 +115,17 @@ impl Call {
     ) -> Self {
         let Limits { default_dialect, results_max, timeout_ms, bytes_max } = limits;
         let args = args.iter().map(|arg| arg.to_vec()).collect();
-        let command = Command { db, args, default_dialect, results_max, timeout_ms, protocol };
-        Self { command, catalog, bytes_max, nonce, cursors, may_access, held_bytes: 0 }
+        let (streams, batch) = (true, None);
+        let settings =
+            Settings { default_dialect, results_max, timeout_ms, protocol, streams, batch };
+        let (command, reservation) =
+            (Command { db, args, settings }, Reservation::new(cursors.0.room.clone(), bytes_max));
+        Self { command, catalog, bytes_max, nonce, cursors, may_access, reservation }
     }
 
     /// What the command does, by the catalog as it is known so far.
     pub(super) fn plan(&self) -> Result<Action, Error> {
-        let command = &self.command;
-        let planned = plan(&self.catalog, command.db, &command.args(), &command.settings())?;
+        let planned = self.command.plan(&self.catalog)?;
         let writes = matches!(planned.action, Action::Change { deletes: Some(_), .. });
         match planned.prefixes.iter().find(|prefix| !(self.may_access)(prefix, writes)) {
             None => Ok(planned.action),
@@ -130,23 +140,22 @@ impl Call {
 
     pub(super) fn open(&self, cursor: Cursor, own: NodeId, now_ms: i64) -> Result<Vec<u8>, Error> {
         let id = u64::from((self.nonce as u32).max(1)) << NODE_BITS | tag(own);
-        if self.cursors.heap_bytes() + self.held_bytes > self.bytes_max && !self.cursors.is_empty()
-        {
-            return Err(Error::text(format!(
-                "ERR The cursors of this node would take more than {} MB; read them to their end, \
-                 or free them with FT.CURSOR DEL",
-                self.bytes_max >> 20
-            )));
-        }
-        self.cursors.with(|cursors| cursors.open(cursor, id, now_ms))
+        self.cursors.with(|cursors| cursors.open((cursor, &self.command), id, now_ms))
     }
 
-    /// Notes the memory of its rows. Returns false if that is too much, beside the rows of the
-    /// node's other commands. Those cannot make a small command fail.
-    pub(super) fn hold(&mut self, bytes: usize) -> bool {
-        let change = bytes.wrapping_sub(std::mem::replace(&mut self.held_bytes, bytes));
-        let all = self.cursors.0.row_bytes.fetch_add(change, Relaxed).wrapping_add(change);
-        all <= self.bytes_max || bytes <= self.bytes_max / SMALL_SHARE
+    /// Whether the node's cursors have room for these rows. One alone may exceed the limit.
+    pub(super) fn check_room(&self, cursor: &Cursor) -> Result<(), Error> {
+        let bytes_max = self.bytes_max.min(cursor::BYTES_MAX);
+        if self.cursors.heap_bytes() + cursor.kept_bytes() <= bytes_max
+            || self.cursors.is_empty() && cursor.kept_bytes() <= cursor::BYTES_MAX
+        {
+            return Ok(());
+        }
+        Err(Error::text(format!(
+            "ERR The cursors of this node would take more than {} MB; read them to their end, or \
+             free them with FT.CURSOR DEL",
+            bytes_max >> 20
+        )))
     }
 }
 

@@ -4,22 +4,28 @@ use std::collections::BTreeMap;
 
 use holdfast_types::Error;
 use holdfast_wire::id::NodeId;
-use holdfast_wire::slot::{Slot, SlotSet};
+use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 
 use super::call::{Call, may_hold};
 use super::message::{Answer, Ask, Part, Request, Response};
-use super::shard::timeout;
-use crate::catalog::{Catalog, Edit};
-use crate::command::{Action, Joined, Progress, Read};
+use super::shard::{NEEDS_ROOM, timeout};
+use crate::aggregate::UNFOLDABLE;
+use crate::catalog::{Catalog, Edit, Key, Kind};
+use crate::codec::MALFORMED;
+use crate::command::{Action, Command, Joined, Progress, Read};
+use crate::cursor::Cursor;
 
 /// The first and the longest pause before slots are asked for again.
 const PAUSE_MS_MIN: u64 = 1;
 const PAUSE_MS_MAX: u64 = 100;
 
+/// The longest pause of a command that waits for memory.
+const TURN_PAUSE_MS_MAX: u64 = 4;
+
 /// How long a command without a timeout waits for a slot that nobody serves.
 const UNSERVED_MS_MAX: u64 = 30_000;
 
-/// How long [`spread`] and a read of another node's cursor wait for an answer.
+/// How long [`spread`] waits for an answer.
 const NODE_WAIT_MS: u64 = 5000;
 
 /// The nodes, as a coordinator reaches them. Calls may block.
@@ -46,26 +52,16 @@ pub trait Cluster {
 /// Runs a command, and returns its reply. If [`Cluster::exchange`] has cut it short with an error
 /// before it changed the catalog, it may be run again.
 pub fn coordinate(call: &mut Call, cluster: &mut dyn Cluster) -> Result<Vec<u8>, Error> {
-    let timeout_ms = call.command.timeout_ms;
-    let mut coordinator = Coordinator {
-        call,
-        cluster,
-        timeout_ms,
-        known: BTreeMap::new(),
-        has_agreed: false,
-        proposed: None,
-        is_in_doubt: false,
-    };
-    loop {
-        let error = match coordinator.attempt() {
-            Ok(reply) => return Ok(reply),
-            Err(Stop::Failed(error)) => Some(error),
-            Err(Stop::Outdated) => coordinator.check_time().err(),
-        };
-        if let Some(error) = error {
-            return Err(coordinator.explain(error));
-        }
-    }
+    let reply = Coordinator::new(call, cluster).repeat(Coordinator::attempt);
+    // A call that is run again may first wait for a thread, whose commands wait for this memory.
+    call.reservation.reset();
+    reply
+}
+
+/// Answers another node's request for one of this node's cursors. `call` needs no arguments.
+pub fn serve_cursor(request: &Request, call: &mut Call, cluster: &mut dyn Cluster) -> Response {
+    let asker_waits_ms = Some(request.wait_ms);
+    Coordinator { asker_waits_ms, ..Coordinator::new(call, cluster) }.answer_for_cursor(request)
 }
 
 /// Gives these nodes what they lack of a catalog. Returns false if some may still lack something.
@@ -90,7 +86,7 @@ pub fn spread(catalog: &Catalog, nodes: &[NodeId], cluster: &mut dyn Cluster) ->
 }
 
 enum Stop {
-    /// The catalog has learned something, so the plan may no longer hold.
+    /// The catalog has learned something, or the shards must be asked in another way.
     Outdated,
     Failed(Error),
 }
@@ -106,6 +102,8 @@ struct Coordinator<'a> {
     cluster: &'a mut dyn Cluster,
     /// From the start of the command. 0 is no limit.
     timeout_ms: u64,
+    /// When whoever has asked for a cursor's page stops waiting.
+    asker_waits_ms: Option<u64>,
     /// The catalogs of the nodes that were behind when they last answered.
     known: BTreeMap<NodeId, Catalog>,
     /// The catalog has every change that was acknowledged before the command began.
@@ -123,7 +121,33 @@ struct Proposal {
     reply: Vec<u8>,
 }
 
-impl Coordinator<'_> {
+impl<'a> Coordinator<'a> {
+    fn new(call: &'a mut Call, cluster: &'a mut dyn Cluster) -> Self {
+        Self {
+            timeout_ms: call.command.settings.timeout_ms,
+            call,
+            cluster,
+            asker_waits_ms: None,
+            known: BTreeMap::new(),
+            has_agreed: false,
+            proposed: None,
+            is_in_doubt: false,
+        }
+    }
+
+    fn repeat<T>(&mut self, attempt: impl Fn(&mut Self) -> Result<T, Stop>) -> Result<T, Error> {
+        loop {
+            let error = match attempt(self) {
+                Ok(result) => return Ok(result),
+                Err(Stop::Failed(error)) => Some(error),
+                Err(Stop::Outdated) => self.check_time().err(),
+            };
+            if let Some(error) = error {
+                return Err(self.explain(error));
+            }
+        }
+    }
+
     fn attempt(&mut self) -> Result<Vec<u8>, Stop> {
         if self.is_accepted() {
             return Ok(self.complete()?);
@@ -136,7 +160,12 @@ impl Coordinator<'_> {
         }
         match self.call.plan() {
             // Each shard compares the catalogs before it answers.
-            Ok(Action::Read(read)) => self.read(read),
+            Ok(Action::Read(read)) => Ok(match self.read(read)? {
+                Joined::Reply(reply) => reply,
+                Joined::Cursor(cursor) => {
+                    self.call.open(cursor, self.cluster.own_id(), self.cluster.now_ms())?
+                }
+            }),
             Ok(Action::Cursor { id, count, deletes }) => Ok(self.use_cursor(id, count, deletes)?),
             ref planned if !self.has_agreed => {
                 let changes = matches!(planned, Ok(Action::Change { .. }));
@@ -156,22 +185,49 @@ impl Coordinator<'_> {
         }
     }
 
-    fn read(&mut self, mut read: Read) -> Result<Vec<u8>, Stop> {
+    fn read(&mut self, mut read: Read) -> Result<Joined, Stop> {
         self.timeout_ms = read.timeout_ms;
         read.bytes_max = self.call.bytes_max;
-        let ask = Ask::Run { command: self.call.command.clone(), writes: false };
+        // A command that cannot wait runs alone, on the command thread.
+        let mut pause_ms = PAUSE_MS_MIN;
+        while !self.call.reservation.poll() && self.cluster.pause(pause_ms) {
+            self.check_time()
+                .map_err(|_| timeout(" while other queries had the memory for rows"))?;
+            pause_ms = (2 * pause_ms).min(TURN_PAUSE_MS_MAX);
+        }
+        let (command, bytes_max) = (self.call.command.clone(), self.call.reservation.bytes());
+        let ask = if command.settings.streams {
+            Ask::Read { command, bytes_max }
+        } else {
+            Ask::Run { command, writes: false }
+        };
         let parts = self.cover(SlotSet::full(), &ask)?;
         if parts.iter().any(|part| part.rows.len() != read.tasks.len()) {
-            return Err(crate::codec::MALFORMED.into());
+            return Err(MALFORMED.into());
         }
         let percent = parts.iter().filter_map(|part| part.backfill_percent).min().unwrap_or(100);
         let progress =
             Progress { indexed: f64::from(percent) / 100.0, cursors: self.call.cursors.len() };
         let (rows, cluster) = (parts.into_iter().map(|part| part.rows).collect(), &*self.cluster);
-        Ok(match read.join(rows, progress, &|| cluster.elapsed_ms())? {
-            Joined::Reply(reply) => reply,
-            Joined::Cursor(cursor) => self.call.open(cursor, cluster.own_id(), cluster.now_ms())?,
-        })
+        let joined = read.join(rows, progress, &|| cluster.elapsed_ms())?;
+        if let Joined::Cursor(cursor) = &joined {
+            self.call.check_room(cursor)?;
+        }
+        Ok(joined)
+    }
+
+    /// What follows from a shard's error.
+    fn stop_at(&mut self, error: Error) -> Stop {
+        let Call { reservation, command, bytes_max, .. } = &mut *self.call;
+        if error == NEEDS_ROOM {
+            return if reservation.grow() { Stop::Outdated } else { too_large(*bytes_max).into() };
+        }
+        if error == UNFOLDABLE && command.settings.batch.is_none() && command.settings.streams {
+            command.settings.streams = false;
+            while reservation.grow() {}
+            return Stop::Outdated;
+        }
+        error.into()
     }
 
     /// The index goes last, so that the command can be repeated if this fails halfway.
@@ -246,15 +302,25 @@ impl Coordinator<'_> {
                         has_progress |= self.known.get(&node) != Some(&theirs);
                         self.known.insert(node, theirs);
                     }
+                    // That is how a node of release 0.3.0 refuses.
+                    Answer::Unavailable(why)
+                        if why == MALFORMED.0 && matches!(ask, Ask::Read { .. }) =>
+                    {
+                        (self.call.command.settings.streams, is_outdated) = (false, true);
+                    }
                     Answer::Unavailable(why) => reason = format!("node {node}: {why}"),
-                    Answer::Failed(error) => return Err(error.into()),
+                    Answer::Failed(error) => return Err(self.stop_at(error)),
                     Answer::Part(_) | Answer::Reply(_) => {
-                        return Err(crate::codec::MALFORMED.into());
+                        return Err(MALFORMED.into());
                     }
                 }
             }
-            if !self.call.hold(bytes) {
+            // Only the other kind of request tells the shards the limit.
+            let is_unbounded = matches!(ask, Ask::Run { .. });
+            if bytes > self.call.bytes_max {
                 return Err(too_large(self.call.bytes_max).into());
+            } else if is_unbounded && bytes > self.call.reservation.bytes() {
+                return Err(self.stop_at(NEEDS_ROOM));
             } else if is_outdated {
                 return Err(Stop::Outdated);
             } else if has_progress {
@@ -281,15 +347,16 @@ impl Coordinator<'_> {
         let nodes = self.cluster.nodes().into_iter().filter(|(_, slots)| slots.intersects(missing));
         let request = |(node, slots): (NodeId, SlotSet)| {
             let news = self.known.get(&node).map(|theirs| catalog.newer_than(theirs));
-            let request = Request {
-                digest: catalog.digest(),
-                is_own_change,
-                news: news.unwrap_or_default(),
-                slots: slots.intersection(missing),
-                wait_ms,
-                ask: ask.clone(),
-            };
-            (node, request)
+            let (slots, mut ask) = (slots.intersection(missing), ask.clone());
+            if let Ask::Read { bytes_max, .. } = &mut ask
+                && !self.call.reservation.is_all()
+            {
+                // Twice its part, because documents are not spread evenly.
+                *bytes_max =
+                    *bytes_max / usize::from(SLOTS) * usize::from((2 * slots.len()).min(SLOTS));
+            }
+            let (digest, news) = (catalog.digest(), news.unwrap_or_default());
+            (node, Request { digest, news, is_own_change, slots, wait_ms, ask })
         };
         nodes.map(request).collect()
     }
@@ -306,11 +373,11 @@ impl Coordinator<'_> {
             news: Catalog::default(),
             is_own_change: false,
             slots: SlotSet::new(),
-            wait_ms: NODE_WAIT_MS,
+            wait_ms: if self.timeout_ms == 0 { UNSERVED_MS_MAX } else { self.left_ms() },
             ask: Ask::Cursor { command: self.call.command.clone(), id, count, deletes },
         };
         let (own, nodes) = (self.cluster.own_id(), self.cluster.nodes());
-        let mut answer = request.answer_for_cursor(&self.call.cursors, self.cluster.now_ms()).0;
+        let mut answer = self.answer_for_cursor(&request).0;
         for (node, _) in nodes.into_iter().filter(|(node, _)| *node != own && may_hold(*node, id)) {
             if !matches!(answer, Answer::Reply(_)) {
                 let response = self.cluster.exchange(vec![(node, request.clone())]).pop();
@@ -326,8 +393,35 @@ impl Coordinator<'_> {
         }
     }
 
+    fn answer_for_cursor(&mut self, request: &Request) -> Response {
+        let (cursors, now_ms) = (self.call.cursors.clone(), self.cluster.now_ms());
+        request.answer_with(&cursors, now_ms, |name, command| self.next_batch(name, command))
+    }
+
+    /// The client's permissions were checked for the index that `name` stands for now.
+    fn next_batch(&mut self, name: &[u8], command: Command) -> Result<Cursor, Error> {
+        let entry = |kind| self.call.catalog.get(&Key::new(command.db, kind, name));
+        let aliased = entry(Kind::ALIAS).filter(|_| entry(Kind::INDEX).is_none());
+        let index = aliased.and_then(|it| it.first()).map_or(name, |it| it.as_ref());
+        if command.args.get(1).is_none_or(|own| own != index) {
+            return Err(Error::new(
+                "ERR The alias now names another index; read the cursor by its own index's name",
+            ));
+        }
+        self.check_time()?;
+        self.call.command = command;
+        self.repeat(|this| match this.call.plan()? {
+            Action::Read(read) => match this.read(read)? {
+                Joined::Cursor(batch) => Ok(batch),
+                Joined::Reply(_) => Err(MALFORMED.into()),
+            },
+            _ => Err(MALFORMED.into()),
+        })
+    }
+
     fn left_ms(&self) -> u64 {
         let limit_ms = if self.timeout_ms == 0 { u64::MAX } else { self.timeout_ms };
+        let limit_ms = limit_ms.min(self.asker_waits_ms.unwrap_or(u64::MAX));
         limit_ms.saturating_sub(self.cluster.elapsed_ms() as u64)
     }
 

@@ -68,6 +68,8 @@ pub fn message(data: &[u8]) {
         for line in [
             "FT.SEARCH i * WITHSCORES WITHSORTKEYS SORTBY n",
             "FT.AGGREGATE i * GROUPBY 1 @g REDUCE SUM 1 @n",
+            "FT.AGGREGATE i * GROUPBY 0 REDUCE STDDEV 1 @n REDUCE FIRST_VALUE 1 @g REDUCE TOLIST 1 @g",
+            "FT.AGGREGATE i * SORTBY 2 @g @n",
             "FT.INFO i",
         ] {
             shard.forged = Some(response.clone());

@@ -6,8 +6,9 @@ use holdfast_wire::slot::SlotSet;
 
 use crate::catalog::Catalog;
 use crate::codec::{MALFORMED, Reader, Writer};
-use crate::command::Settings;
+use crate::command::{Command, Settings};
 use crate::rows::{Name, Row, Rows, Value};
+use crate::task::Batch;
 
 /// The first number of a message.
 const VERSION: u64 = 1;
@@ -38,37 +39,20 @@ pub(super) enum Ask {
     Prepare,
     /// Merge this change, if the catalogs are equal without it.
     Propose(Catalog),
-    /// Run the tasks of a command, or delete the documents that it names.
+    /// Run the tasks of a command, unless their rows take more memory. Release 0.3.0 lacks it.
+    Read { command: Command, bytes_max: usize },
+    /// Run the tasks of a command without [`Settings::streams`], or delete its documents.
     Run { command: Command, writes: bool },
     /// Run a command for a cursor that the node holds.
     Cursor { command: Command, id: u64, count: Option<usize>, deletes: bool },
 }
 
-/// A client's command, with what else decides its plan.
-#[derive(Debug, Clone, PartialEq)]
-pub(super) struct Command {
-    pub(super) db: usize,
-    pub(super) args: Vec<Vec<u8>>,
-    pub(super) default_dialect: u32,
-    pub(super) results_max: usize,
-    pub(super) timeout_ms: u64,
-    pub(super) protocol: Protocol,
-}
-
 impl Command {
-    pub(super) fn args(&self) -> Vec<&[u8]> {
-        self.args.iter().map(Vec::as_slice).collect()
-    }
-
-    pub(super) fn settings(&self) -> Settings {
-        let Self { default_dialect, results_max, timeout_ms, protocol, .. } = *self;
-        Settings { default_dialect, results_max, timeout_ms, protocol }
-    }
-
     fn write(&self, out: &mut Writer) {
-        let is_resp3 = self.protocol == Protocol::Resp3;
-        let (db, dialect) = (self.db as u64, self.default_dialect.into());
-        for number in [db, dialect, self.results_max as u64, self.timeout_ms, is_resp3.into()] {
+        let Settings { default_dialect, results_max, timeout_ms, protocol, .. } = self.settings;
+        let (db, is_resp3) = (self.db as u64, protocol == Protocol::Resp3);
+        for number in [db, default_dialect.into(), results_max as u64, timeout_ms, is_resp3.into()]
+        {
             out.number(number);
         }
         out.list(self.args.iter(), |out, arg| out.bytes(arg));
@@ -77,10 +61,13 @@ impl Command {
     fn read(input: &mut Reader<'_>) -> Result<Self, Error> {
         Ok(Self {
             db: input.size()?,
-            default_dialect: input.number()? as u32,
-            results_max: input.size()?,
-            timeout_ms: input.number()?,
-            protocol: if input.number()? == 0 { Protocol::Resp2 } else { Protocol::Resp3 },
+            settings: Settings {
+                default_dialect: input.number()? as u32,
+                results_max: input.size()?,
+                timeout_ms: input.number()?,
+                protocol: if input.number()? == 0 { Protocol::Resp2 } else { Protocol::Resp3 },
+                ..Settings::default()
+            },
             args: input.list(|input| input.bytes().map(Vec::from))?,
         })
     }
@@ -158,6 +145,16 @@ impl Request {
                 out.number(2 + u64::from(*writes));
                 command.write(&mut out);
             }
+            Ask::Read { command, bytes_max } => {
+                out.number(7);
+                command.write(&mut out);
+                out.list(command.settings.batch.iter(), |out, batch| {
+                    out.bytes(&batch.after);
+                    out.bytes(&batch.last);
+                    out.number(batch.page_rows as u64);
+                });
+                out.number(*bytes_max as u64);
+            }
             Ask::Cursor { command, id, count, deletes } => {
                 out.number(4 + u64::from(*deletes));
                 command.write(&mut out);
@@ -183,6 +180,12 @@ impl Request {
                 1 => Ask::Propose(Catalog::decode(input.bytes()?)?),
                 kind @ (2 | 3) => {
                     Ask::Run { command: Command::read(&mut input)?, writes: kind == 3 }
+                }
+                7 => {
+                    let mut command = Command::read(&mut input)?;
+                    command.settings.streams = true;
+                    command.settings.batch = input.list(read_batch)?.pop();
+                    Ask::Read { command, bytes_max: input.size()? }
                 }
                 kind @ (4 | 5) => Ask::Cursor {
                     command: Command::read(&mut input)?,
@@ -272,7 +275,8 @@ impl Response {
 impl Part {
     /// Roughly the memory of its rows.
     pub(super) fn heap_bytes(&self) -> usize {
-        let of_row = |row: &Row| size_of::<Row>() + row.key.len() + row.field_bytes();
+        let of_row =
+            |row: &Row| size_of::<Row>() + row.key.len() + row.sort_key.bytes() + row.field_bytes();
         self.rows.iter().flat_map(|rows| &rows.rows).map(of_row).sum()
     }
 }
@@ -283,6 +287,11 @@ fn open(bytes: &[u8]) -> Result<Reader<'_>, Error> {
         return Err(Error::new("ERR Another node runs an incompatible release of search"));
     }
     Ok(input)
+}
+
+fn read_batch(input: &mut Reader<'_>) -> Result<Batch, Error> {
+    let (after, last) = (input.bytes()?.into(), input.bytes()?.into());
+    Ok(Batch { after, last, page_rows: input.size()? })
 }
 
 fn write_slots(out: &mut Writer, slots: &SlotSet) {
@@ -352,12 +361,13 @@ fn read_row(input: &mut Reader<'_>, names: &mut Vec<Name>) -> Result<Row, Error>
         _ => None,
     };
     let (sort_key, mut former) = (read_value(input, 0)?, names.iter());
-    let fields = input.list(|input| {
+    let mut fields = input.list(|input| {
         let name = input.text()?;
         let name =
             former.next().filter(|it| ***it == *name).map_or_else(|| name.into(), Name::clone);
         Ok((name, read_value(input, 0)?))
     })?;
+    holdfast_types::heap::shrink(&mut fields);
     names.clear();
     names.extend(fields.iter().map(|(name, _)| Name::clone(name)));
     Ok(Row { key, score, distance, sort_key, fields })

@@ -10,15 +10,19 @@ use super::call::SharedCursors;
 use super::message::{Answer, Ask, Part, Request, Response};
 use crate::catalog::{Catalog, Key};
 use crate::codec::MALFORMED;
-use crate::command::{Action, plan};
+use crate::command::{Action, Command};
+use crate::cursor::Cursor;
 use crate::index::{Index, Source};
 use crate::indexes::Indexes;
-use crate::rows::Rows;
+use crate::rows::{Rows, compare_keys};
 use crate::run::Run;
 use crate::task::Task;
 
 /// The keys that one step deletes.
 const DELETED_KEYS: usize = 32;
+
+/// A coordinator with a larger share of the memory asks again. No client gets this.
+pub(super) const NEEDS_ROOM: Error = Error::new("TRYAGAIN The rows need more memory");
 
 /// The parts of a node that a step uses.
 pub struct Node<'a> {
@@ -66,30 +70,33 @@ struct Running {
     run: Option<Run>,
     /// The answers to the first tasks.
     rows: Vec<Rows>,
+    /// For the rows of one task.
+    bytes_max: usize,
     deletion: Option<Deletion>,
 }
 
 /// A walk over the keys of an index. It ends at the key that was last when it began.
 #[derive(Default)]
 struct Deletion {
-    next: Vec<u8>,
+    visited: Option<Arc<[u8]>>,
     last: Option<Arc<[u8]>>,
 }
 
 impl Deletion {
     fn next(&mut self, index: &Index, slots: &SlotSet) -> Option<Vec<Box<[u8]>>> {
-        self.last = self.last.take().or_else(|| index.keys_from(b"").next_back().cloned());
-        let last = self.last.as_ref()?;
-        let keys = index.keys_from(&self.next).take_while(|key| *key <= last);
+        self.last = self.last.take().or_else(|| index.keys().last().cloned());
+        let (last, visited) = (self.last.as_ref()?, self.visited.clone());
+        let keys = index.keys().after(visited.as_deref()).map(|(key, _)| key);
+        let keys = keys.take_while(|key| compare_keys(key, last).is_le());
         let keys: Vec<_> = keys.take(DELETED_KEYS).collect();
-        self.next = [&keys.last()?[..], b"\0"].concat();
+        self.visited = Some(Arc::clone(keys.last()?));
         let is_meant = |key: &&Arc<[u8]>| slots.contains(key_slot(key)) && index.contains(key);
         Some(keys.into_iter().filter(is_meant).map(|key| (**key).into()).collect())
     }
 }
 
 impl Job {
-    /// A request for a cursor is not for a job; see [`Request::answer_for_cursor`].
+    /// A request for a cursor is not for a job; see [`super::serve_cursor`].
     pub fn new(request: Request) -> Self {
         Self { slots: request.slots.clone(), state: State::New(request) }
     }
@@ -166,23 +173,11 @@ impl Job {
             Ask::Propose(change) => {
                 return Ok(Step::Defined(node.indexes.apply(&change, node.store, node.now_ms)));
             }
+            Ask::Read { command, bytes_max } => {
+                self.state = State::Running(Running::new(&command, false, bytes_max, node)?);
+            }
             Ask::Run { command, writes } => {
-                let planned = plan(catalog, command.db, &command.args(), &command.settings())?;
-                let (index, tasks) = match planned.action {
-                    Action::Read(read) if !writes => (read.index, read.tasks),
-                    Action::Change { deletes: Some(index), .. } if writes => (index, Vec::new()),
-                    _ => return Err(MALFORMED),
-                };
-                let generation = node.indexes.get(&index).map(|built| built.generation);
-                let (run, rows, deletion) = (None, Vec::new(), writes.then(Deletion::default));
-                self.state = State::Running(Box::new(Running {
-                    index,
-                    generation,
-                    tasks,
-                    run,
-                    rows,
-                    deletion,
-                }));
+                self.state = State::Running(Running::new(&command, writes, usize::MAX, node)?);
             }
         }
         Ok(Step::Working)
@@ -190,6 +185,22 @@ impl Job {
 }
 
 impl Running {
+    fn new(
+        command: &Command,
+        writes: bool,
+        bytes_max: usize,
+        node: &Node<'_>,
+    ) -> Result<Box<Self>, Error> {
+        let (index, tasks) = match command.plan(node.indexes.catalog())?.action {
+            Action::Read(read) if !writes => (read.index, read.tasks),
+            Action::Change { deletes: Some(index), .. } if writes => (index, Vec::new()),
+            _ => return Err(MALFORMED),
+        };
+        let generation = node.indexes.get(&index).map(|built| built.generation);
+        let (run, rows, deletion) = (None, Vec::new(), writes.then(Deletion::default));
+        Ok(Box::new(Self { index, generation, tasks, run, rows, bytes_max, deletion }))
+    }
+
     fn step(&mut self, node: &mut Node<'_>, slots: &SlotSet) -> Result<Step, Error> {
         let source = Source { store: node.store, db: self.index.db, now_ms: node.now_ms };
         let is_ready = node.indexes.prepare(&self.index, &source);
@@ -214,7 +225,8 @@ impl Running {
         if let Some(task) = self.tasks.get(self.rows.len()).filter(|_| !slots.is_empty()) {
             let run = self.run.get_or_insert_with(|| Run::new(task.clone()));
             let Some(rows) = run.step(&built.index, &source, slots)? else {
-                return Ok(Step::Working);
+                let fits = run.row_bytes() <= self.bytes_max;
+                return if fits { Ok(Step::Working) } else { Err(NEEDS_ROOM) };
             };
             self.run = None;
             self.rows.push(rows);
@@ -228,16 +240,26 @@ impl Running {
 }
 
 impl Request {
-    /// Answers a request for which [`Request::is_for_cursor`] holds.
+    /// Answers a request for which [`Request::is_for_cursor`] holds, if the cursor has the rows.
+    /// [`super::serve_cursor`] also gets them from the shards.
     pub fn answer_for_cursor(&self, cursors: &SharedCursors, now_ms: i64) -> Response {
+        self.answer_with(cursors, now_ms, |_, _| Err(Error::new("ERR The cursor needs the shards")))
+    }
+
+    pub(super) fn answer_with(
+        &self,
+        cursors: &SharedCursors,
+        now_ms: i64,
+        fetch: impl FnMut(&[u8], Command) -> Result<Cursor, Error>,
+    ) -> Response {
         let Ask::Cursor { command, id, count, deletes } = &self.ask else {
             return Response::failed(MALFORMED);
         };
-        let (index, db) = (command.args.get(2).map_or(&[][..], Vec::as_slice), command.db);
         let reply = if *deletes {
-            cursors.with(|all| all.delete(*id, index, db))
+            let index = command.args.get(2).map_or(&[][..], Vec::as_slice);
+            cursors.with(|all| all.delete(*id, index, command.db))
         } else {
-            cursors.with(|all| all.read(*id, index, db, *count, command.protocol, now_ms))
+            cursors.read(command, (*id, *count), now_ms, fetch)
         };
         match reply {
             Ok(reply) => Response(Answer::Reply(reply)),

@@ -81,31 +81,34 @@ impl Columns {
         loads.collect()
     }
 
-    /// Gives each row the columns in their order, and each name once.
     pub(crate) fn fill(&self, rows: &mut [Row], joining: &Joining<'_>) -> Result<(), Error> {
-        for row in rows {
-            let mut sent = std::mem::take(&mut row.fields);
-            let mut built_bytes = 0;
-            for (name, origin) in &self.columns {
-                // A load comes after the field of the same name that `has_all` gives.
-                let loaded = sent.extract_if(.., |(known, _)| known == name).last();
-                let value = match (origin, loaded) {
-                    (Origin::Key, _) => Value::Text(row.key.clone()),
-                    (Origin::Score, _) => Value::Number(row.score),
-                    (Origin::Normalized(_), Some((_, Value::Text(text)))) => {
-                        Value::Text(fold_bytes(&text).into())
-                    }
-                    (_, Some((_, value))) => value,
-                    (_, None) => continue,
-                };
-                if matches!(origin, Origin::Key | Origin::Score) {
-                    built_bytes += value.bytes();
+        rows.iter_mut().try_for_each(|row| joining.spend(self.fill_row(row)))
+    }
+
+    /// Gives a row the columns in their order, and each name once. Returns the bytes that it adds.
+    pub(crate) fn fill_row(&self, row: &mut Row) -> usize {
+        let capacity = self.columns.len() + if self.has_all { row.fields.len() } else { 0 };
+        let mut sent = std::mem::replace(&mut row.fields, Vec::with_capacity(capacity));
+        let mut built_bytes = 0;
+        for (name, origin) in &self.columns {
+            // A load comes after the field of the same name that `has_all` gives.
+            let loaded = sent.extract_if(.., |(known, _)| known == name).last();
+            let value = match (origin, loaded) {
+                (Origin::Key, _) => Value::Text(row.key.clone()),
+                (Origin::Score, _) => Value::Number(row.score),
+                (Origin::Normalized(_), Some((_, Value::Text(text)))) => {
+                    Value::Text(fold_bytes(&text).into())
                 }
-                row.fields.push((name.clone(), value));
+                (_, Some((_, value))) => value,
+                (_, None) => continue,
+            };
+            if matches!(origin, Origin::Key | Origin::Score) {
+                built_bytes += value.bytes();
             }
-            row.fields.extend(sent.into_iter().filter(|_| self.has_all));
-            joining.spend(built_bytes)?;
+            row.fields.push((name.clone(), value));
         }
-        Ok(())
+        row.fields.extend(sent.into_iter().filter(|_| self.has_all));
+        holdfast_types::heap::shrink(&mut row.fields);
+        built_bytes
     }
 }

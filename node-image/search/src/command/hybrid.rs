@@ -100,7 +100,7 @@ pub(super) fn plan(request: &mut Request<'_>, target: Target<'_>) -> Result<Acti
         if let Some(paging) = paging {
             lists.iter_mut().try_for_each(|list| pipeline.columns.fill(&mut list.rows, joining))?;
             let [rows, second] = lists;
-            return Ok(Joined::Cursor(Cursor { paging, rows, second: Some(second) }));
+            return Ok(Joined::Cursor(Cursor { paging, rows, second: Some(second), rest: None }));
         }
         let [text_name, vector_name] = &names;
         let fused = fusion.fuse(lists, text_name.is_some() && text_name != vector_name);

@@ -1,15 +1,18 @@
 //! The options that the query commands share, and the selection of documents across shards.
 
+use std::sync::Arc;
+
 use holdfast_types::Error;
 
 use super::arguments::{Reader, over_limit};
 use super::columns::{COLUMNS_MAX, Columns, PAYLOAD};
 use super::{Request, Target};
+use crate::aggregate::Fold;
 use crate::catalog::Kind;
 use crate::query::{Query, QueryOptions};
 use crate::rows::{self, Ranking, Row, Rows, Value};
 use crate::schema::shown;
-use crate::task::{Load, Markup, Scorer, Selection, Task};
+use crate::task::{Batch, Load, Markup, Scorer, Selection, Task};
 use crate::text::Language;
 
 const PARAMS_MAX: usize = 4096;
@@ -47,6 +50,9 @@ pub(super) struct Wanted<'a> {
     pub(super) reads_scores: bool,
     pub(super) loads_all_matches: bool,
     pub(super) markup: Markup,
+    pub(super) fold: Option<Arc<Fold>>,
+    pub(super) batch: Option<Batch>,
+    pub(super) lower_limit: Option<usize>,
 }
 
 /// Makes one ranked list of the shards' answers to a selection.
@@ -73,6 +79,9 @@ impl<'a> Wanted<'a> {
             reads_scores: false,
             loads_all_matches: false,
             markup,
+            fold: None,
+            batch: None,
+            lower_limit: None,
         }
     }
 }
@@ -135,9 +144,13 @@ impl Options {
         Ok(())
     }
 
+    /// Whether a row has its final score before the join.
+    pub(super) fn is_scored_by_shards(&self) -> bool {
+        matches!(self.scoring, Scoring::Shard(_))
+    }
+
     pub(super) fn select(&self, query: Query, wanted: Wanted<'_>) -> (Task, Merger) {
-        let Wanted { columns, ranking, limit, skipped, reads_scores, loads_all_matches, markup } =
-            wanted;
+        let Wanted { columns, ranking, limit, skipped, reads_scores, .. } = wanted;
         let scoring = reads_scores.then_some(self.scoring);
         let mut loads = columns.loads();
         // The shards cannot choose the best rows by a score that only the join knows.
@@ -169,8 +182,11 @@ impl Options {
             skipped: if shard_limit.is_some() { skipped } else { 0 },
             loads_all: columns.has_all,
             loads,
-            loads_all_matches,
-            markup,
+            loads_all_matches: wanted.loads_all_matches,
+            markup: wanted.markup,
+            fold: wanted.fold,
+            batch: wanted.batch,
+            lower_limit: wanted.lower_limit,
         };
         (Task::Select(selection.into()), merger)
     }

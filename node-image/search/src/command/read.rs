@@ -12,7 +12,7 @@ use super::{Action, Request};
 use crate::catalog::Key;
 use crate::codec::MALFORMED;
 use crate::cursor::Cursor;
-use crate::rows::{Row, Rows, Value};
+use crate::rows::{Ranking, Row, Rows, Value, compare_keys};
 use crate::task::Task;
 
 /// Of all the values that a join builds, beyond those that the shards have sent.
@@ -56,6 +56,8 @@ pub(crate) enum Joined {
 pub(crate) struct Joining<'a> {
     pub(super) progress: Progress,
     pub(super) protocol: Protocol,
+    /// Of rows in the order of their keys: beyond this key, a shard may have left some out.
+    pub(super) complete_until: Option<Box<[u8]>>,
     pub(super) elapsed_ms: &'a dyn Fn() -> f64,
     timeout_ms: u64,
     bytes_max: usize,
@@ -88,6 +90,7 @@ impl Read {
         let Self { tasks, timeout_ms, bytes_max, is_profiled, protocol, finish, .. } = self;
         let profile =
             is_profiled.then(|| (parts.iter().map(|it| describe(it)).collect(), elapsed_ms()));
+        let complete_until = complete_until(&tasks, &parts);
         let mut answers = vec![Rows::default(); tasks.len()];
         for part in parts {
             if part.len() != answers.len() {
@@ -95,14 +98,26 @@ impl Read {
             }
             for (answer, mut rows) in answers.iter_mut().zip(part) {
                 answer.total = answer.total.saturating_add(rows.total);
-                answer.rows.append(&mut rows.rows);
+                if answer.rows.is_empty() {
+                    answer.rows = rows.rows;
+                } else {
+                    answer.rows.reserve_exact(rows.rows.len());
+                    answer.rows.append(&mut rows.rows);
+                }
             }
         }
         let (bytes_max, built_bytes) = (bytes_max.min(BUILT_BYTES_MAX), Cell::new(0));
         let least_ms = (elapsed_ms() as u64).saturating_add(JOIN_MS_MIN);
         let timeout_ms = if timeout_ms == 0 { 0 } else { timeout_ms.max(least_ms) };
-        let joining =
-            Joining { progress, protocol, elapsed_ms, timeout_ms, bytes_max, built_bytes };
+        let joining = Joining {
+            progress,
+            protocol,
+            complete_until,
+            elapsed_ms,
+            timeout_ms,
+            bytes_max,
+            built_bytes,
+        };
         match (finish(answers, &joining)?, profile) {
             (Joined::Reply(results), Some((shards, shards_ms))) => {
                 let coordinator = Item::record([
@@ -149,6 +164,21 @@ impl fmt::Debug for Read {
         let mut out = out.debug_struct("Read");
         out.field("index", &self.index).field("tasks", &self.tasks).finish_non_exhaustive()
     }
+}
+
+fn complete_until(tasks: &[Task], parts: &[Vec<Rows>]) -> Option<Box<[u8]>> {
+    let Task::Select(selection) = tasks.first()? else { return None };
+    let parts =
+        parts.iter().filter(|_| selection.ranking == Ranking::Any).filter_map(|it| it.first());
+    let ends = parts.filter_map(|Rows { total, rows }| {
+        // Only the first batch counts the rows that it leaves out.
+        let is_cut = match selection.batch {
+            Some(_) => rows.len() >= selection.limit,
+            None => *total > rows.len() as u64,
+        };
+        Some(&rows.last().filter(|last| is_cut || last.is_stop())?.key)
+    });
+    ends.min_by(|left, right| compare_keys(left, right)).cloned()
 }
 
 /// One part's entry in a profile.

@@ -81,14 +81,25 @@ pub(crate) enum Part {
 
 /// The reply to FT.SEARCH or FT.AGGREGATE.
 pub(crate) fn results(protocol: Protocol, total: u64, rows: &[Row], parts: &[Part]) -> Vec<u8> {
-    let mut out = ReplyBuf::new(protocol);
+    let mut out = with_room_for(rows, protocol);
+    write_results(&mut out, total, rows, parts);
+    out.into_bytes()
+}
+
+/// A buffer that doubles would leave a block of each size with the thread.
+fn with_room_for(rows: &[Row], protocol: Protocol) -> ReplyBuf {
+    let bytes = rows.iter().map(|row| size_of::<Value>() + row.key.len() + row.field_bytes());
+    ReplyBuf::from_bytes(Vec::with_capacity(bytes.sum()), protocol)
+}
+
+fn write_results(out: &mut ReplyBuf, total: u64, rows: &[Row], parts: &[Part]) {
     if !out.is_resp3() {
         out.array(1 + rows.len() * parts.len());
         out.integer(total as i64);
         for row in rows {
-            parts.iter().for_each(|part| write_part(&mut out, row, *part));
+            parts.iter().for_each(|part| write_part(out, row, *part));
         }
-        return out.into_bytes();
+        return;
     }
     out.map(5);
     out.raw(b"+attributes\r\n*0\r\n+format\r\n+STRING\r\n+results\r\n");
@@ -103,20 +114,22 @@ pub(crate) fn results(protocol: Protocol, total: u64, rows: &[Row], parts: &[Par
                 Part::SortKey => "sortkey",
                 Part::Fields => "extra_attributes",
             });
-            write_part(&mut out, row, *part);
+            write_part(out, row, *part);
         }
         out.raw(b"+values\r\n*0\r\n");
     }
     out.simple("total_results");
     out.integer(total as i64);
     out.raw(b"+warning\r\n*0\r\n");
-    out.into_bytes()
 }
 
 /// A page of a cursor. The id is 0 after the last one.
 pub(crate) fn page(protocol: Protocol, total: u64, rows: &[Row], id: u64) -> Vec<u8> {
-    let results = Item::Encoded(results(protocol, total, rows, &[Part::Fields]));
-    Item::List(vec![results, Item::Integer(id)]).encode(protocol)
+    let mut out = with_room_for(rows, protocol);
+    out.array(2);
+    write_results(&mut out, total, rows, &[Part::Fields]);
+    out.integer(id as i64);
+    out.into_bytes()
 }
 
 /// The reply to FT.HYBRID.

@@ -1,4 +1,4 @@
-//! The commands that run one query: FT.SEARCH, AGGREGATE, EXPLAIN, PROFILE, MGET and TAGVALS.
+//! The commands that run one query: FT.SEARCH, EXPLAIN, PROFILE, MGET and TAGVALS.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +8,8 @@ use super::arguments::{Reader, over_limit};
 use super::columns::{COLUMNS_MAX, Columns, Origin, PAYLOAD};
 use super::options::{Options, PAYLOAD_SOURCE, Wanted};
 use super::reply::{self, Item, Part};
-use super::{Action, Joined, Request, Target, hybrid};
-use crate::aggregate::{Pipeline, no_property, read_limit};
-use crate::cursor::{Cursor, Paging};
+use super::{Action, Joined, Request, Target, aggregate, hybrid};
+use crate::aggregate::{no_property, read_limit};
 use crate::query::Query;
 use crate::rows::{Name, Ranking, Value};
 use crate::schema::{FieldKind, Schema, shown};
@@ -119,13 +118,12 @@ pub(super) fn search(request: &mut Request<'_>, target: Target<'_>) -> Result<Ac
         return Err(over_limit(format!("LIMIT exceeds maximum of {most}, with its offset")));
     }
     let wanted = Wanted {
-        columns: &columns,
         reads_scores: count > 0 && (ranking == Ranking::Score || parts.contains(&Part::Score)),
-        ranking,
         limit: Some(end),
         skipped: offset,
         loads_all_matches: options.query.dialect >= 3,
         markup,
+        ..Wanted::all(&columns, ranking)
     };
     let (task, merger) = options.select(query, wanted);
     Ok(request.read(target.key, vec![task], options.timeout_ms, move |mut answers, joining| {
@@ -138,55 +136,10 @@ pub(super) fn search(request: &mut Request<'_>, target: Target<'_>) -> Result<Ac
     }))
 }
 
-pub(super) fn aggregate(request: &mut Request<'_>, target: Target<'_>) -> Result<Action, Error> {
-    let (mut options, mut pipeline) = (Options::new(request, &target), Pipeline::default());
-    let args = &mut request.args;
-    let (text, mut paging) = (args.bytes()?, None);
-    while let Some(keyword) = args.keyword() {
-        match keyword.as_str() {
-            "ADDSCORES" => pipeline.columns.add("__score".into(), Origin::Score)?,
-            "WITHCURSOR" => {
-                let index = (&target.key, target.name);
-                paging = Some(Paging::read(args, index, request.settings.protocol)?);
-            }
-            step if pipeline.read(step, args)? => {}
-            other => options.read(other, args)?,
-        }
-    }
-    let query = Query::parse(text, &target.schema, &options.query)?;
-    let distances = query.distance_names();
-    pipeline.columns.prepend(distances.iter().map(|it| (it.clone(), Origin::Typed(it.clone()))))?;
-    pipeline.resolve(&target.schema, &options.query.params)?;
-    let (ranking, limit) = pipeline.delegate(&target.schema, &distances).unzip();
-    let nearest = query.knn().map(|(_, name)| Ranking::Field { name, is_descending: false });
-    let wanted = Wanted {
-        columns: &pipeline.columns,
-        ranking: ranking.flatten().or(nearest).unwrap_or(Ranking::Score),
-        limit,
-        skipped: 0,
-        reads_scores: pipeline.reads_scores(),
-        loads_all_matches: options.query.dialect >= 3,
-        markup: Markup::default(),
-    };
-    let (task, merger) = options.select(query, wanted);
-    Ok(request.read(target.key, vec![task], options.timeout_ms, move |mut answers, joining| {
-        let rows = pipeline.run(merger.merge(answers.pop())?, joining)?;
-        Ok(match paging {
-            Some(paging) => Joined::Cursor(Cursor { paging, rows, second: None }),
-            None => Joined::Reply(reply::results(
-                joining.protocol,
-                rows.total,
-                &rows.rows,
-                &[Part::Fields],
-            )),
-        })
-    }))
-}
-
 pub(super) fn profile(request: &mut Request<'_>, target: Target<'_>) -> Result<Action, Error> {
     let plan: Planner = match request.args.keyword().as_deref() {
         Some("SEARCH") => search,
-        Some("AGGREGATE") => aggregate,
+        Some("AGGREGATE") => aggregate::plan,
         Some("HYBRID") => hybrid::plan,
         _ => return Err(request.args.unknown()),
     };

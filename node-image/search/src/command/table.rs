@@ -7,8 +7,8 @@ use super::definitions::{
     add_alias, alter, create, delete_alias, drop_index, dump_dictionary, dump_synonyms,
     edit_dictionary, list, update_alias, update_synonyms,
 };
-use super::search::{Planner, aggregate, explain, get, profile, search, tag_values};
-use super::{Action, Request, cursor, hybrid, spelling, statistics};
+use super::search::{Planner, explain, get, profile, search, tag_values};
+use super::{Action, Request, aggregate, cursor, hybrid, spelling, statistics};
 
 /// What the node's command table needs to know of a command.
 #[derive(Debug, Clone, Copy)]
@@ -44,7 +44,7 @@ const LOGGED: &str = "The name that Redis 8 logs for the command without the fir
 pub static COMMANDS: &[CommandInfo] = &[
     read("ft.search", -3, "1.0.0", MATCHES, |it| on_index(it, search))
         .about("Returns the documents that match a query."),
-    read("ft.aggregate", -3, "1.1.0", MATCHES, |it| on_index(it, aggregate))
+    read("ft.aggregate", -3, "1.1.0", MATCHES, |it| on_index(it, aggregate::plan))
         .about("Groups, computes, sorts and filters the documents that match a query."),
     read("ft.hybrid", -7, "8.4.0", MATCHES, |it| on_index(it, hybrid::plan))
         .about("Combines the rankings of a text query and a vector query."),

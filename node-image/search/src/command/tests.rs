@@ -11,7 +11,8 @@ use holdfast_wire::resp::{ReplyBuf, request, value};
 use holdfast_wire::slot::SlotSet;
 
 use super::*;
-use crate::cursor::Cursors;
+use crate::aggregate::UNFOLDABLE;
+use crate::cluster::SharedCursors;
 use crate::index::{Index, Source};
 use crate::run::Run;
 
@@ -19,7 +20,7 @@ use crate::run::Run;
 struct Server {
     store: Store,
     catalog: Catalog,
-    cursors: Cursors,
+    cursors: SharedCursors,
     settings: Settings,
     parts: Vec<SlotSet>,
     now_ms: i64,
@@ -27,6 +28,8 @@ struct Server {
     cursor_id: u64,
     /// How many rows the parts have sent for the last query.
     rows_sent: usize,
+    /// How often the parts were asked.
+    reads: usize,
     /// How far the clock advances each time that a join reads it.
     tick_ms: f64,
     bytes_max: usize,
@@ -34,7 +37,6 @@ struct Server {
 
 impl Server {
     fn new() -> Self {
-        let protocol = Protocol::Resp2;
         Self {
             store: Store::new(StoreConfig {
                 databases: 1,
@@ -42,12 +44,18 @@ impl Server {
                 seed: HashSeed([5; 16]),
             }),
             catalog: Catalog::default(),
-            cursors: Cursors::default(),
-            settings: Settings { default_dialect: 2, results_max: 1000, timeout_ms: 0, protocol },
+            cursors: SharedCursors::default(),
+            settings: Settings {
+                default_dialect: 2,
+                results_max: 1000,
+                streams: true,
+                ..Settings::default()
+            },
             parts: vec![SlotSet::full()],
             now_ms: 1,
             cursor_id: 0,
             rows_sent: 0,
+            reads: 0,
             tick_ms: 0.0,
             bytes_max: usize::MAX,
         }
@@ -114,21 +122,37 @@ impl Server {
             self.store.insert(0, key, value, None, self.now_ms);
             return Ok(reply.into_bytes());
         }
-        match plan(&self.catalog, 0, args, &self.settings)?.action {
+        let args = args.iter().map(|arg| arg.to_vec()).collect();
+        let mut command = Command { db: 0, args, settings: self.settings.clone() };
+        self.execute(&command).or_else(|error| {
+            command.settings.streams = false;
+            if error == UNFOLDABLE { self.execute(&command) } else { Err(error) }
+        })
+    }
+
+    fn execute(&mut self, command: &Command) -> Result<Vec<u8>, Error> {
+        let (cursors, now_ms) = (self.cursors.clone(), self.now_ms);
+        match command.plan(&self.catalog)?.action {
             Action::Reply(reply) => Ok(reply),
             Action::Change { edits, reply, .. } => {
-                self.catalog.merge(&self.catalog.change(edits, self.now_ms, 0));
+                self.catalog.merge(&self.catalog.change(edits, now_ms, 0));
                 Ok(reply)
             }
-            Action::Cursor { id, deletes: true, .. } => self.cursors.delete(id, args[2], 0),
+            Action::Cursor { id, deletes: true, .. } => {
+                cursors.with(|all| all.delete(id, &command.args[2], 0))
+            }
             Action::Cursor { id, count, .. } => {
-                self.cursors.read(id, args[2], 0, count, self.settings.protocol, self.now_ms)
+                cursors.read(command, (id, count), now_ms, |_, next| {
+                    let Action::Read(read) = next.plan(&self.catalog)?.action else { panic!() };
+                    let Joined::Cursor(batch) = self.read(read)? else { panic!() };
+                    Ok(batch)
+                })
             }
             Action::Read(read) => match self.read(read)? {
                 Joined::Reply(reply) => Ok(reply),
                 Joined::Cursor(cursor) => {
                     self.cursor_id += 1;
-                    self.cursors.open(cursor, self.cursor_id, self.now_ms)
+                    cursors.with(|all| all.open((cursor, command), self.cursor_id, now_ms))
                 }
             },
         }
@@ -136,7 +160,7 @@ impl Server {
 
     /// Every query takes 5 ms.
     fn read(&mut self, mut read: Read) -> Result<Joined, Error> {
-        read.bytes_max = self.bytes_max;
+        (read.bytes_max, self.reads) = (self.bytes_max, self.reads + 1);
         let source = Source { store: &self.store, db: 0, now_ms: self.now_ms };
         let mut index = Index::new(Schema::parse(self.catalog.get(&read.index).unwrap())?, 1);
         self.store.keys(0).for_each(|view| index.refresh(&source, view.key));

@@ -92,7 +92,9 @@ impl Column {
             (Item::Missing, _) => entry.is_missing,
             _ if entry.is_missing => false,
             (Item::Number(number), _) => entry.bits == number.to_bits(),
-            (Item::Tag(tag), Values::Tags(tags)) => tags.text(entry.bits as u32) == tag,
+            (Item::Tag(tag, spelling), Values::Tags(tags)) => {
+                entry.spelling == *spelling && tags.text(entry.bits as u32) == tag
+            }
             (Item::Vector(vector), Values::Vectors(it)) => {
                 it.index.holds(Handle(entry.bits), vector)
             }
@@ -101,17 +103,21 @@ impl Column {
     }
 
     pub(super) fn insert(&mut self, field: u16, item: Item, id: Id) -> Option<Entry> {
+        let spelling = match item {
+            Item::Tag(_, spelling) => spelling,
+            _ => 1,
+        };
         let bits = match (item, &mut self.values) {
             (Item::Missing, _) => {
                 self.missing.insert(id);
-                return Some(Entry { field, is_missing: true, bits: 0 });
+                return Some(Entry { field, is_missing: true, spelling: 0, bits: 0 });
             }
             (Item::Number(number), Values::Numbers(numbers)) => {
                 numbers.insert((sortable_bits(number), id));
                 number.to_bits()
             }
             (Item::Number(number), _) => number.to_bits(),
-            (Item::Tag(tag), Values::Tags(tags)) => tags.insert(&tag, id)?.into(),
+            (Item::Tag(tag, _), Values::Tags(tags)) => tags.insert(&tag, id)?.into(),
             (Item::Vector(vector), Values::Vectors(vectors)) => {
                 let handle = vectors.index.add(vector);
                 vectors.owners.insert(handle, id);
@@ -120,7 +126,7 @@ impl Column {
             }
             _ => return None,
         };
-        Some(Entry { field, is_missing: false, bits })
+        Some(Entry { field, is_missing: false, spelling, bits })
     }
 
     pub(super) fn remove(&mut self, entry: Entry, id: Id) {

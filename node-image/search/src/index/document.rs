@@ -44,6 +44,8 @@ pub(crate) struct Document {
 pub(super) struct Entry {
     pub(super) field: u16,
     pub(super) is_missing: bool,
+    /// 0 unless it and `bits` together determine the field's value.
+    pub(super) spelling: u32,
     /// A tag's id, a vector's handle, or the bits of a number, a geohash or a coordinate.
     pub(super) bits: u64,
 }
@@ -83,6 +85,13 @@ impl Document {
 
     pub(crate) fn numbers(&self, field: usize) -> impl Iterator<Item = f64> {
         self.values(field).map(f64::from_bits)
+    }
+
+    /// Equal for two documents only if their tag field has the same text, or their numeric field
+    /// the same number.
+    pub(crate) fn identity(&self, field: usize) -> Option<(u64, u32)> {
+        let [entry] = self.entries(field) else { return None };
+        (entry.spelling != 0).then_some((entry.bits, entry.spelling))
     }
 
     pub(crate) fn lacks(&self, field: usize) -> bool {

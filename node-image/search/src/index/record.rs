@@ -34,7 +34,8 @@ pub(super) struct Extract<'a> {
 #[derive(Debug)]
 pub(super) enum Item {
     Missing,
-    Tag(Vec<u8>),
+    /// With its [`spelling`].
+    Tag(Vec<u8>, u32),
     /// Also a geohash, or a coordinate of a shape.
     Number(f64),
     Vector(Vector),
@@ -194,6 +195,7 @@ impl<'a> Record<'a> {
             }
             return Ok(is_present);
         }
+        let is_scalar = matches!(nodes[..], [node] if node.content() != Content::Array);
         for node in scalars(nodes) {
             match (node.content(), &field.kind) {
                 (Content::Number(number), FieldKind::Numeric) => items.push(Item::Number(number)),
@@ -203,9 +205,14 @@ impl<'a> Record<'a> {
                 }
                 (Content::String(text), _) => add(Text::Bytes(text), items)?,
                 (Content::Boolean(is_true), FieldKind::Tag { .. }) => {
-                    items.push(Item::Tag(is_true.to_string().into()));
+                    items.push(Item::Tag(is_true.to_string().into(), 0));
                 }
                 _ => return Err(wrong_type(field)),
+            }
+        }
+        for item in items.iter_mut().filter(|_| !is_scalar) {
+            if let Item::Tag(_, spelling) = item {
+                *spelling = 0;
             }
         }
         Ok(is_present)
@@ -214,7 +221,7 @@ impl<'a> Record<'a> {
 
 impl Item {
     fn tag(&self) -> Option<&[u8]> {
-        if let Self::Tag(tag) = self { Some(tag) } else { None }
+        if let Self::Tag(tag, _) = self { Some(tag) } else { None }
     }
 }
 
@@ -256,7 +263,10 @@ fn read_text(field: &Field, text: &[u8], items: &mut Vec<Item>) -> Result<(), Fa
             let tags = tags.map(|tag| if separator.is_some() { tag.trim_ascii() } else { tag });
             let fold = if *is_case_sensitive { <[u8]>::to_vec } else { text::fold_bytes };
             let tags = tags.filter(|tag| field.indexes_empty || !tag.is_empty());
-            items.extend(tags.map(fold).map(Item::Tag));
+            items.extend(tags.map(fold).map(|tag| {
+                let spelling = spelling(&tag, text);
+                Item::Tag(tag, spelling)
+            }));
         }
         FieldKind::Numeric => {
             let invalid = || format!("Invalid numeric value: '{}'", shown(text));
@@ -275,6 +285,14 @@ fn read_text(field: &Field, text: &[u8], items: &mut Vec<Item>) -> Result<(), Fa
         }
     }
     Ok(())
+}
+
+/// What makes a tag the whole value of its field: bit 0, and a higher bit for each capital among
+/// the first 31 bytes. It is 0 if the value differs in more than that.
+fn spelling(tag: &[u8], value: &[u8]) -> u32 {
+    let mut capitals = tag.iter().zip(value).zip(1..).filter(|((left, right), _)| left != right);
+    let bits = capitals.try_fold(1, |bits, (_, at)| Some(bits | 1_u32.checked_shl(at)?));
+    bits.filter(|_| tag.eq_ignore_ascii_case(value)).unwrap_or(0)
 }
 
 fn wrong_type(field: &Field) -> Failure {

@@ -53,6 +53,14 @@ impl Best {
         self.limit
     }
 
+    /// No row may be fresh.
+    pub(super) fn lower_limit(&mut self, limit: usize) {
+        self.limit = self.limit.min(limit);
+        while self.settled.len() > self.limit {
+            self.heap_bytes -= self.settled.pop_last().map_or(0, |it| heap_bytes(&it.0));
+        }
+    }
+
     pub(super) fn heap_bytes(&self) -> usize {
         self.heap_bytes
     }

@@ -152,6 +152,7 @@ impl Loader {
                 record.filter(|_| selection.loads_all).map(|it| all(it, selection, schema));
             let fields = fields.get_or_insert_default();
             let whole = fields.len();
+            fields.reserve_exact(self.origins.len());
             for (load, origin) in selection.loads.iter().zip(&self.origins) {
                 let value = match origin {
                     Origin::Distance(position) => distance(*position).map(|it| number(it, load)),

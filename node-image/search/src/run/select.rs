@@ -4,6 +4,8 @@
 //! scans the vectors that are not in it yet. If there is no graph, or the walk is too long or finds
 //! too few, it is exact: it measures the candidates or scans all vectors, whichever costs less.
 
+mod visit;
+
 use holdfast_types::Error;
 use holdfast_vectors::{Handle, Vector};
 use holdfast_wire::slot::SlotSet;
@@ -14,15 +16,19 @@ use super::best::Best;
 use super::gather::{Cursor, SCANNED_VECTORS_MAX, Scan, beam_max, is_bounded, visits_max};
 use super::load::Loader;
 use super::matcher::{MATCH_WORK_MAX, Matcher, Probe, Resolved, distance_work};
+use super::repeats::Repeats;
 use super::scoring::Scoring;
+use crate::aggregate::Folding;
 use crate::index::{Document, Id, Index, Source};
 use crate::query::{Clause, Reach, VectorClause};
-use crate::rows::{Ranking, Row, compare_numbers};
+use crate::rows::{Row, compare_numbers};
 use crate::task::Selection;
 
-const DOCUMENT_WORK: usize = 4;
-const OFFER_WORK: usize = 5;
 const INSERT_WORK: usize = 12;
+const FOLDED_BYTES_PER_WORK: usize = 16;
+
+/// See [`Selection::lower_limit`].
+const SMALL_RESULT_BYTES_MAX: usize = 512 << 10;
 
 /// Loading rows may take this many times the work of a step, so that a page fits into one.
 const LOAD_FACTOR: usize = 2;
@@ -56,6 +62,12 @@ pub(super) struct Select {
     loader: Loader,
     /// Only if rows get their fields at the end: the documents that were rewritten meanwhile.
     rewritten: Option<RoaringBitmap>,
+    folding: Option<Folding>,
+    repeats: Option<Repeats>,
+    /// The key of a batch that was visited last.
+    visited_key: Option<Box<[u8]>>,
+    /// The keys of a batch that gave no row.
+    misses: usize,
 }
 
 /// How a step of a selection ends.
@@ -84,6 +96,8 @@ enum Stage {
         scan: Scan,
         is_exact: bool,
     },
+    /// The documents are visited in the order of their keys, and never become pending.
+    Batch,
     Done {
         is_exact: bool,
     },
@@ -129,6 +143,10 @@ impl Select {
             scoring: selection.scorer.map(|scorer| Scoring::new(scorer, index)),
             loader: Loader::new(selection, index.schema())?,
             rewritten: (loads_late && query.knn().is_none()).then(RoaringBitmap::new),
+            folding: selection.fold.as_ref().map(Folding::new),
+            repeats: Repeats::new(selection, index.schema()),
+            visited_key: None,
+            misses: 0,
         };
         if let Some(clause) = query.vectors.last()
             && let Reach::Nearest(k) = clause.reach
@@ -144,7 +162,9 @@ impl Select {
                 }
                 _ => Stage::exact(len),
             };
-        } else if selection.limit == 0 {
+        } else if selection.batch.is_some() {
+            select.stage = Stage::Batch;
+        } else if selection.limit == 0 && selection.fold.is_none() {
             select.scoring = None;
         }
         Ok(select)
@@ -156,6 +176,19 @@ impl Select {
             [&self.gathered, &self.pending, &self.visited].into_iter().chain(&self.rewritten);
         let racing = if matches!(self.stage, Stage::Gather { .. }) { self.gather_work } else { 0 };
         bitmaps.map(RoaringBitmap::serialized_size).sum::<usize>() + racing / 8
+    }
+
+    /// Frees some of its groups. Returns true once none is left.
+    pub(super) fn clear_some(&mut self, work: &mut Work) -> bool {
+        while !work.is_spent() {
+            let Some(row) = self.folding.as_mut().and_then(Folding::take_part) else { return true };
+            work.spend(INSERT_WORK + row.field_bytes() / FOLDED_BYTES_PER_WORK);
+        }
+        false
+    }
+
+    pub(super) fn group_bytes(&self) -> usize {
+        self.folding.as_ref().map_or(0, Folding::heap_bytes)
     }
 
     pub(super) fn advance(
@@ -172,7 +205,8 @@ impl Select {
         self.follow_rewrites(&step);
         let is_done = loop {
             match self.stage {
-                _ if !self.pending.is_empty() => self.visit_pending(&step, best, work),
+                _ if !self.pending.is_empty() => self.visit_pending(&step, best, work)?,
+                Stage::Batch => self.visit_batch(&step, best, work)?,
                 Stage::Done { is_exact } if is_exact || best.len() == best.limit() => break true,
                 Stage::Done { .. } => self.stage = self.scan_from(Handle(0), &step),
                 Stage::Gather { work_max, beam } => self.gather(work_max, beam, &step, work),
@@ -189,13 +223,28 @@ impl Select {
                     && matches!(self.stage, Stage::Done { is_exact: true });
             }
         };
+        self.fold_repeats(&step, best, work)?;
         work.spend(best.fresh_work());
-        best.settle(|row, id| match index.document(id).filter(|_| self.rewritten.is_none()) {
+        let loads_now = self.rewritten.is_none() && self.folding.is_none();
+        best.settle(|row, id| match index.document(id).filter(|_| loads_now) {
             Some(document) => self.loader.load(row, document, selection, &step.probe, source),
             None => Ok(()),
         })?;
+        if let Some(limit) = selection.lower_limit
+            && (self.total > best.limit() as u64 || best.heap_bytes() > SMALL_RESULT_BYTES_MAX)
+        {
+            best.lower_limit(limit);
+        }
         if !is_done {
             return Ok(Outcome::Paused);
+        }
+        while let Some(mut row) = self.folding.as_mut().and_then(Folding::take_part) {
+            row.key = (best.len() as u32).to_be_bytes().into();
+            work.spend(INSERT_WORK + row.field_bytes() / FOLDED_BYTES_PER_WORK);
+            best.add(row);
+            if work.is_spent() {
+                return Ok(Outcome::Paused);
+            }
         }
         while self.rewritten.is_some() {
             match best
@@ -243,7 +292,7 @@ impl Select {
                 None => *rewritten = index.all_ids(),
             }
         }
-        if matches!(self.stage, Stage::Done { .. }) {
+        if matches!(self.stage, Stage::Done { .. } | Stage::Batch) {
             return;
         }
         let Some(ids) = index.rewrites_since(seen) else {
@@ -358,46 +407,6 @@ impl Select {
         });
         self.stage =
             if is_done { Stage::Done { is_exact } } else { Stage::Scan { scan, is_exact } };
-    }
-
-    /// Goes down for a descending sort. That is often by time, and later documents mostly have
-    /// higher ids, so fewer rows enter the best and are loaded in vain.
-    fn visit_pending(&mut self, step: &Step<'_>, best: &mut Best, work: &mut Work) {
-        let is_descending =
-            matches!(step.selection.ranking, Ranking::Field { is_descending: true, .. });
-        let mut pending = std::mem::take(&mut self.pending);
-        let (mut ids, mut last) = (pending.iter(), 0);
-        while let Some(id) = if is_descending { ids.next_back() } else { ids.next() } {
-            last = id;
-            self.visit(id, step, best, work);
-            if is_full(best, work) {
-                break;
-            }
-        }
-        pending.remove_range(if is_descending { last..=Id::MAX } else { 0..=last });
-        self.pending = pending;
-    }
-
-    fn visit(&mut self, id: Id, step: &Step<'_>, best: &mut Best, work: &mut Work) -> Option<()> {
-        work.spend(DOCUMENT_WORK);
-        let document = self.document(id, step)?;
-        (self.knn.is_none() || self.visited.insert(id)).then_some(())?;
-        let score = self.score(document, self.scoring, step, work)?;
-        self.total += 1;
-        (best.limit() > 0).then_some(())?;
-        let distance = match self.knn {
-            Some(position) => Some(step.probe.distance(position, document, work)?),
-            None => None,
-        };
-        let mut row = Row { key: (*document.key).into(), score, distance, ..Row::default() };
-        if self.knn.is_none() {
-            row.sort_key = self.loader.sort_key(document, &step.probe, step.source, work);
-        }
-        let load_work =
-            if self.rewritten.is_some() { INSERT_WORK } else { self.loader.work(document) };
-        let is_taken = best.offer(row, id, load_work);
-        work.spend(if is_taken { INSERT_WORK } else { OFFER_WORK });
-        Some(())
     }
 
     fn score(

@@ -115,6 +115,9 @@ impl Node {
             loads: Vec::new(),
             loads_all_matches: false,
             markup: Markup::default(),
+            fold: None,
+            batch: None,
+            lower_limit: None,
         }
     }
 

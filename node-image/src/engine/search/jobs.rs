@@ -10,11 +10,13 @@
 use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use holdfast_search::{Job, Node, Request, Response, Step};
+use holdfast_search::{Call, Job, Node, Request, Response, Step, serve_cursor};
 use holdfast_types::Error;
+use holdfast_wire::resp::Protocol;
 use holdfast_wire::slot::{SlotSet, key_slot};
 
 use super::definitions;
+use super::remote::Remote;
 use crate::config::Name;
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::Origin;
@@ -34,6 +36,11 @@ pub(super) const FEW_ROWS: usize = 256;
 /// commands for other indexes need too.
 const WAITERS_MAX: usize = 8;
 const CROWDED_WAIT_MS: u64 = 1000;
+
+/// Once all jobs together have this fraction of the memory for rows, only the largest goes on, and
+/// those that have at most `SMALL_JOB_BYTES`.
+const CROWDED_SHARE: usize = 4;
+const SMALL_JOB_BYTES: usize = 64 << 10;
 
 /// Who waits for an answer.
 pub(crate) enum Asker {
@@ -158,10 +165,13 @@ fn begin(core: &mut Core, task: Task) {
 
 /// Answers a request for one of this node's cursors.
 pub(crate) fn use_cursor(core: &mut Core, request: Request, token: AnswerToken) {
-    let (cursors, now_ms, to_core) =
-        (core.search.cursors.clone(), core.now_ms, core.to_core.clone());
-    core.search.threads.in_background(move || {
-        to_core.send(answer(token, &request.answer_for_cursor(&cursors, now_ms)));
+    // The node that asks has checked its client's permissions.
+    let client = (0, Protocol::Resp2, Box::new(|_: &[u8], _| true) as _);
+    let state = (core.search_catalog().clone(), core.search.cursors.clone());
+    let mut call = Call::new(client, &[], super::limits(core), state, 0);
+    let (mut cluster, to_core) = (Remote::new(core, None, false), core.to_core.clone());
+    core.search.threads.read_cursor(move || {
+        to_core.send(answer(token, &serve_cursor(&request, &mut call, &mut cluster)));
     });
 }
 
@@ -188,7 +198,9 @@ fn advance(core: &mut Core, mut running: Running) -> Option<Running> {
     let Running { task, began_ms, deadline_ms } = &mut running;
     let others = core.search.jobs.running.iter().map(|other| other.task.job.heap_bytes());
     let (own, bytes_max) = (task.job.heap_bytes(), super::limits(core).bytes_max);
-    let is_largest = others.clone().all(|bytes| bytes <= own);
+    let must_yield = own > SMALL_JOB_BYTES
+        && others.clone().any(|bytes| bytes > own)
+        && own + others.sum::<usize>() > bytes_max / CROWDED_SHARE;
     let is_abandoned = match &task.asker {
         Asker::Thread(_, waits) => waits.strong_count() == 0,
         Asker::Client(token) => !core.awaits_answer(*token),
@@ -200,8 +212,10 @@ fn advance(core: &mut Core, mut running: Running) -> Option<Running> {
         && core.search.jobs.running.iter().filter(|it| waits(&it.task.job)).count() >= WAITERS_MAX;
     let response = if is_abandoned || is_surplus || now_ms >= *deadline_ms {
         Response::failed(task.job.timeout(&core.search.indexes))
-    } else if is_largest && own + others.sum::<usize>() > bytes_max {
+    } else if own > bytes_max {
         Response::failed(holdfast_search::too_large(bytes_max))
+    } else if must_yield {
+        return Some(running);
     } else if let Some(refusal) = refusal(core, task.is_write, task.is_change) {
         refusal
     } else {

@@ -158,15 +158,20 @@ impl Remote {
                 };
                 let error = loop {
                     match peer.answer_until(Instant::now() + POLL_INTERVAL) {
-                        Ok(Some(Value::Error(text))) => {
-                            break PeerError::Refused(String::from_utf8_lossy(&text).into_owned());
-                        }
                         Ok(Some(value)) => {
                             let mut idle = self.connections.lock();
                             idle.entry(node).or_default().push((peer, Instant::now()));
                             drop(idle);
-                            let response = Response::decode(value.as_bytes().unwrap_or_default());
-                            return response.unwrap_or_else(Response::failed);
+                            let Value::Error(text) = &value else {
+                                let bytes = value.as_bytes().unwrap_or_default();
+                                return Response::decode(bytes).unwrap_or_else(Response::failed);
+                            };
+                            let text = String::from_utf8_lossy(text).into_owned();
+                            if text.starts_with("ERR Malformed") {
+                                // It is asked again in an older form, on the same connection.
+                                return Response::unavailable(text);
+                            }
+                            break PeerError::Refused(text);
                         }
                         Ok(None) if !is_late() && !is_replaced() => {}
                         Ok(None) => break PeerError::Broken("no answer".to_owned()),

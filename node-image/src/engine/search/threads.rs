@@ -1,7 +1,7 @@
 //! The threads of search. None starts before it is needed.
 //!
-//! Coordinators wait for other nodes, whose answers may need the background thread. So the two
-//! must not share a pool.
+//! Coordinators wait for other nodes' cursors, and both wait for answers that may need the
+//! background thread. So the three must not share a pool.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,6 +14,9 @@ use holdfast_search::{Indexes, Worker};
 /// More commands than this wait for a coordinator.
 const COORDINATORS_MAX: usize = 32;
 
+/// More reads of this node's cursors by other nodes than this wait for a thread.
+const CURSOR_READERS_MAX: usize = 8;
+
 /// A thread of a pool ends once it has had no work for this long.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
@@ -22,6 +25,7 @@ type Work = Box<dyn FnOnce() + Send>;
 #[derive(Default)]
 pub(super) struct Threads {
     coordinators: Pool,
+    cursor_readers: Pool,
     background: Pool,
     graphs: Option<Thread>,
     workers: Arc<Mutex<Arc<[Worker]>>>,
@@ -33,6 +37,11 @@ impl Threads {
     /// Runs work that waits for nodes.
     pub(super) fn coordinate(&self, work: impl FnOnce() + Send + 'static) {
         self.coordinators.run("search", COORDINATORS_MAX, Box::new(work));
+    }
+
+    /// Runs work that waits for shards, and for which another node's coordinator waits.
+    pub(super) fn read_cursor(&self, work: impl FnOnce() + Send + 'static) {
+        self.cursor_readers.run("search-cursor", CURSOR_READERS_MAX, Box::new(work));
     }
 
     /// Runs work that only takes long.

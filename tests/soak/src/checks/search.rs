@@ -73,22 +73,49 @@ pub(crate) fn check(cluster: &Cluster<'_>, workload: &Workload) -> Verdict {
     }
     let log = content::read(cluster, workload)?.log;
     let pods = cluster.refresh().into_iter().filter(Pod::has_data);
-    for (pod, uses_vectors) in pods.flat_map(|pod| [(pod.clone(), false), (pod, true)]) {
-        let reply = eventually(|| {
-            match status::connect(cluster, &pod)?.call(&[query(workload, uses_vectors)]) {
-                Ok(reply @ Value::Array(_)) => Ok(reply),
-                other => {
-                    let (name, reply) = (&pod.name, other.map(|it| text(&it)));
-                    Err(Check::Status.violation(format!("Ready, but {name} searches: {reply:?}")))
+    let (expected, tag) = (expected(&log), &workload.tag);
+    for pod in pods {
+        let ask = |command: Command| {
+            eventually(|| {
+                match status::connect(cluster, &pod)?.call(std::slice::from_ref(&command)) {
+                    Ok(reply @ Value::Array(_)) => Ok(reply),
+                    other => {
+                        let (name, reply) = (&pod.name, other.map(|it| text(&it)));
+                        Err(Check::Status
+                            .violation(format!("Ready, but {name} searches: {reply:?}")))
+                    }
                 }
-            }
-        })?;
-        let (found, expected) = (parse(&reply), expected(&log));
-        Check::Writes.require(found.as_deref() == Ok(expected), || {
-            format!("{}: {} finds {found:?} instead of {expected:?}", workload.tag, pod.name)
-        })?;
+            })
+        };
+        for uses_vectors in [false, true] {
+            let found = parse(&ask(query(workload, uses_vectors))?);
+            Check::Writes.require(found.as_deref() == Ok(expected), || {
+                format!("{tag}: {} finds {found:?} instead of {expected:?}", pod.name)
+            })?;
+        }
+        for steps in ["GROUPBY 0 REDUCE TOLIST 1 @id AS id", "WITHCURSOR COUNT 5"] {
+            let request = format!("FT.AGGREGATE soak @owner:{tag} LOAD 1 @id {steps}");
+            let (found, mut expected) = (aggregated_ids(&request, ask)?, expected.to_vec());
+            expected.sort_unstable();
+            Check::Writes.require(found == expected, || {
+                format!("{request}: {} finds {found:?} instead of {expected:?}", pod.name)
+            })?;
+        }
     }
     Ok(())
+}
+
+/// The sorted IDs in an aggregation's reply, or in all pages of its cursor.
+fn aggregated_ids(request: &str, ask: impl Fn(Command) -> Verdict<Value>) -> Verdict<Vec<usize>> {
+    let (mut ids, mut next) = (Vec::new(), Some(command(request)));
+    while let Some(current) = next {
+        let mut parts = leaves(&ask(current)?);
+        let cursor = parts.pop_if(|_| request.contains("WITHCURSOR")).filter(|id| id != "0");
+        next = cursor.map(|id| command(format!("FT.CURSOR READ soak {id}")));
+        ids.extend(parts.iter().skip(1).filter_map(|part| part.parse::<usize>().ok()));
+    }
+    ids.sort_unstable();
+    Ok(ids)
 }
 
 #[cfg(test)]

@@ -163,14 +163,14 @@ impl Shards {
         (2 * stored..self.written_ms.len()).for_each(|_| self.write());
     }
 
-    /// A document that exists, and has not been written since this time.
-    pub(super) fn survivor(&self, since_ms: i64) -> Option<usize> {
+    /// The documents that exist, and have not been written since this time.
+    pub(super) fn survivors(&self, since_ms: i64) -> Vec<usize> {
         let lives = |key: usize, shard: &Shard| {
             let view = shard.store.visible_key(0, search::key(key).as_bytes());
             view.is_some_and(|it| it.type_name() == "hash" && !it.is_expired(self.now_ms))
         };
-        let mut old = (0..self.written_ms.len()).filter(|key| self.written_ms[*key] < since_ms);
-        old.find(|key| self.all.iter().any(|shard| lives(*key, shard)))
+        let old = (0..self.written_ms.len()).filter(|key| self.written_ms[*key] < since_ms);
+        old.filter(|key| self.all.iter().any(|shard| lives(*key, shard))).collect()
     }
 
     /// What a node does in a turn of its own.

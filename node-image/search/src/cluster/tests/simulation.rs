@@ -1,5 +1,6 @@
 //! The clients, the network and the scheduler. Each tick is one event, and one millisecond.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use holdfast_testkit::search::{Query, SCHEMA};
@@ -26,10 +27,14 @@ const TICKS_PER_ROUND_MAX: usize = 200_000;
 enum Command {
     Spread,
     Query(Query),
+    /// Reads a cursor over all keys to its end.
+    Page,
     Inspect,
     Create,
     Alter,
-    Drop { deletes: bool },
+    Drop {
+        deletes: bool,
+    },
 }
 
 struct Client {
@@ -65,6 +70,10 @@ pub(super) struct Simulation {
     events: [Vec<Event>; 2],
     /// Losing definitions twice, or during a change, is the loss of asynchronous replication.
     may_lag: bool,
+    /// The first shard refuses what a node of release 0.3.0 cannot read.
+    has_old_shard: bool,
+    /// Shared by all coordinators, so that they wait for each other's memory.
+    cursors: SharedCursors,
 }
 
 impl Simulation {
@@ -85,6 +94,8 @@ impl Simulation {
             definitions,
             events,
             may_lag,
+            has_old_shard: seed % 4 == 1,
+            cursors: SharedCursors::default(),
         }
     }
 
@@ -119,6 +130,7 @@ impl Simulation {
                 },
                 (_, 0) => (Command::Spread, name),
                 (_, 1 | 2) => (Command::Inspect, name),
+                (_, 3) => (Command::Page, 0),
                 _ => (Command::Query(Query::random(&mut self.shards.random)), 0),
             };
             self.start(command, name, has_timeout);
@@ -214,17 +226,26 @@ impl Simulation {
         let (catalog, skew_ms) = (shard.indexes.catalog().clone(), shard.skew_ms);
         let (own, args) = ((shard.id, began_ms + skew_ms), command.args(NAMES[name], number));
         let nodes: Vec<_> = self.shards.all.iter().map(|it| it.id).collect();
+        let (cursors, is_paged) = (self.cursors.clone(), matches!(command, Command::Page));
         let coordinator = Coordinator::new(own, move |cluster| {
             if args.is_empty() {
                 spread(&catalog, &nodes, cluster);
                 return Ok(Vec::new());
             }
             let limits =
-                Limits { default_dialect: 1, results_max: 1 << 20, timeout_ms, bytes_max: 1 << 30 };
-            let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
-            let state = (catalog, SharedCursors::default());
-            let client = (0, Protocol::Resp2, Box::new(|_: &[u8], _| true) as _);
-            coordinate(&mut Call::new(client, &args, limits, state, number), cluster)
+                Limits { default_dialect: 1, results_max: 1 << 20, timeout_ms, bytes_max: 2 << 20 };
+            let mut run = |args: &[Vec<u8>]| {
+                let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
+                let state = (catalog.clone(), cursors.clone());
+                let client = (0, Protocol::Resp2, Box::new(|_: &[u8], _| true) as _);
+                coordinate(&mut Call::new(client, &args, limits, state, number), cluster)
+            };
+            let mut replies = run(&args)?;
+            while is_paged && !replies.ends_with(b"\n:0\r\n") {
+                let id = replies.trim_ascii_end().rsplit(|byte| *byte == b':').next().unwrap();
+                replies.extend(run(&[&b"FT.CURSOR"[..], b"READ", &args[1], id].map(Vec::from))?);
+            }
+            Ok(replies)
         });
         let (responses, wakes_ms) = (Vec::new(), 0);
         self.clients.push(Client {
@@ -274,9 +295,13 @@ impl Simulation {
             {
                 request.digest = self.shards.all[number].indexes.catalog().digest();
             }
-            let job = job.get_or_insert_with(|| Job::new(request.clone()));
-            let Some(done) = self.shards.step(number, job) else { return };
-            response = Response::decode(&done.encode()).unwrap();
+            if self.has_old_shard && number == 0 && matches!(request.ask, Ask::Read { .. }) {
+                response = Response::unavailable("ERR Malformed search data");
+            } else {
+                let job = job.get_or_insert_with(|| Job::new(request.clone()));
+                let Some(done) = self.shards.step(number, job) else { return };
+                response = Response::decode(&done.encode()).unwrap();
+            }
         }
         if let Answer::Part(part) = &mut response.0
             && let Some(first) = part.rows.first_mut()
@@ -322,15 +347,22 @@ impl Simulation {
                 self.answered += 1;
                 Some(Effect::Existed)
             }
+            (Command::Page, Ok(bytes), _) => return self.check_pages(bytes, time_ms.start),
+            (Command::Page, Err(error), _)
+                if self.has_old_shard && error.0.contains("cannot continue")
+                    || code == Some("SEARCH_INDEX_NOT_FOUND") =>
+            {
+                return Ok(());
+            }
             (Command::Inspect, Ok(bytes), _) => {
                 let text = String::from_utf8_lossy(bytes);
                 let numbers = text.lines().filter_map(|it| it.strip_prefix("by_")?.parse().ok());
                 Some(Effect::Was(numbers.collect()))
             }
             (Command::Drop { deletes: true }, Ok(_), _)
-                if self.shards.survivor(time_ms.start).is_some() =>
+                if !self.shards.survivors(time_ms.start).is_empty() =>
             {
-                return Err(format!("DD has left {:?}", self.shards.survivor(time_ms.start)));
+                return Err(format!("DD has left {:?}", self.shards.survivors(time_ms.start)));
             }
             (_, Ok(_), _) | (_, _, Some("UNKNOWN")) => command.effect(client.number),
             (Command::Create, _, Some("SEARCH_INDEX_EXISTS")) => Some(Effect::Existed),
@@ -346,6 +378,18 @@ impl Simulation {
         self.events[client.name].push(Event { effect, time_ms, is_in_doubt });
         Ok(())
     }
+
+    fn check_pages(&self, replies: &[u8], began_ms: i64) -> Result<(), String> {
+        let text = String::from_utf8_lossy(replies);
+        let keys = text.lines().filter_map(|line| line.strip_prefix("doc:")?.parse().ok());
+        let keys: Vec<usize> = keys.collect();
+        let distinct = BTreeSet::from_iter(&keys);
+        match self.shards.survivors(began_ms).iter().find(|key| !distinct.contains(key)) {
+            Some(key) => Err(format!("{key} is missing in a cursor")),
+            None if distinct.len() < keys.len() => Err("a key is repeated in a cursor".to_owned()),
+            None => Ok(()),
+        }
+    }
 }
 
 impl Command {
@@ -353,6 +397,7 @@ impl Command {
         let line = match self {
             Self::Spread => return Vec::new(),
             Self::Query(query) => return query.args(),
+            Self::Page => format!("FT.AGGREGATE {name} * LOAD 1 @__key WITHCURSOR COUNT 11"),
             Self::Inspect => format!("FT.INFO {name}"),
             Self::Create => format!("FT.CREATE {name} {SCHEMA} by_{number} TAG"),
             Self::Alter => format!("FT.ALTER {name} SCHEMA ADD by_{number} TAG"),
@@ -368,7 +413,7 @@ impl Command {
             Self::Create => Some(Effect::Created(number)),
             Self::Alter => Some(Effect::Altered(number)),
             Self::Drop { .. } => Some(Effect::Dropped),
-            Self::Spread | Self::Query(_) | Self::Inspect => None,
+            Self::Spread | Self::Query(_) | Self::Page | Self::Inspect => None,
         }
     }
 }

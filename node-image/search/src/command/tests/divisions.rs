@@ -20,6 +20,13 @@ const REQUESTS: &str = r#"
     FT.AGGREGATE i * GROUPBY 1 @g REDUCE STDDEV 1 @n REDUCE QUANTILE 2 @n 0.3 REDUCE TOLIST 1 @t
     FT.AGGREGATE i * GROUPBY 1 @n REDUCE FIRST_VALUE 1 @__key REDUCE RANDOM_SAMPLE 2 @__key 3
     FT.AGGREGATE i * GROUPBY 1 @t REDUCE COLLECT 10 FIELDS 2 @g @__key SORTBY 1 @n LIMIT 1 2
+    FT.AGGREGATE i * FILTER exists(@n) APPLY @n*1e15 AS x GROUPBY 0 REDUCE SUM 1 @x AS s APPLY @s%7
+    FT.AGGREGATE i * FILTER exists(@g) APPLY split(@g) AS w GROUPBY 1 @w REDUCE MAX 1 @n
+    FT.AGGREGATE i red GROUPBY 1 @g REDUCE FIRST_VALUE 1 @__key REDUCE COUNT_DISTINCT 1 @__key
+    FT.AGGREGATE i * GROUPBY 1 @g REDUCE FIRST_VALUE 4 @__key BY @n DESC REDUCE AVG 1 @n
+    FT.AGGREGATE i * LOAD 1 __key FILTER exists(@g) SORTBY 4 @g ASC @n DESC LIMIT 3 20
+    FT.AGGREGATE i * GROUPBY 1 @g REDUCE COUNT 0 REDUCE SUM 1 @n REDUCE QUANTILE 2 @n 0.7
+    FT.AGGREGATE i red FILTER exists(@g) APPLY strlen(@g) AS l GROUPBY 1 @l REDUCE COUNT 0
     FT.HYBRID i SEARCH red YIELD_SCORE_AS s VSIM @v $q KNN 2 K 15 LIMIT 0 30 PARAMS 2 q c
     FT.HYBRID i SEARCH hat VSIM @v d RANGE 2 RADIUS 4 FILTER red COMBINE LINEAR 2 WINDOW 7
     FT.TAGVALS i g
@@ -41,7 +48,8 @@ fn server(random: &mut Random, documents: usize) -> Server {
             all[random.below(all.len() as u64) as usize]
         };
         let (text, vector) = (pick("red|Red|red hat|blue hat|blue red red"), pick("a|b|c|d|e"));
-        let (number, tag) = (pick("|n 0.1|n 2|n 2.0|n 3.3|n 7|n -1"), pick("|g g1|g g2|g g1,g3"));
+        let (number, tag) =
+            (pick("|n 0.1|n 2|n 2.0|n 3.3|n 7|n -1"), pick("|g g1|g g2|g G2|g ' g2'|g g1,g3"));
         server.say(&format!("HSET k{key} t '{text}' v {vector} {number} {tag}"));
     }
     server
@@ -85,8 +93,73 @@ fn shards_that_sort_and_limit_give_the_same_rows() {
             server.say(&format!("FT.AGGREGATE i * LOAD 1 __key FILTER 1 {window}")),
             delegated
         );
-        assert_eq!(server.rows_sent, 120);
+        assert!(server.rows_sent <= 8 * server.parts.len(), "{window}");
     }
+}
+
+#[test]
+fn shards_that_begin_the_pipeline_give_the_reply_of_those_that_do_not() {
+    let random = &mut Random::new(3);
+    let mut server = server(random, 600);
+    server.parts = divide(random);
+    // Those that do not draw another sample.
+    for request in REQUESTS.trim().lines().filter(|it| !it.contains("RANDOM_SAMPLE")) {
+        let [plain, folded] = [false, true].map(|streams| {
+            server.settings.streams = streams;
+            server.say(request)
+        });
+        assert_eq!(folded, plain, "{request}");
+    }
+    server.say("FT.AGGREGATE i * GROUPBY 1 @g REDUCE COUNT 0 REDUCE STDDEV 1 @n");
+    assert!(server.rows_sent <= 6 * server.parts.len());
+}
+
+#[test]
+fn the_pages_of_a_cursor_make_the_whole_reply_and_it_keeps_few_rows() {
+    let random = &mut Random::new(5);
+    let mut server = server(random, 200);
+    for steps in ["", "FILTER exists(@n) APPLY @n+1", "APPLY upper(@t)", "FILTER @__key=='k199'"] {
+        let request =
+            format!("FT.AGGREGATE i red LOAD 1 __key \"{}\"", steps.replace(' ', "\" \""));
+        let request = request.trim_end_matches("\"\"");
+        let whole = server.say(request);
+        let (total, rows) = whole[1..whole.len() - 1].split_once(' ').unwrap_or(("0", ""));
+        let (mut pages, mut next) = (Vec::new(), format!("{request} WITHCURSOR COUNT 3"));
+        while !next.ends_with(" 0") {
+            server.parts = divide(random);
+            let reply = server.say(&next);
+            assert!(server.rows_sent <= 9 * 7 && server.cursors.heap_bytes() < 16_000, "{steps}");
+            let (page, id) =
+                reply.strip_prefix(&format!("[[{total}")).unwrap().rsplit_once("] ").unwrap();
+            pages.push(page.to_owned());
+            next = format!("FT.CURSOR READ i {}", id.trim_end_matches(']'));
+        }
+        assert_eq!(pages.concat().trim(), rows, "{steps}");
+        assert_eq!(pages.len(), total.parse::<usize>().unwrap().div_ceil(3).max(1), "{steps}");
+    }
+}
+
+#[test]
+fn a_batch_visits_a_bounded_number_of_keys_that_do_not_match() {
+    let mut server = Server::new();
+    server.check("FT.CREATE i SCHEMA n NUMERIC => OK");
+    (0..500)
+        .for_each(|n| drop(server.say(&format!("HSET k{n} n {}", u8::from(n < 9 || n == 499)))));
+    server.check(
+        "
+            FT.AGGREGATE i @n==1 WITHCURSOR COUNT 8 => [[10 [] [] [] [] [] [] [] []] 1]
+            FT.CURSOR READ i 1 COUNT 2 => [[10 [] []] 0]
+        ",
+    );
+    assert_eq!(server.reads, 1 + 490 / (3 * 16 + 1) + 1);
+}
+
+#[test]
+fn a_deviation_is_precise_beside_a_large_mean() {
+    let mut server = Server::new();
+    server.check("FT.CREATE i SCHEMA n NUMERIC => OK");
+    (0..3).for_each(|n| drop(server.say(&format!("HSET k{n} n 100000000000000{n}"))));
+    server.check("FT.AGGREGATE i * GROUPBY 0 REDUCE STDDEV 1 @n AS d => [1 [d 1]]");
 }
 
 #[test]

@@ -148,7 +148,9 @@ fn a_pipeline_is_bounded_in_rows_steps_and_memory() {
     server.settings.results_max = 3;
     server.check(
         "
-            FT.AGGREGATE i * GROUPBY 0 REDUCE COUNT 0 => -matches 4 documents
+            FT.AGGREGATE i * LOAD 1 @price => -matches 4 documents
+            FT.AGGREGATE i * GROUPBY 0 REDUCE COUNT 0 AS n => [1 [n 4]]
+            FT.AGGREGATE i * FILTER exists(@price) => [3 [price 10.5] [price 30] [price 20]]
             FT.AGGREGATE i * SORTBY 1 @price MAX 1 => [4 [price 10.5]]
             FT.AGGREGATE i shoes LIMIT 0 9223372036854775807 => [2 [] []]
         ",
@@ -261,6 +263,29 @@ fn json_gives_the_first_match_or_in_dialect_3_all() {
         "#,
     );
     assert!(server.say("FT.EXPLAIN i foo").starts_with("UNION {\n  foo\n"));
+}
+
+#[test]
+fn values_with_the_same_tag_stay_different_groups() {
+    let (mut server, long) = (Server::new(), "x".repeat(31));
+    server.check("FT.CREATE h SCHEMA g TAG => OK\nFT.CREATE j ON JSON SCHEMA $.g AS g TAG => OK");
+    let texts = ["ab", "ab", "Ab", "aB", "ab,AB", "äb", "Äb", &(long.clone() + "a"), &(long + "A")];
+    for (key, text) in texts.iter().enumerate() {
+        server.say(&format!("HSET h{key} g {text}"));
+    }
+    for (key, json) in
+        [r#""a""#, r#""a""#, r#"["a"]"#, r#"["a",null]"#, "true", r#""true""#].iter().enumerate()
+    {
+        server.say(&format!(r#"JSON.SET j{key} $ '{{"g":{json}}}'"#));
+    }
+    for (index, groups) in [("h", 8), ("j", 5)] {
+        let request = format!("FT.AGGREGATE {index} * GROUPBY 1 @g REDUCE COUNT 0 AS n");
+        let reply = server.say(&format!("{request} SORTBY 2 @n DESC MAX 1"));
+        assert!(
+            reply.starts_with(&format!("[{groups} [g a")) && reply.ends_with("n 2]]"),
+            "{reply}"
+        );
+    }
 }
 
 #[test]
