@@ -116,11 +116,12 @@ fn dropping_an_index_with_its_documents_deletes_them_on_every_copy() {
 fn a_cursor_is_read_and_deleted_on_any_node() {
     let cluster = indexed_cluster(3, 1, &[]);
     let sorted = "FT.AGGREGATE i * SORTBY 1 @n MAX 100 WITHCURSOR COUNT 7";
-    let in_batches = "FT.AGGREGATE i * LOAD 2 @padding @n APPLY 0 AS padding WITHCURSOR COUNT 7";
+    let in_batches = "FT.AGGREGATE i * LOAD 2 @n @padding APPLY 0 AS padding WITHCURSOR COUNT 7";
     let page = |node: &Server, line: &str| {
         let reply = node.ask(line);
         let (rows, id) = reply.trim_end_matches(']').rsplit_once(", ").unwrap();
-        let numbers = rows.split("[n, ").skip(1).map(|it| it.split(']').next()?.parse().ok());
+        let numbers =
+            rows.split("[n, ").skip(1).map(|it| it.split([',', ']']).next()?.parse().ok());
         (numbers.collect::<Option<Vec<usize>>>().unwrap(), id.to_owned())
     };
     // Small rows would all be taken at once.
