@@ -21,7 +21,7 @@ const COPY_MAX: usize = 264;
 /// The maximum number of bytes skipped at once in data without matches.
 const STEP_MAX: usize = 16;
 /// The maximum expansion ratio: three bytes decompress to 264.
-const GROWTH_MAX: usize = COPY_MAX / 3;
+pub(crate) const GROWTH_MAX: usize = COPY_MAX / 3;
 
 /// Compresses one input after another with one table.
 #[derive(Debug)]

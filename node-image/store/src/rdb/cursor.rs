@@ -29,11 +29,41 @@ pub(crate) enum Length {
 pub(crate) struct Cursor<'a> {
     bytes: &'a [u8],
     at: usize,
+    /// The memory that the strings still to be read may take.
+    budget: usize,
 }
+
+/// The value would take more memory than it was given.
+pub const TOO_LARGE: Problem = Problem::Content("a value that is too large for the free memory");
+
+/// What a string takes as an element of a collection, besides its bytes.
+const ELEMENT_BYTES: usize = 48;
+/// An element takes at least two bytes of a block.
+const BYTES_PER_BLOCK_BYTE: usize = ELEMENT_BYTES;
 
 impl<'a> Cursor<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
-        Self { bytes, at: 0 }
+        Self::within(bytes, usize::MAX)
+    }
+
+    pub(crate) fn within(bytes: &'a [u8], budget: usize) -> Self {
+        Self { bytes, at: 0, budget }
+    }
+
+    fn spend(&mut self, bytes: usize) -> Result<(), Stop> {
+        self.budget = self.budget.saturating_sub(bytes);
+        if self.is_spent() { Err(Stop::Bad(TOO_LARGE)) } else { Ok(()) }
+    }
+
+    pub(crate) fn is_spent(&self) -> bool {
+        self.budget == 0
+    }
+
+    /// A string of packed elements, each of which is about to be copied.
+    pub(crate) fn block(&mut self) -> Result<Vec<u8>, Stop> {
+        let block = self.string()?;
+        self.clone().spend(block.len() * BYTES_PER_BLOCK_BYTE)?;
+        Ok(block)
     }
 
     /// Bytes read so far.
@@ -95,8 +125,13 @@ impl<'a> Cursor<'a> {
 
     pub(crate) fn string(&mut self) -> Result<Vec<u8>, Stop> {
         let integer = |number: i32| Ok(number.to_string().into_bytes());
+        self.spend(ELEMENT_BYTES)?;
         match self.length_or_special()? {
-            Length::Plain(length) => Ok(self.take(length)?.to_vec()),
+            Length::Plain(length) => {
+                let text = self.take(length)?;
+                self.spend(text.len())?;
+                Ok(text.to_vec())
+            }
             Length::Special(0) => integer(i32::from(i8::from_le_bytes(self.array()?))),
             Length::Special(1) => integer(i32::from(i16::from_le_bytes(self.array()?))),
             Length::Special(2) => integer(i32::from_le_bytes(self.array()?)),
@@ -105,6 +140,8 @@ impl<'a> Cursor<'a> {
                 let length = self.length()?;
                 let packed = self.take(packed)?;
                 let length = usize::try_from(length).unwrap_or(usize::MAX);
+                // A length that these bytes cannot have is corruption.
+                self.spend(length.min(packed.len().saturating_mul(lzf::GROWTH_MAX)))?;
                 lzf::decompress(packed, length)
                     .map_err(|_| Stop::Bad(Problem::Damaged("a compressed string is corrupt")))
             }

@@ -163,24 +163,24 @@ pub(crate) fn begin(
         kind::STREAM | kind::STREAM_2 | kind::STREAM_3 | kind::STREAM_4 | kind::STREAM_5 => {
             return Ok(Begun::Partial(Partial::Stream(Box::new(PartialStream::new(code)))));
         }
-        kind::LIST_ZIPLIST => list(blob(legacy::ziplist(&cursor.string()?))?, limits)?,
+        kind::LIST_ZIPLIST => list(blob(legacy::ziplist(&cursor.block()?))?, limits)?,
         kind::SORTED_SET_ZIPLIST => {
-            scores::from_block(blob(legacy::ziplist(&cursor.string()?))?, limits)?
+            scores::from_block(blob(legacy::ziplist(&cursor.block()?))?, limits)?
         }
         kind::SORTED_SET_LISTPACK => {
-            scores::from_block(blob(listpack_elements(&cursor.string()?))?, limits)?
+            scores::from_block(blob(listpack_elements(&cursor.block()?))?, limits)?
         }
-        kind::SET_INTSET => set(blob(intset_elements(&cursor.string()?))?, limits)?,
-        kind::SET_LISTPACK => set(blob(listpack_elements(&cursor.string()?))?, limits)?,
-        kind::HASH_ZIPMAP => hash(blob(legacy::zipmap(&cursor.string()?))?, TWICE, limits)?,
-        kind::HASH_ZIPLIST => hash(blob(legacy::ziplist(&cursor.string()?))?, TWICE, limits)?,
+        kind::SET_INTSET => set(blob(intset_elements(&cursor.block()?))?, limits)?,
+        kind::SET_LISTPACK => set(blob(listpack_elements(&cursor.block()?))?, limits)?,
+        kind::HASH_ZIPMAP => hash(blob(legacy::zipmap(&cursor.block()?))?, TWICE, limits)?,
+        kind::HASH_ZIPLIST => hash(blob(legacy::ziplist(&cursor.block()?))?, TWICE, limits)?,
         kind::HASH_LISTPACK => {
-            let elements = blob(listpack_elements(&cursor.string()?))?;
+            let elements = blob(listpack_elements(&cursor.block()?))?;
             hash(elements, "a hash is a listpack with dup elements", limits)?
         }
         kind::HASH_LISTPACK_EX => {
             cursor.take(8)?;
-            timed_hash(&blob(listpack_elements(&cursor.string()?))?, limits)?
+            timed_hash(&blob(listpack_elements(&cursor.block()?))?, limits)?
         }
         other => {
             let object = PartialObject::of_native(other).ok_or(Stop::Bad(from.refusal(other)))?;

@@ -6,7 +6,7 @@
 //!   (opcode 245 | source)* | version          | crc64
 //! ```
 
-use super::cursor::{Cursor, Stop};
+use super::cursor::{Cursor, Stop, TOO_LARGE};
 use super::elements::{Begun, begin};
 use super::format::version_of;
 use super::templates::Templates;
@@ -51,7 +51,17 @@ pub fn saved_len(value: &Value, limits: &Limits) -> usize {
 /// `RESTORE` reports [`Problem::Version`] and [`Problem::Checksum`], which concern the footer, as
 /// `ERR DUMP payload version or checksum are wrong`, and other errors as `ERR Bad data format`.
 pub fn restore_payload(payload: &[u8], limits: &Limits) -> Result<Value, RdbError> {
-    whole(payload, limits).map_err(|problem| RdbError { offset: 0, key: None, problem })
+    restore_payload_within(payload, limits, usize::MAX)
+}
+
+/// Like [`restore_payload`], but fails with [`TOO_LARGE`] before it takes much
+/// more memory than `bytes_max`. A compressed payload can be a hundredth of its value.
+pub fn restore_payload_within(
+    payload: &[u8],
+    limits: &Limits,
+    bytes_max: usize,
+) -> Result<Value, RdbError> {
+    whole(payload, limits, bytes_max).map_err(|problem| RdbError { offset: 0, key: None, problem })
 }
 
 /// A copy of a payload with its checksum recomputed, for tests that corrupt payloads on purpose.
@@ -118,10 +128,12 @@ fn problem(stop: Stop) -> Problem {
     }
 }
 
-fn whole(payload: &[u8], limits: &Limits) -> Result<Value, Problem> {
+fn whole(payload: &[u8], limits: &Limits, bytes_max: usize) -> Result<Value, Problem> {
     let (version, body) = body(payload)?;
-    let mut cursor = Cursor::new(body);
-    let value = value(version, &mut cursor, limits).map_err(problem)?;
+    let mut cursor = Cursor::within(body, bytes_max);
+    let value = value(version, &mut cursor, limits);
+    // The decoders of objects report any failure to read as damage.
+    let value = value.map_err(|stop| if cursor.is_spent() { TOO_LARGE } else { problem(stop) })?;
     if cursor.is_at_end() { Ok(value) } else { Err(Problem::Damaged("bytes follow the value")) }
 }
 

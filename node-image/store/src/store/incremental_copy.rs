@@ -54,6 +54,13 @@ impl Store {
         true
     }
 
+    /// What a write to a large shared string has yet to copy; `None` for any other key.
+    pub fn bytes_to_copy(&self, db: usize, key: &[u8]) -> Option<usize> {
+        let shared = self.shared_text(db, key)?;
+        let running = self.copies.running.iter().find(|it| Arc::ptr_eq(&it.shared, &shared));
+        Some(shared.len() - running.map_or(0, |copying| copying.copy.len()))
+    }
+
     /// The bytes that a snapshot would retain if this large string were modified in place.
     pub fn retained_by_copy(&self, db: usize, key: &[u8]) -> Option<usize> {
         let is_held =

@@ -20,14 +20,14 @@ pub const SHARED_BYTES_MIN: usize = 16 * 1024;
 const FRAME_BYTES: usize = 32;
 
 /// Up to this size, available memory is not checked: the check would take longer than the copy.
-const FREE_BYTES: usize = 16 * 1024 * 1024;
+const FREE_BYTES: usize = 1024 * 1024;
 
 /// How far a [`ReplyBuf`] may grow.
 #[derive(Debug, Clone, Copy)]
 pub struct Bound {
     /// Bytes that it may hold, shared values included.
     pub bytes_max: usize,
-    /// Whether enough memory is available for a buffer of this size.
+    /// Whether there is memory for so many more bytes.
     pub has_memory: fn(usize) -> bool,
 }
 
@@ -113,7 +113,7 @@ impl ReplyBuf {
         let room = (2 * self.bytes.capacity()).min(bytes_max).max(needed);
         let fits = !self.is_over()
             && needed.saturating_add(self.shared_bytes) <= bytes_max
-            && (room <= FREE_BYTES || has_memory(room))
+            && (room <= FREE_BYTES || has_memory(room - held))
             && self.bytes.try_reserve_exact(room - held).is_ok();
         if !fits {
             self.give_up(more);
@@ -560,7 +560,7 @@ mod tests {
 
     #[test]
     fn a_reply_that_the_host_has_no_memory_for_is_given_up_when_it_must_grow() {
-        let mut reply = bounded(usize::MAX, |bytes| bytes <= 40_000_000);
+        let mut reply = bounded(usize::MAX, |bytes| bytes <= 20_000_000);
         let megabyte = vec![b'v'; 1 << 20];
         let mut most = 0;
         while !reply.is_over() {
