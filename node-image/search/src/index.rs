@@ -22,6 +22,7 @@
 mod column;
 mod dictionary;
 mod document;
+mod growth;
 mod keys;
 mod postings;
 mod record;
@@ -40,6 +41,8 @@ use crate::schema::{Schema, shown};
 pub(crate) use column::{Column, Vectors, sortable_bits};
 pub(crate) use dictionary::Dictionary;
 pub(crate) use document::{Document, Occurrence, Terms};
+pub use growth::Contents;
+pub(crate) use growth::{Fits, Room, is_large};
 use keys::Keys;
 pub(crate) use postings::Postings;
 use record::Extract;
@@ -68,6 +71,7 @@ pub(crate) struct Source<'a> {
 pub(crate) struct Index {
     schema: Schema,
     seed: u64,
+    room: Arc<Room>,
     documents: Slab<Document>,
     ids: Keys,
     terms: Dictionary,
@@ -112,6 +116,7 @@ impl Index {
             columns: schema.fields.iter().map(|field| Column::new(field, seed)).collect(),
             schema,
             seed,
+            room: Arc::default(),
             documents: Slab::default(),
             ids: Keys::default(),
             terms: Dictionary::default(),
@@ -124,6 +129,11 @@ impl Index {
             failures: 0,
             last_failure: None,
         }
+    }
+
+    /// Refuses the documents for which there is no room.
+    pub(crate) fn within(self, room: &Arc<Room>) -> Self {
+        Self { room: Arc::clone(room), ..self }
     }
 
     /// Makes the index reflect a key, whatever has happened to it.
@@ -139,7 +149,10 @@ impl Index {
         let id = self.ids.get(key);
         let Some(record) = record else { return self.remove(id, key) };
         let extract = if record.passes(&self.schema, key) {
-            record.extract(&self.schema).map_err(|reason| self.fail(reason, key)).ok()
+            let bytes = record.bytes();
+            let extract = self.room.check(self, record, bytes);
+            let extract = extract.and_then(|()| record.extract(&self.schema, bytes));
+            extract.map_err(|reason| self.fail(reason, key)).ok()
         } else {
             None
         };
@@ -147,10 +160,12 @@ impl Index {
         let Some(extract) = extract.or_else(|| due_ms.map(|_| Extract::dormant())) else {
             return self.remove(id, key);
         };
+        let before = self.heap_bytes();
         match id.or_else(|| self.add(key)) {
             Some(id) => self.update(id, extract, due_ms.into_iter().chain(expiry_ms).min()),
             None => self.fail("The index is limited to 4294967295 documents".into(), key),
         }
+        self.room.note_growth(self.heap_bytes().saturating_sub(before));
     }
 
     /// Refreshes some of the documents whose key or field has expired. True if none is left.

@@ -11,13 +11,14 @@
 //! Invariant: after [`Indexes::follow`], an index without a backfill reflects every key.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use holdfast_store::store::{Change, Store};
 use holdfast_vectors::Worker;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::catalog::{Arguments, Catalog, Key, Kind};
-use crate::index::{Index, Source};
+use crate::index::{Contents, Fits, Index, Room, Source, is_large};
 use crate::schema::Schema;
 
 /// The keys that one step of a backfill indexes, and the buckets that it may visit for them.
@@ -38,8 +39,11 @@ pub struct Indexes {
     generation: u64,
     dropped: Vec<Index>,
     heap_bytes: usize,
+    room: Arc<Room>,
     /// No backfill may go on.
     pub(crate) lacks_memory: bool,
+    /// The same for a short time, so that queries wait instead of failing.
+    is_paused: bool,
 }
 
 /// The state of all indexes of a node.
@@ -83,6 +87,10 @@ struct Backfill {
     cursor: u64,
     visited: usize,
     percent: u8,
+    /// The keys with large values, by size. They come last, so that a document that was refused
+    /// before a restart does not take the place of those that were not.
+    large: BTreeSet<(usize, Vec<u8>)>,
+    is_scanned: bool,
 }
 
 impl Built {
@@ -98,21 +106,28 @@ impl Built {
     fn backfill_some(&mut self, source: &Source<'_>) {
         let Some(backfill) = &mut self.backfill else { return };
         let (index, mut indexed) = (&mut self.index, 0);
-        for _ in 0..BACKFILL_BUCKETS {
+        if backfill.is_scanned {
+            backfill.large.pop_first().inspect(|(_, key)| index.refresh(source, key));
+        }
+        for _ in 0..if backfill.is_scanned { 0 } else { BACKFILL_BUCKETS } {
             backfill.cursor = source.store.scan_stored(source.db, backfill.cursor, 1, |view| {
                 backfill.visited += 1;
                 if covers(index, view.key) && (!self.has_skipped || index.id(view.key).is_some()) {
                     indexed += 1;
-                    index.refresh(source, view.key);
+                    match source.store.entry_bytes(source.db, view.key).filter(|it| is_large(*it)) {
+                        Some(bytes) => _ = backfill.large.insert((bytes, view.key.to_vec())),
+                        None => index.refresh(source, view.key),
+                    }
                 }
             });
-            if backfill.cursor == 0 || indexed >= BACKFILL_KEYS {
+            backfill.is_scanned = backfill.cursor == 0;
+            if backfill.is_scanned || indexed >= BACKFILL_KEYS {
                 break;
             }
         }
-        let percent = backfill.visited * 100 / source.store.len(source.db).max(1);
-        backfill.percent = percent.min(99) as u8;
-        self.backfill.take_if(|backfill| backfill.cursor == 0);
+        let done = backfill.visited.saturating_sub(backfill.large.len());
+        backfill.percent = (done * 100 / source.store.len(source.db).max(1)).min(99) as u8;
+        self.backfill.take_if(|backfill| backfill.is_scanned && backfill.large.is_empty());
         self.inherited_backlog = self.index.backlog();
     }
 }
@@ -122,6 +137,34 @@ fn covers(index: &Index, key: &[u8]) -> bool {
 }
 
 impl Indexes {
+    /// Indexes that refuse a document unless `has_room` allows the bytes that it adds.
+    pub fn within(has_room: fn(usize) -> bool) -> Self {
+        Self { room: Arc::new(Room::new(has_room)), ..Self::default() }
+    }
+
+    /// At least the bytes that the indexes add for these contents of a key, and no more than `fits`
+    /// allows. The error is a part of them that it does not allow.
+    pub fn growth(
+        &self,
+        (db, key): (usize, &[u8]),
+        contents: Contents<'_>,
+        fits: &dyn Fn(usize) -> bool,
+    ) -> Result<usize, usize> {
+        let covering = || {
+            let all = self.built.iter().filter(|(name, _)| name.db == db);
+            all.map(|(_, built)| &built.index).filter(|index| covers(index, key))
+        };
+        // The loose bound of one index must not use up what the others need.
+        let count = covering().count();
+        covering().enumerate().try_fold(0, |sum: usize, (done, index)| {
+            let fits: Fits<'_> = &|bytes| fits(bytes.saturating_mul(count - done) + sum);
+            index
+                .growth(contents, fits)
+                .map(|bytes| sum + bytes)
+                .map_err(|it| sum + it * (count - done))
+        })
+    }
+
     /// The definitions.
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
@@ -175,7 +218,9 @@ impl Indexes {
     /// Does one step of a backfill. Returns false if there is none.
     pub fn backfill(&mut self, store: &Store, now_ms: i64) -> bool {
         let first = self.built.iter_mut().find(|(_, built)| built.backfill.is_some());
-        let Some((name, built)) = first.filter(|_| !self.lacks_memory) else { return false };
+        let Some((name, built)) = first.filter(|_| !self.lacks_memory && !self.is_paused) else {
+            return false;
+        };
         built.backfill_some(&Source { store, db: name.db, now_ms });
         self.measure();
         true
@@ -196,7 +241,17 @@ impl Indexes {
         self.lacks_memory = lacks_memory;
     }
 
-    /// Whether an index has a backfill that can go on.
+    /// Suspends or resumes the backfills. A query that needs one waits.
+    pub fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+    }
+
+    /// See [`Indexes::set_paused`].
+    pub fn is_paused(&self) -> bool {
+        self.is_paused
+    }
+
+    /// Whether an index has a backfill that has not stopped for lack of memory.
     pub fn has_backfill(&self) -> bool {
         !self.lacks_memory && self.built.values().any(|built| built.backfill.is_some())
     }
@@ -271,7 +326,7 @@ impl Indexes {
     pub(crate) fn prepare(&mut self, name: &Key, source: &Source<'_>) -> bool {
         let Some(built) = self.built.get_mut(name) else { return true };
         let before = built.index.heap_bytes();
-        if !self.lacks_memory {
+        if !self.lacks_memory && !self.is_paused {
             built.backfill_some(source);
         }
         let is_ready = built.backfill.is_none() && built.index.refresh_due(source);
@@ -303,9 +358,10 @@ impl Indexes {
             self.dropped.extend(kept.map(|built| built.index));
             let has_skipped = extended.as_ref().is_some_and(|built| built.has_skipped);
             // A definition of a later release stays in the catalog, and a query says what is wrong.
-            let index = extended
-                .map(|built| built.index)
-                .or_else(|| Some(Index::new(Schema::parse(arguments).ok()?, xxh3_64(&key.name))));
+            let index = extended.map(|built| built.index).or_else(|| {
+                let schema = Schema::parse(arguments).ok()?;
+                Some(Index::new(schema, xxh3_64(&key.name)).within(&self.room))
+            });
             let Some(index) = index else { continue };
             let built = Built {
                 inherited_backlog: index.backlog(),

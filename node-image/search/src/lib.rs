@@ -36,4 +36,5 @@ pub use cluster::{
 pub use command::{COMMANDS, CommandInfo, MANUAL};
 pub use foreign::{Definitions, Replayed};
 pub use holdfast_vectors::Worker;
+pub use index::Contents;
 pub use indexes::{Indexes, Summary};

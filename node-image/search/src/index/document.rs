@@ -19,6 +19,9 @@ use crate::text;
 /// The positions between two values of a field, so that no phrase spans them. As in Redis.
 const VALUE_GAP: u32 = 100;
 
+/// The most terms that are remembered while one document is indexed.
+const KNOWN_TERMS_MAX: usize = 4096;
+
 /// The part of a field's weight that a stem gets. As in Redis.
 const STEM_WEIGHT: f32 = 0.2;
 
@@ -218,7 +221,6 @@ impl Terms {
     ) -> Self {
         // The ids of a term and of its stem, so that each is looked up and stemmed once.
         let mut known: BTreeMap<(String, bool), [Option<u32>; 2]> = BTreeMap::new();
-        let mut frequencies: BTreeMap<u32, u32> = BTreeMap::new();
         let (mut occurrences, mut spans) = (Vec::new(), Vec::new());
         let (mut position, mut length) = (0u32, 0u32);
         for values in extract.texts.chunk_by(|left, right| left.0 == right.0) {
@@ -231,6 +233,9 @@ impl Terms {
                 let terms = text::tokens(value).map(|(_, term)| term);
                 let empty = (value.is_empty() && field.indexes_empty).then(String::new);
                 for term in terms.filter(|term| !schema.is_stopped(term)).chain(empty) {
+                    if known.len() == KNOWN_TERMS_MAX {
+                        known.clear();
+                    }
                     let ids = known.entry((term, is_stemmed)).or_insert_with_key(|(term, _)| {
                         let stem =
                             is_stemmed.then(|| extract.language.indexed_stem(term)).flatten();
@@ -238,12 +243,8 @@ impl Terms {
                         [Some(term.as_bytes()), stem.as_deref()]
                             .map(|it| dictionary.insert(it?, id))
                     });
-                    for (term, is_stem) in ids.iter().zip([false, true]) {
-                        let Some(term) = *term else { continue };
-                        occurrences.push(Occurrence { term, position });
-                        let frequency = frequencies.entry(term).or_default();
-                        *frequency = frequency.saturating_add(span.frequency(is_stem));
-                    }
+                    occurrences
+                        .extend(ids.iter().flatten().map(|&term| Occurrence { term, position }));
                     position = position.saturating_add(1);
                     length = length.saturating_add(span.frequency(false));
                 }
@@ -253,8 +254,14 @@ impl Terms {
         occurrences.sort_unstable();
         heap::shrink(&mut occurrences);
         heap::shrink(&mut spans);
-        let frequency_max = frequencies.into_values().max().unwrap_or(0);
-        Self { digest, occurrences: occurrences.into(), spans: spans.into(), length, frequency_max }
+        let (occurrences, spans) = (occurrences.into(), spans.into());
+        let terms = Self { digest, occurrences, spans, length, frequency_max: 0 };
+        let frequency = |all: &[Occurrence]| {
+            let is_stem =
+                all.first().is_some_and(|it| dictionary.text(it.term).starts_with(&[STEM_MARK]));
+            all.iter().map(|it| terms.field_at(it.position, is_stem).1).fold(0, u32::saturating_add)
+        };
+        Self { frequency_max: terms.by_term().map(frequency).max().unwrap_or(0), ..terms }
     }
 }
 

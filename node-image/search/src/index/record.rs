@@ -125,7 +125,20 @@ impl<'a> Record<'a> {
         named.chain(any.map(|(name, _)| hash.expiry_ms(&name))).flatten().flatten().min()
     }
 
-    pub(super) fn extract(self, schema: &Schema) -> Result<Extract<'a>, Failure> {
+    /// About the size of the value.
+    pub(super) fn bytes(self) -> usize {
+        match self {
+            Self::Hash(_, bytes) => bytes,
+            Self::Json(root) => root.text_len(),
+        }
+    }
+
+    /// `value_bytes` is [`Record::bytes`].
+    pub(super) fn extract(
+        self,
+        schema: &Schema,
+        value_bytes: usize,
+    ) -> Result<Extract<'a>, Failure> {
         let option = |name: &Option<_>| name.as_deref().and_then(|name| self.get(name, true));
         let score = option(&schema.score_field).and_then(|value| value.to_number());
         let language = option(&schema.language_field);
@@ -134,10 +147,7 @@ impl<'a> Record<'a> {
             is_dormant: false,
             score: score.filter(|score| score.is_finite()).unwrap_or(schema.score),
             language: language.unwrap_or(schema.language),
-            value_bytes: match self {
-                Self::Hash(_, bytes) => bytes,
-                Self::Json(root) => root.text_len(),
-            },
+            value_bytes,
             texts: Vec::new(),
             items: Vec::with_capacity(schema.fields.len()),
         };
@@ -226,12 +236,12 @@ impl Item {
 }
 
 /// A name that is no path matches nothing.
-fn select<'a>(root: Node<'a>, path: &str) -> Vec<Node<'a>> {
+pub(super) fn select<'a>(root: Node<'a>, path: &str) -> Vec<Node<'a>> {
     root.select(path.as_bytes()).unwrap_or_default()
 }
 
 /// The matches, with the elements of an array in its place, and without nulls.
-fn scalars(nodes: Vec<Node<'_>>) -> impl Iterator<Item = Node<'_>> {
+pub(super) fn scalars(nodes: Vec<Node<'_>>) -> impl Iterator<Item = Node<'_>> {
     let all = nodes.into_iter().flat_map(|node| {
         let is_array = node.content() == Content::Array;
         is_array.then(|| node.elements()).into_iter().flatten().chain((!is_array).then_some(node))

@@ -1,0 +1,216 @@
+//! Predicts the memory that a document adds to an index, so that it can be refused beforehand.
+//!
+//! A bound from the document's size is enough unless memory is short. Only then are its terms
+//! counted, which takes a fraction of the memory that they would.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use holdfast_store::{Value, heap};
+use holdfast_types::json_path::Content;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::record::{Record, scalars, select};
+use super::{Dictionary, Index, Occurrence};
+use crate::schema::{Field, FieldKind};
+use crate::text;
+
+/// The most that one byte of a value can take: a text of distinct, short terms.
+const BYTES_PER_BYTE_MAX: usize = 64;
+/// What a term or a tag takes in a dictionary, besides its bytes.
+const TERM_BYTES: usize = 104;
+/// The occurrences of a document are copied once, to a block of their exact size.
+const OCCURRENCE_BYTES: usize = 2 * size_of::<Occurrence>();
+/// What a tag or a number takes while it is indexed.
+const ITEM_BYTES: usize = 96;
+/// The growth between two questions for memory.
+const STEP_BYTES: usize = 2 << 20;
+
+/// What a key is about to hold.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub enum Contents<'a> {
+    /// The arguments of a command, in which each field of a hash precedes its value.
+    Fields(&'a [&'a [u8]]),
+    /// A whole value.
+    Value(&'a Value),
+}
+
+/// Whether there is memory for so many more bytes.
+pub(crate) type Fits<'a> = &'a dyn Fn(usize) -> bool;
+
+/// The memory that is left for the documents of all indexes.
+#[derive(Debug)]
+pub(crate) struct Room {
+    fits: fn(usize) -> bool,
+    /// The growth since memory was last found.
+    unchecked: AtomicUsize,
+}
+
+impl Default for Room {
+    fn default() -> Self {
+        Self::new(|_| true)
+    }
+}
+
+impl Room {
+    pub(crate) fn new(fits: fn(usize) -> bool) -> Self {
+        Self { fits, unchecked: AtomicUsize::new(0) }
+    }
+
+    pub(super) fn note_growth(&self, bytes: usize) {
+        self.unchecked.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// The reason, if the index cannot take this record.
+    pub(super) fn check(
+        &self,
+        index: &Index,
+        record: Record<'_>,
+        bytes: usize,
+    ) -> Result<(), String> {
+        let bound = bytes.saturating_mul(BYTES_PER_BYTE_MAX);
+        if self.unchecked.load(Ordering::Relaxed).saturating_add(bound) < STEP_BYTES {
+            return Ok(());
+        }
+        let counted = Count::within(index, bound, &self.fits, |count| count.record(record));
+        counted.map(|_| self.unchecked.store(0, Ordering::Relaxed)).map_err(|need| {
+            format!(
+                "OOM Indexing the key needs at least {} MiB, which would exceed the memory limit. \
+                 Split the document or add memory, and write it again",
+                need.div_ceil(1 << 20)
+            )
+        })
+    }
+}
+
+/// Whether a value of this size could take a large share of the memory that is left.
+pub(crate) fn is_large(bytes: usize) -> bool {
+    bytes.saturating_mul(BYTES_PER_BYTE_MAX) > 4 * STEP_BYTES
+}
+
+impl Index {
+    /// See [`Count::within`].
+    pub(crate) fn growth(&self, contents: Contents<'_>, fits: Fits<'_>) -> Result<usize, usize> {
+        let bound = |bytes: usize| bytes.saturating_mul(BYTES_PER_BYTE_MAX);
+        match contents {
+            Contents::Value(value) => {
+                Record::of(value, &self.schema, i64::MIN).map_or(Ok(0), |record| {
+                    Count::within(self, bound(record.bytes()), fits, |count| count.record(record))
+                })
+            }
+            Contents::Fields(args) => {
+                let values = || {
+                    self.indexed_fields().flat_map(|(at, field)| {
+                        let pairs = args.iter().zip(args.iter().skip(1));
+                        let named = pairs.filter(|(name, _)| **name == field.identifier.as_bytes());
+                        named.map(move |(_, text)| (at, field, *text))
+                    })
+                };
+                let bytes = values().map(|(.., text)| text.len()).sum();
+                Count::within(self, bound(bytes), fits, |count| {
+                    values().try_for_each(|(at, field, text)| count.text(at, field, text))
+                })
+            }
+        }
+    }
+
+    fn indexed_fields(&self) -> impl Iterator<Item = (usize, &Field)> {
+        self.schema.fields.iter().enumerate().filter(|(_, field)| field.is_indexed)
+    }
+}
+
+/// Adds up what values need. Its methods return `None` once that does not fit.
+struct Count<'a> {
+    index: &'a Index,
+    fits: Fits<'a>,
+    bytes: usize,
+    checked_bytes: usize,
+    /// The hashes of the terms so far, and whether each has a stem.
+    seen: BTreeMap<u64, bool>,
+}
+
+impl<'a> Count<'a> {
+    /// `bound` if that fits, or else what `visit` counts. The error is a part that does not fit.
+    fn within(
+        index: &'a Index,
+        bound: usize,
+        fits: Fits<'a>,
+        visit: impl FnOnce(&mut Self) -> Option<()>,
+    ) -> Result<usize, usize> {
+        if bound == 0 || fits(bound) {
+            return Ok(bound);
+        }
+        let mut count = Self { index, fits, bytes: 0, checked_bytes: 0, seen: BTreeMap::new() };
+        let is_whole = visit(&mut count).is_some();
+        drop(count.seen);
+        if is_whole && fits(count.bytes) { Ok(count.bytes) } else { Err(count.bytes) }
+    }
+
+    fn add(&mut self, bytes: usize) -> Option<()> {
+        self.bytes += bytes;
+        if self.bytes > self.checked_bytes + self.checked_bytes / 8 + STEP_BYTES {
+            self.checked_bytes = self.bytes;
+            // The hashes are resident now, and will not be then.
+            let own = heap::tree::<u64, bool>(self.seen.len());
+            (self.fits)(self.bytes.saturating_sub(own)).then_some(())?;
+        }
+        Some(())
+    }
+
+    fn record(&mut self, record: Record<'_>) -> Option<()> {
+        for (at, field) in self.index.indexed_fields() {
+            match record {
+                Record::Hash(hash, _) => {
+                    let text = hash.get(field.identifier.as_bytes());
+                    text.map_or(Some(()), |text| self.text(at, field, &text))?;
+                }
+                Record::Json(root) => {
+                    let is_vector = matches!(field.kind, FieldKind::Vector(_));
+                    scalars(select(root, &field.identifier)).try_for_each(|node| {
+                        match node.content() {
+                            Content::String(text) => self.text(at, field, text),
+                            _ => self.add(if is_vector { size_of::<f64>() } else { ITEM_BYTES }),
+                        }
+                    })?;
+                }
+            }
+        }
+        Some(())
+    }
+
+    fn text(&mut self, at: usize, field: &Field, text: &[u8]) -> Option<()> {
+        let (index, schema) = (self.index, &self.index.schema);
+        let new = |dictionary: Option<&Dictionary>, term: &[u8]| {
+            if dictionary.and_then(|it| it.id(term)).is_some() {
+                0
+            } else {
+                TERM_BYTES + term.len()
+            }
+        };
+        match field.kind {
+            FieldKind::Text { is_stemmed, .. } => {
+                for (_, term) in text::tokens(text).filter(|(_, term)| !schema.is_stopped(term)) {
+                    let mut bytes = 0;
+                    let has_stem =
+                        *self.seen.entry(xxh3_64(term.as_bytes())).or_insert_with(|| {
+                            let stem =
+                                is_stemmed.then(|| schema.language.indexed_stem(&term)).flatten();
+                            bytes = new(Some(&index.terms), term.as_bytes());
+                            bytes *= 1 + usize::from(stem.is_some());
+                            stem.is_some()
+                        });
+                    self.add(bytes + OCCURRENCE_BYTES * (1 + usize::from(has_stem)))?;
+                }
+                Some(())
+            }
+            FieldKind::Tag { separator, .. } => {
+                let tags = index.column(at).and_then(|column| column.tags());
+                let mut all = text.split(|byte| Some(*byte) == separator);
+                all.try_for_each(|tag| self.add(ITEM_BYTES + tag.len() + new(tags, tag)))
+            }
+            FieldKind::Shape => self.add(text.len() / 2 * ITEM_BYTES),
+            _ => self.add(ITEM_BYTES + text.len()),
+        }
+    }
+}
