@@ -4,7 +4,7 @@ mod algebra;
 mod blocking;
 pub(super) mod bounds;
 mod pop;
-mod range;
+pub(super) mod range;
 mod read;
 pub(super) mod write;
 

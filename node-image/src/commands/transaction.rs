@@ -130,8 +130,10 @@ fn exec(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
             ctx.reply.error(AT_MEMORY_LIMIT);
             continue;
         }
+        let mark = ctx.reply.mark();
         run_queued(ctx, command, &args);
         if command.is_write() {
+            is_stopped |= ctx.reply.since(mark).starts_with(b"-OOM ");
             large_unit::after_queued(ctx.core);
         }
     }

@@ -229,7 +229,7 @@ impl Core {
             shutdown: shutdown::Shutdown::default(),
             standalone: standalone::Standalone::default(),
             gateways: gateway::Gateways::default(),
-            search: search::Search::default(),
+            search: search::Search::new(),
             io_threads: IoThreads::default(),
             scripts: scripting::Scripts::default(),
             functions: functions::Functions::default(),

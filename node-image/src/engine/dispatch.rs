@@ -22,6 +22,7 @@ pub(crate) mod large_unit;
 pub(crate) mod open_slot;
 pub(crate) mod prefetch;
 mod replay;
+pub(crate) mod reserve;
 mod script_flags;
 pub mod spec;
 mod stream;

@@ -21,11 +21,12 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Instant;
 
-use holdfast_search::{Indexes, Limits, SharedCursors};
+use holdfast_search::{Contents, Indexes, Limits, SharedCursors};
 
 use crate::config::Name;
 use crate::engine::core::Core;
 use crate::engine::keyspace::eviction;
+use crate::engine::keyspace::memory::{account, relief};
 use crate::engine::persistence::boot;
 use crate::engine::stats::latency::Stopwatch;
 use crate::engine::time_budget::{self, TimeBudget};
@@ -34,6 +35,11 @@ use crate::messages::reply::AnswerToken;
 /// The memory for the rows of queries is an eighth of `maxmemory`, within these bounds.
 const ROW_BYTES_MIN: usize = 16 << 20;
 const ROW_BYTES_MAX: usize = 1 << 30;
+
+/// With their copies, replies and gaps, rows take about this percentage of what is counted.
+const ROW_PERCENT: usize = 250;
+/// The pages of a query's threads have been returned this long after its end.
+const QUERY_PAGES_MS: u64 = 2000;
 
 /// How often idle cursors are dropped.
 const CURSOR_CHECK_MS: u64 = 1000;
@@ -53,9 +59,25 @@ pub(crate) struct Search {
     pace: TimeBudget,
     /// The graphs are behind, so that writes which add to them wait.
     holds_writers: bool,
+    /// When a query last ran that was not answered at once.
+    queried_ms: i64,
 }
 
 impl Search {
+    pub(crate) fn new() -> Self {
+        Self { indexes: Indexes::within(account::has_room_to_index), ..Self::default() }
+    }
+
+    /// See [`Indexes::growth`].
+    pub(crate) fn growth(
+        &self,
+        key: (usize, &[u8]),
+        contents: Contents<'_>,
+        fits: &dyn Fn(usize) -> bool,
+    ) -> Result<usize, usize> {
+        self.indexes.growth(key, contents, fits)
+    }
+
     /// The memory of the indexes, which counts against `maxmemory`.
     #[inline]
     pub(crate) fn heap_bytes(&self) -> usize {
@@ -78,8 +100,12 @@ impl Search {
         self.indexes.holds(db, key)
     }
 
+    pub(crate) fn has_backfill(&self) -> bool {
+        self.indexes.has_backfill()
+    }
+
     fn has_work(&self) -> bool {
-        self.jobs.has_work() || self.indexes.has_backfill()
+        self.jobs.has_work() || self.has_backfill() && !self.indexes.is_paused()
     }
 }
 
@@ -100,13 +126,16 @@ pub(crate) fn wants_turn(core: &Core) -> bool {
 /// When the event loop must next wake up for work that waits for time, a graph or a lease.
 pub(crate) fn recheck_ms(core: &Core) -> i64 {
     let search = &core.search;
-    let waits = search.has_work() || search.holds_writers || search.jobs.is_any();
+    let waits = search.has_backfill() || search.holds_writers || search.jobs.is_any();
     if waits { core.now_ms + time_budget::RETRY_MS } else { i64::MAX }
 }
 
 /// Indexes the writes of this turn, and gives queries and backfills their share of it.
 pub(crate) fn on_turn(core: &mut Core, watch: &Stopwatch) {
     jobs::accept(core);
+    if core.search.jobs.is_any() || !core.search.coordinated.is_empty() {
+        core.search.queried_ms = core.now_ms;
+    }
     let search = &core.search;
     if search.indexes.is_unused()
         && !search.jobs.is_any()
@@ -140,9 +169,9 @@ pub(crate) fn on_turn(core: &mut Core, watch: &Stopwatch) {
 /// A backfill stops a little above `maxmemory`. So the index of a full node can be built again
 /// after a restart, and eviction has time to make room.
 fn check_memory(core: &mut Core) {
-    let limit = core.memory.limit;
-    let lacks = limit > 0 && core.counted_bytes() > limit.saturating_add(limit / 16);
+    let lacks = core.memory.limit > 0 && core.counted_bytes() > core.memory.tolerated_bytes();
     core.search.indexes.set_lacks_memory(lacks);
+    core.search.indexes.set_paused(relief::holds_backfills(core));
 }
 
 /// Returns false if nothing is left to do.
@@ -198,12 +227,25 @@ pub(crate) fn append_info(core: &mut Core, out: &mut String) {
     }
 }
 
+/// Whether some of the resident set belongs to queries, and will soon be free again.
+pub(crate) fn has_query_pages(core: &Core) -> bool {
+    core.now_ms.abs_diff(core.search.queried_ms) < QUERY_PAGES_MS
+}
+
+/// The memory of the cursors, as of the last tick.
+pub(crate) fn cursor_bytes(core: &Core) -> usize {
+    core.shared.search.cursor_bytes.get() as usize
+}
+
 fn limits(core: &Core) -> Limits {
+    // Queries run on other threads too, so they get their share of the account in advance.
+    let left = account::steady_bytes(core).saturating_sub(cursor_bytes(core));
+    let share = (left / ROW_PERCENT * 100).max(core.memory.allowance(ROW_BYTES_MIN));
     let bytes_max = if core.memory.limit == 0 { usize::MAX } else { core.memory.limit / 8 };
     Limits {
         default_dialect: core.config.int(Name::SearchDefaultDialect) as u32,
         results_max: core.config.size(Name::SearchMaxSearchResults),
         timeout_ms: core.config.int(Name::SearchTimeout) as u64,
-        bytes_max: bytes_max.clamp(ROW_BYTES_MIN, ROW_BYTES_MAX),
+        bytes_max: bytes_max.clamp(ROW_BYTES_MIN, ROW_BYTES_MAX).min(share),
     }
 }

@@ -1,5 +1,6 @@
 //! Eviction: which keys are evicted, who is notified, and which writes are refused.
 
+mod account;
 mod container;
 mod large_keys;
 mod large_scripts;

@@ -22,6 +22,7 @@ pub(super) fn setbit(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     };
     let len_wanted = (at / 8 + 1) as usize;
     let len = ctx.keys().string(key)?.map_or(0, StringValue::len);
+    ctx.reserve_string(key, len, len_wanted)?;
     let mut was = false;
     ctx.keys().change_bytes(key, len_wanted, |bytes| {
         was = bits::set(bytes, at, on);

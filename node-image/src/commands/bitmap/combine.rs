@@ -76,6 +76,11 @@ fn relate(ctx: &mut Ctx<'_>, name: &str, sources: &[&[u8]]) -> Result<Vec<u8>, C
 pub(super) fn bitop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (target, sources) = (args[2], &args[3..]);
     let name = String::from_utf8_lossy(args[1]).to_ascii_uppercase();
+    let sizes = sources.iter().filter_map(|key| ctx.core.store.entry_bytes(ctx.db, key));
+    let (longest, mut reservation) = (sizes.max().unwrap_or(0), ctx.reservation());
+    let is_simple = matches!(name.as_str(), "AND" | "OR" | "XOR" | "NOT");
+    reservation.take(if is_simple { longest } else { 2 * longest })?;
+    ctx.keep_result(&mut reservation, target, longest)?;
     let result = match name.as_str() {
         "AND" => combine(ctx, sources, BitOp::And)?,
         "OR" => combine(ctx, sources, BitOp::Or)?,
@@ -94,7 +99,7 @@ pub(super) fn bitop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         "DIFF" | "DIFF1" | "ANDOR" => relate(ctx, &name, sources)?,
         _ => return Err(CommandError::SYNTAX),
     };
-    if !matches!(name.as_str(), "AND" | "OR" | "XOR" | "NOT") {
+    if !is_simple {
         ctx.effect_needs(Feature::Redis8);
     }
     let len = result.len();

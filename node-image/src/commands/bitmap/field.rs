@@ -132,6 +132,7 @@ fn read(ctx: &mut Ctx<'_>, key: &[u8], steps: &[Step]) -> CommandResult {
 
 fn change(ctx: &mut Ctx<'_>, key: &[u8], steps: &[Step], len_wanted: usize) -> CommandResult {
     let len = ctx.keys().string(key)?.map_or(0, StringValue::len);
+    ctx.reserve_string(key, len, len_wanted)?;
     let mut answers = Vec::with_capacity(steps.len());
     let mut changed = len < len_wanted;
     ctx.keys().change_bytes(key, len_wanted, |bytes| {

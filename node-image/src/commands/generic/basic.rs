@@ -89,6 +89,7 @@ fn rename_to(
     if ctx.keys().contains(to) && !replace {
         return Ok(false);
     }
+    ctx.reserve_move(from, (db, to))?;
     if let Some((value, expiry_ms)) = ctx.core.store.take(db, from, now_ms) {
         // Nothing of the overwritten key may carry over.
         ctx.keys().remove(to);
@@ -132,6 +133,7 @@ pub(super) fn move_key(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     if target == db {
         return Err(SAME_OBJECT);
     }
+    ctx.reserve_move(key, (target, key))?;
     let store = &mut ctx.core.store;
     let moved = store.contains(db, key, now_ms) && !store.contains(target, key, now_ms);
     if moved && let Some((value, expiry_ms)) = store.take(db, key, now_ms) {
@@ -206,6 +208,7 @@ pub(super) fn copy(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         ctx.reply.integer(0);
         return DONE;
     };
+    ctx.reserve_arrival((target_db, target), &value, value.heap_bytes())?;
     let expiry_ms = ctx.keys().expiry_ms(source).flatten();
     ctx.core.store.remove(target_db, target, now_ms);
     ctx.core.store.insert(target_db, target, value, expiry_ms, now_ms);

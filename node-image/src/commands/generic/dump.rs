@@ -2,21 +2,30 @@
 
 use holdfast_store::Value;
 use holdfast_store::number::{IntText, parse_i64};
-use holdfast_store::rdb::{Problem, RdbError, dump_payload, restore_payload, with_right_sum};
+use holdfast_store::rdb::{
+    Problem, RdbError, TOO_LARGE, dump_payload, restore_payload_within, saved_len, with_right_sum,
+};
 
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx, types};
 use crate::config::Name;
 use crate::engine::keyspace::access::{CommandResult, DONE};
+use crate::engine::keyspace::memory::account::UNCHECKED_BYTES;
 use crate::engine::keyspace::notify::EventClass;
 use crate::engine::replication::features::{self, Feature};
 
 /// `DUMP key`
 pub(super) fn dump(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    let reservation = ctx.reservation();
     let (mut keys, reply) = ctx.split();
     let limits = keys.limits();
     match keys.value(args[1]) {
-        Some(value) => reply.bulk(&dump_payload(value, &limits)),
+        Some(value) => {
+            // The payload, and the reply. Only near the limit is it worth measuring them.
+            let take = |bytes: usize| reservation.clone().take(2 * bytes);
+            take(value.heap_bytes()).or_else(|_| take(saved_len(value, &limits)))?;
+            reply.bulk(&dump_payload(value, &limits));
+        }
         None => reply.null(),
     }
     DONE
@@ -106,8 +115,20 @@ pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     }
     let resealed = ctx.core.skips_checksums.then(|| with_right_sum(payload));
     let checked = resealed.as_deref().unwrap_or(payload);
-    let value = restore_payload(checked, &ctx.core.store.limits())
-        .map_err(|error| refusal(error, key, payload))?;
+    let (limits, mut reservation) = (ctx.core.store.limits(), ctx.reservation());
+    let mut bytes_max = UNCHECKED_BYTES;
+    let mut restored = restore_payload_within(checked, &limits, bytes_max);
+    if restored.as_ref().is_err_and(|error| error.problem == TOO_LARGE) {
+        // The log's copies of the payload come later.
+        bytes_max = reservation.left(2 * payload.len());
+        restored = restore_payload_within(checked, &limits, bytes_max);
+    }
+    let value = restored.map_err(|error| match error.problem {
+        TOO_LARGE => reservation.refusal(bytes_max),
+        _ => refusal(error, key, payload),
+    })?;
+    ctx.keep_result(&mut reservation, key, value.heap_bytes())?;
+    ctx.reserve_arrival((ctx.db, key), &value, 0)?;
     let is_object = matches!(value, Value::Object(_));
     if is_object {
         features::check_types(ctx)?;

@@ -11,8 +11,10 @@ use holdfast_wire::slot::{SLOTS, Slot, key_slot};
 use super::shard_keys;
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx, cursor};
+use crate::engine::dispatch::reserve::ELEMENT_BYTES;
 use crate::engine::gateway::view;
 use crate::engine::keyspace::access::{CommandResult, DONE};
+use crate::engine::keyspace::memory::account::Reservation;
 
 const TYPES: [&str; 6] = ["string", "list", "set", "zset", "hash", "stream"];
 
@@ -90,17 +92,21 @@ impl<'a> ScanOptions<'a> {
     }
 
     /// Scans a collection from a cursor until enough is found. `step` scans a little further, keeps
-    /// the matches, and returns the next cursor. Each element takes `parts` entries.
+    /// the matches, and returns the next cursor. Each element takes `parts` entries. COUNT is a
+    /// hint, so the page also ends where memory does.
     pub(in crate::commands) fn walk(
         &self,
         mut cursor: u64,
         parts: usize,
+        mut reservation: Reservation,
         mut step: impl FnMut(u64, &mut Vec<Vec<u8>>) -> u64,
     ) -> (u64, Vec<Vec<u8>>) {
         let mut found = Vec::new();
         for _ in 0..self.steps() {
+            let before = found.len();
             cursor = step(cursor, &mut found);
-            if cursor == 0 || found.len() / parts >= self.count {
+            let fits = fit(&found[before..], &mut reservation);
+            if cursor == 0 || found.len() / parts >= self.count || !fits {
                 break;
             }
         }
@@ -111,6 +117,11 @@ impl<'a> ScanOptions<'a> {
     pub(in crate::commands) fn steps(&self) -> usize {
         self.count.saturating_mul(10)
     }
+}
+
+/// Reserves for more entries of a page, and for their part of a reply that doubles as it grows.
+fn fit(entries: &[Vec<u8>], reservation: &mut Reservation) -> bool {
+    reservation.defer(entries.iter().map(|entry| ELEMENT_BYTES + 3 * entry.len()).sum()).is_ok()
 }
 
 /// Writes the reply of a SCAN-family command.
@@ -191,6 +202,7 @@ pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let slot = options.slot().filter(|_| ctx.core.is_cluster());
     // One buffer for all names: an allocation for each takes several times the reply's size.
     let (mut bucket, mut names, mut ends) = (Vec::new(), Vec::new(), Vec::new());
+    let mut reservation = ctx.reservation();
     for _ in 0..options.steps() {
         let next = if is_of_all {
             inspect_shard(ctx, cursor, &options, &mut bucket, &mut expired)
@@ -198,11 +210,12 @@ pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             Ok(inspect_keys(ctx, (slot, cursor), &options, &mut bucket, &mut expired))
         };
         cursor = next.unwrap_or_else(|elsewhere| elsewhere);
+        let fits = fit(&bucket, &mut reservation);
         for key in bucket.drain(..) {
             names.extend(key);
             ends.push(names.len());
         }
-        if cursor == 0 || next.is_err() || ends.len() >= options.count {
+        if cursor == 0 || next.is_err() || ends.len() >= options.count || !fits {
             break;
         }
     }

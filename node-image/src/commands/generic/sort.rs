@@ -13,8 +13,10 @@ use holdfast_store::list::{End, List};
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx, KeyUse};
 use crate::engine::acl;
+use crate::engine::dispatch::reserve::ELEMENT_BYTES;
 use crate::engine::gateway::admission::with_remedy;
 use crate::engine::keyspace::access::{CommandResult, DONE, Keyspace};
+use crate::engine::keyspace::memory::account::Reservation;
 use crate::engine::keyspace::notify::EventClass;
 
 /// Finds the source key and the key after the last STORE. Keys read through BY and GET are not
@@ -150,6 +152,7 @@ fn sorted(
     keys: &mut Keyspace<'_>,
     options: &Options<'_>,
     mut elements: Vec<Vec<u8>>,
+    reservation: &mut Reservation,
 ) -> Result<Vec<Vec<u8>>, CommandError> {
     // What an ALPHA sort by other keys compares.
     let mut names: Vec<Option<Vec<u8>>> = Vec::new();
@@ -159,7 +162,10 @@ fn sorted(
             (None, false) => weight(element)?,
             (Some(by), false) => weight(&look_up(keys, by, element).unwrap_or_default())?,
             (by, true) => {
-                names.extend(by.map(|by| look_up(keys, by, element)));
+                if let Some(name) = by.map(|by| look_up(keys, by, element)) {
+                    reservation.take(ELEMENT_BYTES + name.as_ref().map_or(0, Vec::len))?;
+                    names.push(name);
+                }
                 0.0
             }
         };
@@ -185,16 +191,19 @@ fn sorted(
     Ok(order.iter().skip(start).filter_map(taken).collect())
 }
 
-/// Copies the elements in their own order. An unsorted SORT copies only those within LIMIT.
+/// Copies `count` elements, and reserves their places in the vectors that sort them.
 fn copied<E: Deref<Target = [u8]>>(
     all: impl Iterator<Item = E>,
-    len: usize,
-    options: &Options<'_>,
-) -> Vec<Vec<u8>> {
-    let (start, count) = if options.unsorted { options.part(len) } else { (0, len) };
+    count: usize,
+    reservation: &mut Reservation,
+) -> Result<Vec<Vec<u8>>, CommandError> {
+    reservation.take(count * (size_of::<(f64, usize)>() + size_of::<Vec<u8>>()))?;
     let mut elements = Vec::with_capacity(count);
-    elements.extend(all.skip(start).take(count).map(|element| element.to_vec()));
-    elements
+    for element in all.take(count) {
+        reservation.take(ELEMENT_BYTES + element.len())?;
+        elements.push(element.to_vec());
+    }
+    Ok(elements)
 }
 
 /// `SORT key [BY pattern] [LIMIT start count] [GET pattern...] [ASC|DESC] [ALPHA] [STORE key]`
@@ -213,33 +222,35 @@ fn elements(
     key: &[u8],
     options: &mut Options<'_>,
     in_script: bool,
+    reservation: &mut Reservation,
 ) -> Result<Vec<Vec<u8>>, CommandError> {
     let backwards = options.unsorted && options.descending;
-    match keys.value(key) {
-        None => Ok(Vec::new()),
-        Some(Value::List(list)) if backwards => Ok(copied(list.iter().rev(), list.len(), options)),
-        Some(Value::List(list)) if options.unsorted => {
-            let (start, count) = options.part(list.len());
-            Ok(list.iter_from(start).take(count).map(|element| element.to_vec()).collect())
+    let Some(value) = keys.value(key) else { return Ok(Vec::new()) };
+    let len = match value {
+        Value::List(list) => list.len(),
+        Value::Set(set) => set.len(),
+        Value::SortedSet(set) => set.len(),
+        _ => 0,
+    };
+    if matches!(value, Value::Set(_)) && options.unsorted && (in_script || options.store.is_some())
+    {
+        // What is stored must be the same on every replica, and a set has no order. Scripts see the
+        // same for the same data, too.
+        (options.unsorted, options.alpha, options.by) = (false, true, None);
+    }
+    // An unsorted SORT copies only the elements within LIMIT.
+    let (start, count) = if options.unsorted { options.part(len) } else { (0, len) };
+    match value {
+        Value::List(list) if backwards => copied(list.iter().rev().skip(start), count, reservation),
+        Value::List(list) => copied(list.iter_from(start), count, reservation),
+        Value::Set(set) => copied(set.iter().skip(start), count, reservation),
+        Value::SortedSet(set) if backwards => {
+            copied(set.iter().rev().skip(start).map(|(member, _)| member), count, reservation)
         }
-        Some(Value::List(list)) => Ok(copied(list.iter(), list.len(), options)),
-        Some(Value::Set(set)) => {
-            if options.unsorted && (in_script || options.store.is_some()) {
-                // What is stored must be the same on every replica, and a set has no order. Scripts
-                // see the same for the same data, too.
-                (options.unsorted, options.alpha, options.by) = (false, true, None);
-            }
-            Ok(copied(set.iter(), set.len(), options))
+        Value::SortedSet(set) => {
+            copied(set.iter().skip(start).map(|(member, _)| member), count, reservation)
         }
-        Some(Value::SortedSet(set)) => {
-            let members = set.iter().map(|(member, _)| member);
-            Ok(if backwards {
-                copied(members.rev(), set.len(), options)
-            } else {
-                copied(members, set.len(), options)
-            })
-        }
-        Some(_) => Err(CommandError::WRONG_TYPE),
+        _ => Err(CommandError::WRONG_TYPE),
     }
 }
 
@@ -259,18 +270,25 @@ fn sort_with(ctx: &mut Ctx<'_>, args: &[&[u8]], read_only: bool) -> CommandResul
     };
     let mut options = Options::parse(args.get(2..).unwrap_or_default(), read_only, &patterns)?;
     let in_script = ctx.core.scripts.running.is_some();
+    let reservation = &mut ctx.reservation();
     let mut keys = ctx.keys();
-    let elements = elements(&mut keys, args[1], &mut options, in_script)?;
-    let elements = if options.unsorted { elements } else { sorted(&mut keys, &options, elements)? };
+    let mut elements = elements(&mut keys, args[1], &mut options, in_script, reservation)?;
+    if !options.unsorted {
+        elements = sorted(&mut keys, &options, elements, reservation)?;
+    }
     let output: Vec<Option<Vec<u8>>> = if options.get.is_empty() {
         elements.into_iter().map(Some).collect()
     } else {
         let pairs =
             elements.iter().flat_map(|element| options.get.iter().map(move |get| (get, element)));
-        pairs.map(|(get, element)| look_up(&mut keys, get, element)).collect()
+        let found = pairs.map(|(get, element)| look_up(&mut keys, get, element));
+        let reserve = |found: Option<Vec<u8>>| {
+            reservation.take(ELEMENT_BYTES + found.as_ref().map_or(0, Vec::len)).map(|()| found)
+        };
+        found.map(reserve).collect::<Result<_, _>>()?
     };
     match options.store {
-        Some(target) => store(ctx, target, &output),
+        Some(target) => store(ctx, target, &output, reservation)?,
         None => {
             ctx.reply.array(output.len());
             for element in &output {
@@ -285,13 +303,19 @@ fn sort_with(ctx: &mut Ctx<'_>, args: &[&[u8]], read_only: bool) -> CommandResul
 }
 
 /// Stores the result as a list. A missing value becomes an empty element.
-fn store(ctx: &mut Ctx<'_>, target: &[u8], output: &[Option<Vec<u8>>]) {
-    let mut keys = ctx.keys();
-    let limits = keys.limits();
-    let mut list = List::new();
+fn store(
+    ctx: &mut Ctx<'_>,
+    target: &[u8],
+    output: &[Option<Vec<u8>>],
+    reservation: &mut Reservation,
+) -> Result<(), CommandError> {
+    let (mut list, limits) = (List::new(), ctx.keys().limits());
     for element in output {
         list.push(End::Right, element.as_deref().unwrap_or_default(), &limits);
+        reservation.build(list.heap_bytes())?;
     }
+    ctx.keep_result(reservation, target, list.heap_bytes())?;
+    let mut keys = ctx.keys();
     if keys.put(target, (!output.is_empty()).then_some(list)) {
         ctx.touched(target);
         if output.is_empty() {
@@ -303,6 +327,7 @@ fn store(ctx: &mut Ctx<'_>, target: &[u8], output: &[Option<Vec<u8>>]) {
         }
     }
     ctx.reply.integer(output.len() as i64);
+    Ok(())
 }
 
 /// Replicas repeat the SORT. A slot migration's target may not yet have all keys that the patterns

@@ -10,9 +10,11 @@ use super::add::point;
 use super::read::{point_of, unit, write_distance, write_point};
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::sorted_set::bounds::Scores;
+use crate::commands::sorted_set::range::store;
 use crate::commands::{CommandError, Ctx};
+use crate::engine::dispatch::reserve::ELEMENT_BYTES;
 use crate::engine::keyspace::access::{CommandResult, DONE};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::memory::account::Reservation;
 
 /// How the centre and the shape are given, and whether the result may be stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -259,8 +261,12 @@ impl<'a> Query<'a> {
     }
 
     /// The members inside the shape, ordered and limited as requested.
-    fn find(&self, set: &SortedSet) -> Vec<Found> {
-        let (Some(middle), Some(shape)) = (self.middle, &self.shape) else { return Vec::new() };
+    fn find(
+        &self,
+        set: &SortedSet,
+        reservation: &mut Reservation,
+    ) -> Result<Vec<Found>, CommandError> {
+        let (Some(middle), Some(shape)) = (self.middle, &self.shape) else { return Ok(Vec::new()) };
         let enough = if self.any { self.count } else { usize::MAX };
         let mut found = Vec::new();
         for (low, high) in shape.score_ranges(middle) {
@@ -272,6 +278,8 @@ impl<'a> Query<'a> {
                 let point = Point::from_score(score);
                 if let Some(metres) = shape.distance_inside(middle, point) {
                     let distance = metres / self.unit;
+                    // Sorting takes half of the vector again.
+                    reservation.take(ELEMENT_BYTES + size_of::<Found>() + member.len())?;
                     found.push(Found { member: member.to_vec(), score, point, distance });
                 }
             }
@@ -289,7 +297,7 @@ impl<'a> Query<'a> {
         if self.count > 0 {
             found.truncate(self.count);
         }
-        found
+        Ok(found)
     }
 }
 
@@ -323,26 +331,9 @@ fn write_found(ctx: &mut Ctx<'_>, query: &Query<'_>, found: &[Found]) {
     }
 }
 
-fn store(ctx: &mut Ctx<'_>, query: &Query<'_>, found: &[Found], target: &[u8], event: &str) {
-    let mut keys = ctx.keys();
-    let limits = keys.limits();
-    let mut result = SortedSet::new();
-    for one in found {
-        let score = if query.stores_distance { one.distance } else { one.score };
-        result.set(&one.member, score, &limits);
-    }
-    if keys.put(target, (!found.is_empty()).then_some(result)) {
-        ctx.changed(target);
-        if !found.is_empty() {
-            ctx.notify(EventClass::SortedSet, event, target);
-        }
-        ctx.notify_if_gone(target);
-    }
-    ctx.reply.integer(found.len() as i64);
-}
-
 fn run(ctx: &mut Ctx<'_>, args: &[&[u8]], dialect: Dialect) -> CommandResult {
     let source = if dialect == Dialect::SearchStore { args[2] } else { args[1] };
+    let mut reservation = ctx.reservation();
     let mut keys = ctx.keys();
     let set = keys.sorted_set(source)?;
     let mut query = Query::EMPTY;
@@ -372,16 +363,22 @@ fn run(ctx: &mut Ctx<'_>, args: &[&[u8]], dialect: Dialect) -> CommandResult {
     };
     query.parse_options(args.get(options..).unwrap_or_default(), dialect, set)?;
     query.check(dialect, args[0])?;
-    let found = set.map_or_else(Vec::new, |set| query.find(set));
+    let found = set.map_or(Ok(Vec::new()), |set| query.find(set, &mut reservation))?;
+    let Some(target) = query.store else {
+        write_found(ctx, &query, &found);
+        return DONE;
+    };
     let event = match dialect {
         Dialect::Radius { .. } => "georadiusstore",
         _ => "geosearchstore",
     };
-    match query.store {
-        Some(target) => store(ctx, &query, &found, target, event),
-        None => write_found(ctx, &query, &found),
+    let (mut result, limits) = (SortedSet::new(), ctx.keys().limits());
+    for one in found {
+        let score = if query.stores_distance { one.distance } else { one.score };
+        result.set(&one.member, score, &limits);
+        reservation.build(result.heap_bytes())?;
     }
-    DONE
+    store(ctx, (target, event), result, reservation)
 }
 
 /// `GEORADIUS key longitude latitude radius unit [options]`

@@ -106,6 +106,7 @@ fn write(reply: &mut ReplyBuf, (field, value): Pair<'_>, with_values: bool) {
 /// `HSCAN key cursor [MATCH pattern] [COUNT n] [NOVALUES]`
 pub(super) fn hscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let cursor = cursor::parse(ctx.core, args[2])?;
+    let reservation = ctx.reservation();
     let mut keys = ctx.keys();
     let Some(hash) = keys.hash(args[1])? else {
         // Redis looks at the key before it looks at the options.
@@ -115,7 +116,7 @@ pub(super) fn hscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let mut argv = Vec::new();
     let options = ScanOptions::parse_for_pairs(args, 3, "NOVALUES", &mut argv)?;
     let parts = if options.names_only { 1 } else { 2 };
-    let (cursor, found) = options.walk(cursor, parts, |cursor, found| {
+    let (cursor, found) = options.walk(cursor, parts, reservation, |cursor, found| {
         hash.scan(cursor, |field, value| {
             if options.fits(field) {
                 found.push(field.to_vec());

@@ -71,6 +71,8 @@ impl<'a> MoveMany<'a> {
         }
         // Both must be lists before anything is taken.
         ctx.keys().list(target)?;
+        // The batch, the target, and the log.
+        super::ends::reserve(ctx, source, (from, self.count), 3)?;
         let batch = ctx.keys().change_list(source, Missing::Skip, |list, limits| {
             let batch = self.pop(list);
             if source == target {

@@ -3,6 +3,7 @@
 //! A key is removed with its last element. A pop from one of several keys is replicated as LPOP or
 //! RPOP of that key.
 
+use holdfast_store::Value;
 use holdfast_store::list::{End, List};
 use holdfast_store::number::IntText;
 
@@ -62,6 +63,20 @@ pub(super) fn rpushx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     push(ctx, args, End::Right, Missing::Skip)
 }
 
+/// Reserves for the elements that are about to be popped, and held in `copies` places.
+pub(super) fn reserve(
+    ctx: &Ctx<'_>,
+    key: &[u8],
+    (end, count): (End, usize),
+    copies: usize,
+) -> Result<(), CommandError> {
+    let Some(Value::List(list)) = (count > 1).then(|| ctx.large_value(key)).flatten() else {
+        return Ok(());
+    };
+    let start = if end == End::Left { 0 } else { list.len().saturating_sub(count) };
+    ctx.reserve_removal(list.iter_from(start).take(count).map(|element| element.len()), copies)
+}
+
 /// Takes at most `count` elements; `None` without a key.
 pub(in crate::commands) fn take(
     ctx: &mut Ctx<'_>,
@@ -69,6 +84,7 @@ pub(in crate::commands) fn take(
     end: End,
     count: usize,
 ) -> Result<Option<Vec<Box<[u8]>>>, CommandError> {
+    reserve(ctx, key, (end, count), 1)?;
     ctx.keys().change_list(key, Missing::Skip, |list, _| {
         (0..count.min(list.len())).filter_map(|_| list.pop(end)).collect()
     })

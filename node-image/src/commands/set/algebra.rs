@@ -5,12 +5,14 @@
 
 use std::collections::HashSet;
 
+use holdfast_store::Value;
 use holdfast_store::set::Set;
-use holdfast_store::{Limits, Value};
 
 use crate::commands::parse::{count_from_one, integer_or, is_keyword};
 use crate::commands::{CommandError, Ctx};
+use crate::engine::dispatch::reserve::ELEMENT_BYTES;
 use crate::engine::keyspace::access::{CommandResult, DONE};
+use crate::engine::keyspace::memory::account::Reservation;
 use crate::engine::keyspace::notify::EventClass;
 
 type Args<'a> = &'a [&'a [u8]];
@@ -61,8 +63,13 @@ fn intersect(sets: &[Option<&Set>], mut show: impl FnMut(&[u8]) -> bool) {
 }
 
 /// Passes at most `limit` members of the difference to `show`.
-pub(super) fn subtract(sets: &[Option<&Set>], limit: usize, mut show: impl FnMut(&[u8])) {
-    let Some((Some(first), others)) = sets.split_first() else { return };
+pub(super) fn subtract(
+    sets: &[Option<&Set>],
+    limit: usize,
+    reservation: &mut Reservation,
+    mut show: impl FnMut(&[u8], &mut Reservation) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    let Some((Some(first), others)) = sets.split_first() else { return Ok(()) };
     // Only lookups can stop at the limit, and a few for each member stay linear.
     let may_stop_early = limit < first.len() && others.len() <= 4;
     let (small, large): (Vec<&Set>, Vec<&Set>) = others
@@ -70,47 +77,54 @@ pub(super) fn subtract(sets: &[Option<&Set>], limit: usize, mut show: impl FnMut
         .flatten()
         .copied()
         .partition(|set| !may_stop_early && is_walked(set.len(), first.len()));
-    let walked = small.iter().flat_map(|set| set.iter());
-    let removed: HashSet<Vec<u8>> =
-        walked.filter(|member| first.contains(member)).map(|m| m.to_vec()).collect();
+    let mut removed: HashSet<Vec<u8>> = HashSet::new();
+    for member in small.iter().flat_map(|set| set.iter()).filter(|member| first.contains(member)) {
+        if removed.insert(member.to_vec()) {
+            reservation.take(2 * ELEMENT_BYTES + member.len())?;
+        }
+    }
     let remains =
         |member: &[u8]| !removed.contains(member) && !large.iter().any(|set| set.contains(member));
-    first.iter().filter(|member| remains(member)).take(limit).for_each(|member| show(&member));
+    let mut members = first.iter().filter(|member| remains(member)).take(limit);
+    members.try_for_each(|member| show(&member, reservation))
 }
 
-fn combine(operation: Operation, sets: &[Option<&Set>], limits: &Limits) -> Set {
-    let mut result = Set::new();
+/// The result of an operation on the sets at these keys.
+fn combine(
+    ctx: &mut Ctx<'_>,
+    keys: &[&[u8]],
+    operation: Operation,
+    reservation: &mut Reservation,
+) -> Result<Set, CommandError> {
+    let (mut result, limits) = (Set::new(), ctx.keys().limits());
+    let sets = look_up(ctx, keys)?;
+    let mut add = |member: &[u8], reservation: &mut Reservation| {
+        result.insert(member, &limits);
+        reservation.build(result.heap_bytes())
+    };
     match operation {
-        Operation::Intersection => intersect(sets, |member| {
-            result.insert(member, limits);
-            true
-        }),
+        Operation::Intersection => intersect(&sets, |member| add(member, reservation).is_ok()),
         Operation::Union => {
-            for member in sets.iter().flatten().flat_map(|set| set.iter()) {
-                result.insert(&member, limits);
-            }
+            let mut members = sets.iter().flatten().flat_map(|set| set.iter());
+            members.try_for_each(|member| add(&member, reservation))?;
         }
-        Operation::Difference => subtract(sets, usize::MAX, |member| {
-            result.insert(member, limits);
-        }),
+        Operation::Difference => subtract(&sets, usize::MAX, reservation, add)?,
     }
-    result
+    reservation.build(result.heap_bytes()).map(|()| result)
 }
 
 fn reply_with(ctx: &mut Ctx<'_>, args: &[&[u8]], operation: Operation) -> CommandResult {
-    let limits = ctx.keys().limits();
-    let sets = look_up(ctx, args.get(1..).unwrap_or_default())?;
-    let result = combine(operation, &sets, &limits);
+    let reservation = &mut ctx.reservation();
+    let result = combine(ctx, args.get(1..).unwrap_or_default(), operation, reservation)?;
     ctx.reply.set(result.len());
     result.iter().for_each(|member| ctx.reply.bulk(&member));
     DONE
 }
 
 fn store(ctx: &mut Ctx<'_>, args: &[&[u8]], operation: Operation) -> CommandResult {
-    let target = args[1];
-    let limits = ctx.keys().limits();
-    let sets = look_up(ctx, args.get(2..).unwrap_or_default())?;
-    let result = combine(operation, &sets, &limits);
+    let (target, reservation) = (args[1], &mut ctx.reservation());
+    let result = combine(ctx, args.get(2..).unwrap_or_default(), operation, reservation)?;
+    ctx.keep_result(reservation, target, result.heap_bytes())?;
     let len = result.len();
     let mut keys = ctx.keys();
     if keys.put(target, (len > 0).then_some(result)) {

@@ -7,6 +7,7 @@ use super::algebra::{leading_keys, limit_option, look_up, subtract};
 use crate::commands::parse::is_keyword;
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
+use crate::engine::keyspace::memory::account::Reservation;
 
 /// Beyond this size, additions to a sparse HyperLogLog cost more than its conversion.
 const SPARSE_BYTES_MAX: usize = 512;
@@ -38,9 +39,14 @@ impl<'a> Request<'a> {
 }
 
 /// Counts the union, at least up to `limit`. Only members that the largest set lacks are copied.
-fn count_union(mut sets: Vec<&Set>, limit: usize, limits: &Limits) -> usize {
+fn count_union(
+    mut sets: Vec<&Set>,
+    limit: usize,
+    limits: &Limits,
+    mut reservation: Reservation,
+) -> Result<usize, CommandError> {
     sets.sort_by_key(|set| set.len());
-    let Some((largest, others)) = sets.split_last() else { return 0 };
+    let Some((largest, others)) = sets.split_last() else { return Ok(0) };
     let mut added = Set::new();
     for member in others.iter().flat_map(|set| set.iter()) {
         if largest.len() + added.len() >= limit {
@@ -48,9 +54,10 @@ fn count_union(mut sets: Vec<&Set>, limit: usize, limits: &Limits) -> usize {
         }
         if !largest.contains(&member) {
             added.insert(&member, limits);
+            reservation.build(added.heap_bytes())?;
         }
     }
-    largest.len() + added.len()
+    Ok(largest.len() + added.len())
 }
 
 /// Estimates the union as PFCOUNT would, at least up to `limit`, in constant memory.
@@ -69,12 +76,12 @@ fn estimate_union(sets: &[&Set], limit: usize) -> Result<usize, CommandError> {
 /// `SUNIONCARD numkeys key... [APPROX] [LIMIT n]`
 pub(super) fn sunioncard(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let Request { keys, is_approximate, limit } = Request::parse(args, true)?;
-    let limits = ctx.keys().limits();
+    let (limits, reservation) = (ctx.keys().limits(), ctx.reservation());
     let sets: Vec<&Set> = look_up(ctx, keys)?.into_iter().flatten().collect();
     let count = if is_approximate {
         estimate_union(&sets, limit)?
     } else {
-        count_union(sets, limit, &limits)
+        count_union(sets, limit, &limits, reservation)?
     };
     ctx.reply.integer(count.min(limit) as i64);
     DONE
@@ -83,8 +90,11 @@ pub(super) fn sunioncard(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 /// `SDIFFCARD numkeys key... [LIMIT n]`
 pub(super) fn sdiffcard(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let Request { keys, limit, .. } = Request::parse(args, false)?;
-    let mut count: usize = 0;
-    subtract(&look_up(ctx, keys)?, limit, |_| count += 1);
+    let (mut count, reservation) = (0_usize, &mut ctx.reservation());
+    subtract(&look_up(ctx, keys)?, limit, reservation, |_, _| {
+        count += 1;
+        Ok(())
+    })?;
     ctx.reply.integer(count as i64);
     DONE
 }

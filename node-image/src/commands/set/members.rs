@@ -101,6 +101,7 @@ pub(super) fn smembers(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 /// `SSCAN key cursor [MATCH pattern] [COUNT n]`
 pub(super) fn sscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let cursor = cursor::parse(ctx.core, args[2])?;
+    let reservation = ctx.reservation();
     let mut keys = ctx.keys();
     let Some(set) = keys.set_of(args[1])? else {
         // Redis looks at the key before it looks at the options.
@@ -108,7 +109,7 @@ pub(super) fn sscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         return DONE;
     };
     let options = ScanOptions::parse(args, 3, false)?;
-    let (cursor, found) = options.walk(cursor, 1, |cursor, found| {
+    let (cursor, found) = options.walk(cursor, 1, reservation, |cursor, found| {
         set.scan(cursor, |member| {
             if options.fits(member) {
                 found.push(member.to_vec());

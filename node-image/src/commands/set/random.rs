@@ -1,5 +1,6 @@
 //! SRANDMEMBER and SPOP. Replicas are sent the members that were removed.
 
+use holdfast_store::Value;
 use holdfast_store::random::Random;
 use holdfast_store::set::Set;
 use holdfast_store::string::Text;
@@ -23,6 +24,12 @@ pub(super) fn spop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         _ => return Err(CommandError::SYNTAX),
     };
     let len = ctx.keys().set_of(key)?.map_or(0, Set::len);
+    if let Some((wanted, Value::Set(set))) = wanted.and_then(|it| Some((it, ctx.large_value(key)?)))
+    {
+        // Other members are drawn. Unless all go, they are also collected and logged.
+        let copies = if wanted < len { 3 } else { 0 };
+        ctx.reserve_removal(set.iter().take(wanted).map(|member| member.len()), copies)?;
+    }
     if let Some(wanted) = wanted
         && wanted >= len
         && len > 0

@@ -15,7 +15,9 @@ use super::read::{open, write};
 use crate::commands::parse::{integer, integer_or, is_keyword};
 use crate::commands::set::algebra::is_walked;
 use crate::commands::{CommandError, Ctx};
+use crate::engine::dispatch::reserve::ELEMENT_BYTES;
 use crate::engine::keyspace::access::{CommandResult, DONE};
+use crate::engine::keyspace::memory::account::Reservation;
 use crate::engine::replication::features::Feature;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -195,27 +197,49 @@ fn intersect(
     });
 }
 
-/// The members of the first input that no other has.
-fn difference(inputs: &[(Members<'_>, f64)], limits: &Limits) -> SortedSet {
-    let mut result = SortedSet::new();
-    let Some(((first, _), others)) = inputs.split_first() else { return result };
+/// Visits the members of the first input that no other has.
+fn subtract(
+    inputs: &[(Members<'_>, f64)],
+    reservation: &mut Reservation,
+    mut show: impl FnMut(&[u8], f64, &mut Reservation) -> bool,
+) {
+    let Some(((first, _), others)) = inputs.split_first() else { return };
     let others = others.iter().map(|(other, _)| other).filter(|other| other.len() > 0);
     let (small, large): (Vec<&Members<'_>>, Vec<&Members<'_>>) =
         others.partition(|other| is_walked(other.len(), first.len()));
     let mut removed: HashSet<Vec<u8>> = HashSet::new();
     for other in small {
         other.each(|member, _| {
-            removed.extend(first.score(member).map(|_| member.to_vec()));
-            true
+            let is_new = first.score(member).is_some() && removed.insert(member.to_vec());
+            !is_new || reservation.take(2 * ELEMENT_BYTES + member.len()).is_ok()
         });
     }
     first.each(|member, score| {
-        if !removed.contains(member) && !large.iter().any(|other| other.score(member).is_some()) {
-            result.set(member, score, limits);
-        }
-        true
+        removed.contains(member)
+            || large.iter().any(|other| other.score(member).is_some())
+            || show(member, score, reservation)
     });
-    result
+}
+
+/// The members of all inputs, with their aggregated scores.
+fn unite(
+    inputs: &[(Members<'_>, f64)],
+    aggregate: Aggregate,
+    reservation: &mut Reservation,
+) -> BTreeMap<Vec<u8>, f64> {
+    let mut scores: BTreeMap<Vec<u8>, f64> = BTreeMap::new();
+    for (members, weight) in inputs {
+        members.each(|member, score| {
+            let score = numeric(aggregate.weigh(score, *weight));
+            if let Some(sum) = scores.get_mut(member) {
+                *sum = aggregate.of(*sum, score);
+                return true;
+            }
+            scores.insert(member.to_vec(), score);
+            reservation.take(ELEMENT_BYTES + member.len()).is_ok()
+        });
+    }
+    scores
 }
 
 fn combine(
@@ -223,36 +247,29 @@ fn combine(
     mut inputs: Vec<(Members<'_>, f64)>,
     aggregate: Aggregate,
     limits: &Limits,
-) -> SortedSet {
-    if operation == Operation::Difference {
-        return difference(&inputs, limits);
-    }
+    reservation: &mut Reservation,
+) -> Result<SortedSet, CommandError> {
     let mut result = SortedSet::new();
-    // The smallest is walked first: it bounds an intersection, and the order in which scores are
-    // added shows in their last digits.
-    inputs.sort_by_key(|(members, _)| members.len());
-    if operation == Operation::Intersection {
-        intersect(&inputs, aggregate, |member, score| {
-            result.set(member, score, limits);
-            true
-        });
-        return result;
+    let mut add = |member: &[u8], score: f64, reservation: &mut Reservation| {
+        result.set(member, score, limits);
+        reservation.build(result.heap_bytes()).is_ok()
+    };
+    if operation != Operation::Difference {
+        // The smallest is walked first: it bounds an intersection, and the order in which scores
+        // are added shows in their last digits.
+        inputs.sort_by_key(|(members, _)| members.len());
     }
-    let mut scores: BTreeMap<Vec<u8>, f64> = BTreeMap::new();
-    for (members, weight) in &inputs {
-        members.each(|member, score| {
-            let score = numeric(aggregate.weigh(score, *weight));
-            match scores.get_mut(member) {
-                Some(sum) => *sum = aggregate.of(*sum, score),
-                None => drop(scores.insert(member.to_vec(), score)),
-            }
-            true
-        });
+    match operation {
+        Operation::Difference => subtract(&inputs, reservation, add),
+        Operation::Intersection => {
+            intersect(&inputs, aggregate, |member, score| add(member, score, reservation));
+        }
+        Operation::Union => {
+            let mut scores = unite(&inputs, aggregate, reservation).into_iter();
+            scores.all(|(member, score)| add(&member, score, reservation));
+        }
     }
-    for (member, score) in &scores {
-        result.set(member, *score, limits);
-    }
-    result
+    reservation.build(result.heap_bytes()).map(|()| result)
 }
 
 /// Arguments.
@@ -282,16 +299,16 @@ fn run(ctx: &mut Ctx<'_>, args: &[&[u8]], operation: Operation, answer: Answer) 
         // The compact encoding would not distinguish -0 from 0.
         limits.zset_max_listpack_entries = 0;
     }
+    let mut reservation = ctx.reservation();
     let inputs = look_up(ctx, keys)?;
     let options = Options::parse(rest, keys.len(), operation, answer)?;
     let inputs: Vec<_> = inputs.into_iter().zip(options.weights.iter().copied()).collect();
-    let result = combine(operation, inputs, options.aggregate, &limits);
+    let result = combine(operation, inputs, options.aggregate, &limits, &mut reservation)?;
     if answer == Answer::Stored {
         if options.aggregate == Aggregate::Count {
             ctx.effect_needs(Feature::Redis8);
         }
-        store(ctx, args[1], result);
-        return DONE;
+        return store(ctx, (args[1], ctx.command.name), result, reservation);
     }
     open(ctx.reply, result.len(), options.with_scores);
     for (member, score) in result.iter() {

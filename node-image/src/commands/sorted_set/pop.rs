@@ -2,6 +2,7 @@
 //!
 //! A pop from one of several keys is replicated as ZPOPMIN or ZPOPMAX of that key.
 
+use holdfast_store::Value;
 use holdfast_store::number::IntText;
 use holdfast_store::string::Text;
 use holdfast_wire::resp::ReplyBuf;
@@ -10,6 +11,9 @@ use crate::commands::parse::{count, is_keyword, pop_many};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
+
+/// The most that a score takes in a reply.
+const SCORE_BYTES: usize = 32;
 
 /// An end of a sorted set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,6 +59,11 @@ pub(in crate::commands) fn take(
     nested: bool,
     header: impl FnOnce(&mut ReplyBuf, usize),
 ) -> Result<Option<usize>, CommandError> {
+    if let Some(Value::SortedSet(set)) = (wanted > 1).then(|| ctx.large_value(key)).flatten() {
+        let count = wanted.min(set.len());
+        let members = set.range(if end == End::Min { 0 } else { set.len() - count }, count);
+        ctx.reserve_removal(members.map(|(member, _)| member.len() + SCORE_BYTES), 0)?;
+    }
     let (mut keys, reply) = ctx.split();
     let taken = keys.change_sorted_set(key, Missing::Skip, |set, _| {
         let count = wanted.min(set.len());

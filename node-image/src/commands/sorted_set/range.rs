@@ -7,6 +7,7 @@ use super::read::{open, write};
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
+use crate::engine::keyspace::memory::account::Reservation;
 use crate::engine::keyspace::notify::EventClass;
 
 /// The options that a command accepts, and its defaults.
@@ -142,6 +143,7 @@ pub(super) fn zrevrangebylex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult
 pub(super) fn zrangestore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let dialect = Dialect { chooses: true, gives_scores: false, ..Dialect::fixed(By::Rank, false) };
     let query = Query::parse(args.get(3..).unwrap_or_default(), dialect)?;
+    let mut reservation = ctx.reservation();
     let mut keys = ctx.keys();
     let limits = keys.limits();
     let mut result = SortedSet::new();
@@ -149,25 +151,32 @@ pub(super) fn zrangestore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         let (start, count) = query.part(set);
         for (member, score) in set.range(start, count) {
             result.set(&member, score, &limits);
+            reservation.build(result.heap_bytes())?;
         }
     }
-    store(ctx, args[1], result);
-    DONE
+    store(ctx, (args[1], ctx.command.name), result, reservation)
 }
 
-/// Stores a result, overwriting the key, and replies with its size. An empty result deletes the
-/// key.
-pub(in crate::commands) fn store(ctx: &mut Ctx<'_>, target: &[u8], result: SortedSet) {
+/// Stores a result, overwriting the key with this event, and replies with its size. An empty result
+/// deletes the key.
+pub(in crate::commands) fn store(
+    ctx: &mut Ctx<'_>,
+    (target, event): (&[u8], &str),
+    result: SortedSet,
+    mut reservation: Reservation,
+) -> CommandResult {
+    ctx.keep_result(&mut reservation, target, result.heap_bytes())?;
     let len = result.len();
     let mut keys = ctx.keys();
     if keys.put(target, (len > 0).then_some(result)) {
         ctx.changed(target);
         if len > 0 {
-            ctx.notify(EventClass::SortedSet, ctx.command.name, target);
+            ctx.notify(EventClass::SortedSet, event, target);
         }
         ctx.notify_if_gone(target);
     }
     ctx.reply.integer(len as i64);
+    DONE
 }
 
 fn count(ctx: &mut Ctx<'_>, args: &[&[u8]], by: By) -> CommandResult {

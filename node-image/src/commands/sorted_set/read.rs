@@ -155,6 +155,7 @@ pub(super) fn zrandmember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 /// `ZSCAN key cursor [MATCH pattern] [COUNT n] [NOSCORES]`
 pub(super) fn zscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let cursor = cursor::parse(ctx.core, args[2])?;
+    let reservation = ctx.reservation();
     let mut keys = ctx.keys();
     let Some(set) = keys.sorted_set(args[1])? else {
         // Redis looks at the key before it looks at the options.
@@ -164,7 +165,7 @@ pub(super) fn zscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let mut argv = Vec::new();
     let options = ScanOptions::parse_for_pairs(args, 3, "NOSCORES", &mut argv)?;
     let parts = if options.names_only { 1 } else { 2 };
-    let (cursor, found) = options.walk(cursor, parts, |cursor, found| {
+    let (cursor, found) = options.walk(cursor, parts, reservation, |cursor, found| {
         set.scan(cursor, |member, score| {
             if options.fits(member) {
                 found.push(member.to_vec());

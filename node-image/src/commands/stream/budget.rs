@@ -5,6 +5,11 @@
 
 use holdfast_wire::resp::ReplyBuf;
 
+use crate::commands::{CommandError, Ctx};
+
+/// What a delivery takes for each entry: its place among the pending ones, and its effects.
+const DELIVERY_BYTES: usize = 256;
+
 /// The smallest entry of a reply: the ID `0-1` of a deleted entry, in RESP3.
 const ENTRY_BYTES_MIN: usize = 16;
 
@@ -25,6 +30,25 @@ impl Budget {
             full_len: reply.len().saturating_add(size),
             has_entry: false,
         }
+    }
+
+    /// Lets a group's reader take only what the memory and its connection allow. The rest stays for
+    /// its next call. Pending entries grow beyond `maxmemory`, but not up to the memory limit.
+    pub(super) fn bound_delivery(
+        &mut self,
+        ctx: &Ctx<'_>,
+        adds_pending: bool,
+    ) -> Result<(), CommandError> {
+        let reservation = ctx.reservation();
+        let share = reservation.spare_bytes() / 4;
+        if share == 0 && adds_pending {
+            return Err(reservation.refusal(DELIVERY_BYTES));
+        }
+        self.entries_left = self.entries_left.min(share / DELIVERY_BYTES + 1);
+        // The last entry exceeds it, and the buffer doubles as it grows.
+        let bytes_max = share.min(ctx.reply_bytes_max() / 4);
+        self.full_len = self.full_len.min(ctx.reply.len().saturating_add(bytes_max));
+        Ok(())
     }
 
     /// No more entries than these can fit, so no more need to be looked for.

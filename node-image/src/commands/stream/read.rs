@@ -217,6 +217,9 @@ fn read(ctx: &mut Ctx<'_>, args: &[&[u8]], in_group: bool) -> CommandResult {
     let request = Request::parse(ctx, args, in_group)?;
     let positions = request.positions(ctx)?;
     let mut budget = Budget::new(ctx.reply, request.max_count, request.max_size);
+    if in_group {
+        budget.bound_delivery(ctx, !request.no_ack && positions.contains(&After::New))?;
+    }
     let Request { no_ack, claim_ms, .. } = request;
     let mark = ctx.reply.mark();
     let mut served = 0;

@@ -11,6 +11,7 @@ use crate::commands::expire::set_or_delete;
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx, KeyUse, Outcome};
 use crate::engine::keyspace::access::{CommandResult, DONE, answer_text};
+use crate::engine::keyspace::memory::account::UNCHECKED_BYTES;
 use crate::engine::keyspace::notify::EventClass;
 use crate::engine::replication::features::Feature;
 
@@ -151,6 +152,17 @@ pub(super) fn store_string(ctx: &mut Ctx<'_>, key: &[u8], value: &[u8], expiry_m
     }
 }
 
+/// For a command that returns a string and then removes or replaces it.
+fn reserve_old_value(ctx: &mut Ctx<'_>, key: &[u8]) -> Result<(), CommandError> {
+    match ctx.core.store.entry_bytes(ctx.db, key) {
+        Some(bytes) if bytes > UNCHECKED_BYTES => {
+            let len = ctx.keys().string(key)?.map(StringValue::len);
+            ctx.reserve_removal(len.into_iter(), 0)
+        }
+        _ => Ok(()),
+    }
+}
+
 /// How SET uses its key: GET returns the old value and a comparison reveals it, so both also read.
 pub(super) fn set_keys(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)) -> bool {
     let returns_old = |arg: &&[u8]| is_keyword(arg, "GET") || Comparison::parse(arg).is_some();
@@ -167,6 +179,7 @@ pub(super) fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let options = SetOptions::parse(args, 3)?;
     let expiry_ms = options.expiry.at_ms(ctx, args)?;
     if options.give_old {
+        reserve_old_value(ctx, key)?;
         let (mut keys, reply) = ctx.split();
         match keys.string(key)? {
             Some(old) => answer_text(reply, &old.text()),
@@ -241,6 +254,7 @@ pub(super) fn get(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `GETSET key value`
 pub(super) fn getset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    reserve_old_value(ctx, args[1])?;
     get(ctx, args)?;
     store_string(ctx, args[1], args[2], None);
     DONE
@@ -249,6 +263,7 @@ pub(super) fn getset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 /// `GETDEL key`
 pub(super) fn getdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
+    reserve_old_value(ctx, key)?;
     get(ctx, args)?;
     delete(ctx, key);
     DONE

@@ -108,10 +108,13 @@ impl Lengths {
 
 /// `LCS key1 key2 [LEN] [IDX] [MINMATCHLEN n] [WITHMATCHLEN]`
 pub(super) fn lcs(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let mut texts = Vec::with_capacity(2);
+    let (mut texts, mut reservation) = (Vec::with_capacity(2), ctx.reservation());
     for key in [args[1], args[2]] {
         texts.push(match ctx.keys().value(key) {
-            Some(Value::String(string)) => string.text().to_vec(),
+            Some(Value::String(string)) => {
+                reservation.take(string.len())?;
+                string.text().to_vec()
+            }
             None => Vec::new(),
             Some(_) => {
                 return Err(CommandError::new("ERR The specified keys must contain string values"));
@@ -126,6 +129,7 @@ pub(super) fn lcs(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         ));
     }
+    reservation.take(4 * cells as usize)?;
     let lengths = Lengths::new(left, right);
     if options.length {
         ctx.reply.integer(i64::from(lengths.at(left.len(), right.len())));

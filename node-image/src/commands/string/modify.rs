@@ -33,6 +33,7 @@ pub(super) fn append(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         }
     };
     check_len(ctx, len.saturating_add(more.len()))?;
+    ctx.reserve_string(key, len, len + more.len())?;
     let len = ctx.keys().change_bytes(key, len + more.len(), |bytes| {
         bytes.truncate(len);
         bytes.extend_from_slice(more);
@@ -54,6 +55,7 @@ pub(super) fn setrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     }
     let end = offset.saturating_add(value.len());
     check_len(ctx, end)?;
+    ctx.reserve_string(key, len, end)?;
     let len = ctx.keys().change_bytes(key, end, |bytes| {
         if let Some(part) = bytes.get_mut(offset..end) {
             part.copy_from_slice(value);

@@ -21,7 +21,7 @@ use super::spec::{Command, Flags, KeyUse};
 use crate::engine::clients::ClientId;
 use crate::engine::clients::listeners::awaits_lookup;
 use crate::engine::core::Core;
-use crate::engine::keyspace::memory::{replica, retained};
+use crate::engine::keyspace::memory::{account, relief, retained};
 use crate::engine::{migration, persistence};
 
 /// True when the command must be tried again later.
@@ -43,7 +43,7 @@ fn needs_lookup(core: &Core, id: ClientId, command: &Command, args: &[&[u8]]) ->
 
 /// True when the stream of the primary must not be applied for now.
 pub fn must_stream_wait(core: &Core) -> bool {
-    persistence::is_backlogged(core) || retained::is_crowded(core) || replica::holds_stream(core)
+    persistence::is_backlogged(core) || retained::is_crowded(core) || relief::holds_stream(core)
 }
 
 fn must_not_add(core: &Core, id: ClientId, command: &'static Command, args: &[&[u8]]) -> bool {
@@ -99,7 +99,10 @@ pub fn must_copy(core: &mut Core, db: usize, command: &Command, args: &[&[u8]]) 
         _ => false,
     };
     let Some(key) = args.get(1).filter(|_| changes_in_place) else { return false };
-    retained::lacks_room_for_copy(core, db, key) || core.store.must_copy(db, key)
+    // Without memory for the copy, the command goes on and is refused.
+    retained::lacks_room_for_copy(core, db, key)
+        || core.store.bytes_to_copy(db, key).is_some_and(account::has_room_for)
+            && core.store.must_copy(db, key)
 }
 
 /// Whether the command runs a script that may write its declared keys.

@@ -100,12 +100,12 @@ impl FastPath {
         self.state == State::Open
     }
 
-    /// Runs a request if it is a plain command and passes all checks.
+    /// Runs a request of so many bytes if it is a plain command and passes all checks.
     pub(super) fn pass(
         &mut self,
         core: &mut Core,
         id: ClientId,
-        args: &[&[u8]],
+        (args, bytes): (&[&[u8]], usize),
         reply: &mut ReplyBuf,
     ) -> Passed {
         let Some(command) = args.first().and_then(|name| core.commands.find(name)) else {
@@ -121,7 +121,7 @@ impl FastPath {
             return Passed::No;
         }
         let Self { db, restricted, .. } = *self;
-        let mut request = PlainRequest { command, args, db, restricted, slot: None, reply };
+        let mut request = PlainRequest { command, args, bytes, db, restricted, slot: None, reply };
         if !checks::pass_plain(core, &mut request) {
             self.report_last(core, id);
             return Passed::No;
@@ -179,6 +179,8 @@ impl FastPath {
 pub(super) struct PlainRequest<'a> {
     pub(super) command: &'static Command,
     pub(super) args: &'a [&'a [u8]],
+    /// Its size in the input.
+    pub(super) bytes: usize,
     pub(super) db: usize,
     /// The client, if its user lacks some permission.
     pub(super) restricted: Option<ClientId>,

@@ -9,7 +9,7 @@ use holdfast_wire::slot::{Slot, key_slot};
 
 use super::context::{Origin, Outcome};
 use super::spec::{Command, Flags};
-use super::{Call, keys, large_unit, open_slot, run, write_timeout_reply};
+use super::{Call, keys, large_unit, open_slot, reserve, run, write_timeout_reply};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::gateway::admission::with_remedy;
@@ -108,12 +108,15 @@ fn call_found(
         admit(core, rules, command)?;
     }
     core.current_slot = slot_for(core, rules, command, args)?;
+    let id = rules.client;
+    let db = core.clients.get(id).map_or(0, |client| client.db);
+    if client_asks {
+        reserve::request(core, db, command, args)?;
+    }
     if writes {
         rules.wrote = true;
         core.scripts.note_write();
     }
-    let id = rules.client;
-    let db = core.clients.get(id).map_or(0, |client| client.db);
     let call = Call { id, db, command, origin: rules.origin, in_exec: true, woken: false };
     let kept = core.unit.mark();
     let outcome = run(core, call, args, reply);

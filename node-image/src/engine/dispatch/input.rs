@@ -129,9 +129,9 @@ impl Batch<'_> {
             }
             let ran = match self.ahead.give() {
                 Some((ranges, end)) => {
-                    let (input, id) = (self.input, self.id);
+                    let (input, id, bytes) = (self.input, self.id, end - self.at);
                     let passed = with_args(input, ranges, |args| {
-                        self.fast_path.pass(core, id, args, &mut self.reply)
+                        self.fast_path.pass(core, id, (args, bytes), &mut self.reply)
                     });
                     if passed == Passed::No {
                         let ran = with_args(input, ranges, |args| {
@@ -179,11 +179,12 @@ impl Batch<'_> {
         let id = self.id;
         self.fast_path.leave(core, id);
         let limits = limits_of(core, core.clients.get(id)?);
+        let bytes = self.input.len() - self.at;
         // The fast path avoids copying a request into an effect log that has no reader.
         let mut run = |core: &mut Core, args: &[&[u8]]| match self.fast_path.pass(
             core,
             id,
-            args,
+            (args, bytes),
             &mut self.reply,
         ) {
             Passed::No => run_request(core, id, args, &mut self.reply),

@@ -22,6 +22,7 @@ use super::{fast_path, keys};
 use crate::base::effect_log::Effect;
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory::resident;
+use crate::engine::search;
 
 /// The allowance of a large node.
 const UNIT_BYTES_MAX: usize = 16 << 20;
@@ -39,6 +40,9 @@ type Key<'a> = (usize, &'a [u8]);
 
 /// Called after each write of a script.
 pub(crate) fn after_command(core: &mut Core) {
+    if core.memory.resident.limit().is_some() {
+        search::follow(core);
+    }
     let allowance = core.memory.allowance(UNIT_BYTES_MAX);
     if core.unit.used_bytes() > allowance.max(2 * core.unit.growth.compacted_bytes) {
         shrink(core);
@@ -78,7 +82,8 @@ pub(crate) fn stops_transaction(core: &Core) -> bool {
 /// The memory that writes can increase.
 fn size(core: &Core) -> usize {
     let store = &core.store;
-    core.unit.used_bytes() + store.used_bytes() + store.buried_bytes() + store.retained_bytes()
+    let data = store.used_bytes() + core.search.heap_bytes();
+    core.unit.used_bytes() + data + store.buried_bytes() + store.retained_bytes()
 }
 
 fn shrink(core: &mut Core) {

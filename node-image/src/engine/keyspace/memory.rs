@@ -15,7 +15,8 @@
 //! The total is computed for INFO and a few times a second. The check before each command reads
 //! only the parts that commands change.
 
-pub(crate) mod replica;
+pub(crate) mod account;
+pub(crate) mod relief;
 pub mod resident;
 pub(crate) mod retained;
 
@@ -31,6 +32,7 @@ use crate::engine::core::Core;
 use crate::engine::replication::receive::memory_limit;
 
 pub use crate::base::proc_file::kernel_bytes;
+pub use account::has_room_for;
 
 /// Buffers of the event loop.
 const LOOP_BYTES: usize = 64 * 1024 + 1024 * 16;
@@ -69,7 +71,7 @@ pub struct Memory {
     pub(crate) counted_before: Option<usize>,
     /// This replica has discarded its data to make room for a full sync.
     pub(crate) has_discarded: bool,
-    replica: replica::Relief,
+    relief: relief::Relief,
     /// When a write to a large string last waited for a snapshot.
     copy_waited_ms: i64,
 }
@@ -92,7 +94,7 @@ impl Default for Memory {
             client_bytes_max: None,
             counted_before: None,
             has_discarded: false,
-            replica: replica::Relief::default(),
+            relief: relief::Relief::default(),
             copy_waited_ms: i64::MIN,
         }
     }
@@ -113,6 +115,12 @@ impl Memory {
     /// What buffers are sized by: `maxmemory`, or else the memory limit of the process.
     fn budget(&self) -> Option<usize> {
         if self.limit > 0 { Some(self.limit) } else { self.resident.limit() }
+    }
+
+    /// How far large writes and backfills may take the counted memory. Whatever a primary has
+    /// accepted can thus be indexed again.
+    pub(crate) fn tolerated_bytes(&self) -> usize {
+        self.limit.saturating_add(self.limit / 16)
     }
 
     /// The size of a buffer that does not count against `maxmemory`, at most `bytes_max`.
@@ -165,22 +173,6 @@ fn time_budget(tenacity: i64) -> Option<Duration> {
         _ => 500.0 * 1.15_f64.powi((tenacity - 10) as i32),
     };
     Some(Duration::from_micros(micros as u64))
-}
-
-/// Bytes that this process can still allocate before it is OOM-killed; `None` if unknown.
-fn free_bytes() -> Option<u64> {
-    let limit = resident::container_limit().map(|limit| limit as u64);
-    let resident = || kernel_bytes("/proc/self/status", "VmRSS:");
-    let container = limit.map_or(u64::MAX, |limit| limit.saturating_sub(resident()));
-    match kernel_bytes("/proc/meminfo", "MemAvailable:") {
-        0 => None,
-        host_bytes => Some(host_bytes.min(container)),
-    }
-}
-
-/// Whether one buffer may grow to so many bytes. A quarter of what is free is left to others.
-pub fn has_room_for(bytes: usize) -> bool {
-    free_bytes().is_none_or(|free| bytes as u64 <= free / 4 * 3)
 }
 
 /// What the memory is used for, in bytes.

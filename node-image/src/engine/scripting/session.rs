@@ -19,6 +19,7 @@ use crate::engine::clients::monitor::Source;
 use crate::engine::dispatch::context::{Ctx, Origin, Outcome};
 use crate::engine::dispatch::from_script::{self, Rules};
 use crate::engine::keyspace::memory;
+use crate::engine::keyspace::memory::account::UNCHECKED_BYTES;
 use crate::engine::replication::receive::memory_limit;
 use crate::engine::standalone::traffic;
 use crate::engine::{gateway, persistence, replication, shutdown};
@@ -40,7 +41,7 @@ const COMMAND_BYTES_MAX: usize = 64 << 10;
 fn bytes_max(ctx: &Ctx<'_>) -> usize {
     const BYTES_MIN: usize = 16 << 20;
     let core = &*ctx.core;
-    let left = |limit: usize| limit.saturating_sub(core.store.used_bytes()) / 2;
+    let left = |limit: usize| (limit - limit / 16).saturating_sub(core.counted_bytes()) / 2;
     let limit = core.memory.resident.limit().filter(|_| ctx.origin == Origin::Client);
     let share = limit.map_or(usize::MAX, left).max(BYTES_MIN);
     share.min(core.config.size(Name::HoldfastLuaMemoryLimit))
@@ -334,9 +335,15 @@ impl Host for Session<'_, '_> {
         }
         let error = match called {
             Ok(()) if reply.is_over() => REPLY_TOO_LARGE,
-            Ok(()) => return Ok(reply),
+            Ok(()) if reply.len() <= UNCHECKED_BYTES => return Ok(reply),
+            // Small elements take up to three times their bytes in Lua.
+            Ok(()) => match self.ctx.reservation().take(bytes_max(self.ctx).min(3 * reply.len())) {
+                Ok(()) => return Ok(reply),
+                Err(error) => error,
+            },
             Err(error) => error,
         };
+        let core = &mut *self.ctx.core;
         core.shared.stats.error_replies.add(1);
         core.observed.error(error.as_str());
         Err(error)

@@ -136,6 +136,10 @@ impl Alone<'_> {
     fn answer(&mut self, request: Request) -> Response {
         let (began, wait) = (Instant::now(), Duration::from_millis(request.wait_ms()));
         let (mut job, served) = (Job::new(request.clone()), SlotSet::full());
+        if self.origin != Origin::Client {
+            // A replayed command must not time out, and nothing else runs that would end a pause.
+            self.core.search.indexes.set_paused(false);
+        }
         loop {
             match jobs::run_step(self.core, &mut job, &served, self.origin) {
                 Some(response) if !self.can_wait || response.row_count() <= FEW_ROWS => {

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread::{Builder, Thread};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use holdfast_search::{Indexes, Worker};
 
@@ -19,6 +19,10 @@ const CURSOR_READERS_MAX: usize = 8;
 
 /// A thread of a pool ends once it has had no work for this long.
 const IDLE_MAX: Duration = Duration::from_secs(30);
+
+/// A thread is replaced after work that took this long. The allocator would keep the pages of its
+/// largest result for it, even once other threads have freed their contents.
+const LONG_WORK: Duration = Duration::from_millis(10);
 
 type Work = Box<dyn FnOnce() + Send>;
 
@@ -91,22 +95,26 @@ struct Queue {
 }
 
 impl Pool {
-    fn run(&self, name: &str, threads_max: usize, work: Work) {
+    fn run(&self, name: &'static str, threads_max: usize, work: Work) {
         let mut queue = lock(&self.0.0);
         queue.work.push_back(work);
         if queue.work.len() > queue.idle && queue.threads < threads_max {
-            let pool = Self(Arc::clone(&self.0));
-            match Builder::new().name(name.into()).spawn(move || pool.serve()) {
-                Ok(_) => queue.threads += 1,
-                // The work stays queued, and the next call tries again.
-                Err(error) => tracing::warn!("failed to start a thread for search: {error}"),
-            }
+            // Otherwise the work stays queued, and the next call tries again.
+            queue.threads += usize::from(self.spawn(name));
         }
         drop(queue);
         self.0.1.notify_one();
     }
 
-    fn serve(&self) {
+    fn spawn(&self, name: &'static str) -> bool {
+        let pool = Self(Arc::clone(&self.0));
+        let spawned = Builder::new().name(name.into()).spawn(move || pool.serve(name));
+        spawned
+            .inspect_err(|error| tracing::warn!("failed to start a thread for search: {error}"))
+            .is_ok()
+    }
+
+    fn serve(&self, name: &'static str) {
         loop {
             let mut queue = lock(&self.0.0);
             queue.idle += 1;
@@ -118,8 +126,12 @@ impl Pool {
                 return;
             };
             drop(queue);
+            let began = Instant::now();
             // Whoever waits for the work notices that it has ended.
             let _ = catch_unwind(AssertUnwindSafe(work));
+            if began.elapsed() >= LONG_WORK && self.spawn(name) {
+                return;
+            }
         }
     }
 }

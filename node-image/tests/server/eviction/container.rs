@@ -8,7 +8,7 @@ use crate::harness::{Client, Node, eventually, info, text};
 
 const LIMIT_BYTES: u64 = 64 << 20;
 
-fn limited(policy: &str) -> Node {
+pub(super) fn limited(policy: &str) -> Node {
     limited_with(policy, &[])
 }
 

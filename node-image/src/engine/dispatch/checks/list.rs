@@ -12,9 +12,9 @@ use crate::engine::acl;
 use crate::engine::clients::pause::PauseMode;
 use crate::engine::clients::{Client, ClientId, ClientKind, peers};
 use crate::engine::core::Core;
-use crate::engine::dispatch::backpressure;
 use crate::engine::dispatch::fast_path::PlainRequest;
 use crate::engine::dispatch::spec::{Command, Flags};
+use crate::engine::dispatch::{backpressure, reserve};
 use crate::engine::durability::admission::{self, Verdict};
 use crate::engine::durability::dependencies;
 use crate::engine::gateway;
@@ -67,7 +67,8 @@ pub(super) fn each<E>(mut visit: impl FnMut(Check) -> Result<(), E>) -> Result<(
     visit(DURABILITY)?;
     visit(PAUSE)?;
     visit(BACKPRESSURE)?;
-    visit(LARGE_COPY)
+    visit(LARGE_COPY)?;
+    visit(RESERVATION)
 }
 
 /// A request on the slow path.
@@ -447,5 +448,22 @@ const LARGE_COPY: Check = Check {
     is_idle: |_, _| true,
     passes: Some(|core, request| {
         !backpressure::must_copy(core, request.db, request.command, request.args)
+    }),
+};
+
+/// It comes last, because the waits before it free memory.
+const RESERVATION: Check = Check {
+    decide: |core, request| {
+        let reserved = match request.command.name {
+            _ if !request.is_external() => Ok(()),
+            "exec" => reserve::transaction(core, request.id),
+            _ => reserve::request(core, request.db, request.command, request.args),
+        };
+        reserved.map_err(Stop::Refuse)
+    },
+    is_idle: |_, _| true,
+    passes: Some(|core, request| {
+        request.bytes < reserve::SHORT_REQUEST_BYTES
+            || reserve::request(core, request.db, request.command, request.args).is_ok()
     }),
 };

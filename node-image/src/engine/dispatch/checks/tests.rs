@@ -8,6 +8,7 @@ use holdfast_wire::resp::ReplyBuf;
 use super::*;
 use crate::engine::core::tests::{connect, core, say, set};
 use crate::engine::dispatch::fast_path::{FastPath, Passed};
+use crate::engine::keyspace::memory::resident;
 use crate::engine::replication::{self, PrimaryAddress};
 
 /// A state of the node or the client, and a plain command that must not run in it.
@@ -34,6 +35,7 @@ const CASES: &[Case] = &[
     ("paused", |core, id| say(core, id, &["CLIENT", "PAUSE", "9000", "WRITE"]), SET),
     ("key locked by MIGRATE", lock_key, SET),
     ("large value shared with a snapshot", share_large_value, &[b"APPEND", b"k", b"v"]),
+    ("beyond the memory limit", lower_memory_limit, &[b"SET", b"k", &[b'v'; 1 << 19]]),
 ];
 
 fn require_password(core: &mut Core, id: ClientId) {
@@ -48,6 +50,11 @@ fn allow_keys(core: &mut Core, id: ClientId, rule: &str) {
 fn fill_memory(core: &mut Core, _: ClientId) {
     core.store.insert_text(0, b"big", &vec![b'x'; 8 << 20], None, core.now_ms);
     set(core, "maxmemory", "4mb");
+}
+
+fn lower_memory_limit(core: &mut Core, _: ClientId) {
+    set(core, "holdfast-memory-limit", "512kb");
+    resident::cron(core);
 }
 
 fn become_replica(core: &mut Core) {
@@ -76,7 +83,7 @@ fn share_large_value(core: &mut Core, _: ClientId) {
 
 fn fast_path(core: &mut Core, id: ClientId, args: &[&[u8]]) -> Passed {
     core.executing = Some(id);
-    FastPath::new().pass(core, id, args, &mut ReplyBuf::default())
+    FastPath::new().pass(core, id, (args, args.concat().len()), &mut ReplyBuf::default())
 }
 
 #[test]
@@ -106,8 +113,16 @@ fn a_check_that_stops_a_request_also_keeps_it_off_the_fast_path() {
             let mut request = request(&core, id, command, command.flags, args, false).unwrap();
             if (check.decide)(&mut core, &mut request).is_err() {
                 let reply = &mut ReplyBuf::default();
-                let mut plain =
-                    PlainRequest { command, args, db: 0, restricted: Some(id), slot: None, reply };
+                let bytes = args.concat().len();
+                let mut plain = PlainRequest {
+                    command,
+                    args,
+                    bytes,
+                    db: 0,
+                    restricted: Some(id),
+                    slot: None,
+                    reply,
+                };
                 let skips = (check.is_idle)(&core, core.clients.get(id).unwrap())
                     && check.passes.is_none_or(|passes| passes(&mut core, &mut plain));
                 assert!(!skips, "{name}: the fast path skips check {position}");
@@ -118,5 +133,5 @@ fn a_check_that_stops_a_request_also_keeps_it_off_the_fast_path() {
         });
     }
     // No case has a busy script or a disk error, and no plain command is NO_MULTI.
-    assert_eq!(stopping.len(), 14, "checks that stopped a request: {stopping:?}");
+    assert_eq!(stopping.len(), 15, "checks that stopped a request: {stopping:?}");
 }

@@ -8,7 +8,7 @@
 //!   above 17/16 of maxmemory   free pages are returned in the background
 //!   above `soft`               they are returned at once; lagging replicas are disconnected;
 //!                              a replica in a full sync discards its old data;
-//!                              any other replica compacts its heap (`replica.rs`);
+//!                              any other replica compacts its heap (`relief.rs`);
 //!                              the effective `maxmemory` falls, down to zero at `hard`
 //!   above `hard`               clients with large buffers are disconnected
 //! ```
@@ -19,12 +19,13 @@
 
 use std::path::Path;
 
-use super::{kernel_bytes, replica, retained};
+use super::{account, kernel_bytes, relief, retained};
 use crate::config::{Name, allocator};
 use crate::engine::clients::Client;
 use crate::engine::core::Core;
 use crate::engine::replication::feed;
 use crate::engine::replication::receive::memory_limit;
+use crate::engine::search;
 
 /// The fewest bytes between two samples.
 const STEP_BYTES_MIN: usize = 256 << 10;
@@ -68,7 +69,7 @@ pub(super) struct Thresholds {
 }
 
 impl Thresholds {
-    fn of(limit: usize, maxmemory: usize) -> Self {
+    pub(super) fn of(limit: usize, maxmemory: usize) -> Self {
         let above = if maxmemory == 0 { 0 } else { limit.saturating_sub(maxmemory) };
         let headroom = above.clamp(limit / 16, limit / 4);
         Thresholds { soft: limit - headroom / 2, hard: limit - headroom / 4 }
@@ -172,7 +173,7 @@ pub(crate) fn on_turn(core: &mut Core) {
         memory_limit::make(core);
     }
     memory_limit::on_turn(core);
-    replica::on_turn(core);
+    relief::on_turn(core);
 }
 
 /// Ten times a second.
@@ -183,7 +184,8 @@ pub(crate) fn cron(core: &mut Core) {
         let configured = core.config.size(Name::HoldfastMemoryLimit);
         state.limit = if configured > 0 { Some(configured) } else { container_limit() };
     }
-    if state.reduction > 0 {
+    account::publish(core);
+    if core.memory.resident.reduction > 0 {
         // What was evicted or deleted meanwhile may lift the reduction.
         allocator::give_back();
     }
@@ -208,7 +210,8 @@ pub(crate) fn has_room(core: &Core, bytes: usize) -> bool {
 
 /// Whether the limit holds the data, of which a COPY may not have made all resident yet.
 pub(crate) fn holds_data(core: &Core) -> bool {
-    let fits = |limit| core.store.used_bytes() < Thresholds::of(limit, core.memory.limit).soft;
+    let data = core.store.used_bytes() + core.search.heap_bytes();
+    let fits = |limit| data < Thresholds::of(limit, core.memory.limit).soft;
     core.memory.resident.limit.is_none_or(fits)
 }
 
@@ -239,7 +242,7 @@ fn sample(core: &mut Core) {
     }
     allocator::release_on_free(is_above(resident, 8));
     if let Some(marks) = marks {
-        replica::on_sample(core, marks, resident, step);
+        relief::on_sample(core, marks, resident, step);
     }
     if let Some(marks) = marks.filter(|marks| resident > marks.soft) {
         relieve(core, marks, resident);
@@ -262,6 +265,9 @@ fn relieve(core: &mut Core, marks: Thresholds, resident: usize) {
     buffers += core.log.surplus_bytes()
         + file_bytes.saturating_sub(core.memory.allowance(usize::MAX))
         + retained::excess(core, 0);
+    // So are the rows of queries, which are bounded by the hard mark.
+    let rows = if search::has_query_pages(core) { usize::MAX } else { search::cursor_bytes(core) };
+    buffers += rows.min(marks.hard - marks.soft);
     let (maxmemory, state) = (core.memory.limit, &mut core.memory.resident);
     state.is_tight = true;
     state.reduction = marks.reduction(resident.saturating_sub(buffers), maxmemory);

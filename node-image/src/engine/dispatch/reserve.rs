@@ -1,0 +1,195 @@
+//! What requests and their handlers reserve from the [account](crate::engine::keyspace::memory).
+
+use holdfast_search::Contents;
+use holdfast_store::Value;
+
+use super::context::Ctx;
+use super::fast_path::is_log_read;
+use super::spec::{Command, Flags};
+use crate::engine::clients::ClientId;
+use crate::engine::core::Core;
+use crate::engine::keyspace::memory::account::{Reservation, UNCHECKED_BYTES};
+use crate::messages::reply::CommandError;
+
+/// A shorter request needs no reservation, even if all of it is indexed.
+pub(super) const SHORT_REQUEST_BYTES: usize = 32 << 10;
+/// What an element takes in a collection or a vector of its own, besides its bytes.
+pub(crate) const ELEMENT_BYTES: usize = 48;
+/// The copies of a write on its way to the log, the append-only file and replicas.
+const LOG_COPIES: usize = 2;
+/// The framing of a bulk string.
+const FRAMING_BYTES: usize = 8;
+
+type Reserved = Result<(), CommandError>;
+
+/// The memory that requests need, going by their arguments.
+#[derive(Default, Clone, Copy)]
+struct Need {
+    data: usize,
+    effects: usize,
+    /// The values that they may replace.
+    replaced: usize,
+    /// What is freed as they run.
+    released: usize,
+}
+
+impl Need {
+    fn add(&mut self, core: &Core, db: usize, command: &Command, args: &[&[u8]]) -> Reserved {
+        if !command.flags.has(Flags::DENYOOM) || !command.is_write() {
+            return Ok(());
+        }
+        let bytes: usize = args.iter().map(|arg| arg.len()).sum();
+        self.data += bytes + ELEMENT_BYTES * args.len();
+        self.effects += bytes + FRAMING_BYTES * args.len();
+        if let Some(key) = command.first_key().and_then(|at| args.get(at))
+            && bytes >= SHORT_REQUEST_BYTES
+        {
+            self.replaced += core.store.entry_bytes(db, key).unwrap_or(0);
+            self.add_indexing(core, (db, key), Contents::Fields(args))?;
+        }
+        Ok(())
+    }
+
+    /// Adds a bound on what the indexes take for a key. It is tight only where that matters.
+    fn add_indexing(
+        &mut self,
+        core: &Core,
+        key: (usize, &[u8]),
+        contents: Contents<'_>,
+    ) -> Reserved {
+        let with = |bytes: usize| Self { data: self.data.saturating_add(bytes), ..*self };
+        match core.search.growth(key, contents, &|bytes| with(bytes).reserve(core).is_ok()) {
+            Ok(bytes) => self.data += bytes,
+            Err(bytes) => {
+                return Err(CommandError::text(format!(
+                    "OOM Indexing the key needs at least {} MiB, which the node does not have. \
+                     Split the document, or add memory.",
+                    bytes.div_ceil(1 << 20)
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn reserve(self, core: &Core) -> Reserved {
+        let copies = if is_log_read(core) { LOG_COPIES } else { 0 };
+        let mut reservation = Reservation::new(core);
+        reservation.take((self.data + copies * self.effects).saturating_sub(self.released))?;
+        reservation.keep(self.data.saturating_sub(self.replaced))
+    }
+}
+
+/// Reserves what a request stores and logs.
+pub(super) fn request(core: &Core, db: usize, command: &Command, args: &[&[u8]]) -> Reserved {
+    let mut need = Need::default();
+    need.add(core, db, command, args)?;
+    need.reserve(core)
+}
+
+/// The same for all requests of a transaction.
+pub(super) fn transaction(core: &Core, id: ClientId) -> Reserved {
+    let Some(client) = core.clients.get(id) else { return Ok(()) };
+    let Some(multi) = client.multi.as_ref().filter(|it| it.bytes >= SHORT_REQUEST_BYTES) else {
+        return Ok(());
+    };
+    let mut need = Need { released: multi.bytes, ..Need::default() };
+    for (command, args) in &multi.queued {
+        need.add(core, client.db, command, &args.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
+    }
+    // Later writes may overwrite earlier ones, so only the peak is known.
+    Need { replaced: need.data, ..need }.reserve(core)
+}
+
+impl Ctx<'_> {
+    /// Begins to reserve memory for this command.
+    pub(crate) fn reservation(&self) -> Reservation {
+        if self.is_replay() {
+            Reservation::for_replay(self.core)
+        } else {
+            Reservation::new(self.core)
+        }
+    }
+
+    /// Reserves for a write to a string of `len` bytes that reaches up to `end`.
+    #[inline]
+    pub(crate) fn reserve_string(&self, key: &[u8], len: usize, end: usize) -> Reserved {
+        if len.max(end) <= UNCHECKED_BYTES {
+            return Ok(());
+        }
+        let (growth, mut reservation) = (end.saturating_sub(len), self.reservation());
+        reservation.take(growth + self.core.store.bytes_to_copy(self.db, key).unwrap_or(0))?;
+        reservation.keep(growth)
+    }
+
+    /// Checks that a result of this size may take the place of a key's value.
+    pub(crate) fn keep_result(
+        &self,
+        reservation: &mut Reservation,
+        target: &[u8],
+        bytes: usize,
+    ) -> Reserved {
+        let replaced = self.core.store.entry_bytes(self.db, target).unwrap_or(0);
+        reservation.keep(bytes.saturating_sub(replaced))
+    }
+
+    /// Reserves `bytes` for a value that gets this key, and what the indexes take for it.
+    pub(crate) fn reserve_arrival(
+        &self,
+        key: (usize, &[u8]),
+        value: &Value,
+        bytes: usize,
+    ) -> Reserved {
+        if self.is_replay() {
+            return Ok(());
+        }
+        let replaced = self.core.store.entry_bytes(key.0, key.1).unwrap_or(0);
+        let mut need = Need { data: bytes, replaced, ..Need::default() };
+        need.add_indexing(self.core, key, Contents::Value(value))?;
+        need.reserve(self.core)
+    }
+
+    /// Like [`Ctx::reserve_arrival`], for the value of a key that is renamed or moved.
+    pub(crate) fn reserve_move(&self, source: &[u8], target: (usize, &[u8])) -> Reserved {
+        let store = self.core.search.is_used().then_some(&self.core.store);
+        let stored = store.and_then(|store| store.stored_key(self.db, source));
+        stored.map_or(Ok(()), |stored| self.reserve_arrival(target, &stored.value(), 0))
+    }
+
+    /// A larger buffer for the reply would close the client.
+    pub(crate) fn reply_bytes_max(&self) -> usize {
+        let is_bounded = !self.is_replay()
+            && self.core.scripts.running.is_none()
+            && self.core.clients.get(self.client).is_some_and(|client| !client.no_evict);
+        self.core.memory.client_bytes_max.filter(|_| is_bounded).unwrap_or(usize::MAX)
+    }
+
+    /// The key's value, if it is large enough to need [`Ctx::reserve_removal`]. This is no access.
+    pub(crate) fn large_value(&self, key: &[u8]) -> Option<&Value> {
+        self.core.store.entry_bytes(self.db, key).filter(|bytes| *bytes > UNCHECKED_BYTES)?;
+        self.core.store.peek(self.db, key, self.now_ms)
+    }
+
+    /// Reserves for elements of these lengths that are removed and returned, and held in `copies`
+    /// places meanwhile. They would be lost if their reply closed the client.
+    pub(crate) fn reserve_removal(
+        &self,
+        lengths: impl Iterator<Item = usize>,
+        copies: usize,
+    ) -> Reserved {
+        let (count, bytes) = lengths.fold((0, 0), |(count, bytes), len| (count + 1, bytes + len));
+        let reply_bytes = bytes + FRAMING_BYTES * count;
+        if self.is_replay() || reply_bytes <= UNCHECKED_BYTES {
+            return Ok(());
+        }
+        // A reply's buffer doubles as it grows.
+        let buffer_bytes = if count > 1 { 2 * reply_bytes } else { reply_bytes };
+        if buffer_bytes > self.reply_bytes_max() {
+            return Err(CommandError::text(format!(
+                "OOM The reply of {} MiB would exceed 'maxmemory-clients'. Remove less at once, or \
+                 raise that limit.",
+                reply_bytes.div_ceil(1 << 20)
+            )));
+        }
+        self.reservation().take(buffer_bytes + copies * (bytes + ELEMENT_BYTES * count))
+    }
+}

@@ -1,0 +1,212 @@
+//! The account from which commands reserve the memory that depends on a request or a value
+//! (ADR 59).
+//!
+//! ```text
+//!   work   the resident set, and the counted memory, stay below the hard mark with it
+//!   data   under `noeviction`, the counted memory stays within 17/16 of maxmemory with it
+//! ```
+//!
+//! A command reserves before its first effect, so a refusal changes nothing. The resident set
+//! stands for all other threads and buffers. The counted memory stands for a replica and a restart,
+//! where values that share their pages here may not. A replayed command is never refused.
+
+use std::cell::Cell;
+
+use super::kernel_bytes;
+use super::resident::{Thresholds, resident_bytes};
+use crate::config::allocator;
+use crate::engine::core::Core;
+use crate::messages::reply::CommandError;
+
+/// Less work than this is never refused.
+pub(crate) const UNCHECKED_BYTES: usize = 256 << 10;
+/// The same without a memory limit, where only the host's memory is checked.
+const UNCHECKED_HOST_BYTES: usize = 16 << 20;
+
+/// The memory limit of the process, and the marks below it.
+#[derive(Debug, Clone, Copy)]
+struct Ceiling {
+    limit: usize,
+    soft: usize,
+    hard: usize,
+}
+
+thread_local! {
+    /// For the callbacks of replies and indexes, which have no [`Core`].
+    static CEILING: Cell<Option<Ceiling>> = const { Cell::new(None) };
+}
+
+impl Ceiling {
+    fn of(core: &Core) -> Option<Self> {
+        let limit = core.memory.resident.limit()?;
+        let Thresholds { soft, hard } = Thresholds::of(limit, core.memory.limit);
+        Some(Self { limit, soft, hard })
+    }
+
+    /// The growth between two checks. It is well within the margin above the hard mark.
+    fn step(self) -> usize {
+        ((self.limit - self.hard) / 8).max(UNCHECKED_BYTES)
+    }
+}
+
+/// Call when the limit or `maxmemory` may have changed.
+pub(super) fn publish(core: &Core) {
+    CEILING.set(Ceiling::of(core));
+}
+
+fn stays_below(mark: usize, more: usize) -> bool {
+    let fits = || resident_bytes().saturating_add(more) <= mark;
+    let fits_after_purge = || {
+        allocator::give_back_now();
+        fits()
+    };
+    more <= mark && (fits() || fits_after_purge())
+}
+
+/// A quarter of the host's free memory is left to others.
+fn host_has(more: usize) -> bool {
+    more <= UNCHECKED_HOST_BYTES
+        || match kernel_bytes("/proc/meminfo", "MemAvailable:") {
+            0 => true,
+            free => more as u64 <= free / 4 * 3,
+        }
+}
+
+/// Whether the process may take so many more bytes.
+pub fn has_room_for(more: usize) -> bool {
+    CEILING.get().is_none_or(|it| more <= it.step() || stays_below(it.hard, more)) && host_has(more)
+}
+
+/// The same for the indexing of a value that is stored already. It may use half of the margin, so
+/// that what a primary has reserved also fits on its replica.
+pub(crate) fn has_room_to_index(more: usize) -> bool {
+    CEILING.get().is_none_or(|it| stays_below(it.hard.midpoint(it.limit), more)) && host_has(more)
+}
+
+/// What the counted memory and its usual gaps leave below the hard mark. Unlike the resident set,
+/// that does not change with the work in progress.
+pub(crate) fn steady_bytes(core: &Core) -> usize {
+    let counted = core.counted_bytes();
+    Ceiling::of(core).map_or(usize::MAX, |it| it.hard.saturating_sub(counted + counted / 16))
+}
+
+/// What one command has reserved. It ends with the command.
+#[derive(Debug, Clone)]
+pub(crate) struct Reservation {
+    ceiling: Option<Ceiling>,
+    counted: usize,
+    /// The most that may be counted afterwards.
+    counted_max: usize,
+    /// The sum of [`Self::take`], and the latest [`Self::build`].
+    taken: usize,
+    built: usize,
+    /// The part of `taken` that is not resident yet.
+    deferred: usize,
+    /// Up to here nothing needs a check.
+    granted: usize,
+    may_refuse: bool,
+    is_refused: bool,
+}
+
+impl Reservation {
+    pub(crate) fn new(core: &Core) -> Self {
+        let (ceiling, memory) = (Ceiling::of(core), &core.memory);
+        let refuses = ceiling.is_some() && memory.limit > 0 && memory.policy.is_none();
+        Self {
+            ceiling,
+            // Deleted values are freed before they could matter to a replica or a restart.
+            counted: core.counted_bytes() - core.store.buried_bytes(),
+            counted_max: if refuses { memory.tolerated_bytes() } else { usize::MAX },
+            granted: ceiling.map_or(UNCHECKED_HOST_BYTES, Ceiling::step),
+            taken: 0,
+            built: 0,
+            deferred: 0,
+            may_refuse: true,
+            is_refused: false,
+        }
+    }
+
+    /// Refuses nothing, but returns free pages to the kernel in time, as the primary has.
+    pub(crate) fn for_replay(core: &Core) -> Self {
+        Self { may_refuse: false, counted: 0, counted_max: usize::MAX, ..Self::new(core) }
+    }
+
+    /// Reserves bytes that the command is about to allocate. After one refusal, all calls fail.
+    #[inline]
+    pub(crate) fn take(&mut self, bytes: usize) -> Result<(), CommandError> {
+        self.taken = self.taken.saturating_add(bytes);
+        self.check(bytes)
+    }
+
+    /// Like [`Self::take`], for bytes that are allocated only when all else has been.
+    #[inline]
+    pub(crate) fn defer(&mut self, bytes: usize) -> Result<(), CommandError> {
+        self.deferred = self.deferred.saturating_add(bytes);
+        self.taken = self.taken.saturating_add(bytes);
+        self.check(0)
+    }
+
+    /// Notes the present size of a result that grows in small steps.
+    #[inline]
+    pub(crate) fn build(&mut self, bytes: usize) -> Result<(), CommandError> {
+        self.built = bytes;
+        self.check(0)
+    }
+
+    /// Checks that the data may grow by so many of the reserved bytes.
+    pub(crate) fn keep(&mut self, bytes: usize) -> Result<(), CommandError> {
+        self.check(0)?;
+        if bytes <= UNCHECKED_BYTES || self.counted.saturating_add(bytes) <= self.counted_max {
+            return Ok(());
+        }
+        Err(CommandError::text(format!(
+            "OOM The write would add {} MiB, which exceeds 'maxmemory'. Delete keys, or add memory.",
+            bytes.div_ceil(1 << 20)
+        )))
+    }
+
+    /// The most that [`Self::take`] would grant besides so many bytes, for work with a budget.
+    pub(crate) fn left(&self, besides: usize) -> usize {
+        let Some(ceiling) = self.ceiling.filter(|_| self.may_refuse) else { return usize::MAX };
+        let used = self.counted.max(resident_bytes()) + besides;
+        ceiling.hard.saturating_sub(used).max(self.granted)
+    }
+
+    /// How far the counted memory is below the soft mark.
+    pub(crate) fn spare_bytes(&self) -> usize {
+        let ceiling = self.ceiling.filter(|_| self.may_refuse);
+        ceiling.map_or(usize::MAX, |ceiling| ceiling.soft.saturating_sub(self.counted))
+    }
+
+    #[inline]
+    fn check(&mut self, pending: usize) -> Result<(), CommandError> {
+        let used = self.taken.saturating_add(self.built);
+        if used <= self.granted && !self.is_refused { Ok(()) } else { self.extend(used, pending) }
+    }
+
+    #[cold]
+    fn extend(&mut self, used: usize, pending: usize) -> Result<(), CommandError> {
+        let pending = pending.saturating_add(self.deferred);
+        let fits = |it: Ceiling| {
+            self.counted.saturating_add(used) <= it.hard && stays_below(it.hard, pending)
+        };
+        let step = self.ceiling.map_or(UNCHECKED_HOST_BYTES, Ceiling::step);
+        self.is_refused = self.is_refused
+            || !(self.ceiling.is_none_or(fits) && host_has(pending.saturating_add(step)))
+                && self.may_refuse;
+        self.granted = used.saturating_add(step);
+        if self.is_refused { Err(self.refusal(used)) } else { Ok(()) }
+    }
+
+    pub(crate) fn refusal(&self, bytes: usize) -> CommandError {
+        let limit = match self.ceiling {
+            Some(ceiling) => format!("the memory limit of {} MiB", ceiling.limit >> 20),
+            None => "the free memory".to_owned(),
+        };
+        CommandError::text(format!(
+            "OOM The command needs at least {} MiB, which would exceed {limit}. Work on less data \
+             at once, or add memory.",
+            bytes.div_ceil(1 << 20)
+        ))
+    }
+}

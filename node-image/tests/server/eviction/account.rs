@@ -1,0 +1,159 @@
+//! Work that does not fit the memory limit is refused before it has any effect.
+
+use holdfast_store::rdb::seal_payload;
+use holdfast_wire::resp::request::encode;
+
+use super::container::{assert_converges, assert_within_limit, limited, limited_with, replicate};
+use super::number;
+use crate::harness::{Client, Node, eventually, info, text};
+
+/// Runs a command for each `i` up to `count`, where `m` is a member of 10 kB.
+fn repeat(client: &mut Client, count: usize, call: &str) {
+    let script = format!("for i=1,{count} do local m=i..ARGV[1] redis.call({call}) end return 1");
+    assert_eq!(text(&client.call(&["EVAL", &script, "0", &"x".repeat(10_000)])), "1");
+}
+
+/// Other keys, of so many megabytes.
+fn fill(client: &mut Client, megabytes: usize) {
+    repeat(client, 100 * megabytes, "'SETRANGE','other'..i,9999,'x'");
+}
+
+fn assert_refused(client: &mut Client, args: &[&str], cause: &str) {
+    let before = info(client, "rdb_changes_since_last_save");
+    let reply = text(&client.call(args));
+    assert!(reply.contains("OOM ") && reply.contains(cause), "{:.40?}: {reply:.200}", args[0]);
+    assert_eq!(info(client, "rdb_changes_since_last_save"), before, "{}", args[0]);
+}
+
+/// So many distinct terms.
+fn log_file(terms: u64) -> String {
+    (0..terms).map(|n| format!("{:x} ", n * 7_654_321)).collect::<Vec<_>>().concat()
+}
+
+#[test]
+fn a_command_that_would_copy_a_large_value_is_refused() {
+    let node = limited("allkeys-lru");
+    let mut client = node.client();
+    fill(&mut client, 22);
+    for (add, lines) in [
+        ("'APPEND','a',m", "COPY a b; BITOP NOT b a; LCS a a; SETRANGE b 30000000 x"),
+        ("'APPEND','a',m", "SETBIT b 240000000 1; BITFIELD b SET u8 240000000 1"),
+        (
+            "'RPUSH','a',m",
+            "SORT a ALPHA; SORT a BY none STORE b; LPOP a 2000; LMPOP 1 a RIGHT COUNT 2000",
+        ),
+        ("'SADD','a',m", "SUNION a; SINTERSTORE b a a; SDIFFSTORE b a c; SPOP a 1900; ZUNION 1 a"),
+        ("'ZADD','a',0,m", "ZINTER 2 a a; ZDIFFSTORE b 1 a; ZRANGESTORE b a 0 -1; ZPOPMIN a 2000"),
+        ("'GEOADD','a',0,0,m", "GEOSEARCH a FROMLONLAT 0 0 BYRADIUS 1 km"),
+    ] {
+        repeat(&mut client, 2000, add);
+        for line in lines.split("; ") {
+            assert_refused(&mut client, &line.split(' ').collect::<Vec<_>>(), "limit of 64 MiB");
+        }
+        assert_eq!(client.ask("DEL a"), "1");
+        eventually("it is freed", || number(&mut client, "holdfast_lazyfree_pending_bytes") == 0);
+    }
+    assert_eq!(number(&mut client, "evicted_keys"), 0);
+    assert_within_limit(&node, "all commands");
+}
+
+#[test]
+fn a_small_payload_of_a_large_value_is_restored_only_if_that_fits() {
+    let node = limited("allkeys-lru");
+    let mut client = node.client();
+    // 25 MB of zeros in LZF.
+    let packed = [&b"\x000"[..], &b"\xe0\xff\x00".repeat(95_000)].concat();
+    let length = |len: usize| [&[0x80], &(len as u32).to_be_bytes()[..]].concat();
+    let head = [vec![0, 0xc3], length(packed.len()), length(1 + 264 * 95_000)].concat();
+    let payload = seal_payload([head, packed].concat());
+    fill(&mut client, 12);
+    let mut restore = |key: &str| {
+        client.send_raw(&encode(&[b"RESTORE", key.as_bytes(), b"0", &payload]));
+        text(&client.receive())
+    };
+    assert_eq!(restore("b"), "OK");
+    let refusal = restore("c");
+    assert!(refusal.starts_with("-OOM "), "{refusal}");
+    assert_within_limit(&node, "restore");
+}
+
+#[test]
+fn nothing_is_removed_for_a_reply_that_would_close_its_client() {
+    let node = limited_with("noeviction", &["--maxmemory-clients", "2mb"]);
+    let mut client = node.client();
+    for add in ["'RPUSH','list',m", "'APPEND','text',m", "'XADD','log','*','f',m"] {
+        repeat(&mut client, 300, add);
+    }
+    for line in ["LPOP list 300", "GETDEL text", "GETSET text x", "SET text x GET"] {
+        assert_refused(&mut client, &line.split(' ').collect::<Vec<_>>(), "maxmemory-clients");
+    }
+    assert_eq!(client.ask("RPOP list 50").matches(' ').count(), 49);
+    assert_eq!(client.ask("XGROUP CREATE log g 0"), "OK");
+    let reads = std::iter::repeat_with(|| client.ask("XREADGROUP GROUP g c NOACK STREAMS log >"));
+    let counts = reads.map(|reply| reply.matches("[f ").count()).take_while(|count| *count > 0);
+    assert_eq!(counts.sum::<usize>(), 300);
+}
+
+#[test]
+fn a_transaction_ends_at_a_write_that_is_refused_and_a_scan_where_memory_does() {
+    let node = limited("noeviction");
+    let mut client = node.client();
+    fill(&mut client, 32);
+    repeat(&mut client, 1200, "'SADD','a',m");
+    for line in ["MULTI", "SUNIONSTORE b a", "DEL a"] {
+        client.ask(line);
+    }
+    assert_eq!(client.ask("EXEC").matches("OOM ").count(), 2);
+    let (mut cursor, mut pages, mut members) = ("0".to_owned(), 0, 0);
+    while pages == 0 || cursor != "0" {
+        let page = client.ask(&format!("SSCAN a {cursor} COUNT 1000000"));
+        cursor = page[1..].split(' ').next().unwrap().to_owned();
+        (pages, members) = (pages + 1, members + page.matches('x').count() / 10_000);
+    }
+    assert!(pages > 1 && members == 1200, "{members} members in {pages} pages");
+    assert_within_limit(&node, "the scan");
+}
+
+#[test]
+fn a_long_text_is_indexed_everywhere_or_refused() {
+    let (node, replica) = (limited("noeviction"), limited("noeviction"));
+    let mut client = node.client();
+    assert_eq!(client.ask("FT.CREATE i PREFIX 1 log: SCHEMA body TEXT tags TAG"), "OK");
+    assert_eq!(client.ask("FT.CREATE j ON JSON SCHEMA $.body AS body TEXT"), "OK");
+    fill(&mut client, 30);
+    replicate(&replica, &node);
+    let (fitting, long) = (log_file(40_000), log_file(300_000));
+    assert_eq!(text(&client.call(&["HSET", "log:1", "body", &fitting])), "1");
+    assert_refused(&mut client, &["HSET", "log:2", "body", &long], "Indexing");
+    assert_refused(&mut client, &["HSET", "log:2", "tags", &long.replace(' ', ",")], "Indexing");
+    assert_eq!(text(&client.call(&["HSET", "draft", "body", &long])), "1");
+    assert_refused(&mut client, &["RENAME", "draft", "log:2"], "Indexing");
+    assert_eq!(client.ask("DEL draft"), "1");
+
+    // The fields of a JSON document are known only once it is stored.
+    let document = format!(r#"{{"body":"{long}"}}"#);
+    assert_eq!(text(&client.call(&["JSON.SET", "document", "$", &document])), "OK");
+    assert!(client.ask("FT.INFO j").contains("OOM Indexing the key needs"));
+    assert_converges(&replica, &node);
+    let finds = |node: &Node| node.client().ask("FT.SEARCH i 74cbb1 NOCONTENT");
+    assert_eq!([finds(&node), finds(&replica)], ["[1 log:1]"; 2]);
+    assert_within_limit(&node, "the primary");
+    assert_within_limit(&replica, "its replica");
+}
+
+#[test]
+fn a_backfill_on_a_full_cache_evicts_only_what_the_index_takes() {
+    let node = limited("allkeys-random");
+    let mut client = node.client();
+    let add = "for i=ARGV[1],ARGV[1]+999 do redis.call('HSET',i,'v',string.rep('abcd',384)) end";
+    for first in (0..32_000).step_by(1000) {
+        client.call(&["EVAL", add, "0", &first.to_string()]);
+    }
+    assert!(number(&mut client, "evicted_keys") > 0);
+    let vector = "VECTOR FLAT 6 TYPE FLOAT32 DIM 384 DISTANCE_METRIC IP";
+    assert_eq!(client.ask(&format!("FT.CREATE i SCHEMA v {vector}")), "OK");
+    eventually("it is built", || client.ask("INFO search").contains("indexing:0"));
+    let used = number(&mut client, "used_memory");
+    assert!(used > 44 << 20, "{used} bytes are left of 48 MB");
+    assert_within_limit(&node, "the backfill");
+}
