@@ -102,17 +102,8 @@ impl Options {
     }
 }
 
-/// `RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME s] [FREQ n]`
-pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let (key, payload) = (args[1], args[3]);
-    let options = Options::parse(args.get(4..).unwrap_or_default())?;
-    if !options.replace && ctx.keys().contains(key) {
-        return Err(CommandError::new("BUSYKEY Target key name already exists."));
-    }
-    let ttl_ms = parse_i64(args[2]).ok_or(CommandError::NOT_AN_INTEGER)?;
-    if ttl_ms < 0 {
-        return Err(CommandError::new("ERR Invalid TTL value, must be >= 0"));
-    }
+/// The value of a payload, if there is memory for it under this key.
+fn decode(ctx: &Ctx<'_>, key: &[u8], payload: &[u8]) -> Result<Value, CommandError> {
     let resealed = ctx.core.skips_checksums.then(|| with_right_sum(payload));
     let checked = resealed.as_deref().unwrap_or(payload);
     let (limits, mut reservation) = (ctx.core.store.limits(), ctx.reservation());
@@ -129,6 +120,21 @@ pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     })?;
     ctx.keep_result(&mut reservation, key, value.heap_bytes())?;
     ctx.reserve_arrival((ctx.db, key), &value, 0)?;
+    Ok(value)
+}
+
+/// `RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME s] [FREQ n]`
+pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    let (key, payload) = (args[1], args[3]);
+    let options = Options::parse(args.get(4..).unwrap_or_default())?;
+    if !options.replace && ctx.keys().contains(key) {
+        return Err(CommandError::new("BUSYKEY Target key name already exists."));
+    }
+    let ttl_ms = parse_i64(args[2]).ok_or(CommandError::NOT_AN_INTEGER)?;
+    if ttl_ms < 0 {
+        return Err(CommandError::new("ERR Invalid TTL value, must be >= 0"));
+    }
+    let value = decode(ctx, key, payload)?;
     let is_object = matches!(value, Value::Object(_));
     if is_object {
         features::check_types(ctx)?;
