@@ -3,6 +3,7 @@
 //! [`value`] has the data structure, [`path`] and [`select`] find values in it, and [`commands`]
 //! builds on both. A document is saved as its text, which therefore decides all of its behaviour.
 
+mod binary;
 mod commands;
 mod index;
 pub mod json_path;

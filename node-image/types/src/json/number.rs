@@ -1,11 +1,12 @@
 //! Numbers: their printed form, their arithmetic, and the narrower floats of `FPHA`.
 //!
-//! A document keeps a number as the text that Redis prints for it. That text gives the same number
-//! when it is read, so a reloaded document computes the same results.
+//! A document keeps a number as the text that Redis prints for it, or in a form that stands for
+//! that text. It gives the same number when it is read, so a reloaded document computes the same.
 
 use std::cmp::Ordering;
 use std::io::Write;
 
+use super::binary::Binary;
 use super::packed::{self, Kind};
 use super::value::{Json, Value};
 use crate::command::is_keyword;
@@ -26,6 +27,9 @@ impl Number {
         let float = || str::from_utf8(json.scalar()).ok()?.parse().ok().map(Self::Float);
         match json.kind() {
             Kind::Integer => parse_i64(json.scalar()).map(Self::Integer).or_else(float),
+            Kind::Float if let Some(binary) = Binary::of(json.scalar()) => {
+                binary.to_f64().map(Self::Float)
+            }
             Kind::Float => float(),
             _ => None,
         }

@@ -4,6 +4,7 @@
 //!   | kind:3 length:5 | payload |      length 30: a u16 follows, 31: a u32
 //!
 //!   null, boolean, number   its text, as it is printed
+//!   float in an array       that, or a shorter binary form
 //!   string                  its UTF-8 bytes
 //!   string with escapes     its UTF-8 bytes, the length of its text (u32)
 //!   array                   value*, the length of its text (u16)
@@ -21,6 +22,10 @@ pub(super) const CONTAINER_BYTES_MAX: usize = 2048;
 
 /// The bytes that [`open`] writes.
 pub(super) const OPEN_BYTES: usize = 3;
+
+/// Marks the first byte of a [`super::binary`] form, which also has the length of its text.
+pub(super) const BINARY: u8 = 0x80;
+pub(super) const TEXT_LEN_MASK: u8 = 31;
 
 const LENGTH_MASK: u8 = 31;
 const LENGTH_U16: u8 = 30;
@@ -109,7 +114,7 @@ pub(super) fn around(entries: &[u8], container: Kind, range: Range<usize>) -> [&
     [before, tail.split_at(tail.len() - after.len()).0, after]
 }
 
-/// The text of a number or literal, the bytes of a string, or the entries of a container.
+/// The payload of a number or literal, the bytes of a string, or the entries of a container.
 #[inline]
 pub(super) fn contents(value: &[u8]) -> &[u8] {
     let (start, end) = extent(value);
@@ -130,7 +135,10 @@ pub(super) fn has_escapes(value: &[u8]) -> bool {
 #[inline]
 pub(super) fn text_len(value: &[u8]) -> usize {
     match code(value) {
-        0..4 => contents(value).len(),
+        0..4 => match contents(value) {
+            [head @ BINARY..=u8::MAX, ..] => (head & TEXT_LEN_MASK).into(),
+            text => text.len(),
+        },
         4 => contents(value).len() + 2,
         ESCAPED => value.last_chunk().map_or(0, |len| u32::from_le_bytes(*len) as usize),
         _ => value.last_chunk().map_or(0, |len| u16::from_le_bytes(*len).into()),

@@ -2,6 +2,7 @@
 //!
 //! The errors have the wording, the line and the column of Redis' errors, which clients match on.
 
+use super::binary;
 use super::number::{self, Number, Precision};
 use super::packed::{self, CONTAINER_BYTES_MAX, Kind, OPEN_BYTES};
 use super::tree::Leaves;
@@ -102,6 +103,9 @@ impl<'a> Parser<'a> {
                 self.key()?;
             }
             let large = self.value(depth)?;
+            if kind == Kind::Array {
+                binary::shorten(&mut self.out, entry);
+            }
             if large.is_some() || self.out.len() - first > CONTAINER_BYTES_MAX {
                 let (leaves, entries) = (leaves.get_or_insert_default(), self.since(first));
                 if let Some(value) = large {
@@ -183,6 +187,7 @@ impl<'a> Parser<'a> {
             };
             float.clear();
             number::put_float(&mut float, narrow);
+            binary::shorten(&mut float, 0);
             leaves.extend(Kind::Array, &float);
         }
         Ok(Some(Value::from_leaves(Kind::Array, leaves)))

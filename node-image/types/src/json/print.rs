@@ -2,6 +2,7 @@
 
 use holdfast_wire::resp::ReplyBuf;
 
+use super::binary::Binary;
 use super::packed::{self, Kind};
 use super::value::{Entries, Json};
 
@@ -227,7 +228,10 @@ fn brackets(container: Kind) -> (&'static [u8], &'static [u8]) {
 fn put_scalar(out: &mut impl Sink, value: &[u8]) {
     let contents = packed::contents(value);
     if packed::kind(value) != Kind::String {
-        return out.put(contents);
+        return match Binary::of(contents) {
+            Some(binary) => out.put(binary.text(&mut ryu::Buffer::new()).as_bytes()),
+            None => out.put(contents),
+        };
     }
     out.put(b"\"");
     if packed::has_escapes(value) {

@@ -1,5 +1,6 @@
 //! Tests of the JSON type, and what they share.
 
+mod binary;
 mod commands;
 mod limits;
 mod structure;

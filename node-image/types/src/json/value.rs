@@ -102,7 +102,7 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// The bytes of a string, or the text of a number or literal.
+    /// The bytes of a string, or the text of a literal or an integer. A float may be binary.
     #[inline]
     pub(crate) fn scalar(self) -> &'a [u8] {
         if let Self::Packed(bytes) = self { packed::contents(bytes) } else { &[] }

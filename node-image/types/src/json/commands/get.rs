@@ -11,7 +11,7 @@ use crate::command::{Error, is_keyword};
 use crate::integer::parse_i64;
 use crate::json::packed::{self, Kind};
 use crate::json::path::Path;
-use crate::json::print::{Layout, Length, REPLY_BYTES_MAX, Sink};
+use crate::json::print::{self, Layout, Length, REPLY_BYTES_MAX, Sink};
 use crate::json::select::Budget;
 use crate::json::value::Json;
 use crate::keyspace::Keyspace;
@@ -213,7 +213,8 @@ pub(super) fn put_text(reply: &mut ReplyBuf, json: Json<'_>, layout: Layout<'_>)
 
 /// Writes a number as a double with the fewest digits, as Redis 8 does.
 pub(super) fn put_double(reply: &mut ReplyBuf, number: Json<'_>) {
-    let mut text = number.scalar().strip_suffix(b".0").unwrap_or(number.scalar()).to_vec();
+    let mut text = print::text(number);
+    text.truncate(text.strip_suffix(b".0").unwrap_or(&text).len());
     if let Some(at) = text.array_windows().position(|[a, b]| *a == b'e' && *b != b'-') {
         text.insert(at + 1, b'+');
     }
