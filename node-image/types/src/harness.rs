@@ -27,7 +27,7 @@ pub struct Memory {
     pub events: Vec<(Vec<u8>, String)>,
     /// The time.
     pub now_ms: i64,
-    /// The limit of [`Keyspace::reserve`].
+    /// The limit of [`Keyspace::reserve`], and the [`Keyspace::spare_bytes`].
     pub free_bytes: usize,
     /// See [`Keyspace::is_replay`].
     pub is_replay: bool,
@@ -113,6 +113,10 @@ impl Keyspace for Memory {
 
     fn reserve(&mut self, bytes: usize) -> Result<(), Error> {
         if bytes > self.free_bytes { Err(Error::new("OOM not enough memory")) } else { Ok(()) }
+    }
+
+    fn spare_bytes(&self) -> usize {
+        self.free_bytes
     }
 
     fn changed(&mut self, key: &[u8], event: &str) {

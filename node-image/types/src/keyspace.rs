@@ -8,6 +8,9 @@ use crate::object::Object;
 /// For [`Keyspace::changed`].
 pub(crate) const NO_EVENT: &str = "";
 
+/// A command may take this much without asking.
+pub(crate) const SMALL_NEED_BYTES: usize = 1 << 20;
+
 /// One database at one instant. A key that holds a string, list or other type of the store itself
 /// gives [`Error::WRONG_TYPE`].
 pub trait Keyspace {
@@ -42,6 +45,12 @@ pub trait Keyspace {
     /// `maxmemory`. A replica never refuses.
     fn reserve(&mut self, bytes: usize) -> Result<(), Error>;
 
+    /// How many bytes the command may still allocate while it runs, whether or not it keeps them.
+    /// A replica has no limit. Only a command with a large need asks.
+    fn spare_bytes(&self) -> usize {
+        usize::MAX
+    }
+
     /// Reports a changed key to WATCH and client tracking, and publishes a keyspace event. If the
     /// key is gone, `del` follows. With an empty `event`, neither is published.
     fn changed(&mut self, key: &[u8], event: &str);
@@ -60,7 +69,21 @@ pub trait Keyspace {
     fn seed(&mut self) -> u64;
 }
 
+/// The error of a command whose `work` needs more than [`Keyspace::spare_bytes`].
+pub(crate) fn out_of_memory(work: &str, spare_bytes: usize) -> Error {
+    Error::text(format!(
+        "OOM {work} needs more than the {spare_bytes} bytes that are free; split the request, or \
+         raise the memory limit"
+    ))
+}
+
 impl dyn Keyspace + '_ {
+    /// Call before any change, with the memory that some `work` of the command takes.
+    pub(crate) fn afford(&self, bytes: usize, work: &str) -> Result<(), Error> {
+        let spare = if bytes < SMALL_NEED_BYTES { usize::MAX } else { self.spare_bytes() };
+        if bytes <= spare { Ok(()) } else { Err(out_of_memory(work, spare)) }
+    }
+
     /// Reports a change to the key at position 1, and logs the arguments.
     pub(crate) fn commit(&mut self, args: &[&[u8]], event: &str) {
         self.changed(key_of(args), event);
