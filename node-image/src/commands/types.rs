@@ -12,7 +12,7 @@ use super::{Categories, Command, CommandError, Ctx, Flags, KeySpec, KeyUse, tabl
 use crate::engine::acl;
 use crate::engine::durability::dependencies;
 use crate::engine::keyspace::access::{CommandResult, DONE};
-use crate::engine::keyspace::memory::{has_room_for, kernel_bytes};
+use crate::engine::keyspace::memory::{free_bytes, has_room_for, kernel_bytes};
 use crate::engine::keyspace::notify::EventClass;
 use crate::engine::replication::features::{self, Feature};
 
@@ -218,6 +218,11 @@ impl types::Keyspace for Keyspace<'_> {
             "the free memory"
         };
         Err(Error::text(format!("OOM the value needs {bytes} more bytes, which exceeds {limit}")))
+    }
+
+    fn spare_bytes(&self) -> usize {
+        let free = if self.0.is_replay() { None } else { free_bytes() };
+        free.map_or(usize::MAX, |free| (free / 4 * 3) as usize)
     }
 
     fn changed(&mut self, key: &[u8], event: &str) {

@@ -168,7 +168,7 @@ fn time_budget(tenacity: i64) -> Option<Duration> {
 }
 
 /// Bytes that this process can still allocate before it is OOM-killed; `None` if unknown.
-fn free_bytes() -> Option<u64> {
+pub(crate) fn free_bytes() -> Option<u64> {
     let limit = resident::container_limit().map(|limit| limit as u64);
     let resident = || kernel_bytes("/proc/self/status", "VmRSS:");
     let container = limit.map_or(u64::MAX, |limit| limit.saturating_sub(resident()));
