@@ -147,6 +147,11 @@ pub trait Input {
     fn double(&mut self) -> Result<f64, DecodeError>;
     /// A string.
     fn text(&mut self) -> Result<Vec<u8>, DecodeError>;
+    /// Some bytes of a string that may be long, and how many are left of it. `left` is that number
+    /// from the previous call, or 0 at the start of the string.
+    fn part(&mut self, _left: u64) -> Result<(Vec<u8>, u64), DecodeError> {
+        Ok((self.text()?, 0))
+    }
 }
 
 const UNEXPECTED: DecodeError = DecodeError::Damaged("a module's value has an unexpected field");
@@ -214,5 +219,17 @@ impl Input for Fields {
         let mut text = Vec::new();
         self.parts(|part| if text.is_empty() { text = part } else { text.extend(part) })?;
         Ok(text)
+    }
+
+    fn part(&mut self, left: u64) -> Result<(Vec<u8>, u64), DecodeError> {
+        match (self.0.pop_front(), left) {
+            (Some(Field::Text(bytes)), 0) => Ok((bytes.into_owned(), 0)),
+            (Some(Field::Long(len)), 0) => Ok((Vec::new(), len)),
+            (Some(Field::Part(bytes)), 1..) => {
+                let left = left.saturating_sub(bytes.len() as u64);
+                Ok((bytes.into_owned(), left))
+            }
+            _ => Err(UNEXPECTED),
+        }
     }
 }

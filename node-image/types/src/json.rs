@@ -17,6 +17,7 @@ mod rdb;
 mod select;
 #[cfg(test)]
 mod tests;
+mod transfer;
 mod tree;
 mod value;
 
@@ -24,7 +25,7 @@ use std::any::Any;
 
 use crate::format::{Field, Format};
 use crate::heap;
-use crate::object::{DataType, Module, Object};
+use crate::object::{DataType, Emit, Module, Object};
 use number::Number;
 use packed::Kind;
 use value::{Json, Value};
@@ -50,7 +51,7 @@ pub(crate) static TYPE: DataType = DataType {
     encoding: "raw",
     category: "@json",
     module: Some(Module::JSON),
-    formats: &[Format::Module { name: "ReJSON-RL", version: 3, decode: rdb::decode }],
+    formats: &[Format::Records { name: "ReJSON-RL", version: 3, begin: rdb::begin }],
     commands: commands::COMMANDS,
     manual: include_str!("json/manual.txt"),
     arrived: None,
@@ -96,6 +97,10 @@ impl Object for Document {
     fn has_same_contents(&self, other: &dyn Object) -> bool {
         let other = (other as &dyn Any).downcast_ref::<Self>();
         other.is_some_and(|other| is_same(self.root(), other.root()))
+    }
+
+    fn recreate(&self, key: &[u8], emit: &mut Emit<'_>) -> bool {
+        transfer::send(self.root(), key, emit)
     }
 }
 

@@ -20,7 +20,10 @@ use super::select::Budget;
 use super::value::{Json, Value};
 use crate::command::{Access, Command, Error, KeyArgs, KeyUse};
 use crate::integer::parse_i64;
-use crate::keyspace::Keyspace;
+use crate::keyspace::{Keyspace, SMALL_NEED_BYTES, out_of_memory};
+
+/// No text takes more memory while it is parsed.
+const BYTES_PER_TEXT_BYTE_MAX: usize = 8;
 
 const NO_KEY: Error =
     Error::new("ERR could not perform this operation on a key that doesn't exist");
@@ -285,21 +288,29 @@ fn integer(arg: &[u8]) -> Result<i64, Error> {
 }
 
 /// A value to store.
-fn value(text: &[u8], precision: Option<Precision>) -> Result<Parsed, Error> {
-    parse::parse(text, precision).map_err(|invalid| refusal("", invalid))
+fn value(keys: &dyn Keyspace, text: &[u8], precision: Option<Precision>) -> Result<Parsed, Error> {
+    parsed(keys, text, precision, "")
 }
 
 /// A value to compute or compare with.
-fn operand(text: &[u8]) -> Result<Parsed, Error> {
-    parse::parse(text, None).map_err(|invalid| refusal("ERR ", invalid))
+fn operand(keys: &dyn Keyspace, text: &[u8]) -> Result<Parsed, Error> {
+    parsed(keys, text, None, "ERR ")
 }
 
-fn refusal(code: &str, invalid: Invalid) -> Error {
-    match invalid {
+fn parsed(
+    keys: &dyn Keyspace,
+    text: &[u8],
+    precision: Option<Precision>,
+    code: &str,
+) -> Result<Parsed, Error> {
+    let is_small = text.len() < SMALL_NEED_BYTES / BYTES_PER_TEXT_BYTE_MAX;
+    let spare = if is_small { usize::MAX } else { keys.spare_bytes() };
+    parse::parse_within(text, precision, spare).map_err(|invalid| match invalid {
         Invalid::Syntax(text) | Invalid::Depth(text) => Error::text(format!("{code}{text}")),
         Invalid::NotUtf8 => NOT_UTF8,
         Invalid::Size => TOO_LARGE,
-    }
+        Invalid::Memory => out_of_memory("parsing the JSON text", spare),
+    })
 }
 
 fn no_path_or(reason: &str) -> Error {

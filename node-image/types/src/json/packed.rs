@@ -182,18 +182,35 @@ pub(super) fn put_plain(out: &mut Vec<u8>, kind: Kind, contents: &[u8]) {
 
 /// Appends any string.
 pub(super) fn put_string(out: &mut Vec<u8>, string: &[u8]) {
+    let escape_bytes = escape_bytes(string);
+    open_string(out, string.len(), escape_bytes);
+    out.extend_from_slice(string);
+    close_string(out, string.len(), escape_bytes);
+}
+
+/// The bytes that escapes add to the text of a string.
+pub(super) fn escape_bytes(string: &[u8]) -> usize {
     let extra_bytes = |byte: &u8| match byte {
         b'"' | b'\\' | 8 | 9 | 10 | 12 | 13 => 1,
         0..32 => 5,
         _ => 0,
     };
-    let extra: usize = string.iter().map(extra_bytes).sum();
-    if extra == 0 {
-        return put_plain(out, Kind::String, string);
+    string.iter().map(extra_bytes).sum()
+}
+
+/// Appends what comes before the bytes of a string.
+pub(super) fn open_string(out: &mut Vec<u8>, len: usize, escape_bytes: usize) {
+    match escape_bytes {
+        0 => put_header(out, Kind::String as u8, len),
+        _ => put_header(out, ESCAPED, len + 4),
     }
-    put_header(out, ESCAPED, string.len() + 4);
-    out.extend_from_slice(string);
-    out.extend(u32::try_from(string.len() + extra + 2).unwrap_or(u32::MAX).to_le_bytes());
+}
+
+/// Appends what comes after them.
+pub(super) fn close_string(out: &mut Vec<u8>, len: usize, escape_bytes: usize) {
+    if escape_bytes > 0 {
+        out.extend(u32::try_from(len + escape_bytes + 2).unwrap_or(u32::MAX).to_le_bytes());
+    }
 }
 
 /// Starts a container, and returns its offset. Its entries follow, and then [`close`].

@@ -1,19 +1,27 @@
 //! Reads JSON text straight into packed bytes and trees.
 //!
 //! The errors have the wording, the line and the column of Redis' errors, which clients match on.
+//! The parser takes one step at a time, so that a [`Stream`] can stop at the end of each part.
+
+mod scalars;
+
+use std::mem::take;
 
 use super::binary;
 use super::number::{self, Number, Precision};
 use super::packed::{self, CONTAINER_BYTES_MAX, Kind, OPEN_BYTES};
 use super::tree::Leaves;
 use super::value::{Json, Value};
-use super::{DEPTH_MAX, TEXT_BYTES_MAX};
+use super::{DEPTH_MAX, STORED_DEPTH_MAX, TEXT_BYTES_MAX};
 
 const EOF_IN_VALUE: &str = "EOF while parsing a value";
 const EOF_IN_OBJECT: &str = "EOF while parsing an object";
-const EOF_IN_STRING: &str = "EOF while parsing a string";
-const INVALID_NUMBER: &str = "invalid number";
-const LONE_SURROGATE: &str = "lone leading surrogate in hex escape";
+
+/// Packed bytes have lengths of 32 bits.
+const READ_BYTES_MAX: usize = i32::MAX as usize;
+
+/// What an entry of a tree takes for the index of its object, or for its copy in another precision.
+const ENTRY_BYTES: usize = 24;
 
 /// A value, and how many containers deep it is.
 #[derive(Debug, Clone)]
@@ -31,57 +39,162 @@ pub(super) enum Invalid {
     Depth(String),
     NotUtf8,
     Size,
+    /// The value would take more than the spare bytes.
+    Memory,
 }
 
 /// Parses a text. With a precision, arrays of only numbers become arrays of such floats.
 pub(super) fn parse(text: &[u8], precision: Option<Precision>) -> Result<Parsed, Invalid> {
-    parse_within(text, precision, DEPTH_MAX)
+    parse_within(text, precision, usize::MAX)
 }
 
-/// Like [`parse`], with another limit for the depth.
+/// Like [`parse`], in about this much memory.
 pub(super) fn parse_within(
     text: &[u8],
     precision: Option<Precision>,
-    depth_max: usize,
+    spare_bytes: usize,
 ) -> Result<Parsed, Invalid> {
-    // Packed bytes have lengths of 32 bits.
-    if text.len() > i32::MAX as usize {
+    if text.len() > READ_BYTES_MAX {
         return Err(Invalid::Size);
     }
-    let text = str::from_utf8(text).map_err(|_| Invalid::NotUtf8)?;
+    str::from_utf8(text).map_err(|_| Invalid::NotUtf8)?;
     let out = Vec::with_capacity(text.len().min(CONTAINER_BYTES_MAX) + 16);
-    let mut parser =
-        Parser { text, at: 0, out, unescaped: Vec::new(), depth: 0, depth_max, precision };
-    let large = parser.value(0)?;
-    if parser.token().is_some() {
-        return Err(parser.unexpected("trailing characters"));
-    }
-    let value = large.unwrap_or_else(|| Value::Packed(parser.out.into()));
-    if value.json().text_len() > TEXT_BYTES_MAX {
-        return Err(Invalid::Size);
-    }
-    Ok(Parsed { value, depth: parser.depth })
+    Parser { text, out, depth_max: DEPTH_MAX, precision, spare_bytes, ..Parser::default() }.finish()
 }
 
+/// Parses a stored text as its parts arrive. It keeps only the token that a part ends in.
+#[derive(Debug, Default)]
+pub(super) struct Stream {
+    text: Vec<u8>,
+    received: usize,
+    /// The length of `text` at which a long token is worth another attempt.
+    retry_len: usize,
+    out: Vec<u8>,
+    open: Vec<Open>,
+}
+
+impl Stream {
+    /// Returns the value after the last part.
+    pub(super) fn push(&mut self, part: &[u8], is_last: bool) -> Result<Option<Value>, Invalid> {
+        self.received += part.len();
+        if self.received > READ_BYTES_MAX {
+            return Err(Invalid::Size);
+        }
+        self.text.extend_from_slice(part);
+        if !is_last && self.text.len() < self.retry_len {
+            return Ok(None);
+        }
+        let mut parser = Parser {
+            text: &self.text,
+            out: take(&mut self.out),
+            open: take(&mut self.open),
+            depth_max: STORED_DEPTH_MAX,
+            spare_bytes: usize::MAX,
+            is_partial: !is_last,
+            ..Parser::default()
+        };
+        let value = if is_last { Some(parser.finish()?.value) } else { None };
+        let read = if is_last { self.text.len() } else { parser.advance()? };
+        (self.out, self.open) = (parser.out, parser.open);
+        str::from_utf8(self.text.drain(..read).as_slice()).map_err(|_| Invalid::NotUtf8)?;
+        self.retry_len = self.text.len() + self.text.len() / 4;
+        Ok(value)
+    }
+}
+
+/// A container that has begun.
+#[derive(Debug)]
+struct Open {
+    kind: Kind,
+    /// Where its key, and then its own bytes, start in `out`.
+    entry: usize,
+    start: usize,
+    len: usize,
+    leaves: Option<Leaves>,
+}
+
+#[derive(Default)]
 struct Parser<'a> {
-    text: &'a str,
+    text: &'a [u8],
     at: usize,
     /// The open containers, each with the entries that it has not moved to a tree.
     out: Vec<u8>,
+    open: Vec<Open>,
     unescaped: Vec<u8>,
     depth: usize,
     depth_max: usize,
     precision: Option<Precision>,
+    spare_bytes: usize,
+    /// Whether more text follows.
+    is_partial: bool,
 }
 
 impl<'a> Parser<'a> {
-    /// Packs a value into `out`, or returns it if it is a tree.
-    fn value(&mut self, depth: usize) -> Result<Option<Value>, Invalid> {
+    fn finish(&mut self) -> Result<Parsed, Invalid> {
+        let value = loop {
+            if let Some(value) = self.step()? {
+                break value;
+            }
+        };
+        if self.token().is_some() {
+            return Err(self.unexpected("trailing characters"));
+        }
+        if value.json().text_len() > TEXT_BYTES_MAX {
+            return Err(Invalid::Size);
+        }
+        Ok(Parsed { value, depth: self.depth })
+    }
+
+    /// Takes the steps that a partial text allows, and returns the bytes that they have read.
+    fn advance(&mut self) -> Result<usize, Invalid> {
+        loop {
+            let (at, len) = (self.at, self.out.len());
+            match self.step() {
+                Ok(_) => {}
+                Err(Invalid::Syntax(_)) => {
+                    self.out.truncate(len);
+                    return Ok(at);
+                }
+                Err(invalid) => return Err(invalid),
+            }
+        }
+    }
+
+    /// Reads a scalar or a bracket, with the comma and the key before it. Returns the root at its
+    /// end. If a partial text ends too early, only `at` and the end of `out` have changed.
+    #[inline]
+    fn step(&mut self) -> Result<Option<Value>, Invalid> {
+        let (mut entry, inside) = (self.out.len(), self.open.last().map(|it| (it.kind, it.len)));
+        let large = if let Some((kind, len)) = inside
+            && !self.has_entry(kind, len == 0)?
+        {
+            let is_early = self.is_partial && self.open.len() == 1;
+            let open = self.open.pop_if(|_| !is_early).ok_or_else(|| self.error(EOF_IN_VALUE))?;
+            entry = open.entry;
+            self.close(open)?
+        } else {
+            if let Some((Kind::Object, _)) = inside {
+                self.key()?;
+            }
+            match self.token() {
+                Some(b'[') => return self.begin(Kind::Array, entry).map(|()| None),
+                Some(b'{') => return self.begin(Kind::Object, entry).map(|()| None),
+                _ if self.is_partial && inside.is_none() => return Err(self.error(EOF_IN_VALUE)),
+                _ => self.scalar()?,
+            }
+        };
+        if self.open.is_empty() {
+            return Ok(Some(large.unwrap_or_else(|| Json::Packed(&self.out).to_value())));
+        }
+        self.add(entry, large).map(|()| None)
+    }
+
+    /// Packs a value into `out`, or returns it if it is large.
+    #[inline]
+    fn scalar(&mut self) -> Result<Option<Value>, Invalid> {
         match self.token() {
-            Some(b'"') => self.string()?,
+            Some(b'"') => return self.string(),
             Some(b'-' | b'0'..=b'9') => self.number()?,
-            Some(b'[') => return self.container(Kind::Array, depth + 1),
-            Some(b'{') => return self.container(Kind::Object, depth + 1),
             Some(b't') => self.literal(Kind::Boolean, b"true")?,
             Some(b'f') => self.literal(Kind::Boolean, b"false")?,
             Some(b'n') => self.literal(Kind::Null, b"null")?,
@@ -90,35 +203,48 @@ impl<'a> Parser<'a> {
         Ok(None)
     }
 
-    fn container(&mut self, kind: Kind, depth: usize) -> Result<Option<Value>, Invalid> {
-        if depth > self.depth_max {
+    fn begin(&mut self, kind: Kind, entry: usize) -> Result<(), Invalid> {
+        if self.open.len() == self.depth_max {
             return Err(Invalid::Depth(self.located("recursion limit exceeded", self.at + 1)));
         }
-        (self.at, self.depth) = (self.at + 1, self.depth.max(depth));
         let start = packed::open(&mut self.out, kind);
-        let (first, mut leaves, mut is_first) = (start + OPEN_BYTES, None::<Leaves>, true);
-        while self.has_entry(kind, std::mem::take(&mut is_first))? {
-            let entry = self.out.len();
-            if kind == Kind::Object {
-                self.key()?;
-            }
-            let large = self.value(depth)?;
-            if kind == Kind::Array {
-                binary::shorten(&mut self.out, entry);
-            }
-            if large.is_some() || self.out.len() - first > CONTAINER_BYTES_MAX {
-                let (leaves, entries) = (leaves.get_or_insert_default(), self.since(first));
-                if let Some(value) = large {
-                    let (before, key) = entries.split_at(entry - first);
-                    leaves.extend(kind, before);
-                    leaves.push(key, &value);
-                } else {
-                    leaves.extend(kind, entries);
-                }
-                self.out.truncate(first);
-            }
+        self.open.push(Open { kind, entry, start, len: 0, leaves: None });
+        (self.at, self.depth) = (self.at + 1, self.depth.max(self.open.len()));
+        Ok(())
+    }
+
+    /// Gives the innermost container the entry that starts at `entry` in `out`.
+    #[inline]
+    fn add(&mut self, entry: usize, large: Option<Value>) -> Result<(), Invalid> {
+        let Some(open) = self.open.last_mut() else { return Ok(()) };
+        let first = open.start + OPEN_BYTES;
+        open.len += 1;
+        if open.kind == Kind::Array {
+            binary::shorten(&mut self.out, entry);
         }
+        let entries = self.out.get(first..).unwrap_or_default();
+        if large.is_none() && entries.len() <= CONTAINER_BYTES_MAX {
+            return Ok(());
+        }
+        let (leaves, bytes) = (open.leaves.get_or_insert_default(), entries.len());
+        if let Some(value) = large {
+            let (before, key) = entries.split_at(entry - first);
+            leaves.extend(open.kind, before);
+            leaves.push(key, &value);
+        } else {
+            leaves.extend(open.kind, entries);
+        }
+        self.out.truncate(first);
+        self.spend(in_tree(bytes))
+    }
+
+    /// Completes a container in `out`, or returns it if it is a tree.
+    fn close(&mut self, open: Open) -> Result<Option<Value>, Invalid> {
+        let Open { kind, start, len, leaves, .. } = open;
+        let first = start + OPEN_BYTES;
         let mut built = if let Some(mut leaves) = leaves {
+            let entries = if kind == Kind::Object || self.precision.is_some() { len } else { 0 };
+            self.spend(in_tree(self.out.len() - first) + entries * ENTRY_BYTES)?;
             leaves.extend(kind, self.since(first));
             Some(Value::from_leaves(kind, leaves))
         } else {
@@ -137,6 +263,11 @@ impl<'a> Parser<'a> {
         let Value::Packed(bytes) = built else { return Ok(Some(built)) };
         self.out.extend_from_slice(&bytes);
         Ok(None)
+    }
+
+    fn spend(&mut self, bytes: usize) -> Result<(), Invalid> {
+        self.spare_bytes = self.spare_bytes.checked_sub(bytes).ok_or(Invalid::Memory)?;
+        Ok(())
     }
 
     /// Passes the comma before an entry, or the end of its container.
@@ -167,7 +298,10 @@ impl<'a> Parser<'a> {
         if self.peek() != Some(b'"') {
             return Err(self.unexpected_or("key must be a string", EOF_IN_VALUE));
         }
-        self.string()?;
+        if let Some(Value::Packed(long)) = self.string()? {
+            self.spend(long.len())?;
+            self.out.extend_from_slice(&long);
+        }
         if self.token() != Some(b':') {
             return Err(self.unexpected_or("expected `:`", EOF_IN_OBJECT));
         }
@@ -193,124 +327,9 @@ impl<'a> Parser<'a> {
         Ok(Some(Value::from_leaves(Kind::Array, leaves)))
     }
 
-    fn literal(&mut self, kind: Kind, text: &[u8]) -> Result<(), Invalid> {
-        for byte in text {
-            if self.peek() != Some(*byte) {
-                return Err(self.unexpected_or("expected ident", EOF_IN_VALUE));
-            }
-            self.at += 1;
-        }
-        packed::put_plain(&mut self.out, kind, text);
-        Ok(())
-    }
-
-    fn number(&mut self) -> Result<(), Invalid> {
-        let start = self.at;
-        self.eat(b"-");
-        let whole = self.digits()?;
-        if let [b'0', _, ..] = whole {
-            self.at -= whole.len() - 1;
-            return Err(self.unexpected(INVALID_NUMBER));
-        }
-        let fraction = if self.eat(b".") { self.digits()? } else { &[] };
-        let has_exponent = self.eat(b"eE");
-        if has_exponent {
-            self.eat(b"+-");
-            self.digits()?;
-        }
-        let text = self.text.get(start..self.at).unwrap_or_default();
-        let fits = || text.parse::<i64>().is_ok() || text.parse::<u64>().is_ok();
-        if !has_exponent && fraction.is_empty() && text != "-0" && (whole.len() < 19 || fits()) {
-            packed::put_plain(&mut self.out, Kind::Integer, text.as_bytes());
-        } else if !has_exponent && is_printed_form(whole, fraction) {
-            packed::put_plain(&mut self.out, Kind::Float, text.as_bytes());
-        } else {
-            let float = text.parse().ok().filter(|float: &f64| float.is_finite());
-            let float = float.ok_or_else(|| self.error("number out of range"))?;
-            number::put_float(&mut self.out, float);
-        }
-        Ok(())
-    }
-
-    #[inline]
-    fn digits(&mut self) -> Result<&'a [u8], Invalid> {
-        match self.take_while(|byte| byte.is_ascii_digit()) {
-            [] => Err(self.unexpected_or(INVALID_NUMBER, EOF_IN_VALUE)),
-            digits => Ok(digits),
-        }
-    }
-
-    fn string(&mut self) -> Result<(), Invalid> {
-        self.at += 1;
-        self.unescaped.clear();
-        loop {
-            let plain = self.take_while(|byte| !matches!(byte, 0..32 | b'"' | b'\\'));
-            let byte = self.next_in_string()?;
-            if byte == b'"' && self.unescaped.is_empty() {
-                packed::put_plain(&mut self.out, Kind::String, plain);
-                return Ok(());
-            }
-            self.unescaped.extend_from_slice(plain);
-            match byte {
-                b'"' => {
-                    packed::put_string(&mut self.out, &self.unescaped);
-                    return Ok(());
-                }
-                b'\\' => {
-                    let character = self.escape()?;
-                    self.unescaped.extend(character.encode_utf8(&mut [0; 4]).bytes());
-                }
-                _ => {
-                    let text = r"control character (\u0000-\u001F) found while parsing a string";
-                    return Err(self.error(text));
-                }
-            }
-        }
-    }
-
-    fn escape(&mut self) -> Result<char, Invalid> {
-        Ok(match self.next_in_string()? {
-            byte @ (b'"' | b'\\' | b'/') => byte.into(),
-            b'b' => '\x08',
-            b'f' => '\x0c',
-            b'n' => '\n',
-            b'r' => '\r',
-            b't' => '\t',
-            b'u' => {
-                let mut code = self.hex()?;
-                if (0xd800..0xdc00).contains(&code) {
-                    if self.next_in_string()? != b'\\' || self.next_in_string()? != b'u' {
-                        return Err(self.error("unexpected end of hex escape"));
-                    }
-                    let low = self.hex()?.checked_sub(0xdc00).filter(|low| *low < 0x400);
-                    let low = low.ok_or_else(|| self.error(LONE_SURROGATE))?;
-                    code = 0x1_0000 + ((code - 0xd800) << 10) + low;
-                }
-                char::from_u32(code).ok_or_else(|| self.error(LONE_SURROGATE))?
-            }
-            _ => return Err(self.error("invalid escape")),
-        })
-    }
-
-    fn hex(&mut self) -> Result<u32, Invalid> {
-        let mut code = Some(0);
-        for _ in 0..4 {
-            let digit = char::from(self.next_in_string()?).to_digit(16);
-            code = code.zip(digit).map(|(code, digit)| code * 16 + digit);
-        }
-        code.ok_or_else(|| self.error("invalid escape"))
-    }
-
-    #[inline]
-    fn next_in_string(&mut self) -> Result<u8, Invalid> {
-        let byte = self.peek().ok_or_else(|| self.error(EOF_IN_STRING))?;
-        self.at += 1;
-        Ok(byte)
-    }
-
     #[inline]
     fn peek(&self) -> Option<u8> {
-        self.text.as_bytes().get(self.at).copied()
+        self.text.get(self.at).copied()
     }
 
     /// Skips white space, and returns the next byte.
@@ -331,7 +350,7 @@ impl<'a> Parser<'a> {
 
     #[inline]
     fn take_while(&mut self, accepts: impl Fn(u8) -> bool) -> &'a [u8] {
-        let rest = self.text.as_bytes().get(self.at..).unwrap_or_default();
+        let rest = self.text.get(self.at..).unwrap_or_default();
         let len = rest.iter().position(|byte| !accepts(*byte)).unwrap_or(rest.len());
         self.at += len;
         rest.split_at(len).0
@@ -359,18 +378,16 @@ impl<'a> Parser<'a> {
     }
 
     fn located(&self, message: &str, end: usize) -> String {
-        let read = self.text.as_bytes().get(..end).unwrap_or(self.text.as_bytes());
+        let read = self.text.get(..end).unwrap_or(self.text);
         let lines = || read.rsplit(|byte| *byte == b'\n');
         let column = lines().next().map_or(0, <[u8]>::len);
         format!("{message} at line {} column {column}", lines().count())
     }
 }
 
-/// Whether a decimal prints as it was written. A double keeps any 15 digits apart.
-fn is_printed_form(whole: &[u8], fraction: &[u8]) -> bool {
-    whole.len() + fraction.len() <= 15
-        && matches!(fraction, [_] | [.., b'1'..=b'9'])
-        && !fraction.starts_with(b"00000")
+/// The memory of packed entries while their tree is built, with that of one more node.
+fn in_tree(bytes: usize) -> usize {
+    bytes + bytes / 2 + 256
 }
 
 /// Whether a packed object has a name twice. Only names with the same small hash are compared.

@@ -23,6 +23,7 @@ pub(super) const NOT_UTF8: Error = Error::new("Couldn't parse as UTF-8 string");
 /// A parsed path.
 #[derive(Debug)]
 pub(crate) struct Path<'a> {
+    pub(super) text: &'a [u8],
     pub(super) steps: Vec<Step<'a>>,
     pub(crate) is_legacy: bool,
 }
@@ -89,7 +90,7 @@ impl<'a> Path<'a> {
             let end = rest.and_then(|()| parser.peek().map_or(Ok(()), |_| Err("'.' or '['")));
             end.map_err(|expected| parser.error(expected, is_legacy))?;
         }
-        Ok(Self { steps, is_legacy })
+        Ok(Self { text, steps, is_legacy })
     }
 
     pub(super) fn is_root(&self) -> bool {

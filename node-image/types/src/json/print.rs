@@ -97,23 +97,44 @@ impl Layout<'_> {
         items: impl Iterator<Item = T>,
         mut put_item: impl FnMut(&mut S, T),
     ) {
-        let (open, close) = brackets(container);
         let mut has_items = false;
-        out.put(open);
+        Self::open(out, container);
         for item in items {
             if out.is_full() {
                 return;
             }
-            if std::mem::replace(&mut has_items, true) {
-                out.put(b",");
-            }
-            self.line(out, level + 1);
+            self.separate(out, level, std::mem::replace(&mut has_items, true));
             put_item(out, item);
         }
+        self.close(out, container, level, has_items);
+    }
+
+    #[inline]
+    pub(super) fn open(out: &mut impl Sink, container: Kind) {
+        out.put(brackets(container).0);
+    }
+
+    /// Writes what comes before an item.
+    #[inline]
+    pub(super) fn separate(&self, out: &mut impl Sink, level: usize, has_items: bool) {
+        if has_items {
+            out.put(b",");
+        }
+        self.line(out, level + 1);
+    }
+
+    #[inline]
+    pub(super) fn close(
+        &self,
+        out: &mut impl Sink,
+        container: Kind,
+        level: usize,
+        has_items: bool,
+    ) {
         if has_items {
             self.line(out, level);
         }
-        out.put(close);
+        out.put(brackets(container).1);
     }
 
     /// Writes a packed string and a colon.

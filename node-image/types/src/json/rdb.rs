@@ -8,11 +8,11 @@
 
 use std::iter::once;
 
-use super::parse::{Invalid, parse_within};
+use super::Document;
+use super::parse::{Invalid, Stream};
 use super::print::{self, Parts};
-use super::value::Json;
-use super::{Document, STORED_DEPTH_MAX};
-use crate::format::{DecodeError, Field, Fields, Input};
+use super::value::{Json, Value};
+use crate::format::{DecodeError, Decoder, Field, Input};
 use crate::object::Object;
 
 /// A longer text is written in parts, and so without compression.
@@ -40,57 +40,95 @@ pub(super) fn fields(json: Json<'_>) -> Box<dyn Iterator<Item = Field<'_>> + '_>
     Box::new(once(Field::Long(json.text_len() as u64)).chain(parts))
 }
 
-pub(super) fn decode(version: u16, fields: &mut Fields) -> Result<Box<dyn Object>, DecodeError> {
-    let mut text = Vec::new();
+pub(super) fn begin(version: u16) -> Result<Box<dyn Decoder>, DecodeError> {
     match version {
-        0 => put_node(&mut text, fields, 0)?,
-        2 | 3 => text = fields.text()?,
-        _ => return Err(DecodeError::Unsupported("a JSON document has an unknown version")),
-    }
-    if version == 2 && fields.unsigned()? > 0 {
-        fields.text()?;
-        fields.text()?;
-    }
-    match parse_within(&text, None, STORED_DEPTH_MAX) {
-        Ok(parsed) => Ok(Box::new(Document(parsed.value))),
-        Err(Invalid::Syntax(_) | Invalid::NotUtf8) => Err(NOT_JSON),
-        Err(Invalid::Depth(_)) => Err(TOO_DEEP),
-        Err(Invalid::Size) => Err(DecodeError::Unsupported("a JSON document exceeds 500 MB")),
+        0 | 2 | 3 => Ok(Box::new(Reading { version, ..Reading::default() })),
+        _ => Err(DecodeError::Unsupported("a JSON document has an unknown version")),
     }
 }
 
-/// Writes a node of version 0 as text, which the parser then checks.
-fn put_node(text: &mut Vec<u8>, fields: &mut Fields, depth: usize) -> Result<(), DecodeError> {
-    match fields.unsigned()? {
-        NULL => text.extend(b"null"),
-        STRING => put_string(text, fields)?,
-        FLOAT => text.extend(format!("{:e}", fields.double()?).bytes()),
-        INTEGER => text.extend(fields.signed()?.to_string().bytes()),
-        BOOLEAN => text.extend(fields.text()?.starts_with(b"1").to_string().bytes()),
-        OBJECT | ARRAY if depth == STORED_DEPTH_MAX => return Err(TOO_DEEP),
-        container @ (OBJECT | ARRAY) => {
-            text.push(if container == OBJECT { b'{' } else { b'[' });
-            for position in 0..fields.unsigned()? {
-                text.extend((position > 0).then_some(b','));
-                if container == OBJECT {
-                    if fields.unsigned()? != MEMBER {
-                        return Err(NOT_JSON);
-                    }
-                    put_string(text, fields)?;
-                    text.push(b':');
-                }
-                put_node(text, fields, depth + 1)?;
+/// Parses a document as it arrives, because its text can be several times its size.
+#[derive(Debug, Default)]
+struct Reading {
+    version: u16,
+    stream: Stream,
+    /// The bytes of the text that have not been read.
+    left: u64,
+    /// In version 0, the open containers: the type of each, and the nodes that it still needs.
+    open: Vec<(u64, u64)>,
+    root: Option<Value>,
+}
+
+impl Decoder for Reading {
+    fn step(&mut self, input: &mut dyn Input) -> Result<Option<Box<dyn Object>>, DecodeError> {
+        if self.root.is_none() {
+            let text;
+            (text, self.left) =
+                if self.version == 0 { (self.node(input)?, 0) } else { input.part(self.left)? };
+            let is_last = self.left == 0 && self.open.is_empty();
+            self.root = self.stream.push(&text, is_last).map_err(refusal)?;
+            if self.version == 2 {
+                return Ok(None);
             }
+        } else if input.unsigned()? > 0 {
+            input.text()?;
+            input.text()?;
+        }
+        Ok(self.root.take().map(|root| Box::new(Document(root)) as _))
+    }
+}
+
+impl Reading {
+    /// Turns a node of version 0 into text, which the parser then checks.
+    fn node(&mut self, input: &mut dyn Input) -> Result<Vec<u8>, DecodeError> {
+        let mut text = Vec::new();
+        if let Some((OBJECT, _)) = self.open.last() {
+            if input.unsigned()? != MEMBER {
+                return Err(NOT_JSON);
+            }
+            put_string(&mut text, input)?;
+            text.push(b':');
+        }
+        match input.unsigned()? {
+            NULL => text.extend(b"null"),
+            STRING => put_string(&mut text, input)?,
+            FLOAT => text.extend(format!("{:e}", input.double()?).bytes()),
+            INTEGER => text.extend(input.signed()?.to_string().bytes()),
+            BOOLEAN => text.extend(input.text()?.starts_with(b"1").to_string().bytes()),
+            container @ (OBJECT | ARRAY) => {
+                let len = input.unsigned()?;
+                text.push(if container == OBJECT { b'{' } else { b'[' });
+                self.open.push((container, len.max(1)));
+                if len > 0 {
+                    return Ok(text);
+                }
+            }
+            _ => return Err(NOT_JSON),
+        }
+        while let Some((container, _)) = self.open.pop_if(|(_, left)| *left == 1) {
             text.push(if container == OBJECT { b'}' } else { b']' });
         }
-        _ => return Err(NOT_JSON),
+        if let Some((_, left)) = self.open.last_mut() {
+            *left -= 1;
+            text.push(b',');
+        }
+        Ok(text)
     }
-    Ok(())
 }
 
-fn put_string(text: &mut Vec<u8>, fields: &mut Fields) -> Result<(), DecodeError> {
+fn refusal(invalid: Invalid) -> DecodeError {
+    match invalid {
+        Invalid::Syntax(_) | Invalid::NotUtf8 => NOT_JSON,
+        Invalid::Depth(_) => TOO_DEEP,
+        Invalid::Size | Invalid::Memory => {
+            DecodeError::Unsupported("a JSON document exceeds 500 MB")
+        }
+    }
+}
+
+fn put_string(text: &mut Vec<u8>, input: &mut dyn Input) -> Result<(), DecodeError> {
     text.push(b'"');
-    fields.parts(|part| print::put_escaped(text, &part))?;
+    print::put_escaped(text, &input.text()?);
     text.push(b'"');
     Ok(())
 }

@@ -14,7 +14,7 @@ use super::path::{Condition, Operator, Path, Step, Term};
 use super::pattern::Pattern;
 use super::value::{Entry, Json};
 use crate::command::Error;
-use crate::keyspace::Keyspace;
+use crate::keyspace::{Keyspace, SMALL_NEED_BYTES, out_of_memory};
 
 /// What every command may use. A step is about one visit to a value.
 const STEPS_MIN: usize = 1 << 21;
@@ -32,9 +32,11 @@ const TRAIL_DEPTH_MAX: u32 = 384;
 
 const PATTERNS_MAX: usize = 64;
 
-/// A write reserves the memory for its matches whenever that has grown by this much. So a small
-/// deletion is never refused.
-const HELD_STRIDE_BYTES: usize = 8 << 20;
+/// What a regular expression may take with its caches.
+const PATTERN_BYTES: usize = 3 << 20;
+
+/// The matches that a read keeps. It searches for any more of them again.
+const KEPT_MATCHES_MAX: usize = 1 << 15;
 
 const TOO_COMPLEX: Error = Error::new(
     "ERR path is too complex: the limit is 2097152 steps, and 8 more per byte of the document",
@@ -52,13 +54,27 @@ pub(crate) struct Budget {
     steps: Cell<usize>,
     matches: Cell<usize>,
     held_bytes: Cell<usize>,
+    kept_matches: Cell<usize>,
+    /// The memory for the regular expressions after the first.
+    spare_bytes: usize,
     patterns: RefCell<BTreeMap<Vec<u8>, Pattern>>,
 }
 
 impl Budget {
     pub(crate) fn new() -> Self {
-        let (held_bytes, patterns) = Default::default();
-        Self { steps: STEPS_MIN.into(), matches: MATCHES_MIN.into(), held_bytes, patterns }
+        let (steps, matches, spare_bytes) = (STEPS_MIN.into(), MATCHES_MIN.into(), usize::MAX);
+        let (held_bytes, kept_matches, patterns) = Default::default();
+        Self { steps, matches, held_bytes, kept_matches, spare_bytes, patterns }
+    }
+
+    /// The budget of a command. Any argument may be a path with `=~`, unless it starts like a value.
+    pub(super) fn of(keys: &dyn Keyspace, args: &[&[u8]]) -> Self {
+        let may_match = |arg: &&[u8]| !matches!(arg, [b'{' | b'"', ..]) && arg.contains(&b'~');
+        let has_patterns = args.iter().skip(2).any(may_match);
+        Self {
+            spare_bytes: if has_patterns { keys.spare_bytes() } else { usize::MAX },
+            ..Self::new()
+        }
     }
 
     /// Adds the allowance for a document.
@@ -74,11 +90,14 @@ impl Budget {
         Ok(())
     }
 
-    /// Counts memory that a write keeps for a match. That can be many times the match's text.
-    pub(super) fn hold(&self, keys: &mut dyn Keyspace, bytes: usize) -> Result<(), Error> {
-        let (old, new) = (self.held_bytes.get(), self.held_bytes.get() + bytes);
+    /// Counts memory that a write keeps until it ends, and checks each further megabyte.
+    pub(super) fn hold(&self, keys: &dyn Keyspace, bytes: usize) -> Result<(), Error> {
+        let (old, new) = (self.held_bytes.get(), self.held_bytes.get().saturating_add(bytes));
         self.held_bytes.set(new);
-        if old / HELD_STRIDE_BYTES == new / HELD_STRIDE_BYTES { Ok(()) } else { keys.reserve(new) }
+        if old / SMALL_NEED_BYTES == new / SMALL_NEED_BYTES {
+            return Ok(());
+        }
+        keys.afford(new, "writing these values to the matches of the path")
     }
 
     /// Whether two values are equal. The order of members does not matter. If `is_strict`, an
@@ -134,6 +153,9 @@ impl Budget {
             if patterns.len() == PATTERNS_MAX {
                 return Err(TOO_MANY_PATTERNS);
             }
+            if patterns.len() * PATTERN_BYTES > self.spare_bytes {
+                return Err(out_of_memory("compiling the regular expressions", self.spare_bytes));
+            }
             let compiled = Pattern::new(pattern, |steps| self.spend(steps))?;
             patterns.insert(pattern.to_vec(), compiled);
         }
@@ -168,6 +190,50 @@ impl Trail<'_> {
 
 /// Receives a match, and returns true to stop the search.
 pub(crate) type Visit<'v, 'a> = dyn FnMut(Json<'a>, &Trail<'_>) -> Result<bool, Error> + 'v;
+
+/// The matches of a read. A list of them all could take eight times the text of the document.
+pub(super) struct Matches<'a> {
+    root: Json<'a>,
+    path: &'a [u8],
+    budget: &'a Budget,
+    kept: Vec<Json<'a>>,
+    pub(super) len: usize,
+}
+
+impl<'a> Matches<'a> {
+    pub(super) fn find(root: Json<'a>, path: &Path<'a>, budget: &'a Budget) -> Result<Self, Error> {
+        let (mut kept, mut len) = (Vec::new(), 0);
+        path.each(root, budget, &mut |json, _| {
+            len += 1;
+            kept.extend((budget.kept_matches.get() + len <= KEPT_MATCHES_MAX).then_some(json));
+            Ok(false)
+        })?;
+        budget.kept_matches.update(|count| count + kept.len());
+        Ok(Self { root, path: path.text, budget, kept, len })
+    }
+
+    /// Visits them in order, until `visit` returns true.
+    pub(super) fn each(
+        &self,
+        mut visit: impl FnMut(Json<'a>) -> Result<bool, Error>,
+    ) -> Result<(), Error> {
+        if self.kept.len() == self.len {
+            return any(self.kept.iter().copied(), visit).map(drop);
+        }
+        // The search has been paid for, but not what `visit` does.
+        let (root, budget, path) = (self.root, self.budget, Path::parse(self.path)?);
+        let own_steps = Cell::new(budget.steps.replace(usize::MAX));
+        let mut paying = |json, _: &Trail<'_>| {
+            budget.steps.swap(&own_steps);
+            let is_stopped = visit(json);
+            budget.steps.swap(&own_steps);
+            is_stopped
+        };
+        let done = Search { root, budget }.walk(&path.steps, root, &Trail::default(), &mut paying);
+        budget.steps.swap(&own_steps);
+        done.map(drop)
+    }
+}
 
 impl Path<'_> {
     /// Visits the matches in order. A value that matches in several ways is visited for each.

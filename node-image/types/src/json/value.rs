@@ -11,6 +11,8 @@
 //! Packed bytes contain no tree. A tree's text is longer than [`TREE_TEXT_MIN`]. The keys of an
 //! object are distinct, and entries have positions in objects as in arrays.
 
+mod build;
+
 use std::collections::BTreeMap;
 use std::mem::{replace, take};
 use std::ops::Range;
@@ -201,35 +203,6 @@ impl Value {
 
     pub(super) fn empty(container: Kind) -> Self {
         Self::container(container, &[], 0)
-    }
-
-    /// A container with these entries. Of members with the same name, the first gives the position
-    /// and the last the value.
-    pub(super) fn from_leaves(kind: Kind, leaves: Leaves) -> Self {
-        let root = leaves.finish();
-        let from = |position| Entries { kind, position, run: &[], root: Some(&root) };
-        let name_at = |position| from(position).next().map(|entry| entry.name());
-        let names = from(0).take_while(|_| kind == Kind::Object).map(|entry| entry.name());
-        let (index, has_duplicates) = Index::new(names, |a, b| name_at(a) == name_at(b));
-        if has_duplicates {
-            return Self::from_members(from(0));
-        }
-        let mut value = Self::Tree(Arc::new(Tree { kind, root, index }));
-        value.pack_if_small();
-        value
-    }
-
-    /// Like [`Self::from_leaves`], one member at a time.
-    pub(super) fn from_members(members: Entries<'_>) -> Self {
-        let mut object = Self::empty(Kind::Object);
-        for member in members {
-            let value = member.value.to_value();
-            match object.json().member(member.name()).map(|old| old.position) {
-                Some(position) => object.update(position, &mut |old| *old = value.clone()),
-                None => object.add_member(member.name(), &value),
-            }
-        }
-        object
     }
 
     #[inline]

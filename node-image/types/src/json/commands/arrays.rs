@@ -7,6 +7,7 @@ use super::targets::{Targets, reply_each, reply_lengths};
 use super::{NO_KEY, integer, key, no_path_or, path_or_root, share, value};
 use crate::command::{Error, is_keyword};
 use crate::json::packed::Kind;
+use crate::json::parse::Parsed;
 use crate::json::path::Path;
 use crate::json::print::Layout;
 use crate::json::select::{Budget, clamp};
@@ -40,8 +41,13 @@ fn add(
     index: Option<i64>,
     texts: &[&[u8]],
 ) -> Result<(), Error> {
-    let values = texts.iter().map(|text| value(text, None)).collect::<Result<Vec<_>, _>>()?;
-    let budget = Budget::new();
+    let budget = Budget::of(keys, args);
+    let element = |text: &&[u8]| {
+        let Parsed { value, depth } = value(keys, text, None)?;
+        budget.hold(keys, 2 * size_of::<Parsed>() + value.json().heap_bytes())?;
+        Ok(Parsed { value: value.into_element(), depth })
+    };
+    let values = texts.iter().map(element).collect::<Result<Vec<_>, _>>()?;
     let root = share(keys, key(args), &budget)?.ok_or(NO_KEY)?;
     let (path, text_len) = (Path::parse(path_or_root(args, 2))?, root.json().text_len());
     let targets = Targets::find(keys, root, &path, &budget, |json| match index {
@@ -55,6 +61,7 @@ fn add(
     targets.check_depth(keys, 1 + values.iter().map(|one| one.depth).max().unwrap_or(0))?;
     let added = values.iter().map(|one| one.value.json().text_len() + 1).sum();
     targets.make_room(keys, text_len, added)?;
+    values.iter().try_for_each(|one| targets.hold_copies(keys, &budget, &one.value))?;
     let event = if index.is_some() { "json.arrinsert" } else { "json.arrappend" };
     let lengths = targets.apply(keys, args, event, |array, ()| {
         let len = array.json().len();
@@ -78,7 +85,7 @@ pub(super) fn pop(
         _ => (None, args.get(2..).unwrap_or_default()),
     };
     let index = rest.get(1).and_then(|index| integer(index).ok()).unwrap_or(-1);
-    let budget = Budget::new();
+    let budget = Budget::of(keys, args);
     let root = share(keys, key(args), &budget)?.ok_or(NO_KEY)?;
     let path = Path::parse(path_or_root(rest, 0))?;
     if path.is_legacy && expansion.is_some() {
@@ -118,7 +125,7 @@ pub(super) fn trim(
     args: &[&[u8]],
 ) -> Result<(), Error> {
     let &[_, key, path, start, stop] = args else { return Err(Error::wrong_arity(args)) };
-    let (start, stop, budget) = (integer(start)?, integer(stop)?, Budget::new());
+    let (start, stop, budget) = (integer(start)?, integer(stop)?, Budget::of(keys, args));
     let root = share(keys, key, &budget)?.ok_or(NO_KEY)?;
     let path = Path::parse(path)?;
     let is_array = |json: Json<'_>| Ok((json.kind() == Kind::Array).then_some(()));

@@ -15,19 +15,23 @@ use crate::json::select::Budget;
 use crate::json::value::Value;
 use crate::keyspace::Keyspace;
 
+/// What it takes to sort a member among those that are removed, and to fill its gap.
+const REMOVAL_BYTES: usize = 96;
+
 /// As in Redis, the key goes with the last entry of its root.
 pub(super) fn delete(
     keys: &mut dyn Keyspace,
     reply: &mut ReplyBuf,
     args: &[&[u8]],
 ) -> Result<(), Error> {
-    let (key, budget) = (key(args), Budget::new());
+    let (key, budget) = (key(args), Budget::of(keys, args));
     let Some(root) = share(keys, key, &budget)? else {
         reply.integer(0);
         return Ok(());
     };
     let path = Path::parse(path_or_root(args, 2))?;
     let mut targets = Targets::find(keys, root, &path, &budget, |_| Ok(Some(0)))?.outermost().list;
+    budget.hold(keys, targets.len() * REMOVAL_BYTES)?;
     reply.integer(targets.len() as i64);
     if targets.is_empty() {
         return Ok(());
@@ -77,7 +81,7 @@ pub(super) fn clear(
     if args.len() > 3 {
         return Err(Error::wrong_arity(args));
     }
-    let budget = Budget::new();
+    let budget = Budget::of(keys, args);
     let root = share(keys, key(args), &budget)?.ok_or(NO_KEY)?;
     let path = Path::parse(path_or_root(args, 2))?;
     let targets = Targets::find(keys, root, &path, &budget, |json| {

@@ -12,11 +12,14 @@ use crate::integer::parse_i64;
 use crate::json::packed::{self, Kind};
 use crate::json::path::Path;
 use crate::json::print::{self, Layout, Length, REPLY_BYTES_MAX, Sink};
-use crate::json::select::Budget;
+use crate::json::select::{Budget, Matches};
 use crate::json::value::Json;
 use crate::keyspace::Keyspace;
 
 const TOO_LONG: Error = Error::new("ERR the reply would be longer than the limit of 512 MB");
+
+/// What each path of JSON.GET takes until the reply is written.
+const PATH_BYTES: usize = 384;
 
 /// A `FORMAT` that returns RESP3 values instead of text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,21 +46,21 @@ enum Found<'a> {
     /// The first match of a legacy path.
     One(Json<'a>),
     /// An array of all matches.
-    All(Vec<Json<'a>>),
+    All(Matches<'a>),
     /// An object with a member for each path, whose text is packed.
     ByPath(Vec<(Vec<u8>, Found<'a>)>),
 }
 
 impl<'a> Found<'a> {
-    fn new(root: Json<'a>, path: &Path<'_>, budget: &Budget) -> Result<Option<Self>, Error> {
+    fn new(root: Json<'a>, path: &Path<'a>, budget: &'a Budget) -> Result<Option<Self>, Error> {
         if path.is_legacy {
             return Ok(path.first(root, budget)?.map(Self::One));
         }
-        Ok(Some(Self::All(path.all(root, budget)?)))
+        Ok(Some(Self::All(Matches::find(root, path, budget)?)))
     }
 
     /// One `$` path makes all results arrays.
-    fn by_path(root: Json<'a>, texts: &[&[u8]], budget: &Budget) -> Result<Self, Error> {
+    fn by_path(root: Json<'a>, texts: &[&'a [u8]], budget: &'a Budget) -> Result<Self, Error> {
         let is_legacy = texts.iter().all(|text| crate::json::path::is_legacy(text));
         let (mut seen, mut members) = (BTreeSet::new(), Vec::new());
         for text in texts.iter().filter(|text| seen.insert(**text)) {
@@ -72,9 +75,17 @@ impl<'a> Found<'a> {
     fn write(&self, out: &mut impl Sink, layout: &Layout<'_>, level: usize) {
         match self {
             Self::One(json) => layout.value(out, *json, level),
-            Self::All(all) => layout.list(out, Kind::Array, level, all.iter(), |out, json| {
-                layout.value(out, *json, level + 1);
-            }),
+            Self::All(all) => {
+                let mut has_items = false;
+                Layout::open(out, Kind::Array);
+                // The search has succeeded before.
+                _ = all.each(|json| {
+                    layout.separate(out, level, std::mem::replace(&mut has_items, true));
+                    layout.value(out, json, level + 1);
+                    Ok(out.is_full())
+                });
+                layout.close(out, Kind::Array, level, has_items);
+            }
             Self::ByPath(all) => {
                 layout.list(out, Kind::Object, level, all.iter(), |out, (key, found)| {
                     layout.key(out, key);
@@ -131,7 +142,8 @@ pub(super) fn get(
         }
     }
     let paths = if paths.is_empty() { &[&b"."[..]][..] } else { &paths };
-    let (budget, mut total) = (Budget::new(), Length::default());
+    keys.afford(paths.len() * PATH_BYTES, "this number of paths")?;
+    let (budget, mut total) = (Budget::of(keys, args), Length::default());
     let Some(root) = open(keys, key(args), &budget)? else {
         reply.null();
         return Ok(());
@@ -139,10 +151,9 @@ pub(super) fn get(
     if let Some(expansion) = expansion {
         reply.array(paths.len());
         for path in paths {
-            let all = Path::parse(path)?.all(root, &budget)?;
+            let all = Matches::find(root, &Path::parse(path)?, &budget)?;
             check_length(&all, &layout, &mut total)?;
-            reply.array(all.len());
-            all.into_iter().for_each(|json| put_expanded(reply, json, expansion, layout));
+            put_all(reply, &all, |reply, json| put_expanded(reply, json, expansion, layout))?;
         }
         return Ok(());
     }
@@ -160,7 +171,7 @@ pub(super) fn get_many(
     args: &[&[u8]],
 ) -> Result<(), Error> {
     let [_, names @ .., path] = args else { return Err(Error::wrong_arity(args)) };
-    let (path, budget, layout) = (Path::parse(path)?, Budget::new(), Layout::default());
+    let (path, budget, layout) = (Path::parse(path)?, Budget::of(keys, args), Layout::default());
     reply.array(names.len());
     for key in names {
         let root = open(keys, key, &budget).ok().flatten().filter(|_| !reply.is_over());
@@ -177,7 +188,7 @@ pub(super) fn resp(
     reply: &mut ReplyBuf,
     args: &[&[u8]],
 ) -> Result<(), Error> {
-    let budget = Budget::new();
+    let budget = Budget::of(keys, args);
     let Some(root) = open(keys, key(args), &budget)? else {
         reply.null();
         return Ok(());
@@ -187,16 +198,26 @@ pub(super) fn resp(
         put_nested(reply, path.first(root, &budget)?.ok_or(NO_PATH)?);
         return Ok(());
     }
-    let all = path.all(root, &budget)?;
+    let all = Matches::find(root, &path, &budget)?;
     check_length(&all, &Layout::default(), &mut Length(0))?;
-    reply.array(all.len());
-    all.into_iter().for_each(|json| put_nested(reply, json));
-    Ok(())
+    put_all(reply, &all, put_nested)
+}
+
+fn put_all(
+    reply: &mut ReplyBuf,
+    all: &Matches<'_>,
+    put: impl Fn(&mut ReplyBuf, Json<'_>),
+) -> Result<(), Error> {
+    reply.array(all.len);
+    all.each(|json| {
+        put(reply, json);
+        Ok(reply.is_over())
+    })
 }
 
 /// Limits a reply that is not text by the text of its values.
-fn check_length(all: &[Json<'_>], layout: &Layout<'_>, total: &mut Length) -> Result<(), Error> {
-    all.iter().try_for_each(|json| Found::One(*json).measure(layout, total).map(drop))
+fn check_length(all: &Matches<'_>, layout: &Layout<'_>, total: &mut Length) -> Result<(), Error> {
+    all.each(|json| Found::One(json).measure(layout, total).map(|_| false))
 }
 
 /// Limits a reply that has `bytes` so far.

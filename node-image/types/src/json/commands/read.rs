@@ -9,7 +9,7 @@ use super::{NO_KEY, NO_PATH, expected, integer, key, no_path_or, open, operand, 
 use crate::command::{Error, is_keyword};
 use crate::json::packed::Kind;
 use crate::json::path::{self, Path};
-use crate::json::select::{Budget, clamp};
+use crate::json::select::{Budget, Matches, clamp};
 use crate::json::value::Json;
 use crate::keyspace::Keyspace;
 
@@ -31,7 +31,7 @@ impl Query {
         args: &[&[u8]],
         mut put: impl FnMut(&mut ReplyBuf, Json<'_>, &Budget) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let (path, budget) = (path_or_root(args, 2), Budget::new());
+        let (path, budget) = (path_or_root(args, 2), Budget::of(keys, args));
         let Some(root) = open(keys, key(args), &budget)? else {
             reply.null();
             return self.no_key.filter(|_| !path::is_legacy(path)).map_or(Ok(()), |it| Err(it()));
@@ -47,16 +47,16 @@ impl Query {
             }
             return Ok(());
         }
-        let all = path.all(root, &budget)?;
-        reply.array(all.len());
-        for json in all {
-            if mismatch(json).is_some() || reply.is_over() {
+        let all = Matches::find(root, &path, &budget)?;
+        reply.array(all.len);
+        all.each(|json| {
+            if mismatch(json).is_some() {
                 reply.null();
             } else {
                 put(reply, json, &budget)?;
             }
-        }
-        Ok(())
+            Ok(reply.is_over())
+        })
     }
 }
 
@@ -147,7 +147,7 @@ pub(super) fn index(
         return Err(Error::wrong_arity(args));
     };
     let bound = |at: usize| bounds.get(at).map_or(Ok(0), |arg| integer(arg));
-    let (start, stop, wanted) = (bound(0)?, bound(1)?, operand(text)?.value);
+    let (start, stop, wanted) = (bound(0)?, bound(1)?, operand(keys, text)?.value);
     open(keys, key, &Budget::new())?.ok_or(NO_PATH)?;
     let only = Some((Kind::Array, (|| expected("array")) as _));
     Query { only, no_key: None, needs_match: true }.run(keys, reply, args, |reply, json, budget| {

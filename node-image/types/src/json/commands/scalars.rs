@@ -42,12 +42,12 @@ impl Operation {
         args: &[&[u8]],
     ) -> Result<(), Error> {
         let &[_, key, path, text] = args else { return Err(Error::wrong_arity(args)) };
-        let budget = Budget::new();
+        let budget = Budget::of(keys, args);
         let root = share(keys, key, &budget)?.ok_or(NO_KEY)?;
         let (path, text_len) = (Path::parse(path)?, root.json().text_len());
         let mut targets = Targets::find(keys, root, &path, &budget, |json| Ok(Number::of(json)))?;
         if !targets.list.is_empty() {
-            let by = Number::of(operand(text)?.value.json());
+            let by = Number::of(operand(keys, text)?.value.json());
             let by = by.ok_or(Error::new("bad input number"))?;
             targets.compute(|old| self.compute(old, by, keys.is_replay()))?;
             targets.make_room(keys, text_len, number::TEXT_BYTES_MAX)?;
@@ -112,7 +112,7 @@ pub(super) fn toggle(
     args: &[&[u8]],
 ) -> Result<(), Error> {
     let text = |is_true| if is_true { &b"true"[..] } else { b"false" };
-    let budget = Budget::new();
+    let budget = Budget::of(keys, args);
     let root = share(keys, key(args), &budget)?.ok_or(NO_KEY)?;
     let (path, text_len) = (Path::parse(path_or_root(args, 2))?, root.json().text_len());
     let old = |json: Json<'_>| Ok((json.kind() == Kind::Boolean).then(|| json.scalar() == b"true"));
@@ -141,23 +141,31 @@ pub(super) fn append(
         [_, _, text] => (&b"."[..], text),
         _ => return Err(Error::wrong_arity(args)),
     };
-    let budget = Budget::new();
+    let budget = Budget::of(keys, args);
     let root = share(keys, key(args), &budget)?.ok_or(NO_KEY)?;
     let (path, text_len) = (Path::parse(path)?, root.json().text_len());
     let old = |json: Json<'_>| Ok((json.kind() == Kind::String).then(|| json.scalar().len()));
     let mut targets = Targets::find(keys, root, &path, &budget, old)?;
-    let suffix = if targets.list.is_empty() { Value::string(b"") } else { operand(text)?.value };
+    let suffix =
+        if targets.list.is_empty() { Value::string(b"") } else { operand(keys, text)?.value };
     let suffix = suffix.json();
     if suffix.kind() != Kind::String {
         return Err(expected("string"));
     }
     targets.make_room(keys, text_len, suffix.text_len() - 2)?;
+    let longest = targets.list.iter().map(|target| target.plan).max().unwrap_or(0);
+    let growth = targets.list.len() * suffix.scalar().len();
+    keys.afford(longest + growth + growth / 2, "copying the string")?;
     targets.compute(|len| {
         budget.spend(len / COPIED_BYTES_PER_STEP)?;
         Ok(len + suffix.scalar().len())
     })?;
     let lengths = targets.apply(keys, args, "json.strappend", |value, len| {
-        value.assign(Value::string(&[value.json().scalar(), suffix.scalar()].concat()));
+        let parts = [value.json(), suffix];
+        let bytes = value.json().scalar().len() + suffix.scalar().len();
+        let text = value.json().text_len() + suffix.text_len() - 4;
+        let fill = |put: &mut dyn FnMut(&[u8])| parts.iter().for_each(|part| put(part.scalar()));
+        value.assign(Value::long_string(bytes, text - bytes, fill));
         *len
     })?;
     reply_lengths(reply, &path, lengths, "not a string")

@@ -26,6 +26,9 @@ const NOT_AT_ROOT: Error = Error::new("ERR new objects must be created at the ro
 /// The memory of a name in a route, or the work for a byte of a patch.
 const BYTES_PER_STEP: usize = 4;
 
+/// What JSON.MSET keeps for a key, a path and a value, beside the value.
+const TRIPLE_BYTES: usize = 256;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mode {
     Set,
@@ -117,7 +120,7 @@ impl Route {
 
     fn bytes(&self) -> usize {
         let names = self.0.iter().flat_map(|(_, name)| name).map(|name| heap::block(name.len()));
-        size_of::<Self>() + heap::block(size_of_val(&*self.0)) + names.sum::<usize>()
+        2 * size_of::<Self>() + heap::block(size_of_val(&*self.0)) + names.sum::<usize>()
     }
 
     /// Changes the value if it still exists. Returns what `change` does, or false.
@@ -186,9 +189,9 @@ pub(super) fn set(
     args: &[&[u8]],
 ) -> Result<(), Error> {
     let &[_, key, path, text, ..] = args else { return Err(Error::wrong_arity(args)) };
-    let ((mode, precision), budget) = (options(args, Mode::Set)?, Budget::new());
+    let ((mode, precision), budget) = (options(args, Mode::Set)?, Budget::of(keys, args));
     let root = share(keys, key, &budget)?;
-    let Parsed { value, depth } = value(text, precision)?;
+    let Parsed { value, depth } = value(keys, text, precision)?;
     let path = Path::parse(path)?;
     let exists = root.is_some();
     match (root.filter(|_| !path.is_root()), mode) {
@@ -205,6 +208,7 @@ pub(super) fn set(
             let kept = root.json().text_len() - plan.freed();
             drop(root);
             plan.targets.make_room(keys, kept, plan.added(&value))?;
+            plan.targets.hold_copies(keys, &budget, &value)?;
             let Plan { targets, new_name } = plan;
             reply_done(reply, !targets.list.is_empty())?;
             let change = |target: &mut Value, _: &usize| store(target, new_name.as_deref(), &value);
@@ -219,9 +223,9 @@ pub(super) fn merge(
     args: &[&[u8]],
 ) -> Result<(), Error> {
     let &[_, key, path, text, ..] = args else { return Err(Error::wrong_arity(args)) };
-    let ((mode, _), budget) = (options(args, Mode::Merge)?, Budget::new());
+    let ((mode, _), budget) = (options(args, Mode::Merge)?, Budget::of(keys, args));
     let root = share(keys, key, &budget)?;
-    let Parsed { value: patch, depth } = value(text, None)?;
+    let Parsed { value: patch, depth } = value(keys, text, None)?;
     let path = Path::parse(path)?;
     if let Some(root) = root {
         let mut plan = Plan::new(keys, &root, path, mode, depth, &budget)?;
@@ -230,6 +234,11 @@ pub(super) fn merge(
         let Some(repeats) = routes.len().checked_sub(1) else { return reply_done(reply, false) };
         budget.spend(repeats.saturating_mul(patch.json().text_len() / BYTES_PER_STEP))?;
         plan.targets.make_room(keys, text_len, plan.added(&patch))?;
+        // An object is copied member by member, however large it is.
+        let copied =
+            if patch.json().kind() == Kind::Object { patch.json().heap_bytes() } else { 0 };
+        budget.hold(keys, routes.len().saturating_mul(2 * copied))?;
+        plan.targets.hold_copies(keys, &budget, &patch)?;
         let change = |target: &mut Value| {
             let Some(name) = &plan.new_name else {
                 target.merge(patch.json());
@@ -262,10 +271,11 @@ pub(super) fn set_many(
     };
     // At most how long the text of each key is, after the triples so far.
     let mut text_lens = BTreeMap::new();
-    let (budget, mut writes, mut growth) = (Budget::new(), Vec::new(), 0);
+    let (budget, mut writes, mut growth) = (Budget::of(keys, args), Vec::new(), 0);
     for &[key, path, text] in triples {
         let (root, path) = (share(keys, key, &budget)?, Path::parse(path)?);
-        let Parsed { value, depth } = value(text, None)?;
+        let Parsed { value, depth } = value(keys, text, None)?;
+        budget.hold(keys, TRIPLE_BYTES + value.json().heap_bytes())?;
         if path.is_root() {
             text_lens.insert(key, value.json().text_len());
             writes.push((key, value, None));
@@ -276,6 +286,7 @@ pub(super) fn set_many(
         let (routes, added) = (plan.routes(keys, &root, &budget)?, plan.added(&value));
         let text_len = text_lens.entry(key).or_insert(root.json().text_len() - plan.freed());
         plan.targets.make_room(keys, *text_len, added)?;
+        plan.targets.hold_copies(keys, &budget, &value)?;
         *text_len += routes.len() * added;
         growth += routes.len().saturating_sub(1) * added;
         writes.push((key, value, Some((routes, plan.new_name))));

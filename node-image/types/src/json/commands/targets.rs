@@ -8,14 +8,15 @@ use holdfast_wire::resp::ReplyBuf;
 use super::{TOO_LARGE, key, no_path_or};
 use crate::command::Error;
 use crate::heap;
+use crate::json::packed::CONTAINER_BYTES_MAX;
 use crate::json::path::Path;
 use crate::json::select::Budget;
 use crate::json::value::{Json, Value};
 use crate::json::{DEPTH_MAX, Document, STORED_DEPTH_MAX, TEXT_BYTES_MAX};
 use crate::keyspace::Keyspace;
 
-/// The memory for the result of a match.
-const RESULT_BYTES: usize = 24;
+/// The memory for the result of a match, and for its text.
+const RESULT_BYTES: usize = 48;
 
 /// A match to change.
 #[derive(Debug)]
@@ -48,7 +49,9 @@ impl<T> Targets<T> {
         path.each(root.json(), budget, &mut |json, trail| {
             if let Some(plan) = plan(json)? {
                 budget.spend(trail.depth())?;
-                budget.hold(keys, size_of::<Target<T>>() + heap::array::<u32>(trail.depth()))?;
+                // The list doubles as it grows.
+                budget
+                    .hold(keys, 2 * size_of::<Target<T>>() + heap::array::<u32>(trail.depth()))?;
                 list.push(Target { positions: trail.positions(), ordinal: matches, plan });
             }
             matches += 1;
@@ -107,6 +110,18 @@ impl<T> Targets<T> {
         }
         // One target takes about as much memory as the request.
         if self.list.len() > 1 { keys.reserve(growth) } else { Ok(()) }
+    }
+
+    /// Counts a copy of a value in each target. Only a small value is copied, but that is into runs
+    /// with room to grow.
+    pub(super) fn hold_copies(
+        &self,
+        keys: &dyn Keyspace,
+        budget: &Budget,
+        value: &Value,
+    ) -> Result<(), Error> {
+        let bytes = value.json().heap_bytes().min(CONTAINER_BYTES_MAX);
+        budget.hold(keys, self.list.len().saturating_mul(2 * bytes))
     }
 
     /// Changes the targets, and logs the command if there are any. Returns a result per match.

@@ -129,11 +129,13 @@ fn a_regular_expression_pays_for_its_counts_and_its_caseless_classes() {
 #[test]
 fn a_write_reserves_the_memory_for_its_matches() {
     let mut pair = with(&nested(100, &list(2000, |_| "0".to_owned())));
-    pair.primary.free_bytes = 1 << 20;
+    pair.primary.free_bytes = 2 << 20;
+    let refusal = "-OOM writing these values to the matches of the path needs more than the 2097152 \
+                   bytes that are free; split the request, or raise the memory limit";
     let inner = format!("${}", "[0]".repeat(99));
     let script = format!(
-        "DEL k {inner}[{}] => -OOM not enough memory
-        MSET{} => -OOM not enough memory
+        "DEL k {inner}[{}] => {refusal}
+        MSET{} => {refusal}
         DEL k {inner}[*] => 2000",
         list(18_000, |_| "0".to_owned()),
         format!(" k {inner}[*] 1").repeat(3),

@@ -1,10 +1,10 @@
 //! Parsing, printing and the RDB form.
 
-use super::{check, list, say};
+use super::{check, list, say, with};
 use crate::format::{DecodeError, Field, Fields};
-use crate::harness::{Pair, decode, reloaded};
+use crate::harness::{Pair, decode, recreated, reloaded};
 use crate::json::number::Number;
-use crate::json::parse::{Invalid, parse};
+use crate::json::parse::{Invalid, Stream, parse};
 use crate::json::{Document, TYPE, print};
 use crate::object::Object;
 use crate::random::Random;
@@ -147,4 +147,52 @@ fn contents_are_compared_without_rounding_and_the_order_of_members() {
     ] {
         assert_eq!(document(a).has_same_contents(&document(b)), expected, "{a} {b}");
     }
+}
+
+#[test]
+fn a_text_is_read_alike_wherever_its_parts_end() {
+    let long = format!(r#"{{"{0}":["{0}",1]}}"#, "é\\n".repeat(30_000));
+    let small =
+        r#" {"a" : [-12.5e3, 0.123456, true, null, {}, [[]]], "é\ud83d\ude00":"\"", "a":10} "#;
+    for text in [small, &long, "1234", "\"ab\"", "[1]]", "[1,]", "[12", "{\"a\":1}x", "[tru]", ""] {
+        let whole = parse(text.as_bytes(), None).ok().map(|it| print::text(it.value.json()));
+        for size in [1, 2, 3, 7, 1000] {
+            let mut stream = Stream::default();
+            text.as_bytes().chunks(size).for_each(|part| _ = stream.push(part, false).unwrap());
+            let value = stream.push(b"", true).ok().flatten();
+            assert!(value.map(|it| print::text(it.json())) == whole, "{text:.80} by {size}");
+        }
+    }
+    assert!(printed(&long) == long);
+    assert_eq!(Stream::default().push(b"[\"\xff\",", false).unwrap_err(), Invalid::NotUtf8);
+}
+
+#[test]
+fn a_large_document_moves_in_short_commands() {
+    let numbers = list(20_000, |n| f64::from(1.0 / (n + 3) as f32).to_string());
+    let members = list(9000, |n| format!(r#"" \"{n}\\']\n":{{"é":null}}"#));
+    let string = "é\\n€".repeat(70_000);
+    let source = format!(r#"{{"":[1,[{numbers}],"{string}",2],"a\\\"":{{{members}}},"z":null}}"#);
+    let document = |text: &str| Document(parse(text.as_bytes(), None).unwrap().value);
+    let (original, mut longest) = (document(&source), 0);
+    assert!(original.recreate(b"k", &mut |args| longest = args.concat().len().max(longest)));
+    assert!(longest < 200_000, "{longest}");
+    let copy = recreated(&original).unwrap();
+    assert!(copy.fields().eq(original.fields()));
+    assert!(copy.heap_bytes() < original.heap_bytes() * 5 / 4);
+    let unreachable = format!(r#"{{"{}":{source}}}"#, "n".repeat(70_000));
+    assert!(recreated(&document(&unreachable)).is_none());
+}
+
+#[test]
+fn a_read_with_more_matches_than_it_keeps_has_them_all_within_its_budget() {
+    let numbers = list(40_000, |n| n.to_string());
+    let mut pair = with(&format!("[{numbers}]"));
+    assert!(say(&mut pair, "JSON.GET k $[*]") == format!("\"[{numbers}]\""));
+    assert!(say(&mut pair, "JSON.RESP k $[*]") == format!("[{}]", numbers.replace(',', ", ")));
+    let zeros = list(200, |_| "0".to_owned());
+    let mut pair = with(&format!("[[[1,{zeros}]]]"));
+    let mut find = |value| say(&mut pair, &format!("JSON.ARRINDEX k $[{zeros}][{zeros}] {value}"));
+    assert_eq!(find(1).matches('0').count(), 40_000);
+    assert!(find(2).starts_with("-ERR path is too complex"));
 }
