@@ -2,6 +2,9 @@
 
 use std::any::Any;
 use std::fmt::Debug;
+use std::hash::Hash;
+
+use siphasher::sip128::{Hasher128, SipHasher};
 
 use crate::command::Command;
 use crate::format::{Field, Format};
@@ -129,11 +132,8 @@ fn is_equal(own: &(impl Object + ?Sized), other: &dyn Object) -> bool {
     own.data_type().name == other.data_type().name && digested(own) == digested(other)
 }
 
-fn digested(object: &(impl Object + ?Sized)) -> Vec<u8> {
-    let mut all = Vec::new();
-    object.digest(&mut |part| {
-        all.extend_from_slice(part);
-        all.extend(part.len().to_le_bytes());
-    });
-    all
+fn digested(object: &(impl Object + ?Sized)) -> u128 {
+    let mut hasher = SipHasher::new();
+    object.digest(&mut |part| part.hash(&mut hasher));
+    hasher.finish128().as_u128()
 }

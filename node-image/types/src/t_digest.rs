@@ -97,6 +97,11 @@ impl TDigest {
         self.settled.len() + self.recent.len()
     }
 
+    /// What the copies of its centroids take while this many are added.
+    fn work_bytes(&self, added: usize) -> usize {
+        4 * size_of::<Centroid>() * self.capacity().min(self.len() + added)
+    }
+
     fn centroids(&self) -> impl Iterator<Item = Centroid> {
         interleave(self.settled.iter().copied(), self.recent.iter().copied())
     }

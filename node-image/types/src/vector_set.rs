@@ -129,8 +129,7 @@ impl Object for VectorSet {
     }
 
     fn heap_bytes(&self) -> usize {
-        let projection =
-            self.shape.projection.as_ref().map_or(0, |it| it.heap_bytes(self.shape.dimensions));
+        let projection = self.shape.projection_bytes();
         heap::boxed::<Self>() + projection + self.graph.heap_bytes() + self.elements.heap_bytes()
     }
 

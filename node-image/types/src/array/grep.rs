@@ -44,7 +44,7 @@ pub(super) fn grep(
 ) -> Result<(), Error> {
     let [_, key, start, end, options @ ..] = args else { return Err(Error::wrong_arity(args)) };
     let (start, end, empty) = (parse_bound(start)?, parse_bound(end)?, Array::default());
-    let query = Query::parse(options)?;
+    let query = Query::parse(keys, options)?;
     let elements = &keys.get(key)?.unwrap_or(&empty).elements;
     let last = elements.len().saturating_sub(1);
     let range = elements.scan(start.unwrap_or(last), end.unwrap_or(last));
@@ -63,7 +63,7 @@ fn parse_bound(arg: &[u8]) -> Result<Option<u64>, Error> {
 }
 
 impl<'a> Query<'a> {
-    fn parse(options: &[&'a [u8]]) -> Result<Self, Error> {
+    fn parse(keys: &dyn Keyspace, options: &[&'a [u8]]) -> Result<Self, Error> {
         let (mut query, mut regexes) = (Self::default(), Vec::new());
         let mut options = options.iter().copied();
         while let Some(option) = options.next() {
@@ -99,6 +99,9 @@ impl<'a> Query<'a> {
             return Err(Error::SYNTAX);
         }
         let bytes_max = COMPILED_BYTES_MAX.min(ALL_COMPILED_BYTES_MAX / regexes.len().max(1));
+        // Each has caches too. One alone is never refused.
+        let need = regexes.len().saturating_sub(1) * 3 * bytes_max;
+        keys.afford(need, "compiling the regular expressions")?;
         for pattern in regexes {
             query.regexes.push(posix_regex::compile(pattern, query.ignores_case, bytes_max)?);
         }

@@ -297,12 +297,13 @@ fn six_digits(rate: f64) -> String {
 fn scan_dump(keys: &mut dyn Keyspace, reply: &mut ReplyBuf, args: &[&[u8]]) -> Result<(), Error> {
     let [_, key, iterator] = args else { return Err(Error::wrong_arity(args)) };
     let filter = keys.get::<Bloom>(key)?.ok_or(NOT_FOUND)?;
-    let (next, bytes) = match parse_i64(iterator) {
-        Some(0) => (1, encoding::header(filter)),
-        Some(iterator) => filter.layers().chunk(iterator).unwrap_or_default(),
-        None => return Err(Error::new("Second argument must be numeric")),
-    };
+    let iterator = parse_i64(iterator).ok_or(Error::new("Second argument must be numeric"))?;
     reply.array(2);
+    let (next, bytes) = match iterator {
+        0 => (1, encoding::header(filter)),
+        _ if filter.layers().reply_chunk(reply, iterator).is_some() => return Ok(()),
+        _ => (0, Vec::new()),
+    };
     reply.integer(next);
     reply.bulk(&bytes);
     Ok(())

@@ -10,6 +10,8 @@
 
 use std::ops::{Deref, DerefMut};
 
+use holdfast_wire::resp::ReplyBuf;
+
 use crate::command::Error;
 use crate::format::DecodeError;
 use crate::heap;
@@ -125,11 +127,19 @@ impl<T> Layers<T> {
         self.iter_mut().fold(0, |freed, layer| freed + layer.table.free_parts(count - freed))
     }
 
-    /// The chunk that follows an iterator, with its own iterator.
-    pub(crate) fn chunk(&self, iterator: i64) -> Option<(i64, Vec<u8>)> {
+    /// Replies with the iterator of the chunk that follows an iterator, and with that chunk, which
+    /// is not copied first. `None` after the last.
+    pub(crate) fn reply_chunk(&self, reply: &mut ReplyBuf, iterator: i64) -> Option<()> {
         let (index, at) = self.locate(usize::try_from(iterator).ok()?.checked_sub(1)?)?;
-        let bytes = self.get(index)?.table.read(at, SCAN_CHUNK_BYTES);
-        Some((iterator + bytes.len() as i64, bytes))
+        let table = &self.get(index)?.table;
+        let len = SCAN_CHUNK_BYTES.min(table.len() - at);
+        reply.integer(iterator + len as i64);
+        reply.raw(format!("${len}\r\n").as_bytes());
+        for start in (at..at + len).step_by(RECREATE_CHUNK_BYTES) {
+            reply.raw(&table.read(start, RECREATE_CHUNK_BYTES.min(at + len - start)));
+        }
+        reply.raw(b"\r\n");
+        Some(())
     }
 
     pub(crate) fn load_chunk(&mut self, iterator: i64, bytes: &[u8]) -> Result<(), BadChunk> {

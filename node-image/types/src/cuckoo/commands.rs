@@ -421,13 +421,14 @@ fn scan_dump(keys: &mut dyn Keyspace, reply: &mut ReplyBuf, args: &[&[u8]]) -> R
     let [_, key, iterator] = args else { return Err(Error::wrong_arity(args)) };
     let iterator = parse_i64(iterator).filter(|iterator| *iterator >= 0).ok_or(BAD_POSITION)?;
     let filter = keys.get::<Cuckoo>(key)?.ok_or(NOT_FOUND)?;
+    reply.array(2);
     let chunk = match iterator {
         // Redis does not even return the header of an empty filter.
         _ if filter.counts().items == 0 => None,
         0 => Some((1, encoding::header(filter))),
-        _ => filter.layers().chunk(iterator),
+        _ if filter.layers().reply_chunk(reply, iterator).is_some() => return Ok(()),
+        _ => None,
     };
-    reply.array(2);
     reply.integer(chunk.as_ref().map_or(0, |(next, _)| *next));
     match chunk {
         Some((_, bytes)) => reply.bulk(&bytes),

@@ -171,6 +171,8 @@ fn add(keys: &mut dyn Keyspace, reply: &mut ReplyBuf, args: &[&[u8]]) -> Result<
         let value = Some(number(arg, "val parameter")?).filter(|value| value.is_finite());
         value.ok_or_else(|| refusal("val parameter needs to be a finite number"))
     };
+    let work_bytes = keys.get::<TDigest>(key)?.map_or(0, |it| it.work_bytes(values.len()));
+    keys.afford(work_bytes + 2 * size_of::<f64>() * values.len(), "sorting the observations")?;
     let done = keys.modify(key, |digest: &mut TDigest| {
         let values = values.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
         if !digest.has_room_for(values.len() as f64) {
@@ -213,7 +215,12 @@ fn merge(keys: &mut dyn Keyspace, reply: &mut ReplyBuf, args: &[&[u8]]) -> Resul
         if !merged.has_room_for(source.weight) {
             return Err(OVERFLOW);
         }
-        merged.absorb(source);
+        let source = source.clone();
+        keys.afford(
+            merged.work_bytes(source.curve().centroids().count()),
+            "merging the t-digests",
+        )?;
+        merged.absorb(&source);
     }
     keys.reserve(merged.heap_bytes())?;
     keys.put(key, Box::new(merged));

@@ -5,7 +5,7 @@
 
 use super::chunk::{Sample, canonical};
 use crate::command::is_keyword;
-use crate::format::{DecodeError, Field, Fields, Input};
+use crate::format::{DecodeError, Field, Input};
 
 /// Divides time into buckets, one of which starts at `align`. Both are at most `TIME_MAX`.
 #[derive(Debug, Clone, Copy)]
@@ -282,7 +282,7 @@ impl Accumulator {
     pub(super) fn decode(
         aggregator: Aggregator,
         version: u16,
-        fields: &mut Fields,
+        fields: &mut dyn Input,
     ) -> Result<Self, DecodeError> {
         let mut new = Self::new(aggregator);
         match &mut new.state {

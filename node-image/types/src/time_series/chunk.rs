@@ -15,7 +15,7 @@
 use super::bits::{Bits, Cursor};
 use super::coder::Coder;
 use super::gorilla;
-use crate::format::{DecodeError, Field, Fields, Input};
+use crate::format::{DecodeError, Field, Input};
 use crate::heap;
 
 /// Times are replied as signed integers.
@@ -29,7 +29,7 @@ pub(super) const DAMAGED: DecodeError =
 const SAMPLES_MAX: usize = 16 * 1024;
 
 /// Reading backwards holds this many decoded samples at a time.
-const BATCH_SAMPLES: usize = 128;
+pub(super) const BATCH_SAMPLES: usize = 128;
 
 /// A value at a time in milliseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -60,7 +60,7 @@ impl Chunk {
 
     /// Reads the RDB form of a chunk, and passes its samples to `take`.
     pub(super) fn decode(
-        fields: &mut Fields,
+        fields: &mut dyn Input,
         is_plain: bool,
         take: impl FnMut(Sample) -> Result<(), DecodeError>,
     ) -> Result<(), DecodeError> {

@@ -16,6 +16,9 @@ use crate::keyspace::Keyspace;
 /// Each filter is compared with each candidate.
 const FILTERS_MAX: usize = 256;
 
+/// What a value of a list takes while its set is built.
+const VALUE_BYTES: usize = 64;
+
 /// It is faster to check this many candidates than to search the index for fewer.
 const FEW_KEYS: usize = 16;
 
@@ -53,6 +56,8 @@ pub(super) fn matching(keys: &mut dyn Keyspace, args: &[&[u8]]) -> Result<Vec<Ve
     if args.len() > FILTERS_MAX {
         return Err(Error::text(format!("ERR TSDB: FILTER takes at most {FILTERS_MAX} filters")));
     }
+    let values = args.iter().map(|arg| arg.split(|byte| *byte == b',').count()).sum::<usize>();
+    keys.afford(values * VALUE_BYTES, "this number of values in FILTER")?;
     let filters: Option<Vec<_>> = args.iter().map(|arg| Filter::parse(arg)).collect();
     let filters = filters.ok_or(Error::new("ERR TSDB: failed parsing labels"))?;
     let mut fewest: Option<Vec<Vec<u8>>> = None;

@@ -18,7 +18,7 @@
 
 use super::bits::{Bits, Code, Cursor, unary};
 use super::chunk::{DAMAGED, Sample};
-use crate::format::{DecodeError, Field, Fields, Input};
+use crate::format::{DecodeError, Field, Input};
 
 /// The bits for a change of the interval, by the number of ones before them.
 const TIME_BITS: [u32; 7] = [0, 5, 8, 11, 15, 32, 64];
@@ -97,7 +97,7 @@ pub(super) fn encode(
 
 /// Reads a chunk, and passes its samples to `take`.
 pub(super) fn decode(
-    fields: &mut Fields,
+    fields: &mut dyn Input,
     mut take: impl FnMut(Sample) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
     let mut header = [0; 10];

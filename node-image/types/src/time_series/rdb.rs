@@ -18,10 +18,10 @@ use super::chunk::{Sample, TIME_MAX};
 use super::rule::{RULES_MAX, Rule};
 use super::samples::{CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, Samples};
 use super::series::{LABELS_MAX, Labels, Policy, Series};
-use crate::format::{DecodeError, Field, Fields, Format, Input};
+use crate::format::{DecodeError, Decoder, Field, Format, Input};
 use crate::object::Object;
 
-pub(super) const FORMAT: Format = Format::Module { name: "TSDB-TYPE", version: 8, decode };
+pub(super) const FORMAT: Format = Format::Records { name: "TSDB-TYPE", version: 8, begin };
 
 const VERSION_MAX: u16 = 9;
 const PLAIN: u64 = 1;
@@ -60,10 +60,39 @@ pub(super) fn fields(series: &Series) -> impl Iterator<Item = Field<'_>> {
     head.into_iter().chain(samples.chunks().flat_map(|(chunk, size)| chunk.fields(size)))
 }
 
-fn decode(version: u16, fields: &mut Fields) -> Result<Box<dyn Object>, DecodeError> {
+fn begin(version: u16) -> Result<Box<dyn Decoder>, DecodeError> {
     if version > VERSION_MAX {
         return Err(DecodeError::Unsupported("a time series has a version above 9"));
     }
+    Ok(Box::new(Reading { version, series: None }))
+}
+
+/// Codes each chunk as it arrives, because Redis' form can be several times its size.
+#[derive(Debug)]
+struct Reading {
+    version: u16,
+    /// With the number of chunks that it still needs. `None` before the header.
+    series: Option<(Series, u64)>,
+}
+
+impl Decoder for Reading {
+    fn step(&mut self, input: &mut dyn Input) -> Result<Option<Box<dyn Object>>, DecodeError> {
+        if let Some((Series { samples, .. }, left)) = &mut self.series {
+            if self.version < 2 {
+                let sample = Sample { time: input.unsigned()?, value: input.double()? };
+                samples.push_decoded(sample, samples.chunk_bytes)?;
+            } else {
+                samples.decode_chunk(input)?;
+            }
+            *left -= 1;
+        } else {
+            self.series = Some((decode_header(self.version, input)?, input.unsigned()?));
+        }
+        Ok(self.series.take_if(|(_, left)| *left == 0).map(|(series, _)| Box::new(series) as _))
+    }
+}
+
+fn decode_header(version: u16, fields: &mut dyn Input) -> Result<Series, DecodeError> {
     let (name, retention_ms) = (fields.text()?, time(fields)?);
     // The first versions count samples of 16 bytes, and several allow any size.
     let size = fields.unsigned()?.saturating_mul(if version < 2 { 16 } else { 1 });
@@ -92,18 +121,10 @@ fn decode(version: u16, fields: &mut Fields) -> Result<Box<dyn Object>, DecodeEr
         series.rules.reserve_exact(1);
         series.rules.push(decode_rule(version, fields)?);
     }
-    for _ in 0..fields.unsigned()? {
-        if version < 2 {
-            let sample = Sample { time: fields.unsigned()?, value: fields.double()? };
-            series.samples.push_decoded(sample, size as usize)?;
-        } else {
-            series.samples.decode_chunk(fields)?;
-        }
-    }
-    Ok(Box::new(series))
+    Ok(series)
 }
 
-fn decode_rule(version: u16, fields: &mut Fields) -> Result<Rule, DecodeError> {
+fn decode_rule(version: u16, fields: &mut dyn Input) -> Result<Rule, DecodeError> {
     let destination = fields.text()?.into();
     let grid =
         Grid { duration: time(fields)?, align: if version >= 6 { time(fields)? } else { 0 } };
@@ -121,10 +142,10 @@ fn decode_rule(version: u16, fields: &mut Fields) -> Result<Rule, DecodeError> {
     })
 }
 
-fn time(fields: &mut Fields) -> Result<u64, DecodeError> {
+fn time(fields: &mut dyn Input) -> Result<u64, DecodeError> {
     Some(fields.unsigned()?).filter(|time| *time <= TIME_MAX).ok_or(OUT_OF_RANGE)
 }
 
-fn count(fields: &mut Fields, max: usize, excess: &'static str) -> Result<u64, DecodeError> {
+fn count(fields: &mut dyn Input, max: usize, excess: &'static str) -> Result<u64, DecodeError> {
     Some(fields.unsigned()?).filter(|it| *it <= max as u64).ok_or(DecodeError::Unsupported(excess))
 }

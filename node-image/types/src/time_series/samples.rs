@@ -14,8 +14,8 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::chunk::{Chunk, Sample, TIME_MAX};
-use crate::format::{DecodeError, Fields};
+use super::chunk::{BATCH_SAMPLES, Chunk, Sample, TIME_MAX};
+use crate::format::{DecodeError, Input};
 use crate::{heap, unshared};
 
 pub(super) const CHUNK_BYTES_DEFAULT: usize = 4096;
@@ -45,7 +45,7 @@ impl Samples {
 
     /// Appends a chunk from its RDB form. It stays one chunk, so that a reloaded replica goes on
     /// like its primary.
-    pub(super) fn decode_chunk(&mut self, fields: &mut Fields) -> Result<(), DecodeError> {
+    pub(super) fn decode_chunk(&mut self, fields: &mut dyn Input) -> Result<(), DecodeError> {
         let mut bytes_max = 0;
         Chunk::decode(fields, self.is_plain, |sample| {
             self.push_decoded(sample, std::mem::replace(&mut bytes_max, usize::MAX))
@@ -79,6 +79,15 @@ impl Samples {
 
     pub(super) fn heap_bytes(&self) -> usize {
         self.chunks_heap_bytes + heap::array::<Arc<Chunk>>(self.chunks.len().next_power_of_two())
+    }
+
+    /// About what a clone and its scans take. A reverse scan has positions in its chunk, and a
+    /// batch of its samples.
+    pub(super) fn reader_bytes(&self, is_reverse: bool) -> usize {
+        let longest = self.chunks.iter().map(|chunk| chunk.len()).max().filter(|_| is_reverse);
+        let reversing =
+            longest.map_or(0, |len| 2 * len + len.min(BATCH_SAMPLES) * size_of::<Sample>());
+        heap::array::<Arc<Chunk>>(self.chunks.len()) + 2 * reversing
     }
 
     /// Each chunk, and the least size of its buffer in Redis, which appends to the last one.
@@ -223,7 +232,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::format::Field;
+    use crate::format::{Field, Fields};
     use crate::random::Random;
 
     fn filled(len: u64, mut value: impl FnMut(u64) -> f64) -> Samples {

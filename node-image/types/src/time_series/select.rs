@@ -21,6 +21,9 @@ use crate::keyspace::Keyspace;
 /// As in Redis.
 const SELECTED_LABELS_MAX: usize = 50;
 
+/// What a series takes while its group is reduced, beside its chunks.
+const MEMBER_BYTES: usize = 2048;
+
 /// What ends the names after `SELECTED_LABELS`.
 const KEYWORDS: [&str; 7] =
     ["AGGREGATION", "LIMIT", "GROUPBY", "REDUCE", "FILTER_BY_VALUE", "FILTER_BY_TS", "COUNT"];
@@ -226,6 +229,14 @@ impl<'a> Grouping<'a> {
         }
         if keys.is_partial() {
             return list_members(keys, reply, &groups, query);
+        }
+        for sources in groups.values() {
+            let mut bytes = 0;
+            for key in sources {
+                bytes +=
+                    MEMBER_BYTES + Series::at(keys, key)?.samples.reader_bytes(query.is_reverse);
+            }
+            keys.afford(bytes, "reading all series of a group at once")?;
         }
         let mut budget = EMPTY_VALUES_MAX;
         replies::entries(reply, groups.len());

@@ -7,11 +7,11 @@ use holdfast_wire::resp::ReplyBuf;
 use super::chunk::Sample;
 use super::links;
 use super::options::{Options, Settings, bounds, parse_value};
-use super::rule::Rule;
+use super::rule::{RULES_MAX, Rule};
 use super::series::{Added, Policy, Series, WRONG_TYPE};
 use crate::command::{Error, is_keyword, parse_f64};
 use crate::integer::parse_i64;
-use crate::keyspace::Keyspace;
+use crate::keyspace::{Keyspace, SMALL_NEED_BYTES};
 
 const NOT_A_SERIES: Error = Error::new("ERR TSDB: the key is not a TSDB key");
 const INVALID_TIME: Error = Error::new("ERR TSDB: invalid timestamp");
@@ -86,6 +86,11 @@ pub(super) fn add_many(
 ) -> Result<(), Error> {
     let &[name, ref rest @ ..] = args else { return Err(Error::wrong_arity(args)) };
     let (triples, []) = rest.as_chunks() else { return Err(Error::wrong_arity(args)) };
+    if triples.len() * RULES_MAX * size_of::<Sample>() >= SMALL_NEED_BYTES {
+        let rules = |[key, ..]: &[&[u8]; 3]| Series::at(keys, key).map_or(0, |it| it.rules.len());
+        let buckets: usize = triples.iter().map(rules).sum();
+        keys.afford(buckets * size_of::<Sample>(), "compacting these samples")?;
+    }
     let now = keys.now_ms().to_string();
     let mut logged = Vec::with_capacity(args.len());
     logged.push(name);

@@ -10,7 +10,7 @@ use super::{BUCKETS_MAX, DEPTH_MAX, INCREMENT_MAX, K_MAX, TopK, is_decay};
 use crate::command::{Command, Error, KeyArgs, KeyUse, is_keyword, parse_f64};
 use crate::double::reply_shortest;
 use crate::integer::parse_u64;
-use crate::keyspace::Keyspace;
+use crate::keyspace::{Keyspace, key_of};
 use crate::pages::Pages;
 
 const PER_ITEM: &str = "O(N * (K + D)) for N items, a list of K and depth D";
@@ -120,38 +120,38 @@ fn reserve(keys: &mut dyn Keyspace, reply: &mut ReplyBuf, args: &[&[u8]]) -> Res
 
 fn add(keys: &mut dyn Keyspace, reply: &mut ReplyBuf, args: &[&[u8]]) -> Result<(), Error> {
     let [_, _, items @ ..] = args else { return Err(Error::wrong_arity(args)) };
-    let pairs: Vec<[&[u8]; 2]> = items.iter().map(|item| [*item, b"1"]).collect();
-    apply(keys, reply, args, pairs.as_flattened(), "topk.add")
+    apply(keys, reply, args, items.iter().map(|item| (*item, 1)), 0, "topk.add")
 }
 
+/// As in Redis, an invalid increment ends the reply with an error, and the pairs before it stay
+/// applied.
 fn increment(keys: &mut dyn Keyspace, reply: &mut ReplyBuf, args: &[&[u8]]) -> Result<(), Error> {
-    let [_, _, pairs @ ..] = args else { return Err(Error::wrong_arity(args)) };
-    apply(keys, reply, args, pairs, "topk.incrby")
-}
-
-/// Applies pairs of an item and an increment, which stand for the last arguments. As in Redis, an
-/// invalid increment ends the reply with an error, and the pairs before it stay applied.
-fn apply(
-    keys: &mut dyn Keyspace,
-    reply: &mut ReplyBuf,
-    args: &[&[u8]],
-    pairs: &[&[u8]],
-    event: &str,
-) -> Result<(), Error> {
-    let ([_, key, ..], (all, [])) = (args, pairs.as_chunks()) else {
+    let (pairs, []) = args.get(2..).unwrap_or_default().as_chunks() else {
         return Err(Error::wrong_arity(args));
     };
-    let valid = all.iter().map_while(|[item, increment]| {
+    let valid = pairs.iter().map_while(|[item, increment]| {
         let increment = parse_u64(increment).filter(|number| *number <= INCREMENT_MAX.into())?;
         Some((*item, increment as u32))
     });
-    let valid: Vec<_> = valid.collect();
-    let skipped = all.len() - valid.len();
-    reply.array(valid.len() + skipped.min(1));
+    let skipped = pairs.len() - valid.clone().count();
+    apply(keys, reply, args, valid, skipped, "topk.incrby")
+}
+
+/// Applies items with their increments. The last `skipped` pairs of the arguments are not valid.
+fn apply<'a>(
+    keys: &mut dyn Keyspace,
+    reply: &mut ReplyBuf,
+    args: &[&[u8]],
+    valid: impl Iterator<Item = (&'a [u8], u32)> + Clone,
+    skipped: usize,
+    event: &str,
+) -> Result<(), Error> {
+    let (key, len) = (key_of(args), valid.clone().count());
+    reply.array(len + skipped.min(1));
     let done = keys.modify(key, |sketch: &mut TopK| {
         let mut dice = Dice::new(sketch.ranking.rolls.into());
-        for (item, increment) in &valid {
-            match sketch.add(item, *increment, &mut dice) {
+        for (item, increment) in valid {
+            match sketch.add(item, increment, &mut dice) {
                 Some(displaced) => reply.bulk(&displaced),
                 None => reply.null(),
             }
@@ -163,7 +163,7 @@ fn apply(
     if skipped > 0 {
         reply.error(BAD_INCREMENT);
     }
-    if valid.is_empty() {
+    if len == 0 {
         return Ok(());
     }
     keys.commit(args.split_at(args.len() - 2 * skipped).0, event);

@@ -21,16 +21,6 @@ impl Projection {
         Self { inputs, other: None }
     }
 
-    /// `None` unless the matrix has that size.
-    pub(super) fn decode(inputs: usize, outputs: usize, matrix: &[u8]) -> Option<Self> {
-        if inputs == 0 || inputs.checked_mul(outputs)?.checked_mul(4)? != matrix.len() {
-            return None;
-        }
-        let usual = Self::new(inputs);
-        let is_usual = matrix.chunks(4 * inputs).zip(0..).all(|(row, at)| row == usual.row(at));
-        Some(Self { inputs, other: (!is_usual).then(|| matrix.into()) })
-    }
-
     /// The usual matrix counts too, because every snapshot and every DUMP has it.
     pub(super) fn heap_bytes(&self, outputs: usize) -> usize {
         heap::shared(4 * self.inputs * outputs)
@@ -55,5 +45,40 @@ impl Projection {
             None if (row & column).count_ones().is_multiple_of(2) => scale,
             None => -scale,
         })
+    }
+}
+
+/// A matrix that is being read. Its first rows are not kept while they are the usual ones.
+#[derive(Debug)]
+pub(super) struct Matrix {
+    usual: Projection,
+    usual_rows: usize,
+    rest: Vec<u8>,
+}
+
+impl Matrix {
+    /// `None` unless a row can have that many inputs.
+    pub(super) fn new(inputs: u64) -> Option<Self> {
+        let usual = Projection::new(u32::try_from(inputs).ok().filter(|it| *it > 0)? as usize);
+        Some(Self { usual, usual_rows: 0, rest: Vec::new() })
+    }
+
+    pub(super) fn push(&mut self, part: &[u8]) {
+        self.rest.extend_from_slice(part);
+        let rows = self.rest.chunks_exact(4 * self.usual.inputs).zip(self.usual_rows..);
+        let count = rows.take_while(|(row, at)| *row == self.usual.row(*at)).count();
+        self.rest.drain(..count * 4 * self.usual.inputs);
+        self.usual_rows += count;
+    }
+
+    /// `None` unless the matrix has that many rows.
+    pub(super) fn finish(self, outputs: usize) -> Option<Projection> {
+        let Self { usual, usual_rows, rest } = self;
+        if outputs.checked_sub(usual_rows)?.checked_mul(4 * usual.inputs)? != rest.len() {
+            return None;
+        }
+        let is_usual = rest.is_empty();
+        let bytes = (0..usual_rows).flat_map(|at| usual.row(at)).chain(rest);
+        Some(Projection { inputs: usual.inputs, other: (!is_usual).then(|| bytes.collect()) })
     }
 }

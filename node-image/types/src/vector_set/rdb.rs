@@ -14,7 +14,7 @@ use holdfast_vectors::{Graph, NodeId, Restoring, SavedNode, Space, Vector};
 
 use super::VectorSet;
 use super::elements::Element;
-use super::projection::Projection;
+use super::projection::Matrix;
 use super::shape::{M_MAX, Shape};
 use crate::format::{DecodeError, Decoder, Field, Input};
 use crate::object::Object;
@@ -30,6 +30,8 @@ const ID_MAX: u64 = 1 << 62;
 
 const NEWER: DecodeError = DecodeError::Unsupported("a vector set is newer than Redis 8.8");
 const BAD_LINKS: DecodeError = DecodeError::Damaged("a vector set has invalid links or node IDs");
+const BAD_PROJECTION: DecodeError =
+    DecodeError::Damaged("a vector set's projection has the wrong size");
 const BAD_NODE: DecodeError = DecodeError::Damaged("a vector set has an invalid node");
 
 /// The nodes of a graph in the order of their keys.
@@ -104,6 +106,8 @@ struct Reading(Option<Partial>);
 struct Partial {
     set: VectorSet,
     graph: Restoring,
+    /// The projection until it is complete, with the bytes that are left of it.
+    matrix: Option<(Matrix, u64)>,
     has_attributes: bool,
     read: u32,
     count: u32,
@@ -113,6 +117,7 @@ impl Decoder for Reading {
     fn step(&mut self, input: &mut dyn Input) -> Result<Option<Box<dyn Object>>, DecodeError> {
         match &mut self.0 {
             None => self.0 = Some(decode_header(input)?),
+            Some(partial) if partial.matrix.is_some() => partial.add_weights(input)?,
             Some(partial) => partial.add_element(input)?,
         }
         let Some(Partial { mut set, graph, .. }) = self.0.take_if(|it| it.read == it.count) else {
@@ -130,21 +135,39 @@ fn decode_header(fields: &mut dyn Input) -> Result<Partial, DecodeError> {
     if flags > HAS_PROJECTION | HAS_ATTRIBUTES {
         return Err(NEWER);
     }
-    let mut shape = Shape::decode(dimensions, settings)
+    let shape = Shape::decode(dimensions, settings)
         .filter(|_| (1..u32::MAX.into()).contains(&count))
         .ok_or(DecodeError::Damaged("a vector set has an invalid size or quantization"))?;
-    if flags & HAS_PROJECTION != 0 {
-        let projection =
-            Projection::decode(fields.unsigned()? as usize, shape.dimensions, &fields.text()?);
-        let damaged = DecodeError::Damaged("a vector set's projection has the wrong size");
-        shape.projection = Some(projection.ok_or(damaged)?);
-    }
+    let matrix = match flags & HAS_PROJECTION {
+        0 => None,
+        _ => Some((Matrix::new(fields.unsigned()?).ok_or(BAD_PROJECTION)?, 0)),
+    };
     let (graph, has_attributes) =
         (Restoring::new(shape.space(), shape.m), flags & HAS_ATTRIBUTES != 0);
-    Ok(Partial { set: VectorSet::new(shape), graph, has_attributes, read: 0, count: count as u32 })
+    Ok(Partial {
+        set: VectorSet::new(shape),
+        graph,
+        matrix,
+        has_attributes,
+        read: 0,
+        count: count as u32,
+    })
 }
 
 impl Partial {
+    fn add_weights(&mut self, fields: &mut dyn Input) -> Result<(), DecodeError> {
+        if let Some((matrix, left)) = &mut self.matrix {
+            let part;
+            (part, *left) = fields.part(*left)?;
+            matrix.push(&part);
+        }
+        if let Some((matrix, _)) = self.matrix.take_if(|(_, left)| *left == 0) {
+            let shape = &mut self.set.shape;
+            shape.projection = Some(matrix.finish(shape.dimensions).ok_or(BAD_PROJECTION)?);
+        }
+        Ok(())
+    }
+
     fn add_element(&mut self, fields: &mut dyn Input) -> Result<(), DecodeError> {
         let (set, name) = (&mut self.set, fields.text()?);
         let attributes = if self.has_attributes { fields.text()? } else { Vec::new() };

@@ -80,6 +80,10 @@ impl Shape {
         self.projection.as_ref().map_or(0, |projection| projection.inputs)
     }
 
+    pub(super) fn projection_bytes(&self) -> usize {
+        self.projection.as_ref().map_or(0, |projection| projection.heap_bytes(self.dimensions))
+    }
+
     pub(super) fn space(&self) -> Space {
         Space::of_set(self.storage, self.dimensions)
     }

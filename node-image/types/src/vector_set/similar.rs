@@ -10,6 +10,7 @@ use super::read::reply_attributes;
 use super::shape::Stored;
 use crate::command::{Error, is_keyword};
 use crate::double::reply_shortest;
+use crate::integer::parse_u64;
 use crate::keyspace::{Keyspace, key_of};
 
 const COUNT_DEFAULT: usize = 10;
@@ -17,6 +18,10 @@ const EF_DEFAULT: usize = 100;
 
 /// Without FILTER-EF, a filtered search follows the links of this many nodes for each result.
 const EFFORT_PER_RESULT: usize = 100;
+
+/// The memory for an element that a search keeps, and for the parsed form of a filter.
+const CANDIDATE_BYTES: usize = 64;
+const FILTER_BYTES_PER_BYTE: usize = 128;
 
 struct Options<'a> {
     has_scores: bool,
@@ -128,11 +133,25 @@ fn take_query(set: &VectorSet, rest: &mut &[&[u8]]) -> Result<Vector, Error> {
     shape.prepared(&numbers).map(|(vector, _)| vector)
 }
 
+/// At most what the options make a search take in a set of `len` elements.
+fn search_bytes(args: &[&[u8]], len: usize) -> usize {
+    let bytes = |[option, value]: &[&[u8]; 2]| {
+        if is_keyword(option, "COUNT") || is_keyword(option, "EF") {
+            parse_u64(value).map_or(0, |count| len.min(count as usize) * CANDIDATE_BYTES)
+        } else {
+            usize::from(is_keyword(option, "FILTER")) * value.len() * FILTER_BYTES_PER_BYTE
+        }
+    };
+    args.array_windows().skip(2).map(bytes).sum()
+}
+
 pub(super) fn similar(
     keys: &mut dyn Keyspace,
     reply: &mut ReplyBuf,
     args: &[&[u8]],
 ) -> Result<(), Error> {
+    let len = keys.get::<VectorSet>(key_of(args))?.map_or(0, |set| set.graph.len());
+    keys.afford(search_bytes(args, len), "a search with this COUNT, EF and FILTER")?;
     let Some(set) = keys.get::<VectorSet>(key_of(args))? else {
         reply.array(0);
         return Ok(());
