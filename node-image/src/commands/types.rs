@@ -220,6 +220,10 @@ impl types::Keyspace for Keyspace<'_> {
         Err(Error::text(format!("OOM the value needs {bytes} more bytes, which exceeds {limit}")))
     }
 
+    fn spare_bytes(&self) -> usize {
+        self.0.reservation().left(0)
+    }
+
     fn changed(&mut self, key: &[u8], event: &str) {
         let ctx = &mut self.0;
         ctx.touched(key);

@@ -4,6 +4,7 @@
 //!   | kind:3 length:5 | payload |      length 30: a u16 follows, 31: a u32
 //!
 //!   null, boolean, number   its text, as it is printed
+//!   float in an array       that, or a shorter binary form
 //!   string                  its UTF-8 bytes
 //!   string with escapes     its UTF-8 bytes, the length of its text (u32)
 //!   array                   value*, the length of its text (u16)
@@ -21,6 +22,10 @@ pub(super) const CONTAINER_BYTES_MAX: usize = 2048;
 
 /// The bytes that [`open`] writes.
 pub(super) const OPEN_BYTES: usize = 3;
+
+/// Marks the first byte of a [`super::binary`] form, which also has the length of its text.
+pub(super) const BINARY: u8 = 0x80;
+pub(super) const TEXT_LEN_MASK: u8 = 31;
 
 const LENGTH_MASK: u8 = 31;
 const LENGTH_U16: u8 = 30;
@@ -109,7 +114,7 @@ pub(super) fn around(entries: &[u8], container: Kind, range: Range<usize>) -> [&
     [before, tail.split_at(tail.len() - after.len()).0, after]
 }
 
-/// The text of a number or literal, the bytes of a string, or the entries of a container.
+/// The payload of a number or literal, the bytes of a string, or the entries of a container.
 #[inline]
 pub(super) fn contents(value: &[u8]) -> &[u8] {
     let (start, end) = extent(value);
@@ -130,7 +135,10 @@ pub(super) fn has_escapes(value: &[u8]) -> bool {
 #[inline]
 pub(super) fn text_len(value: &[u8]) -> usize {
     match code(value) {
-        0..4 => contents(value).len(),
+        0..4 => match contents(value) {
+            [head @ BINARY..=u8::MAX, ..] => (head & TEXT_LEN_MASK).into(),
+            text => text.len(),
+        },
         4 => contents(value).len() + 2,
         ESCAPED => value.last_chunk().map_or(0, |len| u32::from_le_bytes(*len) as usize),
         _ => value.last_chunk().map_or(0, |len| u16::from_le_bytes(*len).into()),
@@ -174,18 +182,35 @@ pub(super) fn put_plain(out: &mut Vec<u8>, kind: Kind, contents: &[u8]) {
 
 /// Appends any string.
 pub(super) fn put_string(out: &mut Vec<u8>, string: &[u8]) {
+    let escape_bytes = escape_bytes(string);
+    open_string(out, string.len(), escape_bytes);
+    out.extend_from_slice(string);
+    close_string(out, string.len(), escape_bytes);
+}
+
+/// The bytes that escapes add to the text of a string.
+pub(super) fn escape_bytes(string: &[u8]) -> usize {
     let extra_bytes = |byte: &u8| match byte {
         b'"' | b'\\' | 8 | 9 | 10 | 12 | 13 => 1,
         0..32 => 5,
         _ => 0,
     };
-    let extra: usize = string.iter().map(extra_bytes).sum();
-    if extra == 0 {
-        return put_plain(out, Kind::String, string);
+    string.iter().map(extra_bytes).sum()
+}
+
+/// Appends what comes before the bytes of a string.
+pub(super) fn open_string(out: &mut Vec<u8>, len: usize, escape_bytes: usize) {
+    match escape_bytes {
+        0 => put_header(out, Kind::String as u8, len),
+        _ => put_header(out, ESCAPED, len + 4),
     }
-    put_header(out, ESCAPED, string.len() + 4);
-    out.extend_from_slice(string);
-    out.extend(u32::try_from(string.len() + extra + 2).unwrap_or(u32::MAX).to_le_bytes());
+}
+
+/// Appends what comes after them.
+pub(super) fn close_string(out: &mut Vec<u8>, len: usize, escape_bytes: usize) {
+    if escape_bytes > 0 {
+        out.extend(u32::try_from(len + escape_bytes + 2).unwrap_or(u32::MAX).to_le_bytes());
+    }
 }
 
 /// Starts a container, and returns its offset. Its entries follow, and then [`close`].

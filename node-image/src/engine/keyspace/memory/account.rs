@@ -64,12 +64,15 @@ fn stays_below(mark: usize, more: usize) -> bool {
 }
 
 /// A quarter of the host's free memory is left to others.
+fn host_bytes() -> usize {
+    match kernel_bytes("/proc/meminfo", "MemAvailable:") as usize {
+        0 => usize::MAX,
+        free => (free / 4 * 3).max(UNCHECKED_HOST_BYTES),
+    }
+}
+
 fn host_has(more: usize) -> bool {
-    more <= UNCHECKED_HOST_BYTES
-        || match kernel_bytes("/proc/meminfo", "MemAvailable:") {
-            0 => true,
-            free => more as u64 <= free / 4 * 3,
-        }
+    more <= UNCHECKED_HOST_BYTES || more <= host_bytes()
 }
 
 /// Whether the process may take so many more bytes.
@@ -167,9 +170,13 @@ impl Reservation {
 
     /// The most that [`Self::take`] would grant besides so many bytes, for work with a budget.
     pub(crate) fn left(&self, besides: usize) -> usize {
-        let Some(ceiling) = self.ceiling.filter(|_| self.may_refuse) else { return usize::MAX };
-        let used = self.counted.max(resident_bytes()) + besides;
-        ceiling.hard.saturating_sub(used).max(self.granted)
+        let below = |Ceiling { hard, .. }| {
+            // Free pages are worth returning once they are a notable part of the result.
+            stays_below(hard, hard.saturating_sub(self.counted) / 4 * 3);
+            hard.saturating_sub(self.counted.max(resident_bytes()) + besides).max(self.granted)
+        };
+        let left = self.ceiling.map_or(usize::MAX, below);
+        if self.may_refuse { left.min(host_bytes()) } else { usize::MAX }
     }
 
     /// How far the counted memory is below the soft mark.
