@@ -50,7 +50,7 @@ impl<'a> Cursor<'a> {
         Self { bytes, at: 0, budget }
     }
 
-    fn spend(&mut self, bytes: usize) -> Result<(), Stop> {
+    pub(crate) fn spend(&mut self, bytes: usize) -> Result<(), Stop> {
         self.budget = self.budget.saturating_sub(bytes);
         if self.is_spent() { Err(Stop::Bad(TOO_LARGE)) } else { Ok(()) }
     }

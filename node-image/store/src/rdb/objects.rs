@@ -218,4 +218,20 @@ impl Input for Tagged<'_, '_> {
     fn text(&mut self) -> Result<Vec<u8>, DecodeError> {
         self.take_tag(&[tag::TEXT]).and_then(|()| self.0.text())
     }
+
+    fn part(&mut self, left: u64) -> Result<(Vec<u8>, u64), DecodeError> {
+        let (part, left) = if left > 0 {
+            let part = self.0.take(PART_BYTES.min(left)).map_err(decode_error)?;
+            (part.to_vec(), left - part.len() as u64)
+        } else {
+            match field(self.0).map_err(decode_error)? {
+                Some(Field::Long(len)) => (Vec::new(), len),
+                Some(Field::Text(text)) => (text.into_owned(), 0),
+                _ => return Err(DecodeError::Damaged(UNEXPECTED)),
+            }
+        };
+        // What is decoded from it, and meanwhile a copy.
+        self.0.spend(2 * part.len()).map_err(decode_error)?;
+        Ok((part, left))
+    }
 }
