@@ -55,6 +55,9 @@ const REWRITES_KEPT: usize = if cfg!(test) { 64 } else { 8192 };
 /// The documents that one call of [`Index::refresh_due`] reads again.
 const DUE_PER_STEP: usize = 16;
 
+/// The same for [`Index::retry`].
+const RETRIES_PER_STEP: usize = 256;
+
 /// Identifies a document in its index. The id of a removed one is used again.
 pub(crate) type Id = u32;
 
@@ -79,6 +82,8 @@ pub(crate) struct Index {
     columns: Vec<Column>,
     /// The documents that change when that time has passed.
     due: BTreeSet<(i64, Id)>,
+    /// The keys for which there was no memory, each with a part of what it needed.
+    refused: BTreeMap<Box<[u8]>, usize>,
     slot_lens: BTreeMap<Slot, u32>,
     next_serial: u64,
     /// The latest of `rewrite_count` rewrites.
@@ -121,6 +126,7 @@ impl Index {
             ids: Keys::default(),
             terms: Dictionary::default(),
             due: BTreeSet::new(),
+            refused: BTreeMap::new(),
             slot_lens: BTreeMap::new(),
             next_serial: 0,
             rewrites: VecDeque::new(),
@@ -147,15 +153,10 @@ impl Index {
         let record = value.as_deref().and_then(|it| Record::of(it, &self.schema, source.now_ms));
         let expiry_ms = stored.and_then(|stored| stored.expiry_ms);
         let id = self.ids.get(key);
+        self.refused.remove(key);
         let Some(record) = record else { return self.remove(id, key) };
-        let extract = if record.passes(&self.schema, key) {
-            let bytes = record.bytes();
-            let extract = self.room.check(self, record, bytes);
-            let extract = extract.and_then(|()| record.extract(&self.schema, bytes));
-            extract.map_err(|reason| self.fail(reason, key)).ok()
-        } else {
-            None
-        };
+        let extract =
+            record.passes(&self.schema, key).then(|| self.extract(record, id, key)).flatten();
         let due_ms = record.due_ms(&self.schema);
         let Some(extract) = extract.or_else(|| due_ms.map(|_| Extract::dormant())) else {
             return self.remove(id, key);
@@ -166,6 +167,22 @@ impl Index {
             None => self.fail("The index is limited to 4294967295 documents".into(), key),
         }
         self.room.note_growth(self.heap_bytes().saturating_sub(before));
+    }
+
+    /// Tries some of the refused keys again, if they needed less than half of `room_bytes`. One that
+    /// fails waits for twice the room.
+    pub(crate) fn retry(&mut self, source: &Source<'_>, room_bytes: usize) {
+        let (mut left, mut keys) = (room_bytes / 2, Vec::new());
+        for (key, need) in &self.refused {
+            if keys.len() < RETRIES_PER_STEP && *need < left {
+                left -= need;
+                keys.push((key.clone(), *need));
+            }
+        }
+        for (key, need) in keys {
+            self.refresh(source, &key);
+            self.refused.entry(key).and_modify(|more| *more = (*more).max(2 * need + 1));
+        }
     }
 
     /// Refreshes some of the documents whose key or field has expired. True if none is left.
@@ -311,6 +328,33 @@ impl Index {
             + heap::tree::<(i64, Id), ()>(self.due.len())
             + heap::tree::<Slot, u32>(self.slot_lens.len())
             + heap::array::<Id>(self.rewrites.capacity())
+    }
+
+    /// `None` after a failure.
+    fn extract<'a>(
+        &mut self,
+        record: Record<'a>,
+        id: Option<Id>,
+        key: &[u8],
+    ) -> Option<Extract<'a>> {
+        let bytes = record.bytes();
+        self.room.check_items(self, record, bytes).map_err(|need| self.refuse(need, key)).ok()?;
+        let extract =
+            record.extract(&self.schema, bytes).map_err(|why| self.fail(why, key)).ok()?;
+        if !id.and_then(|id| self.documents.get(id)).is_some_and(|it| it.has_text_of(&extract)) {
+            self.room.check_texts(self, &extract).map_err(|need| self.refuse(need, key)).ok()?;
+        }
+        Some(extract)
+    }
+
+    fn refuse(&mut self, need: usize, key: &[u8]) {
+        self.refused.insert(key.into(), need);
+        let reason = format!(
+            "OOM Indexing the key needs at least {} MiB, which would exceed the memory limit. \
+             Split the document, or add memory",
+            need.div_ceil(1 << 20)
+        );
+        self.fail(reason, key);
     }
 
     fn fail(&mut self, reason: String, key: &[u8]) {

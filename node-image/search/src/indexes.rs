@@ -226,6 +226,15 @@ impl Indexes {
         true
     }
 
+    /// Indexes some of the documents that were refused, if so many bytes are clearly enough.
+    pub fn retry(&mut self, store: &Store, now_ms: i64, room_bytes: usize) {
+        let share = room_bytes / self.built.len().max(1);
+        for (name, built) in &mut self.built {
+            built.index.retry(&Source { store, db: name.db, now_ms }, share);
+        }
+        self.measure();
+    }
+
     /// Whether an index has been started, so that the store's change feed is on.
     pub fn has_index(&self) -> bool {
         !self.built.is_empty()

@@ -90,6 +90,8 @@ pub(crate) struct Growth {
     pub(crate) check_at: Option<usize>,
     /// The size of the unit after its last compaction.
     pub(crate) compacted_bytes: usize,
+    /// The size of the data when the indexes last followed it.
+    pub(crate) indexed_at: Option<usize>,
     /// More writes would exceed the memory limit.
     pub(crate) is_at_limit: bool,
 }
@@ -129,6 +131,11 @@ impl Unit {
     /// Reserves space for this many bytes of effects, if memory allows.
     pub fn reserve(&mut self, bytes: usize) {
         let _ = self.bytes.try_reserve(bytes);
+    }
+
+    /// The spare capacity left by a large write.
+    pub(crate) fn spare_bytes(&self) -> usize {
+        self.bytes.capacity() - self.bytes.len()
     }
 
     /// Frees the spare capacity left by a large write, which `maxmemory` does not count.

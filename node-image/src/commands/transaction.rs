@@ -10,7 +10,7 @@ use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Origin, O
 use crate::engine::acl;
 use crate::engine::clients::{ClientId, Multi, watch};
 use crate::engine::core::Core;
-use crate::engine::dispatch::{self, Call, keys, large_unit};
+use crate::engine::dispatch::{self, Call, backpressure, keys, large_unit};
 use crate::engine::standalone::traffic;
 
 #[doc(hidden)]
@@ -132,8 +132,12 @@ fn exec(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
         }
         let mark = ctx.reply.mark();
         run_queued(ctx, command, &args);
+        if command.is_write() || backpressure::runs_a_script(command) {
+            // As in Redis, the error of `maxmemory` itself stops nothing.
+            let error = ctx.reply.since(mark).strip_prefix(b"-OOM ");
+            is_stopped |= error.is_some_and(|text| !text.starts_with(b"command not allowed"));
+        }
         if command.is_write() {
-            is_stopped |= ctx.reply.since(mark).starts_with(b"-OOM ");
             large_unit::after_queued(ctx.core);
         }
     }

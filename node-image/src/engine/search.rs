@@ -182,6 +182,11 @@ fn step(core: &mut Core) -> bool {
 
 /// Publishes the state of the indexes, and does the periodic work.
 pub(crate) fn cron(core: &mut Core) {
+    if core.search.is_used() && !boot::is_loading(core) {
+        follow(core);
+        let room_bytes = account::steady_bytes(core);
+        core.search.indexes.retry(&core.store, core.now_ms, room_bytes);
+    }
     publish(core);
     definitions::cron(core);
     let mut coordinated = std::mem::take(&mut core.search.coordinated);

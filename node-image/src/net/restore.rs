@@ -2,9 +2,12 @@
 
 use holdfast_store::rdb::dump_payload;
 use holdfast_store::{Limits, Value};
-use holdfast_wire::resp::{self, request::encode_into};
+use holdfast_wire::resp;
 
 use super::peer::{Peer, PeerError};
+
+/// Requests are collected up to this size. A larger payload is sent without a copy.
+const BUFFER_BYTES: usize = 1 << 20;
 
 /// A key to send. The value is a clone that shares its large parts. Serialising it can be slow, so
 /// the sending thread does that.
@@ -40,12 +43,22 @@ pub(crate) fn restore(
     replace: bool,
     arrived: &mut Vec<usize>,
 ) -> Result<Option<String>, PeerError> {
-    let mut bytes = Vec::with_capacity(keys.iter().map(|one| one.bytes() + 128).sum());
+    let mut bytes = Vec::new();
     for one in keys {
         let (ttl, payload) = (one.ttl_ms.to_string(), one.payload());
         let args: [&[u8]; 5] = [b"RESTORE-ASKING", &one.key, ttl.as_bytes(), &payload, b"REPLACE"];
-        let count = if replace { 5 } else { 4 };
-        encode_into(&mut bytes, args.get(..count).unwrap_or_default());
+        let args = args.get(..if replace { 5 } else { 4 }).unwrap_or_default();
+        bytes.extend(format!("*{}\r\n", args.len()).bytes());
+        for arg in args {
+            bytes.extend(format!("${}\r\n", arg.len()).bytes());
+            if bytes.len() + arg.len() > BUFFER_BYTES {
+                peer.send(&std::mem::take(&mut bytes))?;
+                peer.send(arg)?;
+            } else {
+                bytes.extend_from_slice(arg);
+            }
+            bytes.extend(b"\r\n");
+        }
     }
     peer.send(&bytes)?;
     let mut refusal = None;

@@ -66,7 +66,7 @@ class Pod:
             .decode()
             .splitlines()
         )
-        return dict(line.split(":", 1) for line in lines if ":" in line)[field]
+        return dict(line.split(":", 1) for line in lines if ":" in line).get(field, "")
 
     def wait_until_indexed(self) -> None:
         """A backfill may also stop for lack of memory."""
@@ -95,6 +95,8 @@ def start(program: Sequence[str], home: Path, port: int, *options: str) -> Itera
         try:
             pod = Pod(process, port)
             wait_for("the node to start", lambda: pod.ask("PING"))
+            if process.poll() is not None:
+                raise SystemExit(f"the node has ended; is port {port} in use?")
             yield pod
         finally:
             process.kill()

@@ -137,6 +137,10 @@ impl Document {
         heap::shared(self.key.len()) + heap::array::<Entry>(self.entries.len()) + terms
     }
 
+    pub(super) fn has_text_of(&self, extract: &Extract<'_>) -> bool {
+        self.terms.as_ref().map(|terms| terms.digest) == extract.digest
+    }
+
     /// Takes new contents, and returns whether its terms or entries have changed.
     pub(super) fn update(
         &mut self,
@@ -148,8 +152,7 @@ impl Document {
     ) -> bool {
         (self.is_dormant, self.score) = (extract.is_dormant, extract.score);
         self.value_bytes = extract.value_bytes.try_into().unwrap_or(u32::MAX);
-        let digest = digest(&extract);
-        let has_other_text = self.terms.as_ref().map(|terms| terms.digest) != digest;
+        let (digest, has_other_text) = (extract.digest, !self.has_text_of(&extract));
         if has_other_text {
             for occurrences in self.terms.iter().flat_map(|terms| terms.by_term()) {
                 occurrences.iter().take(1).for_each(|it| dictionary.remove(it.term, id));
@@ -185,7 +188,7 @@ impl Document {
     }
 }
 
-fn digest(extract: &Extract<'_>) -> Option<u128> {
+pub(super) fn digest(extract: &Extract<'_>) -> Option<u128> {
     let language = xxh3_128_with_seed(extract.language.name().as_bytes(), 0);
     let mix = |digest: u128, (field, text): &(usize, Text<'_>)| {
         digest.rotate_left(64)

@@ -10,7 +10,7 @@ use holdfast_store::{Value, heap};
 use holdfast_types::json_path::Content;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::record::{Record, scalars, select};
+use super::record::{Extract, Record, scalars, select};
 use super::{Dictionary, Index, Occurrence};
 use crate::schema::{Field, FieldKind};
 use crate::text;
@@ -39,6 +39,9 @@ pub enum Contents<'a> {
 /// Whether there is memory for so many more bytes.
 pub(crate) type Fits<'a> = &'a dyn Fn(usize) -> bool;
 
+/// The error is at least what was needed.
+type Refused = Result<(), usize>;
+
 /// The memory that is left for the documents of all indexes.
 #[derive(Debug)]
 pub(crate) struct Room {
@@ -62,25 +65,32 @@ impl Room {
         self.unchecked.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// The reason, if the index cannot take this record.
-    pub(super) fn check(
+    /// Checks the fields of a record that are not text, before they are extracted.
+    pub(super) fn check_items(&self, index: &Index, record: Record<'_>, bytes: usize) -> Refused {
+        self.check(index, bytes, |count| count.record(record, false))
+    }
+
+    /// Checks a text that is about to be indexed.
+    pub(super) fn check_texts(&self, index: &Index, extract: &Extract<'_>) -> Refused {
+        let bytes = extract.texts.iter().map(|(_, text)| text.len()).sum();
+        self.check(index, bytes, |count| {
+            let mut texts = extract.texts.iter();
+            texts.try_for_each(|(at, text)| count.text(*at, index.schema.fields.get(*at)?, text))
+        })
+    }
+
+    fn check(
         &self,
         index: &Index,
-        record: Record<'_>,
         bytes: usize,
-    ) -> Result<(), String> {
+        visit: impl FnOnce(&mut Count<'_>) -> Option<()>,
+    ) -> Refused {
         let bound = bytes.saturating_mul(BYTES_PER_BYTE_MAX);
-        if self.unchecked.load(Ordering::Relaxed).saturating_add(bound) < STEP_BYTES {
-            return Ok(());
+        if self.unchecked.load(Ordering::Relaxed).saturating_add(bound) >= STEP_BYTES {
+            Count::within(index, bound, &self.fits, visit)?;
+            self.unchecked.store(0, Ordering::Relaxed);
         }
-        let counted = Count::within(index, bound, &self.fits, |count| count.record(record));
-        counted.map(|_| self.unchecked.store(0, Ordering::Relaxed)).map_err(|need| {
-            format!(
-                "OOM Indexing the key needs at least {} MiB, which would exceed the memory limit. \
-                 Split the document or add memory, and write it again",
-                need.div_ceil(1 << 20)
-            )
-        })
+        Ok(())
     }
 }
 
@@ -96,9 +106,12 @@ impl Index {
         match contents {
             Contents::Value(value) => {
                 Record::of(value, &self.schema, i64::MIN).map_or(Ok(0), |record| {
-                    Count::within(self, bound(record.bytes()), fits, |count| count.record(record))
+                    Count::within(self, bound(record.bytes()), fits, |count| {
+                        count.record(record, true)
+                    })
                 })
             }
+            Contents::Fields(_) if self.schema.is_json => Ok(0),
             Contents::Fields(args) => {
                 let values = || {
                     self.indexed_fields().flat_map(|(at, field)| {
@@ -158,8 +171,10 @@ impl<'a> Count<'a> {
         Some(())
     }
 
-    fn record(&mut self, record: Record<'_>) -> Option<()> {
-        for (at, field) in self.index.indexed_fields() {
+    fn record(&mut self, record: Record<'_>, with_texts: bool) -> Option<()> {
+        let is_counted =
+            |field: &Field| with_texts || !matches!(field.kind, FieldKind::Text { .. });
+        for (at, field) in self.index.indexed_fields().filter(|(_, field)| is_counted(field)) {
             match record {
                 Record::Hash(hash, _) => {
                     let text = hash.get(field.identifier.as_bytes());

@@ -6,6 +6,7 @@ use holdfast_store::string::Text;
 use holdfast_types::json_path::{Content, Node};
 use holdfast_vectors::{Vector, VectorError};
 
+use super::document::digest;
 use crate::rows::{Value, format_number};
 use crate::schema::{Field, FieldKind, Schema, shown};
 use crate::shape;
@@ -27,6 +28,8 @@ pub(super) struct Extract<'a> {
     pub(super) value_bytes: usize,
     /// Each value of a text field, after the position of the field.
     pub(super) texts: Vec<(usize, Text<'a>)>,
+    /// Of the texts and their language, if there are any.
+    pub(super) digest: Option<u128>,
     /// For each field.
     pub(super) items: Vec<Vec<Item>>,
 }
@@ -149,6 +152,7 @@ impl<'a> Record<'a> {
             language: language.unwrap_or(schema.language),
             value_bytes,
             texts: Vec::new(),
+            digest: None,
             items: Vec::with_capacity(schema.fields.len()),
         };
         for (position, field) in schema.fields.iter().enumerate() {
@@ -170,7 +174,7 @@ impl<'a> Record<'a> {
             }
             extract.items.push(items);
         }
-        Ok(extract)
+        Ok(Extract { digest: digest(&extract), ..extract })
     }
 
     /// Passes each string of a field to `add`, and makes items of its other values. Returns whether

@@ -3,7 +3,7 @@
 use holdfast_store::Value;
 use holdfast_store::number::{IntText, parse_i64};
 use holdfast_store::rdb::{
-    Problem, RdbError, TOO_LARGE, dump_payload, restore_payload_within, saved_len, with_right_sum,
+    Problem, RdbError, TOO_LARGE, dump_payload, restore_payload_within, with_right_sum,
 };
 
 use crate::commands::parse::{integer, is_keyword};
@@ -21,9 +21,8 @@ pub(super) fn dump(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let limits = keys.limits();
     match keys.value(args[1]) {
         Some(value) => {
-            // The payload, and the reply. Only near the limit is it worth measuring them.
-            let take = |bytes: usize| reservation.clone().take(2 * bytes);
-            take(value.heap_bytes()).or_else(|_| take(saved_len(value, &limits)))?;
+            // The payload, and the reply.
+            reservation.check_payload(value, &limits, 2)?;
             reply.bulk(&dump_payload(value, &limits));
         }
         None => reply.null(),

@@ -2,6 +2,7 @@
 //!
 //! Conditions are not replicated, because the primary has already evaluated them.
 
+use holdfast_store::Value;
 use holdfast_store::number::IntText;
 
 use super::expiry::{Changed, point_ms};
@@ -275,6 +276,10 @@ pub(super) fn hgetdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let fields = fields::at(args, 2, NOT_AS_MANY)?;
     ctx.keys().hash(key)?;
     let now_ms = ctx.keys().fields_now_ms();
+    if let Some(Value::Hash(hash)) = ctx.large_value(key) {
+        let values = fields.iter().filter_map(|field| hash.view(now_ms).get(field));
+        ctx.reserve_removal(values.map(|value| value.len()), 1)?;
+    }
     let mut removed: Vec<&[u8]> = Vec::new();
     let answers = ctx.keys().change_hash(key, Missing::Skip, |hash, _| {
         let mut answers = Vec::with_capacity(fields.len());

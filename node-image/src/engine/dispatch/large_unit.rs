@@ -32,6 +32,9 @@ const VALUE_BYTES_MAX: usize = 128 << 20;
 const FRAMING_BYTES: usize = 64;
 /// The copies that are made of a unit: for the log, the AOF and replicas.
 const COPIES: usize = 3;
+/// The growth of the data after which the indexes follow, so that their memory counts too. They
+/// read a whole document each time.
+const UNINDEXED_BYTES_MAX: usize = 32 << 10;
 /// Elements of deleted values that are freed in one step.
 const CHUNKS: usize = 256;
 
@@ -40,7 +43,10 @@ type Key<'a> = (usize, &'a [u8]);
 
 /// Called after each write of a script.
 pub(crate) fn after_command(core: &mut Core) {
-    if core.memory.resident.limit().is_some() {
+    let data_bytes = core.store.used_bytes();
+    let indexed_at = *core.unit.growth.indexed_at.get_or_insert(data_bytes);
+    if data_bytes > indexed_at + UNINDEXED_BYTES_MAX && core.memory.resident.limit().is_some() {
+        core.unit.growth.indexed_at = Some(data_bytes);
         search::follow(core);
     }
     let allowance = core.memory.allowance(UNIT_BYTES_MAX);

@@ -5,7 +5,7 @@ use holdfast_store::Value;
 
 use super::context::Ctx;
 use super::fast_path::is_log_read;
-use super::spec::{Command, Flags};
+use super::spec::{Command, Flags, Group};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory::account::{Reservation, UNCHECKED_BYTES};
@@ -15,8 +15,8 @@ use crate::messages::reply::CommandError;
 pub(super) const SHORT_REQUEST_BYTES: usize = 32 << 10;
 /// What an element takes in a collection or a vector of its own, besides its bytes.
 pub(crate) const ELEMENT_BYTES: usize = 48;
-/// The copies of a write on its way to the log, the append-only file and replicas.
-const LOG_COPIES: usize = 2;
+/// What a reply of small elements takes in Lua, for each of its bytes.
+pub(crate) const LUA_BYTES_PER_BYTE: usize = 3;
 /// The framing of a bulk string.
 const FRAMING_BYTES: usize = 8;
 
@@ -44,37 +44,38 @@ impl Need {
         if let Some(key) = command.first_key().and_then(|at| args.get(at))
             && bytes >= SHORT_REQUEST_BYTES
         {
-            self.replaced += core.store.entry_bytes(db, key).unwrap_or(0);
-            self.add_indexing(core, (db, key), Contents::Fields(args))?;
-        }
-        Ok(())
-    }
-
-    /// Adds a bound on what the indexes take for a key. It is tight only where that matters.
-    fn add_indexing(
-        &mut self,
-        core: &Core,
-        key: (usize, &[u8]),
-        contents: Contents<'_>,
-    ) -> Reserved {
-        let with = |bytes: usize| Self { data: self.data.saturating_add(bytes), ..*self };
-        match core.search.growth(key, contents, &|bytes| with(bytes).reserve(core).is_ok()) {
-            Ok(bytes) => self.data += bytes,
-            Err(bytes) => {
-                return Err(CommandError::text(format!(
-                    "OOM Indexing the key needs at least {} MiB, which the node does not have. \
-                     Split the document, or add memory.",
-                    bytes.div_ceil(1 << 20)
-                )));
+            if !matches!(command.group, Group::List | Group::Set | Group::SortedSet | Group::Stream)
+            {
+                self.replaced += core.store.entry_bytes(db, key).unwrap_or(0);
+            }
+            if command.group == Group::Hash {
+                self.check_indexing(core, (db, key), Contents::Fields(args))?;
             }
         }
         Ok(())
     }
 
+    /// Checks that what the indexes take for a key fits too. That is not added, because the bound
+    /// is tight only where it must be.
+    fn check_indexing(self, core: &Core, key: (usize, &[u8]), contents: Contents<'_>) -> Reserved {
+        let with = |bytes: usize| Self { data: self.data.saturating_add(bytes), ..self };
+        let growth = core.search.growth(key, contents, &|bytes| with(bytes).reserve(core).is_ok());
+        growth.map(drop).map_err(|bytes| {
+            CommandError::text(format!(
+                "OOM Indexing the key needs at least {} MiB, which the node does not have. Split \
+                 the document, or add memory.",
+                bytes.div_ceil(1 << 20)
+            ))
+        })
+    }
+
     fn reserve(self, core: &Core) -> Reserved {
-        let copies = if is_log_read(core) { LOG_COPIES } else { 0 };
+        // The unit and the log each take a copy, in what an earlier large write has left if they can.
+        let spare = [core.unit.spare_bytes(), core.log.surplus_bytes()];
+        let copies = spare.map(|bytes| self.effects.saturating_sub(bytes)).iter().sum();
+        let copies = if is_log_read(core) { copies } else { 0 };
         let mut reservation = Reservation::new(core);
-        reservation.take((self.data + copies * self.effects).saturating_sub(self.released))?;
+        reservation.take((self.data + copies).saturating_sub(self.released))?;
         reservation.keep(self.data.saturating_sub(self.replaced))
     }
 }
@@ -143,9 +144,9 @@ impl Ctx<'_> {
             return Ok(());
         }
         let replaced = self.core.store.entry_bytes(key.0, key.1).unwrap_or(0);
-        let mut need = Need { data: bytes, replaced, ..Need::default() };
-        need.add_indexing(self.core, key, Contents::Value(value))?;
-        need.reserve(self.core)
+        let need = Need { data: bytes, replaced, ..Need::default() };
+        need.reserve(self.core)?;
+        need.check_indexing(self.core, key, Contents::Value(value))
     }
 
     /// Like [`Ctx::reserve_arrival`], for the value of a key that is renamed or moved.
@@ -178,18 +179,22 @@ impl Ctx<'_> {
     ) -> Reserved {
         let (count, bytes) = lengths.fold((0, 0), |(count, bytes), len| (count + 1, bytes + len));
         let reply_bytes = bytes + FRAMING_BYTES * count;
-        if self.is_replay() || reply_bytes <= UNCHECKED_BYTES {
+        // The earlier replies of a transaction share the buffer.
+        let earlier_bytes = self.reply.len();
+        if self.is_replay() || earlier_bytes + reply_bytes <= UNCHECKED_BYTES {
             return Ok(());
         }
         // A reply's buffer doubles as it grows.
         let buffer_bytes = if count > 1 { 2 * reply_bytes } else { reply_bytes };
-        if buffer_bytes > self.reply_bytes_max() {
+        if 2 * earlier_bytes + buffer_bytes > self.reply_bytes_max() {
             return Err(CommandError::text(format!(
                 "OOM The reply of {} MiB would exceed 'maxmemory-clients'. Remove less at once, or \
                  raise that limit.",
-                reply_bytes.div_ceil(1 << 20)
+                (earlier_bytes + reply_bytes).div_ceil(1 << 20)
             )));
         }
-        self.reservation().take(buffer_bytes + copies * (bytes + ELEMENT_BYTES * count))
+        let in_lua =
+            usize::from(self.core.scripts.running.is_some()) * LUA_BYTES_PER_BYTE * reply_bytes;
+        self.reservation().take(buffer_bytes + in_lua + copies * (bytes + ELEMENT_BYTES * count))
     }
 }

@@ -11,6 +11,7 @@ use crate::engine::core::Core;
 use crate::engine::dispatch::backpressure::runs_a_script;
 use crate::engine::dispatch::spec::Command;
 use crate::engine::dispatch::{keys, open_slot};
+use crate::engine::keyspace::memory::account::Reservation;
 use crate::engine::standby::ledger;
 use crate::messages::migration::IdleConnection;
 use crate::messages::reply::{AnswerToken, CommandError};
@@ -227,6 +228,9 @@ pub(crate) fn take_named(
     if packed.is_empty() {
         return Ok(None);
     }
+    // They are encoded one at a time.
+    let reservation = Reservation::new(core);
+    packed.iter().try_for_each(|one| reservation.check_payload(&one.value, &one.limits, 1))?;
     let lock = core.migrations.locks.lock(db, packed.iter().map(|one| one.key.clone()));
     Ok(Some(Batch { lock, keys: packed }))
 }

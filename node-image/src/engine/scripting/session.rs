@@ -18,6 +18,7 @@ use crate::config::Name;
 use crate::engine::clients::monitor::Source;
 use crate::engine::dispatch::context::{Ctx, Origin, Outcome};
 use crate::engine::dispatch::from_script::{self, Rules};
+use crate::engine::dispatch::reserve::LUA_BYTES_PER_BYTE;
 use crate::engine::keyspace::memory;
 use crate::engine::keyspace::memory::account::UNCHECKED_BYTES;
 use crate::engine::replication::receive::memory_limit;
@@ -50,6 +51,17 @@ fn bytes_max(ctx: &Ctx<'_>) -> usize {
 /// Stops building a reply that would not fit in Lua's memory.
 fn bound(ctx: &Ctx<'_>) -> Bound {
     Bound { bytes_max: bytes_max(ctx), has_memory: memory::has_room_for }
+}
+
+/// Reserves what a reply takes in Lua. A write has done that before its effect.
+fn reserve_conversion(ctx: &Ctx<'_>, args: &[&[u8]], reply: &ReplyBuf) -> Result<(), CommandError> {
+    if reply.len() <= UNCHECKED_BYTES
+        || ctx.core.commands.find_request(args).is_some_and(|it| it.is_write())
+    {
+        return Ok(());
+    }
+    let copies = if reply.as_bytes().starts_with(b"$") { 1 } else { LUA_BYTES_PER_BYTE };
+    ctx.reservation().take(bytes_max(ctx).min(copies * reply.len()))
 }
 
 const REPLY_TOO_LARGE: CommandError =
@@ -335,9 +347,7 @@ impl Host for Session<'_, '_> {
         }
         let error = match called {
             Ok(()) if reply.is_over() => REPLY_TOO_LARGE,
-            Ok(()) if reply.len() <= UNCHECKED_BYTES => return Ok(reply),
-            // Small elements take up to three times their bytes in Lua.
-            Ok(()) => match self.ctx.reservation().take(bytes_max(self.ctx).min(3 * reply.len())) {
+            Ok(()) => match reserve_conversion(self.ctx, args, &reply) {
                 Ok(()) => return Ok(reply),
                 Err(error) => error,
             },

@@ -36,7 +36,10 @@ fn a_command_that_would_copy_a_large_value_is_refused() {
     let mut client = node.client();
     fill(&mut client, 22);
     for (add, lines) in [
-        ("'APPEND','a',m", "COPY a b; BITOP NOT b a; LCS a a; SETRANGE b 30000000 x"),
+        (
+            "'APPEND','a',m",
+            "COPY a b; MIGRATE 127.0.0.1 1 a 0 10; BITOP NOT b a; LCS a a; SETRANGE b 30000000 x",
+        ),
         ("'APPEND','a',m", "SETBIT b 240000000 1; BITFIELD b SET u8 240000000 1"),
         (
             "'RPUSH','a',m",
@@ -81,12 +84,22 @@ fn a_small_payload_of_a_large_value_is_restored_only_if_that_fits() {
 fn nothing_is_removed_for_a_reply_that_would_close_its_client() {
     let node = limited_with("noeviction", &["--maxmemory-clients", "2mb"]);
     let mut client = node.client();
-    for add in ["'RPUSH','list',m", "'APPEND','text',m", "'XADD','log','*','f',m"] {
+    for add in
+        ["'RPUSH','list',m", "'APPEND','text',m", "'XADD','log','*','f',m", "'HSET','hash',i,m"]
+    {
         repeat(&mut client, 300, add);
     }
     for line in ["LPOP list 300", "GETDEL text", "GETSET text x", "SET text x GET"] {
         assert_refused(&mut client, &line.split(' ').collect::<Vec<_>>(), "maxmemory-clients");
     }
+    let fields: Vec<_> = (1..=300).map(|field| field.to_string()).collect();
+    let line = format!("HGETDEL hash FIELDS 300 {}", fields.join(" "));
+    assert_refused(&mut client, &line.split(' ').collect::<Vec<_>>(), "maxmemory-clients");
+    for line in ["MULTI", "LPOP list 90", "LPOP list 90", "LPOP list 90"] {
+        client.ask(line);
+    }
+    assert_eq!(client.ask("EXEC").matches("OOM ").count(), 2);
+    assert_eq!(client.ask("LLEN list"), "210");
     assert_eq!(client.ask("RPOP list 50").matches(' ').count(), 49);
     assert_eq!(client.ask("XGROUP CREATE log g 0"), "OK");
     let reads = std::iter::repeat_with(|| client.ask("XREADGROUP GROUP g c NOACK STREAMS log >"));
@@ -129,6 +142,8 @@ fn a_long_text_is_indexed_everywhere_or_refused() {
     assert_eq!(text(&client.call(&["HSET", "draft", "body", &long])), "1");
     assert_refused(&mut client, &["RENAME", "draft", "log:2"], "Indexing");
     assert_eq!(client.ask("DEL draft"), "1");
+    assert_eq!(text(&client.call(&["XADD", "log:stream", "1", "body", &long])), "1-0");
+    assert_eq!(client.ask("DEL log:stream"), "1");
 
     // The fields of a JSON document are known only once it is stored.
     let document = format!(r#"{{"body":"{long}"}}"#);
@@ -139,6 +154,24 @@ fn a_long_text_is_indexed_everywhere_or_refused() {
     assert_eq!([finds(&node), finds(&replica)], ["[1 log:1]"; 2]);
     assert_within_limit(&node, "the primary");
     assert_within_limit(&replica, "its replica");
+    assert_eq!(client.ask("CONFIG SET holdfast-memory-limit 512mb maxmemory 384mb"), "OK");
+    eventually("it is indexed", || client.ask("FT.SEARCH j 74cbb1 NOCONTENT") == "[1 document]");
+}
+
+#[test]
+fn documents_that_fit_are_accepted_together_and_stay_indexed_on_a_full_node() {
+    let node = limited("noeviction");
+    let mut client = node.client();
+    assert_eq!(client.ask("FT.CREATE i PREFIX 1 d SCHEMA body TEXT"), "OK");
+    client.ask("MULTI");
+    for n in 0..40 {
+        client.call(&["HSET", &format!("d{n}"), "body", &"some text ".repeat(4000)]);
+    }
+    assert_eq!(client.ask("EXEC").matches('1').count(), 40);
+    assert_eq!(text(&client.call(&["HSET", "d", "body", &"ab cd ef ".repeat(400_000)])), "1");
+    fill(&mut client, 26);
+    assert_eq!(client.ask("HINCRBY d views 1"), "1");
+    assert_eq!(client.ask("FT.SEARCH i ab NOCONTENT"), "[1 d]");
 }
 
 #[test]

@@ -12,6 +12,9 @@
 
 use std::cell::Cell;
 
+use holdfast_store::rdb::saved_len;
+use holdfast_store::{Limits, Value};
+
 use super::kernel_bytes;
 use super::resident::{Thresholds, resident_bytes};
 use crate::config::allocator;
@@ -22,6 +25,9 @@ use crate::messages::reply::CommandError;
 pub(crate) const UNCHECKED_BYTES: usize = 256 << 10;
 /// The same without a memory limit, where only the host's memory is checked.
 const UNCHECKED_HOST_BYTES: usize = 16 << 20;
+
+/// How many times larger than in memory an object can be in a payload.
+const OBJECT_PAYLOAD_FACTOR: usize = 16;
 
 /// The memory limit of the process, and the marks below it.
 #[derive(Debug, Clone, Copy)]
@@ -166,6 +172,19 @@ impl Reservation {
             "OOM The write would add {} MiB, which exceeds 'maxmemory'. Delete keys, or add memory.",
             bytes.div_ceil(1 << 20)
         )))
+    }
+
+    /// Checks that so many copies of a value's payload fit. Only near the limit is it measured.
+    pub(crate) fn check_payload(
+        &self,
+        value: &Value,
+        limits: &Limits,
+        copies: usize,
+    ) -> Result<(), CommandError> {
+        let take = |bytes: usize| self.clone().take(copies * bytes);
+        // The text of a JSON document, or the samples of a time series, take more than here.
+        let factor = if matches!(value, Value::Object(_)) { OBJECT_PAYLOAD_FACTOR } else { 1 };
+        take(factor * value.heap_bytes()).or_else(|_| take(saved_len(value, limits)))
     }
 
     /// The most that [`Self::take`] would grant besides so many bytes, for work with a budget.
