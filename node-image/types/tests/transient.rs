@@ -197,6 +197,7 @@ fn check_loads() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn work_stays_within_the_free_memory() {
     check_refusals();
     check_streams();

@@ -67,7 +67,7 @@ impl Budget {
         Self { steps, matches, held_bytes, kept_matches, spare_bytes, patterns }
     }
 
-    /// The budget of a command. Any argument may be a path with `=~`, unless it starts like a value.
+    /// The budget of a command. An argument may be a path with `=~`, unless it starts as a value.
     pub(super) fn of(keys: &dyn Keyspace, args: &[&[u8]]) -> Self {
         let may_match = |arg: &&[u8]| !matches!(arg, [b'{' | b'"', ..]) && arg.contains(&b'~');
         let has_patterns = args.iter().skip(2).any(may_match);

@@ -75,7 +75,8 @@ proptest! {
 
 #[test]
 fn an_embedding_takes_less_than_eight_bytes_for_each_32_bit_float() {
-    let forms: [(fn(f64) -> String, usize); 3] = [
+    type Print = fn(f64) -> String;
+    let forms: [(Print, usize); 3] = [
         (|number| (number as f32).to_string(), 8),
         (|number| f64::from(number as f32).to_string(), 8),
         (|number| number.to_string(), 13),
