@@ -1,5 +1,7 @@
 //! Every type of the table in `holdfast_testkit::types`, with the features of one node.
 
+mod sizing;
+
 use std::collections::BTreeSet;
 
 use holdfast_testkit::content::list;
