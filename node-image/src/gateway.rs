@@ -8,6 +8,7 @@ mod commands;
 mod discovery;
 mod event_loop;
 mod links;
+mod memory;
 mod metrics;
 mod options;
 

@@ -55,16 +55,26 @@ impl Buffer {
         &mut self.bytes
     }
 
+    #[inline]
     pub(crate) fn push(&mut self, bytes: &[u8]) {
+        reserve(&mut self.bytes, bytes.len(), 0);
         self.bytes.extend_from_slice(bytes);
+    }
+
+    /// Like [`Buffer::push`], but a large allocation is taken over and not copied.
+    pub(crate) fn push_owned(&mut self, mut bytes: Vec<u8>) {
+        if bytes.len() <= KEPT_BYTES_MAX.max(self.len()) {
+            return self.push(&bytes);
+        }
+        reserve(&mut bytes, self.len(), 0);
+        bytes.splice(..0, self.as_bytes().iter().copied());
+        *self = Self { bytes, consumed: 0, base: self.start() };
     }
 
     /// Like [`Buffer::push`] for a large argument, so that doubling does not overshoot its `end`.
     pub(crate) fn push_towards(&mut self, bytes: &[u8], end: u64) {
-        if self.bytes.spare_capacity_mut().len() < bytes.len() {
-            let missing = end.saturating_sub(self.end()) as usize;
-            self.bytes.reserve_exact(missing.min(self.bytes.len()) + bytes.len());
-        }
+        let missing = end.saturating_sub(self.end()) as usize;
+        reserve(&mut self.bytes, bytes.len(), missing);
         self.push(bytes);
     }
 
@@ -88,6 +98,30 @@ impl Buffer {
     pub(crate) fn shrink(&mut self) {
         self.bytes.shrink_to_fit();
     }
+
+    /// Shrinks an allocation of more than `bytes` that is mostly unused.
+    pub(crate) fn shrink_above(&mut self, bytes: usize) {
+        if self.capacity() > bytes.max(4 * self.bytes.len()) {
+            self.shrink();
+        }
+    }
+}
+
+/// Makes room for `count` bytes, after which `missing` are known to come. Capacity counts as
+/// memory, so it doubles only while it is small, or on the way to a known end.
+#[inline]
+pub(crate) fn reserve(bytes: &mut Vec<u8>, count: usize, missing: usize) {
+    if bytes.capacity() - bytes.len() >= count {
+        return;
+    }
+    let len = bytes.len() + count;
+    let spare = match missing {
+        _ if missing > 2 * len => len,
+        _ if missing > len / 4 => missing,
+        _ if len > KEPT_BYTES_MAX / 4 => len / 4,
+        _ => bytes.len(),
+    };
+    bytes.reserve_exact(count + spare);
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ mod dispatch;
 mod expand;
 mod failure;
 mod input;
+mod memory;
 mod replies;
 mod request;
 mod streams;
@@ -29,7 +30,6 @@ use holdfast_wire::resp::request::Parser;
 
 use crate::buffer::Buffer;
 use crate::mutant::Mutant;
-use crate::reply;
 use crate::shared::Shared;
 use request::{Body, Request, State};
 use streams::Stream;
@@ -37,7 +37,8 @@ use subscriptions::Subscriptions;
 use transaction::{Queued, Watch};
 
 pub(crate) use failure::Ending;
-pub(crate) use streams::client_of;
+pub(crate) use memory::Turn;
+pub(crate) use streams::{Backlog, client_of};
 
 /// Above this much output, no request is started and no reply is taken from the nodes.
 const OUTPUT_BYTES_MAX: usize = 256 * 1024;
@@ -118,11 +119,16 @@ pub(crate) struct Client {
     exclusive: Option<Exclusive>,
     /// The replies of the parts that have left the queue before their join.
     parts: Vec<Vec<u8>>,
-    /// The size of the replies in the queue and in `parts`.
+    /// The capacity of the replies in the queue and in `parts`.
     reply_bytes: usize,
     /// The size of the requests in the queue that are not in the input.
     owned_bytes: usize,
     output: Buffer,
+    /// When it last read some output, or had none.
+    written_ms: u64,
+    /// What its connection buffers.
+    socket_bytes: usize,
+    turn: Turn,
 
     reply_mode: ReplyMode,
     /// CLIENT CACHING, which must come directly before the next request on its stream.
@@ -148,10 +154,6 @@ impl Client {
         Self { index, opening, active_ms: now_ms, trusted_ms: now_ms, ..Self::default() }
     }
 
-    pub(crate) fn address(&self) -> &str {
-        &self.opening.address
-    }
-
     pub(crate) fn start(&mut self, certificate: Vec<u8>, needs_password: bool) {
         self.needs_password = needs_password && certificate.is_empty();
         (self.opening.certificate, self.is_started) = (certificate, true);
@@ -171,8 +173,9 @@ impl Client {
         let most = cx.settings.input_bytes_max;
         let most = if self.is_authenticated() { most } else { most.min(UNAUTHENTICATED_BYTES_MAX) };
         if self.input.len() + queued > most {
-            cx.on_evicted(self.address());
-            self.abort(cx, "ERR The requests exceed the gateway's client-query-buffer-limit.");
+            self.evict(cx, "ERR The requests exceed the gateway's client-query-buffer-limit.");
+        } else if self.parser.held_bytes() > cx.budget.bytes_max / 4 {
+            self.evict(cx, memory::REQUEST_TOO_LARGE);
         }
     }
 
@@ -185,15 +188,6 @@ impl Client {
         self.last_offset.get_or_insert(self.input.end());
     }
 
-    /// A client that sends a whole pipeline before it reads would wait for ever, if input were not
-    /// read while output is stuck.
-    pub(crate) fn wants_input(&self) -> bool {
-        let has_room = self.needs_input
-            || self.input.end() - self.parsed < READ_AHEAD_BYTES
-            || self.output.len() >= OUTPUT_BYTES_MAX;
-        has_room && !self.has_ended && self.closing.is_none()
-    }
-
     pub(crate) fn output(&self) -> &[u8] {
         self.output.as_bytes()
     }
@@ -202,7 +196,7 @@ impl Client {
     pub(crate) fn on_written(&mut self, count: usize, now_ms: u64) -> bool {
         let was_full = self.output.len() >= OUTPUT_BYTES_MAX;
         self.output.consume(count);
-        self.active_ms = now_ms;
+        (self.active_ms, self.written_ms) = (now_ms, now_ms);
         was_full
     }
 
@@ -219,6 +213,9 @@ impl Client {
         if self.closing.is_some() {
             return;
         }
+        if self.output.is_empty() {
+            self.written_ms = cx.now_ms;
+        }
         if self.version != cx.links.version() {
             (self.version, self.cursor) = (cx.links.version(), self.first);
             self.reopen_ms = self.is_started.then_some(cx.now_ms);
@@ -233,6 +230,9 @@ impl Client {
             if !self.can_deliver() {
                 break;
             }
+        }
+        if cx.budget.is_tight() || self.turn != Turn::Unneeded {
+            self.economize(&cx.budget);
         }
         self.grant_credit(cx);
         self.finish_if_done(cx);
@@ -272,16 +272,6 @@ impl Client {
             || self.watch.is_some()
     }
 
-    /// Closes it with an error, unless that could be taken for the reply to a request that has run.
-    pub(crate) fn abort(&mut self, cx: &mut Shared, error: &str) {
-        if self.queue.is_empty() && self.output.is_empty() {
-            self.output.push(&reply::error(error));
-            self.close(cx, Closing::AfterOutput);
-        } else {
-            self.close(cx, Closing::Now);
-        }
-    }
-
     /// Ends its streams, and frees all but the output that is still to be written.
     pub(crate) fn close(&mut self, cx: &mut Shared, how: Closing) {
         self.close_streams(cx, |_| true);
@@ -316,27 +306,12 @@ impl Client {
         }
         self.input.shrink();
         self.output.shrink();
-        self.queue.shrink_to_fit();
-        self.parser.give_back();
-        self.streams.iter_mut().for_each(Stream::shrink);
+        self.shrink_lists();
         let is_idle = self.queue.is_empty() && !self.is_waiting && self.subscriptions.is_none();
         if is_idle && self.closing.is_none() && (1..=idle_ms).contains(&cx.settings.idle_timeout_ms)
         {
             self.close(cx, Closing::Now);
         }
-    }
-
-    /// The memory that grows with what the client sends or does not read.
-    pub(crate) fn bytes(&self) -> usize {
-        self.input.capacity()
-            + self.output.capacity()
-            + self.parser.held_bytes()
-            + self.queue.capacity() * size_of::<Request>()
-            + self.reply_bytes
-            + self.owned_bytes
-            + self.streams.iter().map(Stream::bytes).sum::<usize>()
-            + self.transaction.as_ref().map_or(0, |queued| queued.bytes())
-            + self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.bytes())
     }
 
     fn is_authenticated(&self) -> bool {
@@ -352,13 +327,13 @@ impl Client {
     }
 
     fn enqueue(&mut self, request: Request) {
-        self.reply_bytes += request.reply.len();
+        self.reply_bytes += request.reply.capacity();
         self.owned_bytes += request.body.owned_bytes();
         self.queue.push_back(request);
     }
 
     fn answer(&mut self, sequence: u64, reply: Vec<u8>) {
-        let bytes = reply.len();
+        let bytes = reply.capacity();
         if let Some(request) = self.request_mut(sequence) {
             (request.state, request.reply) = (State::Done, reply);
             self.reply_bytes += bytes;

@@ -1,9 +1,12 @@
 //! The interface of the state machine: events of clients, of links and of the clock.
 
+mod memory;
+
 use holdfast_wire::gateway::{End, Frame, FrameError, Hello, Opening, PAYLOAD_BYTES_MAX, Peer};
 use holdfast_wire::slot::SLOTS;
 
-use crate::client::{Client, Closing, Ending, client_of};
+use crate::budget::Budget;
+use crate::client::{Backlog, Client, Closing, Ending, client_of};
 use crate::command::Describe;
 use crate::links::Links;
 use crate::mutant::Mutant;
@@ -47,6 +50,8 @@ pub struct Gateway {
     /// Links whose node has closed them for a newer one.
     replaced: Vec<usize>,
     buffer_bytes: usize,
+    /// The client that has the turn, and since when.
+    turn: Option<(usize, u64)>,
     /// The next client to drain.
     draining: Option<usize>,
     tick_ms: u64,
@@ -58,14 +63,16 @@ impl Gateway {
     pub fn new(settings: Settings, describe: Describe, now_ms: u64) -> Self {
         let (links, scripts, stats) = (Links::new(now_ms), Scripts::default(), Stats::default());
         let (keys, evicted) = (Vec::new(), Vec::new());
+        let budget = Budget::new(settings.memory_bytes_max);
         Self {
-            cx: Shared { settings, describe, links, scripts, stats, now_ms, evicted, keys },
+            cx: Shared { settings, budget, describe, links, scripts, stats, now_ms, evicted, keys },
             clients: Vec::new(),
             free: Vec::new(),
             changed: Vec::new(),
             waiting: Vec::new(),
             replaced: Vec::new(),
             buffer_bytes: 0,
+            turn: None,
             draining: None,
             tick_ms: now_ms,
             second_ms: now_ms,
@@ -106,6 +113,7 @@ impl Gateway {
             self.second_ms = now_ms;
             (0..self.clients.len()).for_each(|index| self.update(index, Client::on_second));
         }
+        self.review_memory();
         expired.sort_unstable();
         expired.dedup();
         expired
@@ -157,7 +165,7 @@ impl Gateway {
 
     /// Whether to read from a client. If not, it becomes true with a change of the client.
     pub fn wants_input(&self, client: usize) -> bool {
-        self.client(client).is_some_and(Client::wants_input)
+        self.client(client).is_some_and(|client| client.wants_input(&self.cx.budget))
     }
 
     /// A client has sent bytes.
@@ -177,8 +185,9 @@ impl Gateway {
 
     /// The first `count` bytes of a client's output have been written.
     pub fn on_client_written(&mut self, client: usize, count: usize) {
-        let now_ms = self.cx.now_ms;
-        if self.entry(client).is_some_and(|entry| entry.client.on_written(count, now_ms)) {
+        let (now_ms, is_scarce) = (self.cx.now_ms, self.is_scarce());
+        let was_full = self.entry(client).is_some_and(|one| one.client.on_written(count, now_ms));
+        if was_full || is_scarce {
             self.update(client, |_, _| {});
         }
     }
@@ -194,6 +203,7 @@ impl Gateway {
             entry.client.close(&mut self.cx, Closing::Now);
             self.buffer_bytes -= entry.bytes;
             self.free.push(client);
+            self.pass_turn();
         }
     }
 
@@ -253,8 +263,17 @@ impl Gateway {
             && let Some(stream) = link.backlogged.pop_front()
         {
             let entry = self.clients.get_mut(client_of(stream)).and_then(Option::as_mut);
-            if entry.is_some_and(|entry| entry.client.send_backlog(link, stream)) {
-                link.backlogged.push_back(stream);
+            let left = entry.map_or(Backlog::Nothing, |one| one.client.send_backlog(link, stream));
+            match left {
+                Backlog::Nothing => {}
+                Backlog::More | Backlog::Begun => link.backlogged.push_back(stream),
+                Backlog::Large => link.next_senders.push_back(stream),
+            }
+            if left == Backlog::Begun {
+                link.sender = Some(stream);
+            } else if link.sender == Some(stream) {
+                link.sender = link.next_senders.pop_front();
+                link.backlogged.extend(link.sender);
             }
         }
         link.output.as_bytes()
@@ -350,8 +369,8 @@ impl Gateway {
         let Some(Some(entry)) = self.clients.get_mut(index) else { return };
         event(&mut entry.client, &mut self.cx);
         self.advance(index);
-        if self.buffer_bytes > self.cx.settings.memory_bytes_max {
-            self.evict();
+        if self.buffer_bytes > self.cx.budget.bytes_max / 8 || self.is_scarce() {
+            self.limit_memory();
         }
     }
 
@@ -366,18 +385,5 @@ impl Gateway {
         if entry.client.is_waiting() && !std::mem::replace(&mut entry.is_waiting, true) {
             self.waiting.push(index);
         }
-    }
-
-    fn evict(&mut self) {
-        let entries = self.clients.iter_mut().enumerate();
-        let entries = entries.filter_map(|(index, entry)| Some((index, entry.as_mut()?)));
-        let Some((index, entry)) = entries.max_by_key(|(_, entry)| entry.client.bytes()) else {
-            return;
-        };
-        self.cx.on_evicted(entry.client.address());
-        let error = "OOM This client uses too much of the gateway's memory. Send smaller requests, \
-                     or raise the gateway's memory limit.";
-        entry.client.abort(&mut self.cx, error);
-        self.advance(index);
     }
 }

@@ -18,6 +18,7 @@
 
 #![deny(clippy::indexing_slicing)]
 
+mod budget;
 mod buffer;
 mod client;
 mod command;

@@ -31,6 +31,11 @@ pub(crate) struct Link {
     last_frame: u64,
     /// The streams that have requests to add when there is room.
     pub(crate) backlogged: VecDeque<u64>,
+    /// The one stream that may send a large request. The node must hold each of them whole, and
+    /// cannot leave one stream unread.
+    pub(crate) sender: Option<u64>,
+    /// The streams that wait to become the sender.
+    pub(crate) next_senders: VecDeque<u64>,
     /// The scripts that the node is known to have.
     pub(crate) scripts: BTreeSet<Sha>,
     /// The node has said that nothing more will run.

@@ -58,6 +58,11 @@ impl Merge {
         matches!(self, Merge::Flush | Merge::Concat | Merge::Sum | Merge::Series)
     }
 
+    /// Whether it takes the replies apart, which needs several times their size.
+    pub(crate) fn decodes(self) -> bool {
+        matches!(self, Merge::Newest | Merge::Clients | Merge::Info | Merge::Series)
+    }
+
     pub(crate) fn apply(self, replies: &Replies<'_>) -> Vec<u8> {
         let parts = replies.parts;
         let first = parts.first().map(Vec::as_slice).unwrap_or_default();
@@ -88,7 +93,7 @@ impl Merge {
             Merge::Max => number(numbers().max().flatten()),
             Merge::Min | Merge::Wait if is_aggregate(first) => Some(least_elements(parts)),
             Merge::Min | Merge::Wait => number(numbers().min().flatten()),
-            Merge::Concat => Some(reply::array(&all_elements(parts))),
+            Merge::Concat => Some(reply::concat(parts)),
             Merge::Newest => is_aggregate(first).then(|| newest(replies)),
             Merge::Clients => Some(clients(parts)),
         };
@@ -106,10 +111,6 @@ fn failure(replies: &Replies<'_>) -> Option<Vec<u8>> {
     let text = String::from_utf8_lossy(reply::text(error)?);
     let text = text.replace(" It has not run.", "");
     Some(reply::error(&format!("{text} (The command has run for other keys or shards.)")))
-}
-
-fn all_elements(parts: &[Vec<u8>]) -> Vec<&[u8]> {
-    parts.iter().flat_map(|part| elements(part)).collect()
 }
 
 fn by_position(parts: &[Vec<u8>], positions: &[(u32, u32)]) -> Option<Vec<u8>> {
@@ -138,7 +139,7 @@ fn newest(replies: &Replies<'_>) -> Vec<u8> {
         named.or_else(|| elements(entry).nth(1)).and_then(integer)
     };
     let count = replies.args.get(2).map_or(Some(10), |arg| str::from_utf8(arg).ok()?.parse().ok());
-    let mut entries = all_elements(replies.parts);
+    let mut entries: Vec<_> = replies.parts.iter().flat_map(|part| elements(part)).collect();
     entries.sort_by_cached_key(|entry| Reverse(time(entry)));
     entries.truncate(count.unwrap_or(usize::MAX));
     reply::array(&entries)

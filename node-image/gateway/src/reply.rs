@@ -33,6 +33,11 @@ impl Scanner {
         }
     }
 
+    /// The bytes of a string that are known to come.
+    pub(crate) fn missing_bytes(&self) -> usize {
+        self.bytes as usize
+    }
+
     /// Returns what follows the line, if it ends.
     #[inline]
     fn scan_line<'a>(&mut self, chunk: &'a [u8]) -> Option<&'a [u8]> {
@@ -119,6 +124,15 @@ pub(crate) fn array(elements: &[&[u8]]) -> Vec<u8> {
     let mut out = format!("*{}\r\n", elements.len()).into_bytes();
     out.reserve_exact(elements.iter().map(|element| element.len()).sum());
     elements.iter().for_each(|element| out.extend_from_slice(element));
+    out
+}
+
+/// One array with the elements of all these.
+pub(crate) fn concat(arrays: &[Vec<u8>]) -> Vec<u8> {
+    let all = || arrays.iter().flat_map(|array| elements(array));
+    let mut out = format!("*{}\r\n", all().count()).into_bytes();
+    out.reserve_exact(arrays.iter().map(Vec::len).sum());
+    all().for_each(|element| out.extend_from_slice(element));
     out
 }
 

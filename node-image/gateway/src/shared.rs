@@ -1,5 +1,6 @@
 //! What all clients of a gateway share.
 
+use crate::budget::Budget;
 use crate::command::Describe;
 use crate::links::Links;
 use crate::reply;
@@ -19,7 +20,7 @@ pub struct Settings {
     pub bulk_bytes_max: usize,
     /// The requests of one client that have no reply yet.
     pub input_bytes_max: usize,
-    /// The buffers of all clients. Above it, the client with the largest ones is closed.
+    /// The memory of all clients. They wait for it, and above it the largest one is closed.
     pub memory_bytes_max: usize,
     /// A deliberate bug, for the simulator.
     #[cfg(feature = "mutants")]
@@ -73,6 +74,7 @@ pub struct Stats {
 
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
+    pub(crate) budget: Budget,
     pub(crate) describe: Describe,
     pub(crate) links: Links,
     pub(crate) scripts: Scripts,

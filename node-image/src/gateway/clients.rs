@@ -11,6 +11,7 @@ use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Token};
 
 use super::event_loop::Context;
+use super::memory;
 use crate::config::Name;
 use crate::net::transport::Socket;
 use crate::server::accept::set_socket_options;
@@ -35,6 +36,8 @@ struct Connection {
     /// The peer has closed its side.
     has_ended: bool,
     is_writable: bool,
+    /// What the gateway knows of the socket's buffers.
+    socket_bytes: usize,
 }
 
 #[derive(Default)]
@@ -69,9 +72,11 @@ impl Clients {
     }
 
     fn add(&mut self, cx: &mut Context, mut tcp: TcpStream, peer: SocketAddr, is_secured: bool) {
-        if self.count >= cx.config.size(Name::Maxclients) {
+        let is_full = self.count >= cx.config.size(Name::Maxclients);
+        if is_full || !cx.memory.has_room(is_secured) {
+            const TOO_MANY: &[u8] = b"-ERR max number of clients reached\r\n";
             if !is_secured {
-                let _ = tcp.write(b"-ERR max number of clients reached\r\n");
+                let _ = tcp.write(if is_full { TOO_MANY } else { memory::FULL });
             }
             return;
         }
@@ -97,7 +102,9 @@ impl Clients {
             is_queued: false,
             has_ended: false,
             is_writable: true,
+            socket_bytes: 0,
         };
+        cx.gateway.set_connection_bytes(cx.memory.add_connection(is_secured));
         connection.start(cx, index);
         self.connections.resize_with(self.connections.len().max(index + 1), || None);
         if let Some(free) = self.connections.get_mut(index) {
@@ -129,8 +136,10 @@ impl Clients {
             let is_lingering = self.lingering.contains_key(&index);
             // The end comes after the input, and a blocked command must not outlive it.
             let is_wanted = is_lingering || connection.has_ended || cx.gateway.wants_input(index);
-            let is_open = !is_wanted || connection.read(cx, index);
-            connection.is_queued = is_wanted && connection.is_readable;
+            let room =
+                if is_wanted { cx.gateway.input_room(index, connection.has_ended) } else { 0 };
+            let is_open = room == 0 || connection.read(cx, index, room);
+            connection.is_queued = room > 0 && connection.is_readable;
             if !is_open || is_lingering && connection.has_ended && !connection.is_readable {
                 self.remove(cx, index);
             } else if connection.is_queued {
@@ -149,7 +158,7 @@ impl Clients {
                 None if is_open => {
                     if connection.is_readable
                         && !connection.is_queued
-                        && cx.gateway.wants_input(index)
+                        && (connection.has_ended || cx.gateway.wants_input(index))
                     {
                         connection.is_queued = true;
                         self.to_read.push(index);
@@ -180,6 +189,8 @@ impl Clients {
             self.lingering.remove(&index);
             self.count -= 1;
             cx.gateway.remove_client(index);
+            let is_secured = connection.socket.is_secured();
+            cx.gateway.set_connection_bytes(cx.memory.remove_connection(is_secured));
         }
     }
 }
@@ -193,9 +204,18 @@ impl Connection {
         }
     }
 
-    /// Returns false if the connection has failed.
-    fn read(&mut self, cx: &mut Context, index: usize) -> bool {
-        let result = self.socket.read(&mut cx.scratch);
+    fn report_buffers(&mut self, cx: &mut Context, index: usize) {
+        let bytes = self.socket.buffered_bytes();
+        if std::mem::replace(&mut self.socket_bytes, bytes) != bytes {
+            cx.gateway.set_socket_bytes(index, bytes);
+        }
+    }
+
+    /// Reads at most `room` bytes. Returns false if the connection has failed.
+    fn read(&mut self, cx: &mut Context, index: usize, room: usize) -> bool {
+        let room = room.min(cx.scratch.len());
+        let result = self.socket.read(cx.scratch.get_mut(..room).unwrap_or_default());
+        self.report_buffers(cx, index);
         // Records of a handshake may be waiting for room.
         self.is_writable &= !self.socket.holds_back();
         self.start(cx, index);
@@ -205,9 +225,9 @@ impl Connection {
                 cx.gateway.on_client_end(index);
             }
             Ok(count) => {
-                self.is_readable =
-                    self.has_ended || !self.socket.is_drained_by(count, cx.scratch.len());
+                self.is_readable = self.has_ended || !self.socket.is_drained_by(count, room);
                 cx.gateway.on_client_bytes(index, cx.scratch.get(..count).unwrap_or_default());
+                cx.memory.on_moved(count);
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => self.is_readable = false,
             Err(error) => return error.kind() == ErrorKind::Interrupted,
@@ -224,6 +244,7 @@ impl Connection {
                 Ok(count) => {
                     left = left.saturating_sub(count);
                     cx.gateway.on_client_written(index, count);
+                    cx.memory.on_moved(count);
                     left = left.min(cx.gateway.client_output(index).len());
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => self.is_writable = false,
@@ -233,6 +254,7 @@ impl Connection {
         }
         let is_open = !self.is_writable || self.socket.push().is_ok();
         self.is_writable &= !self.socket.holds_back();
+        self.report_buffers(cx, index);
         is_open
     }
 }

@@ -18,6 +18,7 @@ use super::Options;
 use super::clients::Clients;
 use super::discovery::Discovery;
 use super::links::Links;
+use super::memory::Memory;
 use super::metrics::Status;
 use crate::base::clock::SteadyClock;
 use crate::config::Config;
@@ -34,6 +35,7 @@ const CHORES_MS: u64 = 100;
 /// What the sockets of both kinds need.
 pub(super) struct Context {
     pub(super) gateway: Gateway,
+    pub(super) memory: Memory,
     pub(super) poll: Poll,
     pub(super) config: Arc<Config>,
     pub(super) discovery: Arc<Discovery>,
@@ -65,9 +67,9 @@ impl EventLoop {
         for (listener, _) in &mut listeners {
             poll.registry().register(listener, LISTENERS, Interest::READABLE)?;
         }
-        let scratch = vec![0; READ_BYTES];
+        let (scratch, memory) = (vec![0; READ_BYTES], Memory::new(&config));
         Ok(Self {
-            cx: Context { gateway, poll, config, discovery, scratch, now_ms: 0 },
+            cx: Context { gateway, memory, poll, config, discovery, scratch, now_ms: 0 },
             options,
             listeners,
             has_backlog: false,
@@ -130,6 +132,7 @@ impl EventLoop {
 
     fn do_chores(&mut self) {
         self.clients.end_lingering(&mut self.cx);
+        self.cx.memory.sample();
         // An accept may have failed for lack of descriptors.
         self.has_backlog = true;
         for address in self.cx.gateway.take_evicted() {

@@ -190,6 +190,7 @@ impl Connection {
             if count > 0 {
                 let bytes = cx.scratch.get(..count).unwrap_or_default();
                 cx.gateway.on_link_bytes(link, bytes).map_err(io::Error::other)?;
+                cx.memory.on_moved(count);
             }
             if count == 0 || !self.has_ended && self.socket.is_drained_by(count, cx.scratch.len()) {
                 self.is_readable = false;

@@ -17,7 +17,11 @@ Options:
 The directives are those of the node. control-password-file is required, with the nodes' password.
 Also used: bind, port, tls-*, admin-port, protected-mode, maxclients, maxmemory, timeout,
 tcp-keepalive, client-query-buffer-limit, proto-max-bulk-len, logfile, log-format and loglevel.
-Commands keep their original names, whatever rename-command says.";
+Commands keep their original names, whatever rename-command says. Without a FILE, maxclients
+defaults to 20000.";
+
+/// A Service does not spread clients evenly, and a pod takes over those of one that stops.
+const CLIENTS_MAX: &str = "20000";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Options {
@@ -55,6 +59,9 @@ impl Options {
         }
         if options.seeds.is_empty() {
             return Err("--nodes is missing; give the bus port of a node, as HOST:PORT".into());
+        }
+        if rest.first().is_none_or(|first| first.starts_with("--")) {
+            rest.splice(..0, ["--maxclients".to_owned(), CLIENTS_MAX.to_owned()]);
         }
         Ok((options, rest))
     }

@@ -27,6 +27,9 @@ use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerCon
 
 use super::io_threads::Channel;
 
+/// The memory of a TLS session with small records.
+pub(crate) const SESSION_BYTES: usize = 10 * 1024;
+
 /// Maximum bytes that a TLS session accepts per write.
 const WRITE_BYTES_MAX: usize = 64 * 1024;
 /// Bounds on the bytes of TLS records per read.
@@ -62,6 +65,11 @@ pub struct Secured {
     certificate_taken: bool,
     /// Records that were read when the caller had no room for their contents.
     unread: Vec<u8>,
+    /// The bytes of records since the last plaintext, and those that it took to get that. The
+    /// session keeps a buffer of that size until more arrives.
+    record_bytes: [usize; 2],
+    /// The size of the last write.
+    written_bytes: usize,
     /// The last read emptied the kernel's buffer.
     is_drained: bool,
     has_ended: bool,
@@ -93,6 +101,8 @@ impl Socket {
             session,
             certificate_taken: false,
             unread: Vec::new(),
+            record_bytes: [0; 2],
+            written_bytes: 0,
             is_drained: false,
             has_ended: false,
         }))
@@ -136,6 +146,15 @@ impl Socket {
             Self::Secured(secured) => secured.session.wants_write(),
             Self::Threaded(channel) => channel.holds_back(),
         }
+    }
+
+    /// An estimate of what a TLS session buffers beyond [`SESSION_BYTES`].
+    #[inline]
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        let Self::Secured(secured) = self else { return 0 };
+        let [partial, last] = secured.record_bytes;
+        let unsent = if secured.session.wants_write() { secured.written_bytes } else { 0 };
+        2 * partial.max(last).saturating_sub(READ_BYTES_MIN) + secured.unread.capacity() + unsent
     }
 
     /// Retries writing pending TLS records. Call when the socket becomes writable.
@@ -259,11 +278,16 @@ impl Secured {
                     self.has_ended = true;
                     break;
                 }
-                Ok(count) => filled += count,
+                Ok(count) => {
+                    filled += count;
+                    if self.record_bytes[0] > 0 {
+                        self.record_bytes = [0, self.record_bytes[0]];
+                    }
+                }
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
                 Err(_) if records.is_empty() => break,
                 Err(_) => {
-                    self.session.read_tls(&mut records)?;
+                    self.record_bytes[0] += self.session.read_tls(&mut records)?;
                     let processed = self.session.process_new_packets();
                     // Handshake replies, data that waited for the handshake, or an alert.
                     let pushed = self.push();
@@ -295,6 +319,7 @@ impl Secured {
                 slices.iter().map(|one| IoSlice::new(&one[..fit(one.len())])).collect();
             self.session.writer().write_vectored(&parts)?
         };
+        self.written_bytes = count;
         self.push()?;
         Ok(count)
     }

@@ -23,6 +23,8 @@ pub(super) enum Route {
     },
     /// Its parts have been put before it.
     Divided,
+    /// It waits for memory, which is no reason to fail.
+    Deferred,
     Answer(Vec<u8>),
     /// No node can take it, perhaps since a time that is known.
     Wait {
@@ -94,6 +96,7 @@ impl Client {
                 self.send(cx, stream, asked == Some(link));
             }
             Route::Divided => {}
+            Route::Deferred => return false,
             Route::Answer(reply) => self.answer(sequence, reply),
             Route::Wait { since_ms } => {
                 let Some(request) = self.request_mut(sequence) else { return false };

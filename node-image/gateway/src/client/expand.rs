@@ -5,6 +5,7 @@
 //! two attempts does no harm.
 
 use super::dispatch::Route;
+use super::memory::REPLY_TOO_LARGE;
 use super::request::{Body, Join, Kind, Request, State, Target};
 use super::{Client, input};
 use crate::command::{Effect, Handling, Scope};
@@ -19,6 +20,9 @@ const MOVED_MEANWHILE: &str = "TRYAGAIN Slots moved while the command ran, so ke
 impl Client {
     /// Acts on the request at the cursor.
     pub(super) fn divide_by_slot(&mut self, cx: &mut Shared) -> Route {
+        if !self.may_divide(cx) {
+            return Route::Deferred;
+        }
         let index = (self.cursor - self.first) as usize;
         let Some(request) = self.queue.get(index) else { return Route::Divided };
         let bytes = request.body.bytes(&self.input);
@@ -106,7 +110,8 @@ impl Client {
     /// read is queued again instead, if their replies do not fit together.
     pub(super) fn join(&mut self, cx: &mut Shared) {
         let mut parts = std::mem::take(&mut self.parts);
-        self.reply_bytes -= parts.iter().map(Vec::len).sum::<usize>();
+        let held_bytes = parts.iter().map(Vec::capacity).sum::<usize>();
+        self.reply_bytes -= held_bytes;
         if self
             .queue
             .front()
@@ -132,6 +137,8 @@ impl Client {
             return self.queue_again(cx, self.first, "");
         } else if has_moved {
             return self.answer(self.first, reply::error(MOVED_MEANWHILE));
+        } else if join.merge.decodes() && held_bytes > cx.budget.reply_bytes_max() / 4 {
+            return self.answer(self.first, reply::error(REPLY_TOO_LARGE));
         }
         let bytes = if by_slot { Vec::new() } else { request.body.bytes(&self.input).to_vec() };
         let args = split::requests(&bytes).pop().unwrap_or_default();

@@ -11,7 +11,7 @@
 use holdfast_wire::gateway::End;
 use holdfast_wire::slot::Slot;
 
-use super::request::{Kind, Refusal, State, Target};
+use super::request::{Kind, Refusal, Request, State, Target};
 use super::streams::Pending;
 use super::{Client, Closing};
 use crate::command::Effect;
@@ -60,6 +60,11 @@ impl Unknown {
     }
 }
 
+/// Whether a node has ended a stream with the error that a direct client would have got.
+fn is_for_memory(text: &str) -> bool {
+    text.starts_with("OOM ") || text.starts_with("UNKNOWN ")
+}
+
 impl Client {
     pub(crate) fn on_link_lost(&mut self, cx: &mut Shared, link: usize, ending: Ending<'_>) {
         while let Some(stream) = self.streams.iter().find(|stream| stream.link == link) {
@@ -97,6 +102,14 @@ impl Client {
         if !stream.is_listener && !self.is_dismissed {
             self.invalidate_all();
         }
+        if let Ending::ByNode(End::Denied | End::Closed, text) = ending
+            && is_for_memory(text)
+        {
+            self.enqueue(Request {
+                state: State::Last,
+                ..Request::unsolicited(reply::error(text))
+            });
+        }
     }
 
     fn settle(
@@ -113,7 +126,7 @@ impl Client {
         let is_blocked = request.kind == Kind::Blocking && request.extras().is_blocked;
         let (has_not_run, text) = match ending {
             Ending::ByNode(end @ (End::Denied | End::Closed), text) => {
-                let is_explained = end == End::Denied && !text.is_empty();
+                let is_explained = end == End::Denied && !text.is_empty() || is_for_memory(text);
                 let error = is_explained.then(|| reply::error(text));
                 self.answer(pending.sequence, error.unwrap_or_default());
                 self.request_mut(pending.sequence).into_iter().for_each(|r| r.state = State::Last);

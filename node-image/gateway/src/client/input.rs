@@ -4,10 +4,10 @@ use holdfast_wire::resp::request::{Limits, Step, encode};
 use holdfast_wire::slot::{SLOTS, Slot, key_slot};
 use smallvec::SmallVec;
 
+use super::memory::REQUEST_TOO_LARGE;
 use super::request::{Body, Kind, Request, State, Target};
-use super::{
-    Client, Closing, Exclusive, OUTPUT_BYTES_MAX, QUEUE_BYTES_MAX, QUEUE_REQUESTS_MAX, ReplyMode,
-};
+use super::{Client, Closing, Exclusive, QUEUE_BYTES_MAX, QUEUE_REQUESTS_MAX, ReplyMode};
+use crate::budget::Budget;
 use crate::buffer::Buffer;
 use crate::command::{Command, Effect, Handling, Scope, Transaction, is_keyword};
 use crate::merge::Merge;
@@ -33,7 +33,7 @@ impl Client {
         }
         // The arguments borrow it.
         let input = std::mem::take(&mut self.input);
-        while self.has_room(&input) && self.read_request(cx, &input) {}
+        while self.has_room(&input, &cx.budget) && self.read_request(cx, &input) {}
         if self.closing.is_none() {
             self.input = input;
         }
@@ -42,13 +42,14 @@ impl Client {
         }
     }
 
-    fn has_room(&self, input: &Buffer) -> bool {
+    fn has_room(&self, input: &Buffer, budget: &Budget) -> bool {
         let queued_bytes = (self.parsed - input.start()) as usize + self.owned_bytes;
         let is_stopped = self.exclusive.is_some() || self.needs_empty_queue || self.is_dismissed;
-        let is_short = self.queue.len() < QUEUE_REQUESTS_MAX && queued_bytes < QUEUE_BYTES_MAX;
+        let is_short = self.queue.len() < QUEUE_REQUESTS_MAX.min(budget.share_bytes / 256)
+            && queued_bytes < QUEUE_BYTES_MAX.min(budget.share_bytes);
         !is_stopped
             && (is_short || self.queue.is_empty())
-            && self.output.len() < OUTPUT_BYTES_MAX
+            && !self.is_output_full(budget)
             && self.may_start_request()
     }
 
@@ -101,6 +102,7 @@ impl Client {
             self.needs_empty_queue = true;
             return false;
         }
+        let bytes = (end - self.parsed) as usize;
         (self.parsed, self.exclusive) = (end, exclusive);
         cx.stats.requests += 1;
         let effect = found.as_ref().map_or(Effect::Read, |command| command.effect);
@@ -110,6 +112,9 @@ impl Client {
             self.reply_mode = ReplyMode::On;
         }
         match found {
+            Ok(command) if !self.fits(cx, command, args, bytes) => {
+                self.refuse(name, request, reply::error(REQUEST_TOO_LARGE));
+            }
             Ok(command) => self.admit(cx, command, args, request),
             // A web page can make a browser send commands in the body of an HTTP request.
             Err(_) if is_keyword(name, "post") || is_keyword(name, "host:") => {
@@ -119,6 +124,23 @@ impl Client {
             Err(error) => self.refuse(name, request, reply::error(&error)),
         }
         true
+    }
+
+    /// False if a request of so many bytes would have to be copied, and can never be.
+    #[inline]
+    fn fits(&self, cx: &Shared, command: Command, args: &[&[u8]], bytes: usize) -> bool {
+        use Handling::{Blocking, BlockingIfAsked, Plain, Script, ScriptBySha, Search, Split};
+        if let Some(queued) = &self.transaction {
+            return matches!(command.handling, Handling::Transaction(_)) && args.len() == 1
+                || cx.budget.can_copy(queued.len() + bytes, 0);
+        }
+        let passes = || {
+            matches!(
+                command.handling,
+                Plain | Split(_) | Blocking | BlockingIfAsked | Script(1) | ScriptBySha | Search
+            ) && !(cx.links.is_sharded() && Spread::of(args, &cx.keys) == Spread::Many)
+        };
+        cx.budget.can_copy(bytes, args.len()) || passes()
     }
 
     fn exclusivity(&self, command: Command, args: &[&[u8]]) -> Option<Exclusive> {

@@ -5,9 +5,11 @@ use std::borrow::Cow;
 use holdfast_wire::gateway::{CHUNK_BYTES_MAX, End, Frame};
 
 use super::input::OK;
+use super::memory::REPLY_TOO_LARGE;
 use super::request::{Body, Kind, Request, State};
 use super::streams::RESUBSCRIPTION;
 use super::{Client, Closing, Ending, Exclusive, transaction};
+use crate::buffer::reserve;
 use crate::reply;
 use crate::scripts::SCRIPTS_MAX;
 use crate::shared::Shared;
@@ -32,13 +34,19 @@ impl Client {
                 }
             } else if end.is_some() && stream.partial.is_empty() {
                 self.on_reply(cx, index, Cow::Borrowed(chunk));
+            } else if self.reply_bytes + stream.partial.len() > cx.budget.reply_bytes_max() {
+                return self.evict(cx, REPLY_TOO_LARGE);
             } else {
+                if end.is_some() {
+                    stream.partial.reserve_exact(chunk.len());
+                }
+                reserve(&mut stream.partial, chunk.len(), stream.scanner.missing_bytes());
                 stream.partial.extend_from_slice(chunk);
                 if end.is_some() {
                     let reply = std::mem::take(&mut stream.partial);
                     self.on_reply(cx, index, Cow::Owned(reply));
                 } else {
-                    self.forward_if_large(index);
+                    self.forward_if_large(index, CHUNK_BYTES_MAX.min(cx.budget.share_bytes));
                 }
             }
         }
@@ -46,11 +54,11 @@ impl Client {
 
     /// A large reply passes through in chunks. A small one is held until it is complete, so that
     /// the loss of its node does not cost the client its connection.
-    fn forward_if_large(&mut self, index: usize) {
+    fn forward_if_large(&mut self, index: usize, small_bytes: usize) {
         let Some(stream) = self.streams.get_mut(index) else { return };
         let is_first =
             stream.pending.front().is_some_and(|p| (p.sequence, p.skipped) == (self.first, 0));
-        if stream.partial.len() > CHUNK_BYTES_MAX
+        if stream.partial.len() > small_bytes
             && stream.partial.first() != Some(&b'>')
             && is_first
             && self.queue.front().is_some_and(Request::is_forwarded)
@@ -87,6 +95,9 @@ impl Client {
             self.learn_from(cx, sequence, (id, link), &reply);
             self.answer(sequence, reply);
             self.deliver(cx);
+            if self.reply_bytes > cx.budget.reply_bytes_max() {
+                self.evict(cx, REPLY_TOO_LARGE);
+            }
         } else if reply::is_error(&reply) {
             cx.links.send(link, &Frame::Close(id));
             self.on_stream_end(cx, id, Ending::ByNode(End::Denied, ""));
@@ -130,7 +141,7 @@ impl Client {
             )
         );
         if goes_first || self.queue.is_empty() {
-            self.output.push(&push);
+            self.output.push_owned(push);
         } else {
             self.enqueue(Request::unsolicited(push));
         }
@@ -183,9 +194,9 @@ impl Client {
                 self.parts.push(request.reply);
                 continue;
             }
-            self.reply_bytes -= request.reply.len();
+            self.reply_bytes -= request.reply.capacity();
             if !request.is_silent {
-                self.output.push(&request.reply);
+                self.output.push_owned(request.reply);
             }
             if request.state == State::Last {
                 self.close(cx, Closing::AfterOutput);

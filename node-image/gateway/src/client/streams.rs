@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 
 use holdfast_wire::gateway::{CHUNK_BYTES_MAX, Frame, Session, WINDOW_BYTES};
 
-use super::request::{Body, Request};
-use super::{Client, OUTPUT_BYTES_MAX, QUEUE_BYTES_MAX};
+use super::request::{Body, Kind, Request};
+use super::{Client, Closing, QUEUE_BYTES_MAX, Turn};
 use crate::buffer::Buffer;
 use crate::links::Link;
 use crate::mutant::Mutant;
-use crate::reply::Scanner;
+use crate::reply::{self, Scanner};
 use crate::shared::Shared;
 
 /// A stream's ID ends with the index of its client, so that a frame needs no lookup.
@@ -24,6 +24,17 @@ const PROTECTED: &str = "DENIED The gateway runs in protected mode: while the de
 
 pub(crate) fn client_of(stream: u64) -> usize {
     (stream % (1 << INDEX_BITS)) as usize
+}
+
+/// What is left of a stream's backlog.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Backlog {
+    Nothing,
+    More,
+    /// The rest of a large request.
+    Begun,
+    /// A large request, while another stream is the link's sender.
+    Large,
 }
 
 /// A request on a stream that has no reply yet.
@@ -53,6 +64,8 @@ pub(super) struct Stream {
     pub(super) skipped_error: Vec<u8>,
     /// Bytes of replies for which the node has had no new credit.
     pub(super) received: usize,
+    /// The credit that the node has when those are granted.
+    window: usize,
 }
 
 impl Stream {
@@ -73,7 +86,8 @@ impl Stream {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.partial.capacity()
+        size_of::<Self>()
+            + self.partial.capacity()
             + self.pending.capacity() * size_of::<Pending>()
             + self.backlog.capacity() * size_of::<(Body, usize)>()
     }
@@ -102,7 +116,8 @@ impl Client {
 
     fn open(&mut self, cx: &mut Shared, index: usize, is_listener: bool) -> usize {
         let id = cx.links.next_stream() << INDEX_BITS | self.index as u64;
-        let mut stream = Stream { id, link: index, is_listener, ..Stream::default() };
+        let window = WINDOW_BYTES as usize;
+        let mut stream = Stream { id, link: index, is_listener, window, ..Stream::default() };
         if let Some(link) = cx.links.get_mut(index) {
             let mut opening = self.opening.clone();
             (opening.is_first, opening.is_listener) = (self.session.is_none(), is_listener);
@@ -172,7 +187,8 @@ impl Client {
             return;
         }
         if std::mem::take(&mut self.needs_password) && session.is_authenticated {
-            return self.abort(cx, PROTECTED);
+            self.output.push(&reply::error(PROTECTED));
+            return self.close(cx, Closing::AfterOutput);
         }
         for other in self.streams.iter().filter(|stream| stream.id != id) {
             cx.links.send(other.link, &Frame::Session(other.id, session.clone()));
@@ -188,43 +204,71 @@ impl Client {
         }
     }
 
-    /// Adds a chunk of a stream's backlog to its link. Returns true if more is left.
-    pub(crate) fn send_backlog(&mut self, link: &mut Link, id: u64) -> bool {
+    /// Adds a chunk of a stream's backlog to its link.
+    pub(crate) fn send_backlog(&mut self, link: &mut Link, id: u64) -> Backlog {
         let Some(stream) = self.streams.iter_mut().find(|stream| stream.id == id) else {
-            return false;
+            return Backlog::Nothing;
         };
         let mut room = CHUNK_BYTES_MAX;
         while room > 0
             && let Some((body, sent)) = stream.backlog.front_mut()
         {
-            let rest = body.bytes(&self.input).get(*sent..).unwrap_or_default();
+            let bytes = body.bytes(&self.input);
+            let is_large = bytes.len() > CHUNK_BYTES_MAX;
+            if is_large && link.sender.is_some_and(|sender| sender != id) {
+                return Backlog::Large;
+            }
+            let rest = bytes.get(*sent..).unwrap_or_default();
             let chunk = rest.get(..room).unwrap_or(rest);
             link.send_bytes(id, chunk);
-            (*sent, room) = (*sent + chunk.len(), room - chunk.len());
+            (*sent, room) = (*sent + chunk.len(), if is_large { 0 } else { room - chunk.len() });
             if chunk.len() == rest.len() {
                 stream.backlog.pop_front();
+            } else if is_large {
+                return Backlog::Begun;
             }
         }
-        !stream.backlog.is_empty()
+        if stream.backlog.is_empty() { Backlog::Nothing } else { Backlog::More }
     }
 
     /// Lets the nodes send more, unless the client is behind. Replies that it does not read then
-    /// stay on the node, whose output limits apply. The stream of the first request must go on, or
+    /// stay on the node, whose output limits apply. The streams of the first request must go on, or
     /// the later replies would never leave the queue.
+    ///
+    /// A credit of 0 takes back what a stream has left. A node that does not know that sends more
+    /// than was asked for, but never less.
     pub(super) fn grant_credit(&mut self, cx: &mut Shared) {
-        if self.output.len() >= OUTPUT_BYTES_MAX && !cx.settings.is(Mutant::GrantsEndlessCredit) {
-            return;
-        }
+        let is_behind =
+            self.is_output_full(&cx.budget) && !cx.settings.is(Mutant::GrantsEndlessCredit);
+        let share = cx.budget.share_bytes;
+        let least = if matches!(self.turn, Turn::Held(_)) { CHUNK_BYTES_MAX } else { 0 };
+        let window = share.max(least).min(WINDOW_BYTES as usize);
         for stream in &mut self.streams {
-            let is_awaited = || stream.pending.iter().any(|pending| pending.sequence == self.first);
+            if stream.window > window {
+                (stream.window, stream.received) = (window, 0);
+                cx.links.send(stream.link, &Frame::Credit(stream.id, 0));
+                cx.links.send(stream.link, &Frame::Credit(stream.id, window as u32));
+            }
+            if stream.received < stream.window / 4 || is_behind {
+                continue;
+            }
             // A push is taken whole, since it never becomes the first request.
             let is_push = stream.is_listener || stream.partial.first() == Some(&b'>');
-            let held = self.reply_bytes + if is_push { 0 } else { stream.partial.len() };
-            if stream.received >= WINDOW_BYTES as usize / 4
-                && (held < QUEUE_BYTES_MAX || is_awaited())
+            let is_needed = || {
+                let parts = self.queue.iter().take_while(|one| one.kind == Kind::Part).count();
+                let end = self.first + parts.max(1) as u64;
+                is_push && self.reply_bytes < QUEUE_BYTES_MAX
+                    || stream.pending.iter().any(|one| one.sequence < end)
+            };
+            let passes = || !is_push && self.queue.front().is_some_and(Request::is_forwarded);
+            if self.reply_bytes + stream.partial.len() < QUEUE_BYTES_MAX.min(share)
+                || is_needed()
+                    && (!cx.budget.is_tight() || passes() || self.turn.ask(self.index, cx))
             {
-                let bytes = std::mem::take(&mut stream.received) as u32;
-                cx.links.send(stream.link, &Frame::Credit(stream.id, bytes));
+                // What was under way when the window shrank is not granted again.
+                let used = std::mem::take(&mut stream.received).min(stream.window);
+                let bytes = used + window - std::mem::replace(&mut stream.window, window);
+                cx.links.send(stream.link, &Frame::Credit(stream.id, bytes as u32));
             }
         }
     }

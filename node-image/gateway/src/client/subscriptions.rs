@@ -26,8 +26,9 @@ pub(super) struct Subscriptions {
 }
 
 impl Subscriptions {
+    /// With room for the copy that [`Self::requests`] makes.
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        2 * self.bytes
     }
 
     /// The requests that make them on a new stream.

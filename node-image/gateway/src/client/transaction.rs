@@ -6,11 +6,13 @@
 //!
 //! A WATCH exists on one stream. If that ends, EXEC answers as if a key had changed.
 
-use holdfast_wire::resp::request::{encode, encode_into};
+use holdfast_wire::resp::request::{encode, encode_into, encoded_len};
 
 use super::Client;
 use super::input::{OK, note_script};
+use super::memory::REQUEST_TOO_LARGE;
 use super::request::{Body, Kind, Request, Target};
+use crate::buffer::reserve;
 use crate::command::{Command, Effect, Handling, Transaction, is_keyword};
 use crate::mutant::Mutant;
 use crate::reply;
@@ -20,11 +22,14 @@ use crate::split::Spread;
 
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 
+const EXEC_BYTES: usize = b"*1\r\n$4\r\nEXEC\r\n".len();
+
 /// A transaction before its EXEC.
 pub(super) struct Queued {
     /// MULTI and the commands so far.
     requests: Vec<u8>,
     count: u32,
+    arguments: usize,
     spread: Spread,
     effect: Effect,
     scripts: Vec<Sha>,
@@ -34,6 +39,10 @@ pub(super) struct Queued {
 }
 
 impl Queued {
+    pub(super) fn len(&self) -> usize {
+        self.requests.len()
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.requests.capacity() + self.scripts.capacity() * size_of::<Sha>()
     }
@@ -60,6 +69,7 @@ impl Client {
                 self.transaction = Some(Box::new(Queued {
                     requests: encode(args),
                     count: 1,
+                    arguments: 0,
                     spread: Spread::None,
                     effect: Effect::Read,
                     scripts: Vec::new(),
@@ -120,8 +130,10 @@ impl Client {
             _ => Spread::of(args, &cx.keys),
         };
         if let Some(queued) = &mut self.transaction {
+            reserve(&mut queued.requests, encoded_len(args) + EXEC_BYTES, 0);
             encode_into(&mut queued.requests, args);
             queued.count += 1;
+            queued.arguments += args.len();
             queued.spread = queued.spread.and(spread);
             queued.scripts.extend(note_script(cx, command, args));
             queued.is_exclusive |=
@@ -136,10 +148,13 @@ impl Client {
     fn exec(&mut self, cx: &mut Shared, args: &[&[u8]], mut request: Request) {
         let Some(mut queued) = self.transaction.take() else { return };
         let spread = self.watch.map_or(queued.spread, |watch| watch.spread.and(queued.spread));
-        let is_across = spread == Spread::Many && self.watch.is_some() && cx.links.is_sharded();
+        let is_divided = spread == Spread::Many && cx.links.is_sharded();
         let failure = match self.watch {
             _ if queued.is_aborted => Some(reply::error(ABORTED)),
-            _ if is_across => Some(cx.cross_slot_error()),
+            Some(_) if is_divided => Some(cx.cross_slot_error()),
+            _ if is_divided && !cx.budget.can_copy(queued.len(), queued.arguments) => {
+                Some(aborted_by(&reply::error(REQUEST_TOO_LARGE)))
+            }
             watch => watch.filter(|watch| watch.is_lost).map(|_| self.null_array()),
         };
         if let Some(reply) = failure {

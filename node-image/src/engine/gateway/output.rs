@@ -15,6 +15,9 @@ use crate::engine::core::Core;
 use crate::engine::dispatch::{self, write_lease};
 use crate::engine::persistence::held_output;
 
+/// The writes to one link in one turn. Its gateway may have taken back credit meanwhile.
+const WRITES_MAX: usize = 4;
+
 /// Writes into one [`Frame::Bytes`], until `left` is spent.
 struct Chunk<'a> {
     outbox: &'a mut Vec<u8>,
@@ -95,6 +98,7 @@ pub(crate) fn send(core: &mut Core) {
     for index in 0..core.gateways.link_count() {
         let now_ms = core.shared.clock.now_ms();
         link::check(core, index, now_ms);
+        let mut writes = 0;
         while let Some(link) = core.gateways.link(Some(index)) {
             if link.has_room()
                 && let Some(id) = link.queue.pop_front()
@@ -104,6 +108,12 @@ pub(crate) fn send(core: &mut Core) {
             }
             core.shared.stats.writes.add(u64::from(!link.outbox.is_empty()));
             if !link.write(now_ms) || link.queue.is_empty() {
+                break;
+            }
+            writes += 1;
+            if writes == WRITES_MAX {
+                // The next turn begins at once.
+                link.is_unread = true;
                 break;
             }
         }

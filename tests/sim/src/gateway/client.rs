@@ -167,7 +167,10 @@ impl Client {
     fn write(&mut self, gateway: &mut Gateway, cx: &mut Context) {
         let len = self.unsent.len().min(4 * CHUNK_BYTES_MAX);
         let len = if cx.rng.percent(70) { len } else { cx.rng.index(len) };
-        if len > 0 && (self.ending.is_some() || gateway.wants_input(self.index)) {
+        let is_wanted = len > 0 && (self.ending.is_some() || gateway.wants_input(self.index));
+        let room =
+            if is_wanted { gateway.input_room(self.index, self.ending.is_some()) } else { 0 };
+        if let len @ 1.. = len.min(room) {
             gateway.on_client_bytes(self.index, &self.unsent[..len]);
             self.unsent.drain(..len);
             self.sent_bytes += len;
@@ -204,7 +207,7 @@ impl Client {
         let error = if let Value::Error(text) = reply { &text[..] } else { &[] };
         let next = self.unanswered().next().map(|id| cx.ledger.requests[id].name);
         let may_dismiss = !self.has_replies || next == Some("select");
-        if error.starts_with(b"OOM") && cx.ledger.evicted.contains(&self.id.to_string()) {
+        if error.ends_with(b"memory limit.") && cx.ledger.evicted.contains(&self.id.to_string()) {
             return Ok(());
         } else if !error.is_empty() && (cx.is_planned || self.workload.is_unaffected) {
             return Err(format!("L2: client {} got {}", self.id, error.escape_ascii()));

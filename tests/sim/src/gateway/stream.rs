@@ -69,6 +69,7 @@ impl Stream {
         match frame {
             Frame::Bytes(_, bytes) if self.ending.is_none() => self.input.extend_from_slice(bytes),
             Frame::Session(_, given) => (self.db, self.is_authenticated) = (given.state[0], true),
+            Frame::Credit(_, 0) => self.credit = 0,
             Frame::Credit(_, bytes) => self.credit += *bytes as usize,
             Frame::Timeout(_, timeout_ms) => self.timeout_ms = Some(*timeout_ms),
             Frame::Stop(_) => self.end(End::Retry),
