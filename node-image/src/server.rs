@@ -29,7 +29,7 @@ use mio::{Events, Poll};
 
 use crate::base::clock::unix_ms;
 use crate::engine::acl::mounted;
-use crate::engine::clients::ClientId;
+use crate::engine::clients::{ClientId, turns};
 use crate::engine::core::Core;
 use crate::engine::dispatch::{self, write_lease};
 use crate::engine::keyspace::{defrag, eviction};
@@ -307,6 +307,7 @@ impl EventLoop {
         core.evict_clients();
         Self::drop_closed(core);
         gateway::output::send(core);
+        turns::pass(core);
         core.io_threads.wake();
     }
 

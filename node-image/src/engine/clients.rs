@@ -4,6 +4,7 @@
 //! of a closed client never matches a new one.
 
 pub mod blocked;
+pub(crate) mod connection_memory;
 pub(crate) mod description;
 pub(crate) mod listeners;
 pub mod memory;
@@ -14,6 +15,7 @@ pub mod pause;
 pub(crate) mod peers;
 pub mod pubsub;
 pub mod tracking;
+pub(crate) mod turns;
 pub(crate) mod unix_socket;
 pub mod watch;
 
@@ -30,6 +32,7 @@ use crate::engine::dispatch::spec::{Command, Flags};
 use crate::engine::gateway::Stream;
 use crate::engine::standalone::relayed::Hop;
 use crate::net::transport::Socket;
+use connection_memory::Charges;
 use memory::Watching;
 use output::Output;
 use pubsub::Subscriptions;
@@ -254,6 +257,8 @@ pub struct Client {
     pub counted_bytes: usize,
     /// The same, plus the announced size of an argument that is still arriving.
     pub claims: usize,
+    charges: Charges,
+    turn: turns::Turn,
     /// Since when the output is over the soft limit.
     pub soft_limit_since_ms: Option<i64>,
 }
@@ -327,6 +332,8 @@ impl Client {
             flush_queued: false,
             counted_bytes: 0,
             claims: 0,
+            charges: Charges::default(),
+            turn: turns::Turn::default(),
             soft_limit_since_ms: None,
         }
     }
@@ -392,6 +399,8 @@ pub struct Clients {
     pub counted_bytes: usize,
     /// The same, plus the announced sizes of arguments that are still arriving.
     pub claims: usize,
+    charges: Charges,
+    turns: turns::Turns,
     /// When the warning about a cross-protocol request from a browser was last logged.
     pub browser_ms: i64,
     /// Unauthenticated clients may have no pending output (DEBUG CLIENT-ENFORCE-REPLY-LIST).
@@ -433,6 +442,7 @@ impl Clients {
         self.serials.remove(&id.serial);
         self.counted_bytes -= client.counted_bytes;
         self.claims -= client.claims;
+        self.charges.replace(client.charges, Charges::default());
         if client.socket.is_some() {
             self.connected -= 1;
         }

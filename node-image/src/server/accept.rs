@@ -175,13 +175,13 @@ impl From {
 }
 
 /// Rejects a client with a one-line error.
-fn send_away(mut socket: Socket, line: &str) {
+fn send_away(mut socket: Socket, error: &str) {
     if matches!(socket, Socket::Secured(_)) {
         // A TLS client has not done the handshake yet, so it only sees the connection close.
         return;
     }
     // One short line into an empty socket buffer; if it does not fit, it is not worth waiting for.
-    if let Err(error) = socket.write_all(line.as_bytes()) {
+    if let Err(error) = socket.write_all(format!("-{error}\r\n").as_bytes()) {
         tracing::debug!("failed to send the rejection to a client: {error}");
     }
 }
@@ -201,17 +201,17 @@ fn secure(core: &Core, socket: TcpStream, secured: bool) -> Option<Socket> {
     }
 }
 
-/// The error line for a connection that this node does not accept.
+/// The error for a connection that this node does not accept.
 fn rejection(core: &Core, from: &From) -> Option<&'static str> {
     if core.is_cluster() && core.config.yes(Name::HoldfastArbiter) {
-        Some("-ERR This node is an arbiter and serves no clients\r\n")
+        Some("ERR This node is an arbiter and serves no clients")
     } else if peers::is_full(core) && !peers::has_surplus_room(core) {
-        Some("-ERR max number of clients reached\r\n")
+        Some(peers::refusal(core))
     } else if core.acl.is_open() && !from.is_loopback() && core.config.yes(Name::ProtectedMode) {
         Some(
-            "-DENIED This node runs in protected mode: without a password (`requirepass`) it \
+            "DENIED This node runs in protected mode: without a password (`requirepass`) it \
              accepts only loopback connections. Set a password, or turn `protected-mode` off if \
-             the network is trusted.\r\n",
+             the network is trusted.",
         )
     } else {
         None
@@ -220,9 +220,9 @@ fn rejection(core: &Core, from: &From) -> Option<&'static str> {
 
 fn welcome(core: &mut Core, socket: Socket, from: &From, local: String) {
     core.shared.stats.connections.add(1);
-    if let Some(line) = rejection(core, from) {
+    if let Some(error) = rejection(core, from) {
         core.shared.stats.rejected_connections.add(1);
-        return send_away(socket, line);
+        return send_away(socket, error);
     }
     let (open, is_surplus) = (core.acl.is_open(), peers::is_full(core));
     let now_ms = core.now_ms;
@@ -251,6 +251,7 @@ fn welcome(core: &mut Core, socket: Socket, from: &From, local: String) {
             client.admit_as_surplus();
         }
     }
+    core.count_client(id);
     if let From::Network { address, is_reader: false, .. } = from {
         relayed::on_accepted(core, id, *address);
     }

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use super::{EventLoop, socket};
-use crate::engine::clients::ClientId;
 use crate::engine::clients::output_limit::check_output_size;
+use crate::engine::clients::{ClientId, turns};
 use crate::engine::core::Core;
-use crate::engine::dispatch;
 use crate::engine::gateway::{input, link, output, view};
 
 /// Reads of one link in one turn.
@@ -49,7 +48,7 @@ pub(super) fn run(core: &mut Core, id: ClientId) {
     core.count_client(id);
     // A client with a backlog is resumed once in each turn anyway.
     if core.clients.get(id).is_some_and(|client| !client.has_backlog) {
-        dispatch::go_on(core, id);
+        turns::go_on(core, id, &[]);
     }
     socket::check_input_size(core, id);
     check_output_size(core, id);

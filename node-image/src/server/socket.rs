@@ -8,7 +8,7 @@ use super::EventLoop;
 use crate::config::Name;
 use crate::engine::acl::certificate;
 use crate::engine::clients::output_limit::{UNAUTHENTICATED_BYTES_MAX, check_output_size};
-use crate::engine::clients::{Client, ClientId, ClientKind};
+use crate::engine::clients::{Client, ClientId, ClientKind, turns};
 use crate::engine::core::Core;
 use crate::engine::dispatch::{self, prefetch};
 use crate::engine::standalone::relayed;
@@ -52,9 +52,11 @@ impl EventLoop {
         let Some((read, mut drained)) = take_what_came(core, id, &mut self.scratch, ends) else {
             return;
         };
-        let Some(client) = core.clients.get_mut(id) else { return };
         // The group came first, and a script in it could read this client's next bytes.
-        if matches!(drained, Drained::InPlace) && !self.group.is_empty() {
+        let is_kept = matches!(drained, Drained::InPlace)
+            && (!self.group.is_empty() || turns::is_crowded(core));
+        let Some(client) = core.clients.get_mut(id) else { return };
+        if is_kept {
             client.add_input(self.scratch.get(..read as usize).unwrap_or_default());
             drained = Drained::Yes;
         }
@@ -81,7 +83,7 @@ impl EventLoop {
     pub(super) fn run_group(&mut self, core: &mut Core) {
         prefetch::first_keys(core, &self.group);
         for id in self.group.drain(..) {
-            dispatch::go_on(core, id);
+            turns::go_on(core, id, &[]);
             check_limits(core, id);
         }
     }
@@ -129,7 +131,7 @@ pub(super) fn read_beside_script(core: &mut Core, id: ClientId, scratch: &mut [u
 /// Runs a client's buffered requests now that its wait may be over. Input that was left in its
 /// socket for lack of room is read in the next turn.
 pub(super) fn resume(core: &mut Core, id: ClientId) {
-    dispatch::go_on(core, id);
+    turns::go_on(core, id, &[]);
     if !is_throttled(core, id)
         && let Some(client) = core.clients.get_mut(id)
         && std::mem::take(&mut client.left_unread)
@@ -152,7 +154,8 @@ fn is_throttled(core: &Core, id: ClientId) -> bool {
 fn defers_read(core: &mut Core, id: ClientId) -> bool {
     let is_throttled = is_throttled(core, id);
     let Some(client) = core.clients.get_mut(id) else { return false };
-    let defers = (client.has_backlog || is_throttled) && client.kind == ClientKind::Normal;
+    let defers = (client.has_backlog || is_throttled || turns::waits(client))
+        && client.kind == ClientKind::Normal;
     client.left_unread |= defers;
     defers
 }
@@ -165,7 +168,9 @@ fn take_what_came(
     scratch: &mut [u8],
     ends: bool,
 ) -> Option<(u64, Drained)> {
-    let bytes_max = input_bytes_max(core, core.clients.get(id)?);
+    let client = core.clients.get(id)?;
+    let step = turns::read_bytes_max(core, client).saturating_add(waiting_bytes(client));
+    let bytes_max = input_bytes_max(core, client).min(step);
     let client = core.clients.get_mut(id).filter(|client| !client.close_now)?;
     let before = client.read_bytes;
     // Read one extra byte to detect that the limit is exceeded.
@@ -190,9 +195,9 @@ fn run_what_came(core: &mut Core, id: ClientId, read: u64, drained: &Drained, sc
         has_ended = !std::mem::replace(&mut client.half_closed, true);
     }
     if matches!(drained, Drained::InPlace) {
-        dispatch::go_on_with(core, id, scratch.get(..read as usize).unwrap_or_default());
+        turns::go_on(core, id, scratch.get(..read as usize).unwrap_or_default());
     } else if read > 0 || has_ended {
-        dispatch::go_on(core, id);
+        turns::go_on(core, id, &[]);
     }
     match drained {
         Drained::Yes | Drained::InPlace | Drained::Ended => {}

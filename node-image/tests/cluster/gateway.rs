@@ -2,7 +2,9 @@
 
 mod commands;
 mod continuity;
+mod crowd;
 mod isolation;
+mod overload;
 mod tls;
 
 use std::io::{Read, Write};

@@ -191,7 +191,7 @@ fn the_names_of_watched_and_awaited_keys_count() {
     let long = "k".repeat(10_000);
     assert!((0..200).any(|n| watcher.try_ask(&format!("WATCH {long}{n}")).is_none()));
     let keys: Vec<String> = (0..5000).map(|n| format!("k{n}")).collect();
-    assert_eq!(waiter.try_ask(&format!("BLPOP {} 0", keys.join(" "))), None);
+    assert!(waiter.ask(&format!("BLPOP {} 0", keys.join(" "))).starts_with("-OOM"));
     assert_eq!(info(&mut admin, "evicted_clients"), "2");
 }
 

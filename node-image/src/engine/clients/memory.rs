@@ -4,7 +4,8 @@
 //! counts against `maxmemory`. A client is measured again after each read, write or message. Above
 //! the limit, the largest clients are disconnected first. CLIENT NO-EVICT exempts a client, but its
 //! memory still counts. A migration's input does not count, or a large key could never move.
-//! Without a limit nothing is measured.
+//! Without a limit nothing is measured. Before it comes to that, large clients wait (`turns.rs`).
+//! Small ones claim nothing (`connection_memory.rs`).
 //!
 //! `client-output-buffer-limit` limits one client's pending output, even within a single command,
 //! whose reply is abandoned as soon as it exceeds the limit (see [`Bound`]). Without that limit a
@@ -13,16 +14,21 @@
 //! Twice a second, each client's buffers release capacity that was not used recently. Replication
 //! connections have their own limits.
 
+use std::io::Write;
 use std::mem::size_of;
 
 use holdfast_store::heap;
 use holdfast_wire::resp::reply::Bound;
 use holdfast_wire::resp::request::Parser;
 
+use super::connection_memory::{Charges, SMALL_BYTES};
+use super::turns::{self, LARGE_BYTES};
 use super::{Blocked, Client, ClientId, ClientKind};
 use crate::config::{Config, Name};
 use crate::engine::core::Core;
+use crate::engine::gateway::{Stream, ending};
 use crate::engine::keyspace::memory;
+use crate::net::transport::{SESSION_BYTES, Socket};
 
 /// The minimum capacity of the query buffer. Reads go through a scratch buffer, so a larger one
 /// would save no system call.
@@ -120,6 +126,21 @@ impl Client {
 
     /// The total memory use of the connection.
     pub fn memory_bytes(&self) -> usize {
+        self.buffer_bytes() + self.transport_bytes()
+    }
+
+    /// The memory of its stream or its TLS session, which the client cannot give back.
+    fn transport_bytes(&self) -> usize {
+        /// Its addresses, and its entries in the tables of clients and streams.
+        const STREAM_BYTES: usize = size_of::<Stream>() + 256;
+        match &self.socket {
+            Some(socket) if socket.is_secured() => SESSION_BYTES + socket.buffered_bytes(),
+            Some(_) => 0,
+            None => STREAM_BYTES,
+        }
+    }
+
+    fn buffer_bytes(&self) -> usize {
         let prefixes = self.tracking.as_deref().map_or(0, |tracking| {
             tracking.prefixes.iter().map(|prefix| 2 * (prefix.len() + size_of::<Vec<u8>>())).sum()
         });
@@ -144,17 +165,22 @@ impl Client {
     /// counts in full as soon as its length is known, although memory for it is allocated only as
     /// it arrives.
     pub fn claimed_bytes(&self) -> usize {
-        let announced = self.parser.wanted().map_or(0, |wanted| self.input_start + wanted);
-        self.memory_bytes() + announced.saturating_sub(self.input.capacity())
+        self.memory_bytes() + self.announced_bytes()
     }
 
-    /// What counts against `maxmemory-clients`.
-    fn bounded_bytes(&self) -> usize {
-        if self.is_migration {
-            self.memory_bytes() - self.input.capacity() - self.taken_bytes.0
+    fn announced_bytes(&self) -> usize {
+        let end = self.parser.wanted().map_or(0, |wanted| self.input_start + wanted);
+        end.saturating_sub(self.input.capacity())
+    }
+
+    /// What counts against `maxmemory-clients`, given its [`Self::buffer_bytes`].
+    fn bounded_bytes(&self, buffer_bytes: usize) -> usize {
+        let bytes = if self.is_migration {
+            buffer_bytes - self.input.capacity() - self.taken_bytes.0
         } else {
-            self.claimed_bytes()
-        }
+            buffer_bytes + if turns::waits(self) { 0 } else { self.announced_bytes() }
+        };
+        if bytes > SMALL_BYTES { bytes } else { 0 }
     }
 
     /// True when the next request is a key that MIGRATE or MOVEKEYS sends. That must be known
@@ -337,13 +363,22 @@ impl Core {
         if let Some(client) = self.clients.get_mut(id) {
             client.is_migration |= client.is_receiving_key();
             let counts = client.counts();
-            let bytes = if counts { client.memory_bytes() } else { 0 };
+            let buffer_bytes = client.buffer_bytes();
+            let bytes = if counts { buffer_bytes + client.transport_bytes() } else { 0 };
             let before = std::mem::replace(&mut client.counted_bytes, bytes);
-            let claims = if counts && !client.close_now { client.bounded_bytes() } else { 0 };
+            let claims =
+                if counts && !client.close_now { client.bounded_bytes(buffer_bytes) } else { 0 };
+            let is_large = claims > LARGE_BYTES && !client.no_evict && !turns::waits(client);
+            let charges = Charges {
+                connection_bytes: client.connection_bytes(),
+                large_bytes: if is_large { claims } else { 0 },
+            };
+            let charged = std::mem::replace(&mut client.charges, charges);
             let claimed = std::mem::replace(&mut client.claims, claims);
             let all = &mut self.clients;
             all.counted_bytes = all.counted_bytes + bytes - before;
             all.claims = all.claims + claims - claimed;
+            all.charges.replace(charged, charges);
         }
     }
 
@@ -364,7 +399,7 @@ impl Core {
     pub(crate) fn evict_clients_to(&mut self, max: usize) {
         self.count_clients();
         let mut sum = self.clients.claims;
-        let evictable = |c: &&Client| c.counts() && !c.no_evict && !c.is_peer && !c.close_now;
+        let evictable = |c: &&Client| c.claims > 0 && !c.no_evict && !c.is_peer;
         let mut largest: Vec<(usize, ClientId)> =
             self.clients.iter().filter(evictable).map(|c| (c.claims, c.id)).collect();
         largest.sort_unstable_by(|left, right| right.cmp(left));
@@ -376,7 +411,33 @@ impl Core {
             let shown_id = self.clients.get(id).map_or(0, Client::shown_id);
             tracing::warn!("Evicting client {shown_id}: it uses {bytes} bytes.");
             self.shared.stats.evicted_clients.add(1);
+            self.explain_eviction(id, bytes);
             self.cut(id);
+        }
+    }
+
+    /// Sends the reason in place of the pending output, unless a part of that has been sent. Short
+    /// replies of a client that is evicted for something else are just dropped, as in Redis.
+    fn explain_eviction(&mut self, id: ClientId, bytes: usize) {
+        let limit = self.memory.client_bytes_max.unwrap_or_default();
+        let Some(client) = self.clients.get_mut(id) else { return };
+        let has_run = !client.output.is_empty() || client.running_bytes > 0;
+        let error = format!(
+            "{} The node closed this connection, whose buffers took {bytes} bytes. Clients may take \
+             {limit} together. Send smaller requests, read replies sooner, or raise \
+             maxmemory-clients or the memory limit.",
+            if has_run { "UNKNOWN Commands without a reply may have run." } else { "OOM" }
+        );
+        let is_for_state = has_run && client.output.len() < bytes / 4;
+        let Some(socket) = client.socket.as_mut() else { return ending::dismiss(self, id, error) };
+        if !client.output.is_torn() && !is_for_state && !socket.is_opening() {
+            let line = format!("-{error}\r\n");
+            let write = |socket: &mut Socket| socket.write(line.as_bytes());
+            // The connection closes either way.
+            let _ = match socket.channel() {
+                Some(channel) => channel.bypass(write),
+                None => write(socket),
+            };
         }
     }
 

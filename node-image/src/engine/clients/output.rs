@@ -88,6 +88,8 @@ pub struct Output {
     was_large: bool,
     /// It holds pushed messages, whose size does not predict the size of the client's replies.
     is_pushed: bool,
+    /// The last write left output behind, so it may have ended inside a reply.
+    is_torn: bool,
     /// The latest turn that a pushed message depends on.
     pushed_after: u64,
 }
@@ -246,6 +248,11 @@ impl Output {
         self.sealed.is_empty() && self.open.is_empty()
     }
 
+    /// True if the peer may have got a part of a reply.
+    pub(super) fn is_torn(&self) -> bool {
+        self.is_torn
+    }
+
     /// Pending segments.
     pub fn segments(&self) -> usize {
         self.sealed.len() + usize::from(!self.open.is_empty())
@@ -273,6 +280,7 @@ impl Output {
             };
             total += written;
             self.advance(written);
+            self.is_torn = !self.is_empty();
         }
         Ok(total)
     }

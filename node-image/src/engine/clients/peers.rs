@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::{Client, ClientId, ClientKind, User};
+use super::{Client, ClientId, ClientKind, User, connection_memory};
 use crate::config::Name;
 use crate::engine::core::Core;
 use crate::messages::reply::CommandError;
@@ -41,15 +41,21 @@ impl Client {
     }
 }
 
-/// Whether a new connection would exceed `maxclients`.
+/// Whether a new connection would exceed `maxclients`, or the memory for connections.
 pub(crate) fn is_full(core: &Core) -> bool {
-    connections(core) >= core.config.size(Name::Maxclients)
+    connections(core) >= core.config.size(Name::Maxclients) || connection_memory::is_full(core, 0)
+}
+
+/// The error for a connection that was too many.
+pub(crate) fn refusal(core: &Core) -> &'static str {
+    if connection_memory::is_full(core, 0) { connection_memory::FULL } else { TOO_MANY }
 }
 
 /// Whether a connection beyond `maxclients` gets the chance to authenticate as a peer.
 pub(crate) fn has_surplus_room(core: &Core) -> bool {
     core.config.peer_secret.is_some()
         && connections(core) < core.config.size(Name::Maxclients).saturating_add(SURPLUS_MAX)
+        && !connection_memory::is_full(core, SURPLUS_MAX)
 }
 
 fn connections(core: &Core) -> usize {
@@ -63,7 +69,7 @@ pub(crate) fn reject_surplus(core: &mut Core, id: ClientId) -> Result<(), Comman
     }
     core.shared.stats.rejected_connections.add(1);
     core.close_after_reply(id);
-    Err(CommandError::new(TOO_MANY))
+    Err(CommandError::new(refusal(core)))
 }
 
 /// Rejects the surplus connections that have not authenticated in time.
@@ -77,7 +83,7 @@ pub(crate) fn reject_silent(core: &mut Core) {
             // The error cannot be sent, as during a TLS handshake.
             core.close(id);
         } else {
-            core.push(id, format!("-{TOO_MANY}\r\n").as_bytes());
+            core.push(id, format!("-{}\r\n", refusal(core)).as_bytes());
             let _ = reject_surplus(core, id);
         }
     }

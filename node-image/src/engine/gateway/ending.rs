@@ -40,6 +40,11 @@ impl Core {
     }
 }
 
+/// Closes a stream with an error for its client.
+pub(crate) fn dismiss(core: &mut Core, id: ClientId, error: String) {
+    end_now(core, id, End::Closed, error);
+}
+
 /// Ends a stream without its pending output.
 pub(super) fn end_now(core: &mut Core, id: ClientId, end: End, message: String) {
     if let Some(client) = core.clients.get_mut(id).filter(|client| !client.close_now)

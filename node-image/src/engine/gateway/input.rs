@@ -9,7 +9,7 @@ use holdfast_wire::resp::Protocol;
 use super::{Stream, blocking, ending, session};
 use crate::config::Name;
 use crate::engine::acl::certificate;
-use crate::engine::clients::{Client, ClientId, ClientKind};
+use crate::engine::clients::{Client, ClientId, ClientKind, connection_memory};
 use crate::engine::core::Core;
 
 /// Reads a link once. True if there may be more. With `ends`, an EOF follows the input.
@@ -109,19 +109,26 @@ fn defer(core: &mut Core, id: ClientId) {
     core.want_read(id);
 }
 
+/// A credit of 0 takes back what is left, because the gateway is short of memory.
 fn add_credit(core: &mut Core, id: ClientId, bytes: u32) {
     let Some(client) = core.clients.get_mut(id) else { return };
     let Some(stream) = &mut client.stream else { return };
-    stream.credit_bytes = stream.credit_bytes.saturating_add(bytes as usize);
+    let before = if bytes == 0 { 0 } else { stream.credit_bytes };
+    stream.credit_bytes = before.saturating_add(bytes as usize);
     if !client.output.is_empty() {
         core.want_flush(id);
     }
 }
 
 fn open(core: &mut Core, index: usize, stream: u64, opening: Opening) {
+    let is_full = connection_memory::is_full(core, 0);
     let Some(link) = core.gateways.link(Some(index)) else { return };
     if let Some(reason) = link.retirement.as_ref().map(|retirement| retirement.reason) {
         return link.put(&Frame::Ended(stream, End::Retry, reason.into()));
+    }
+    if is_full {
+        core.shared.stats.rejected_connections.add(1);
+        return link.put(&Frame::Ended(stream, End::Denied, connection_memory::FULL.into()));
     }
     let id = core.clients.add(ClientKind::Normal, None, core.now_ms);
     link.streams.insert(stream, id);
@@ -146,6 +153,7 @@ fn open(core: &mut Core, index: usize, stream: u64, opening: Opening) {
         retry: None,
         end: None,
     }));
+    core.count_client(id);
     if !opening.is_first {
         return session::take_as_known(core, id);
     }

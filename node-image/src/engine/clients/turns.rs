@@ -1,0 +1,263 @@
+//! Makes clients with large requests or replies wait until `maxmemory-clients` has room for them.
+//!
+//! ```text
+//!   a large request has begun, or a read of large values is next
+//!     ├─ it fits, and nobody waits ───────────────────────────> goes on
+//!     └─ in line: not read, not run ─ it is first, and fits ──> goes on
+//! ```
+//!
+//! The first in line also goes on when no other client is large, because waiting would not help.
+//! If the line stands still, the largest clients are disconnected to make room. Small requests
+//! never wait, unless they follow a large one of the same client.
+//!
+//! A gateway's stream cannot be left unread, so the gateway sends one large request at a time.
+
+use std::collections::VecDeque;
+
+use holdfast_wire::resp::request::{Limits, Parser, Step};
+
+use super::{Client, ClientId, ClientKind};
+use crate::engine::core::Core;
+use crate::engine::dispatch;
+
+/// A client that claims more than this is large. A deep pipeline takes less.
+pub(super) const LARGE_BYTES: usize = 512 * 1024;
+/// A smaller reply does not wait.
+const REPLY_BYTES_MIN: usize = 64 * 1024;
+/// So much of a client's input is searched for reads of large values.
+const SEARCHED_BYTES: usize = 256 * 1024;
+/// What is read at a time from a client that may have to wait, and kept of an empty buffer.
+const READ_BYTES: usize = 16 * 1024;
+/// How long the line may stand still.
+const STILL_MS_MAX: i64 = 5000;
+
+/// The commands that answer with the whole values of their keys.
+const WHOLE_READS: [&str; 11] = [
+    "get",
+    "mget",
+    "getex",
+    "getdel",
+    "dump",
+    "hgetall",
+    "hvals",
+    "hkeys",
+    "smembers",
+    "json.get",
+    "json.mget",
+];
+/// Those that do if their range has no end.
+const RANGE_READS: [&str; 6] = ["getrange", "lrange", "zrange", "zrevrange", "xrange", "xrevrange"];
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Turn {
+    #[default]
+    Unneeded,
+    Awaited,
+    /// Until it has run more than so many commands.
+    Held(u64),
+}
+
+/// The clients that await or hold a turn, each with the memory that it will claim.
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    line: VecDeque<(ClientId, usize)>,
+    holders: Vec<(ClientId, usize)>,
+    /// When the line began, or last moved.
+    moved_ms: i64,
+    /// What large clients kept through the last standstill. Nobody waits for that again.
+    standing_bytes: usize,
+}
+
+/// Whether the next large reply might not fit.
+#[inline]
+pub(crate) fn is_crowded(core: &Core) -> bool {
+    let all = &core.clients;
+    core.memory.client_bytes_max.is_some_and(|max| {
+        all.charges.large_bytes > max / 16 || all.claims > max / 2 || !all.turns.line.is_empty()
+    })
+}
+
+/// Whether the client is in line.
+pub(crate) fn waits(client: &Client) -> bool {
+    client.turn == Turn::Awaited
+}
+
+/// The most to read from a client now.
+#[inline]
+pub(crate) fn read_bytes_max(core: &Core, client: &Client) -> usize {
+    let is_held = matches!(client.turn, Turn::Held(_));
+    if is_crowded(core) && !is_held && may_wait(core, client) { READ_BYTES } else { usize::MAX }
+}
+
+/// Runs a client's requests, unless they must wait. `new` is as for [`dispatch::go_on_with`], and
+/// never waits.
+#[inline]
+pub(crate) fn go_on(core: &mut Core, id: ClientId, new: &[u8]) {
+    let Some(max) = core.memory.client_bytes_max else {
+        return dispatch::go_on_with(core, id, new);
+    };
+    if !is_crowded(core) || !new.is_empty() || may_run(core, id, max) {
+        dispatch::go_on_with(core, id, new);
+        let is_plain = |client: &Client| {
+            client.turn == Turn::Unneeded
+                && client.parser.is_fresh()
+                && client.input.capacity() <= READ_BYTES
+        };
+        if !core.clients.get(id).is_none_or(is_plain) {
+            review_input(core, id, max);
+        }
+    }
+}
+
+/// Resumes the clients whose turn has come. Call it after the flushes, which free memory.
+#[inline]
+pub(crate) fn pass(core: &mut Core) {
+    while let Some(&(id, bytes)) = core.clients.turns.line.front() {
+        let max = core.memory.client_bytes_max.unwrap_or(usize::MAX);
+        if core.clients.get(id).is_some_and(|client| waits(client) && !client.close_now) {
+            if !has_room(core, id, bytes, max) {
+                if core.now_ms - core.clients.turns.moved_ms < STILL_MS_MAX {
+                    return;
+                }
+                let all = &core.clients;
+                let rest = all.claims - all.charges.large_bytes;
+                core.evict_clients_to(max.saturating_sub(bytes).max(rest));
+                core.clients.turns.holders.clear();
+                core.clients.turns.standing_bytes = core.clients.charges.large_bytes;
+            }
+            core.clients.turns.moved_ms = core.now_ms;
+            hold(core, id, bytes);
+            core.to_resume.push(id);
+        }
+        core.clients.turns.line.pop_front();
+    }
+}
+
+fn may_wait(core: &Core, client: &Client) -> bool {
+    client.kind == ClientKind::Normal
+        && !(client.is_peer || client.is_migration || client.no_evict || client.is_waiting())
+        && !(client.close_after_reply || client.close_now || core.scripts.running.is_some())
+}
+
+/// Asks for a turn if the client's requests read large values.
+#[cold]
+fn may_run(core: &mut Core, id: ClientId, max: usize) -> bool {
+    let Some(client) = core.clients.get(id).filter(|client| may_wait(core, client)) else {
+        return true;
+    };
+    // It waits for its own output anyway, or an output limit asks for a disconnection instead.
+    let is_exempt = client.held_back
+        || client.output.len() > LARGE_BYTES
+        || core.config.output_limit("normal") != (0, 0, 0)
+        || !dispatch::is_admitted(core, client);
+    if client.turn != Turn::Unneeded || is_exempt {
+        return !waits(client);
+    }
+    let bytes = largest_reply(core, client);
+    !(REPLY_BYTES_MIN..=max).contains(&bytes) || ask(core, id, bytes, max)
+}
+
+/// Ends a turn that has been used, and asks for one if a large request has begun.
+fn review_input(core: &mut Core, id: ClientId, max: usize) {
+    let is_crowded = is_crowded(core);
+    let Some(client) = core.clients.get_mut(id) else { return };
+    let bytes = expected_request_bytes(client);
+    if is_crowded && client.input.is_empty() && client.input.capacity() > READ_BYTES {
+        client.input = Vec::new();
+    }
+    if matches!(client.turn, Turn::Held(commands) if commands != client.commands || bytes == 0) {
+        client.turn = Turn::Unneeded;
+        core.clients.turns.holders.retain(|(holder, _)| *holder != id);
+    }
+    // A request that can never fit is refused at once.
+    let asks = |client: &Client| {
+        client.turn == Turn::Unneeded && may_wait(core, client) && client.claimed_bytes() <= max
+    };
+    if bytes > 0 && core.clients.get(id).is_some_and(asks) {
+        ask(core, id, bytes.min(max), max);
+    }
+}
+
+/// Returns true if the client gets its turn at once.
+fn ask(core: &mut Core, id: ClientId, bytes: usize, max: usize) -> bool {
+    core.clients.get_mut(id).into_iter().for_each(|client| client.turn = Turn::Awaited);
+    core.count_client(id);
+    if core.clients.turns.line.is_empty() {
+        core.clients.turns.moved_ms = core.now_ms;
+        if has_room(core, id, bytes, max) {
+            hold(core, id, bytes);
+            return true;
+        }
+    }
+    core.clients.turns.line.push_back((id, bytes));
+    core.clients.get_mut(id).into_iter().for_each(|client| client.input.shrink_to_fit());
+    core.count_client(id);
+    false
+}
+
+fn hold(core: &mut Core, id: ClientId, bytes: usize) {
+    let Some(client) = core.clients.get_mut(id) else { return };
+    client.turn = Turn::Held(client.commands);
+    core.clients.turns.holders.push((id, bytes));
+    core.count_client(id);
+}
+
+fn has_room(core: &mut Core, id: ClientId, bytes: usize, max: usize) -> bool {
+    let mut holders = std::mem::take(&mut core.clients.turns.holders);
+    holders.retain(|(holder, _)| core.clients.get(*holder).is_some());
+    let unclaimed = |(id, bytes): (ClientId, usize)| {
+        bytes.saturating_sub(core.clients.get(id).map_or(0, |client| client.claims))
+    };
+    let promised: usize = holders.iter().copied().chain([(id, bytes)]).map(unclaimed).sum();
+    // The rest is for small clients, and for the requests of gateways.
+    let room = if core.gateways.has_links() { max / 2 } else { max - max / 8 };
+    let (large_bytes, turns) = (core.clients.charges.large_bytes, &mut core.clients.turns);
+    turns.standing_bytes = turns.standing_bytes.min(large_bytes);
+    let is_alone = holders.is_empty() && large_bytes == turns.standing_bytes;
+    turns.holders = holders;
+    is_alone || core.clients.claims + promised <= room
+}
+
+/// The size of a large incomplete request, if its missing arguments are like those so far. Else 0.
+fn expected_request_bytes(client: &Client) -> usize {
+    let input = client.input.get(client.input_start..).unwrap_or_default();
+    let known = input.len().max(client.parser.wanted().unwrap_or(0));
+    let is_estimated = client.parser.estimated_len().is_some_and(|len| len > LARGE_BYTES);
+    let is_large = known > LARGE_BYTES || client.parser.passed_bytes() > 0 || is_estimated;
+    if client.parser.is_fresh() || client.is_stream() || !is_large {
+        return 0;
+    }
+    let digits = input.iter().skip(1).map_while(|byte| char::from(*byte).to_digit(10)).take(10);
+    let count = digits.fold(0, |count, digit| count * 10 + digit as usize);
+    let seen = client.parser.args().len().max(1);
+    (known / seen).saturating_mul(count.saturating_sub(1)).max(known)
+}
+
+/// The size of the largest reply to the client's complete requests, as far as their keys show it.
+fn largest_reply(core: &Core, client: &Client) -> usize {
+    let input = client.input.get(client.input_start..).unwrap_or_default();
+    let input = input.get(..SEARCHED_BYTES).unwrap_or(input);
+    let (mut parser, mut at, mut largest) = (Parser::new(), 0, 0);
+    while let Ok(Step::Request { end }) =
+        parser.next(input, at, &Limits::authenticated(input.len()))
+    {
+        let args: Vec<&[u8]> =
+            parser.args().iter().filter_map(|arg| input.get(arg.clone())).collect();
+        let is_exec = args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"exec"));
+        let queued = client.multi.iter().filter(|_| is_exec).flat_map(|multi| &multi.queued);
+        let queued: usize = queued.map(|(_, args)| reply_bytes(core, client.db, args)).sum();
+        (at, largest) = (end, largest.max(queued + reply_bytes(core, client.db, &args)));
+    }
+    largest
+}
+
+fn reply_bytes(core: &Core, db: usize, args: &[impl AsRef<[u8]>]) -> usize {
+    let Some((name, rest)) = args.split_first() else { return 0 };
+    let is_in =
+        |all: &[&str]| all.iter().any(|one| name.as_ref().eq_ignore_ascii_case(one.as_bytes()));
+    let is_endless = || rest.iter().any(|arg| matches!(arg.as_ref(), b"-1" | b"+" | b"+inf"));
+    if !(is_in(&WHOLE_READS) || is_in(&RANGE_READS) && is_endless()) {
+        return 0;
+    }
+    rest.iter().filter_map(|key| core.store.entry_bytes(db, key.as_ref())).sum()
+}
