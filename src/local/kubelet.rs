@@ -4,8 +4,9 @@
 //! listens on the same ports as on a real Kubernetes. There are no Linux namespaces and no images.
 //! A container with the node's image runs this program as `holdfast node`. Mounts are directories,
 //! and mount paths in arguments and mounted text are rewritten to them. Security contexts and
-//! resource limits are not enforced.
+//! CPU limits are not enforced.
 
+mod memory;
 mod node;
 mod pod;
 mod probe;

@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::probe::{Probes, Verdict};
 use super::render::{self, Command};
 use super::status::{End, Facts, Stage};
-use super::{KUBELET, Kubelet, pods};
+use super::{KUBELET, Kubelet, memory, pods};
 use crate::local::api::now_ms;
 use crate::local::kubeconfig::random_hex;
 use crate::local::logs;
@@ -161,8 +161,19 @@ impl PodWorker {
         };
         let begun = Instant::now();
         let mut probes = Probes::new(container, self.address, begun);
-        let (over, status) = self.supervise(container, &mut child, &mut probes).await;
-        self.ended(status);
+        let (kubelet, pod) = (Arc::clone(&self.kubelet), Arc::clone(&self.pod));
+        let pid = child.id().unwrap_or_default();
+        let (over, status, excess) = tokio::select! {
+            (over, status) = self.supervise(container, &mut child, &mut probes) => {
+                (over, status, None)
+            }
+            figures = memory::exceeded(&kubelet, &pod, pid) => {
+                let status = end(&mut child, Duration::ZERO).await;
+                memory::record_kill(&kubelet, &pod, self.facts.restarts, &figures);
+                (!self.still_wanted(), status, Some(figures))
+            }
+        };
+        self.ended(status, excess);
         if over {
             self.report();
             self.confirm();
@@ -234,14 +245,13 @@ impl PodWorker {
                         let grace = self.grace();
                         return (true, self.end_gracefully(child, grace).await);
                     }
-                    // No limit is enforced, so a resize is complete once it is reported.
+                    // A changed ConfigMap, Secret or memory limit reaches the process as a file.
+                    if let Err((reason, message)) = self.mount(container) {
+                        tracing::debug!(reason, message, "A mount could not be refreshed.");
+                    }
                     let enacted = &self.pod["status"]["containerStatuses"][0]["resources"];
                     if *enacted != self.pod["spec"]["containers"][0]["resources"] {
                         self.report();
-                    }
-                    // A changed ConfigMap or Secret reaches the process through its mount.
-                    if let Err((reason, message)) = self.mount(container) {
-                        tracing::debug!(reason, message, "A mount could not be refreshed.");
                     }
                 }
                 Wake::ProbeDue => match probes.run_due().await {
@@ -290,7 +300,7 @@ impl PodWorker {
         }
     }
 
-    fn ended(&mut self, status: Option<ExitStatus>) {
+    fn ended(&mut self, status: Option<ExitStatus>, excess: Option<String>) {
         let started_ms = match self.facts.stage {
             Stage::Running { since_ms } => since_ms,
             _ => now_ms(),
@@ -300,6 +310,7 @@ impl PodWorker {
         self.facts.stage = Stage::Ended(End {
             code: code.unwrap_or(255),
             signal,
+            excess,
             started_ms,
             finished_ms: now_ms(),
             container_id: self.facts.container_id.clone(),

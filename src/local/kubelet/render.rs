@@ -14,9 +14,10 @@ use std::path::{Path, PathBuf};
 use holdfast_api_store::defaults::unbase64;
 use holdfast_api_store::object::{self, items, text};
 use holdfast_api_store::{ApiStore, Target, TypeId};
+use holdfast_node::engine::keyspace::memory::resident::LIMIT_FILE_VARIABLE;
 use serde_json::Value;
 
-use super::Settings;
+use super::{Settings, memory};
 
 /// Why a container cannot be made yet, as the reason and message of its waiting state.
 pub(super) type Obstacle = (&'static str, String);
@@ -63,7 +64,9 @@ pub(super) fn command(
         return Err(("ErrImagePull", text));
     }
     let mounts = mounts(store, settings, pod, container)?;
-    let environment = environment(pod, container, address);
+    let mut environment = environment(pod, container, address);
+    let limit_file = memory::limit_file(settings, pod).to_string_lossy().into_owned();
+    environment.push((LIMIT_FILE_VARIABLE.to_owned(), limit_file));
     let mut program = settings.node_program.iter();
     let first = program.next().cloned().unwrap_or_default();
     let mut arguments: Vec<String> =
@@ -278,6 +281,8 @@ pub(super) fn files(
         let content = crate::local::services::hosts(store, object::namespace(pod)).into_bytes();
         files.push(MountedFile { path, content, secret: false });
     }
+    let (path, content) = (memory::limit_file(settings, pod), memory::limit_text(pod).into_bytes());
+    files.push(MountedFile { path, content, secret: false });
     // The password list is the only file of a Secret that has paths in it.
     let suffix = holdfast_wire::passwords::SUFFIX;
     for list in files.iter_mut().filter(|file| file.secret) {

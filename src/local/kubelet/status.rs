@@ -21,6 +21,8 @@ pub(super) enum Stage {
 pub(super) struct End {
     pub(super) code: i32,
     pub(super) signal: Option<i32>,
+    /// If it was killed at its memory limit, the figures.
+    pub(super) excess: Option<String>,
     pub(super) started_ms: i64,
     pub(super) finished_ms: i64,
     pub(super) container_id: String,
@@ -48,6 +50,9 @@ impl End {
         });
         if let Some(signal) = self.signal {
             out["signal"] = signal.into();
+        }
+        if let Some(figures) = &self.excess {
+            (out["reason"], out["message"]) = ("OOMKilled".into(), figures.as_str().into());
         }
         json!({"terminated": out})
     }

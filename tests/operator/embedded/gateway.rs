@@ -2,13 +2,13 @@
 
 use std::net::TcpStream;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use holdfast::local::api::Api;
 use holdfast_api_store::{Context, DeleteOptions, Target, TypeId};
 use holdfast_testkit::Connection;
 use serde_json::{Value, json};
 
+use crate::kept_volumes::until;
 use crate::operator::Operator;
 use crate::{TIMEOUT, all, clusters, kubernetes, node_ips, set_spec, until_ready};
 
@@ -30,14 +30,6 @@ fn pods(api: &Api, component: &str) -> Vec<Value> {
     let mut pods = all(api, &TypeId::new("", "pods"));
     pods.retain(|pod| pod["metadata"]["labels"]["app.kubernetes.io/component"] == component);
     pods.iter().map(|pod| pod["metadata"]["uid"].clone()).collect()
-}
-
-async fn until(what: &str, holds: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < TIMEOUT, "{what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

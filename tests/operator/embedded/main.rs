@@ -13,6 +13,7 @@ mod foreign_objects;
 mod gateway;
 mod kept_volumes;
 mod manual_reshard;
+mod memory_limit;
 mod memory_policy;
 mod operator;
 mod plugin_access;
@@ -43,11 +44,43 @@ fn is_all_asked_for() -> bool {
     std::env::var_os("HOLDFAST_CLAIMS").is_some()
 }
 
+/// An embedded Kubernetes in which no process may exceed its memory limit.
+struct Checked {
+    inner: Kubernetes,
+}
+
+impl Checked {
+    async fn stop(self, folder: &Folder) {
+        let api = self.api.clone();
+        self.inner.stop(folder).await;
+        assert_no_oom_kill(&api);
+    }
+}
+
+impl std::ops::Deref for Checked {
+    type Target = Kubernetes;
+
+    fn deref(&self) -> &Kubernetes {
+        &self.inner
+    }
+}
+
 /// The embedded Kubernetes, with real nodes in its pods.
-async fn kubernetes(home: &tempfile::TempDir) -> (Folder, Kubernetes) {
+async fn kubernetes(home: &tempfile::TempDir) -> (Folder, Checked) {
     let folder = Folder::open(Some(home.path())).unwrap();
     let started = Kubernetes::start(&folder, 0, vec![HOLDFAST.into(), "node".into()]).await;
-    (folder, started.unwrap())
+    (folder, Checked { inner: started.unwrap() })
+}
+
+fn assert_no_oom_kill(api: &Api) {
+    assert_eq!(events(api, "OOMKilling"), [""; 0]);
+}
+
+/// The messages of the events with this reason.
+fn events(api: &Api, reason: &str) -> Vec<String> {
+    let events = all(api, &TypeId::new("", "events")).into_iter();
+    let found = events.filter(|event| event["reason"] == reason);
+    found.map(|event| event["message"].as_str().unwrap().to_owned()).collect()
 }
 
 fn clusters() -> TypeId {
@@ -82,6 +115,7 @@ async fn until_ready(api: &Api, mut meanwhile: impl FnMut()) -> Duration {
     while let Some(late) = api.read(|store| store.all(&clusters()).find(|o| !is_ready(o)).cloned())
     {
         assert!(began.elapsed() < TIMEOUT, "not Ready: {}", late["status"]["operation"]);
+        assert_no_oom_kill(api);
         meanwhile();
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

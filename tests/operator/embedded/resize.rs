@@ -1,4 +1,4 @@
-//! The embedded Kubernetes resizes real nodes in place, and their `maxmemory` follows.
+//! The embedded Kubernetes resizes real nodes in place, and their limit and `maxmemory` follow.
 
 use std::sync::Arc;
 
@@ -27,8 +27,10 @@ async fn a_node_without_a_replica_keeps_its_connections_through_a_resize() {
         let node = node.get_or_insert_with(|| connect(api).remove(0));
         let began = std::time::Instant::now();
         let expected = ("maxmemory".to_owned(), (mebibytes << 20) / 4 * 3);
+        let limit = format!("holdfast_memory_limit:{}\r", mebibytes << 20);
         while redis::cmd("CONFIG").arg(&["GET", "maxmemory"]).query::<(String, u64)>(node).unwrap()
             != expected
+            || !redis::cmd("INFO").arg("memory").query::<String>(node).unwrap().contains(&limit)
         {
             assert!(began.elapsed() < crate::TIMEOUT);
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;

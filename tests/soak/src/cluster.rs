@@ -33,7 +33,6 @@ pub(crate) struct Pod {
     pub(crate) shard: String,
     pub(crate) pid: Option<u32>,
     pub(crate) claim: Option<String>,
-    pub(crate) memory_limit_mib: Option<u64>,
     pub(crate) is_terminating: bool,
     /// How its previous container ended.
     pub(crate) last_exit: Value,
@@ -50,9 +49,6 @@ impl Pod {
         let label = |name: &str| text(&metadata["labels"][name]);
         let pid = known.iter().find(|pod| pod.name == name).and_then(|pod| pod.pid);
         let claim = |it: &Value| Some(it["persistentVolumeClaim"]["claimName"].as_str()?.into());
-        // The status has the limit that is in force during a resize.
-        let containers = [&status["containerStatuses"][0], &spec["containers"][0]];
-        let limit = containers.iter().find_map(|it| it["resources"]["limits"]["memory"].as_str());
         Self {
             name: name.to_owned(),
             ip: text(&status["podIP"]).to_owned(),
@@ -66,7 +62,6 @@ impl Pod {
             shard: label("holdfast.dev/shard").to_owned(),
             pid: pid.filter(|pid| runs_pod(*pid, uid)).or_else(|| pid_of(uid)),
             claim: items(&spec["volumes"]).iter().find_map(claim),
-            memory_limit_mib: limit.and_then(|it| it.strip_suffix("Mi")?.parse().ok()),
             is_terminating: metadata["deletionTimestamp"].is_string(),
             last_exit: status["containerStatuses"][0]["lastState"]["terminated"].clone(),
         }

@@ -54,7 +54,9 @@ pub(crate) fn seed(args: &Args, seed: u64) -> ExitCode {
         steps_ms: Vec::new(),
         unindexed_ms: Vec::new(),
     };
-    if let Err(violation) = run.all(&plan) {
+    let verdict = run.all(&plan);
+    // A kill is the cause of whatever else has failed.
+    if let Err(violation) = resources::check_kills(&cluster).and(verdict) {
         platform.save_evidence();
         println!("{:?}: {}", violation.check, violation.message);
         return ExitCode::FAILURE;

@@ -1,8 +1,6 @@
 //! Memory limits at all times, and bounds on everything else in a cluster at rest.
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -22,36 +20,23 @@ const USED_MEMORY_MAX: usize = 28 << 20;
 /// Longer than the agent's upload period and the operator's shortest timers.
 const QUIET_PERIOD: Duration = Duration::from_secs(4);
 
-/// The limit of each process at its previous check, in MiB.
-static LIMITS: Mutex<BTreeMap<u32, u64>> = Mutex::new(BTreeMap::new());
-
 fn process_status(pid: u32) -> impl Fn(&str) -> usize {
     let lines = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     move |name| field(&lines, name).trim_end_matches(" kB").parse().unwrap_or(0)
 }
 
-/// `holdfast local` enforces no limit, so this reads the kernel's high-water mark.
 pub(crate) fn check_process(pod: &Pod) -> Verdict {
     let (name, exit) = (&pod.name, &pod.last_exit);
     Check::Memory.require(exit["reason"] != "OOMKilled", || format!("{name} was OOM-killed"))?;
     let is_expected = exit["exitCode"].as_i64().is_none_or(|code| EXPECTED_EXITS.contains(&code));
-    Check::Recovery.require(is_expected, || format!("{name} has crashed: {exit}"))?;
-    let (Some(pid), Some(limit_mib)) = (pod.pid, pod.memory_limit_mib) else { return Ok(()) };
-    check_peak(name, pid, limit_mib)
+    Check::Recovery.require(is_expected, || format!("{name} has crashed: {exit}"))
 }
 
-/// A peak from before a decrease is judged by the former limit, and then forgotten.
-fn check_peak(name: &str, pid: u32, limit_mib: u64) -> Verdict {
-    let mut limits = LIMITS.lock().unwrap();
-    let allowed_mib = limits.insert(pid, limit_mib).unwrap_or(limit_mib).max(limit_mib);
-    let kib = process_status(pid);
-    if allowed_mib > limit_mib {
-        // This resets the high-water mark. It fails only if the process has ended.
-        let _ = fs::write(format!("/proc/{pid}/clear_refs"), "5");
-    }
-    let peak_mib = kib("VmHWM").saturating_sub(kib("RssFile")) as u64 >> 10;
-    Check::Memory
-        .require(peak_mib <= allowed_mib, || format!("{name} took {peak_mib} of {allowed_mib} MiB"))
+/// The kubelet of `holdfast local` records each kill, also of a standby and of a pod that is gone.
+pub(crate) fn check_kills(cluster: &Cluster<'_>) -> Verdict {
+    let events = cluster.platform.get("events", "");
+    let kill = items(&events["items"]).iter().find(|event| event["reason"] == "OOMKilling");
+    kill.map_or(Ok(()), |kill| Err(Check::Memory.violation(text(&kill["message"]))))
 }
 
 pub(crate) fn check_evictions(cluster: &Cluster<'_>) -> Verdict {
@@ -112,19 +97,4 @@ pub(crate) fn check_quiet(cluster: &Cluster<'_>) -> Verdict {
     std::thread::sleep(QUIET_PERIOD);
     let changed = sample().into_iter().find(|it| !before.contains(it));
     changed.map_or(Ok(()), |it| Err(Check::Growth.violation(format!("{it} keeps changing"))))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_lowered_limit_applies_to_later_peaks_only() {
-        let use_memory = || drop(std::hint::black_box(vec![1_u8; 128 << 20]));
-        let fits = |limit_mib| check_peak("the test", std::process::id(), limit_mib).is_ok();
-        use_memory();
-        assert_eq!([fits(256), fits(64), fits(64)], [true; 3]);
-        use_memory();
-        assert!(!fits(64));
-    }
 }

@@ -42,8 +42,12 @@ const LIMIT_FILES: [(&str, &str); 2] =
 /// Version 1 reports "no limit" as a number above this one.
 const LIMIT_BYTES_MAX: usize = 1 << 60;
 
-/// The lowest memory limit of this process's control group and of those above it.
-pub(super) fn container_limit() -> Option<usize> {
+/// The environment variable that names a further file with a limit, for a process that has no
+/// control group of its own.
+pub const LIMIT_FILE_VARIABLE: &str = "HOLDFAST_MEMORY_LIMIT_FILE";
+
+/// The lowest memory limit of this process's control group, of those above it, and of that file.
+pub fn container_limit() -> Option<usize> {
     let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let group_of = |controller: &str| {
         groups.lines().find_map(|line| {
@@ -55,6 +59,7 @@ pub(super) fn container_limit() -> Option<usize> {
     let files = own
         .ancestors()
         .flat_map(|group| LIMIT_FILES.map(|(mount, file)| Path::new(mount).join(group).join(file)));
+    let files = files.chain(std::env::var_os(LIMIT_FILE_VARIABLE).map(Into::into));
     let limits = files.filter_map(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok());
     limits.filter(|limit| *limit < LIMIT_BYTES_MAX).min()
 }
