@@ -11,6 +11,7 @@ mod add_ons;
 mod backup;
 pub(crate) mod connection;
 mod gateway;
+mod gateway_metrics;
 mod history;
 mod kube;
 mod nodes;
@@ -160,6 +161,8 @@ pub async fn observe(
     }
     fill_in_zones(&mut observed, history);
     observed.objects.extend(gateway::observe(ctx, key, &object, history, has_time).await);
+    let gateways = history.gateway_metrics.read(ctx, key, has_time).await;
+    history.client_events.extend(history.closed_clients.events(&observed, &gateways));
     observed.objects.extend_from_slice(&history.add_ons.facts);
     observed.objects.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));
     let ended = kube::ended_pods(&ctx.shelves, key);

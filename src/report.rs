@@ -11,6 +11,8 @@ mod autoscaling;
 mod backup;
 mod bootstrap;
 mod capacity;
+#[cfg(feature = "client")]
+mod closed_clients;
 mod conditions;
 mod credentials;
 mod durability;
@@ -29,6 +31,8 @@ mod standby;
 mod tls;
 mod verdict;
 
+#[cfg(feature = "client")]
+pub(crate) use closed_clients::{ClosedClientLog, GatewayCount};
 pub use events::EventNote;
 #[cfg(feature = "client")]
 pub(crate) use standby::needs_user as standby_needs_user;

@@ -75,7 +75,7 @@ pub(super) async fn reconcile_with_policy(
         None => (plan_for_invalid_spec(&cluster, &observation.observed), faults),
     };
     let outcome = act::act(ctx, &observation, &plan).await;
-    let reported = if faults.is_empty() {
+    let mut reported = if faults.is_empty() {
         report(&observation.object, &cluster, &observation.observed, &plan, &outcome)
     } else {
         report_invalid(
@@ -87,6 +87,7 @@ pub(super) async fn reconcile_with_policy(
             &outcome,
         )
     };
+    reported.events.append(&mut history.client_events);
     let is_under_way = faults.is_empty() && reported.status.operation.is_some();
     let standby_poll = standby_poll(&cluster, &reported.status, observation.observed.at_ms);
     act::publish(ctx, &observation, &outcome.done, reported, published).await?;

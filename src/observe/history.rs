@@ -18,11 +18,13 @@ use holdfast_wire::state::{BootState, NodeState};
 use k8s_openapi::api::core::v1::Secret;
 
 use super::add_ons::AddOns;
+use super::gateway_metrics::GatewayMetrics;
 use super::obstacles::Obstacles;
 use super::placement::PlacementCache;
 use super::references::SecretFacts;
 use crate::api::{LastServed, SecretPurpose};
 use crate::facts::{Incarnation, IrregularSlots, NodeView, ObjectFact, Observed, PodFact};
+use crate::report::{ClosedClientLog, EventNote};
 
 /// How long a boot id and a container id must be seen together before they are bound.
 const SETTLE: Duration = Duration::from_millis(1500);
@@ -76,6 +78,10 @@ pub struct ClusterHistory {
     pub(super) obstacles: Obstacles,
     pub(super) arbiter_obstacles: Obstacles,
     pub(super) gateway_obstacles: Obstacles,
+    pub(super) gateway_metrics: GatewayMetrics,
+    pub(super) closed_clients: ClosedClientLog,
+    /// The events of that log, until the reconcile publishes them.
+    pub(crate) client_events: Vec<EventNote>,
     pub(super) backups: super::backup::BackupHistory,
     pub(super) standby: super::backup::BackupHistory,
     pub(super) placement: PlacementCache,

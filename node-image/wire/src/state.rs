@@ -163,6 +163,9 @@ pub struct NodeState {
     /// Its part of a standby; absent from nodes that cannot be one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub standby: Option<crate::standby::StandbyState>,
+    /// The clients that it has closed or refused at a limit; absent from older nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub closed_clients: Option<ClosedClients>,
     /// All nodes that this node knows, except itself, arbiters and nodes in handshake.
     pub peers: Vec<PeerState>,
 }
@@ -241,6 +244,21 @@ pub struct SearchState {
     /// The part of that backlog that a backfill, replication or a slot import has left. Unlike the
     /// rest, it has no upper limit.
     pub inherited_backlog: u64,
+}
+
+/// Counts of clients since the start of the process, or since `CONFIG RESETSTAT`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct ClosedClients {
+    /// Closed at `maxmemory-clients`, or near the memory limit.
+    pub evicted: u64,
+    /// Closed for their pending output. This includes replicas.
+    pub output: u64,
+    /// Closed at `client-query-buffer-limit`.
+    pub input: u64,
+    /// Refused at `maxclients`.
+    pub refused: u64,
 }
 
 /// A certificate that is in use.

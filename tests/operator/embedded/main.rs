@@ -6,6 +6,7 @@
 
 mod backup;
 mod certificate_policy;
+mod closed_clients;
 mod damaged_files;
 mod failing_api;
 mod fake_nodes;
