@@ -178,6 +178,7 @@ impl Run<'_> {
             (rules.loss, rules.is_linearizable) = (Loss::Anything, false);
         }
         self.count(format!("episodes that may lose: {:?}", rules.loss), 1);
+        resources::check_refusal(cluster)?;
         resources::check_evictions(cluster)?;
         self.check_writes(episode, rules, &rules.losable_ms(began_ms, step_ms))?;
         access::connections_stay(cluster, episode, self.workloads)?;

@@ -48,6 +48,16 @@ pub(crate) fn check_evictions(cluster: &Cluster<'_>) -> Verdict {
     Ok(())
 }
 
+/// Sends each node a write that no limit of a seed allows. Only the owner of its key could run it.
+pub(crate) fn check_refusal(cluster: &Cluster<'_>) -> Verdict {
+    for pod in cluster.pods().iter().filter(|pod| pod.has_data()) {
+        let Ok(mut connection) = status::connect(cluster, pod) else { continue };
+        let has_run = connection.text("SETRANGE oversized 300000000 x").parse::<u64>().is_ok();
+        Check::Memory.require(!has_run, || format!("{} stored a string of 300 MB", pod.name))?;
+    }
+    Ok(())
+}
+
 fn at_most(owner: &str, what: &str, found: usize, bound: usize) -> Verdict {
     Check::Growth.require(found <= bound, || format!("{owner} has {found} {what}, above {bound}"))
 }
