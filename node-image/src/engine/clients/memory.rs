@@ -30,6 +30,10 @@ use crate::engine::gateway::{Stream, ending};
 use crate::engine::keyspace::memory;
 use crate::net::transport::{SESSION_BYTES, Socket};
 
+const REPLY_TOO_LARGE: &str = "UNKNOWN Commands without a reply may have run. The node closed this \
+    connection, because a reply would exceed its free memory. Ask for less at once, or raise the \
+    memory limit.";
+
 /// The minimum capacity of the query buffer. Reads go through a scratch buffer, so a larger one
 /// would save no system call.
 const INPUT_BYTES_MIN: usize = 256;
@@ -416,8 +420,7 @@ impl Core {
         }
     }
 
-    /// Sends the reason in place of the pending output, unless a part of that has been sent. Short
-    /// replies of a client that is evicted for something else are just dropped, as in Redis.
+    /// Short replies of a client that is evicted for something else are just dropped, as in Redis.
     fn explain_eviction(&mut self, id: ClientId, bytes: usize) {
         let limit = self.memory.client_bytes_max.unwrap_or_default();
         let Some(client) = self.clients.get_mut(id) else { return };
@@ -429,8 +432,16 @@ impl Core {
             if has_run { "UNKNOWN Commands without a reply may have run." } else { "OOM" }
         );
         let is_for_state = has_run && client.output.len() < bytes / 4;
+        if !is_for_state || client.socket.is_none() {
+            self.explain(id, error);
+        }
+    }
+
+    /// Sends an error in place of the pending output, unless a part of that has been sent.
+    fn explain(&mut self, id: ClientId, error: String) {
+        let Some(client) = self.clients.get_mut(id) else { return };
         let Some(socket) = client.socket.as_mut() else { return ending::dismiss(self, id, error) };
-        if !client.output.is_torn() && !is_for_state && !socket.is_opening() {
+        if !client.output.is_torn() && !socket.is_opening() {
             let line = format!("-{error}\r\n");
             let write = |socket: &mut Socket| socket.write(line.as_bytes());
             // The connection closes either way.
@@ -451,6 +462,11 @@ impl Core {
             client.address
         );
         self.shared.stats.output_buffer_disconnections.add(1);
+        if client.kind == ClientKind::Normal
+            && self.config.output_limit(client.output_class()) == (0, 0, 0)
+        {
+            self.explain(id, REPLY_TOO_LARGE.to_owned());
+        }
         self.cut(id);
     }
 

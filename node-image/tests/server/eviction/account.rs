@@ -57,6 +57,8 @@ fn a_command_that_would_copy_a_large_value_is_refused() {
         eventually("it is freed", || number(&mut client, "holdfast_lazyfree_pending_bytes") == 0);
     }
     assert_eq!(number(&mut client, "evicted_keys"), 0);
+    repeat(&mut client, 1, "'SADD','a',m");
+    assert!(client.ask("SRANDMEMBER a -10000").contains("would exceed its free memory"));
     assert_within_limit(&node, "all commands");
 }
 
