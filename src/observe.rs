@@ -99,6 +99,20 @@ fn fill_in_zones(observed: &mut Observed, history: &ClusterHistory) {
     }
 }
 
+async fn add_obstacles(
+    ctx: &OperatorContext,
+    key: &ClusterKey,
+    history: &mut ClusterHistory,
+    observed: &mut Observed,
+    may_read: bool,
+) {
+    let stuck = obstacles::of_shards(ctx, key, observed);
+    observed.obstacles = history.obstacles.refresh(ctx, key, stuck, may_read).await;
+    let stuck = obstacles::of_arbiters(ctx, key, observed);
+    observed.arbiter_obstacle =
+        history.arbiter_obstacles.refresh(ctx, key, stuck, may_read).await.pop();
+}
+
 /// Observes everything that belongs to a cluster. `None` if the RedisCluster does not exist.
 ///
 /// # Errors
@@ -150,11 +164,7 @@ pub async fn observe(
     // Reads that can wait must not delay a failover, or a change of roles.
     let is_failing = observed.pods.iter().any(is_just_silent);
     let has_time = !is_failing && !StandbySettings::of(&object).is_switching(observed.at_ms);
-    let stuck = obstacles::of_shards(ctx, key, &observed);
-    observed.obstacles = history.obstacles.refresh(ctx, key, stuck, has_time).await;
-    let stuck = obstacles::of_arbiters(ctx, key, &observed);
-    observed.arbiter_obstacle =
-        history.arbiter_obstacles.refresh(ctx, key, stuck, has_time).await.pop();
+    add_obstacles(ctx, key, history, &mut observed, has_time).await;
     if has_time {
         history.add_ons.refresh(ctx, key, &object).await;
         kube::learn_zones(ctx, &observed, history).await;

@@ -21,8 +21,9 @@ const EXIT_MS_MAX: i64 = 300_000;
 pub(super) const INCOMPLETE: &str = "ArchiveIncomplete";
 
 /// The agent's failures that need the user.
-pub(super) const LASTING: [&str; 12] = [
+pub(super) const LASTING: [&str; 13] = [
     "AccessDenied",
+    "AgentTooSmall",
     "BackupNotFound",
     "BucketNotFound",
     "ContentMismatch",

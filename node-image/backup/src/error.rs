@@ -11,6 +11,7 @@ pub(crate) type Result<T = ()> = std::result::Result<T, Error>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reason {
     AccessDenied,
+    AgentTooSmall,
     AwaitingPromotion,
     BackupNotFound,
     BucketNotFound,
@@ -36,6 +37,7 @@ impl Reason {
     fn name(self) -> &'static str {
         match self {
             Self::AccessDenied => "AccessDenied",
+            Self::AgentTooSmall => "AgentTooSmall",
             Self::AwaitingPromotion => "AwaitingPromotion",
             Self::BackupNotFound => "BackupNotFound",
             Self::BucketNotFound => "BucketNotFound",

@@ -20,6 +20,7 @@ mod follower;
 mod format;
 mod import;
 mod mandate;
+mod memory;
 mod meter;
 mod mutant;
 mod net;

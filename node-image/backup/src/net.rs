@@ -13,6 +13,7 @@ pub(crate) use nodes::{NOT_SERVING, Nodes};
 use holdfast_wire::resp::request::{Limits, Parser, Step};
 
 use crate::error::{Reason, Result};
+use crate::memory::{self, STEP_BYTES};
 
 /// Reads a password. It is read for each connection, because its Secret can change.
 pub(crate) fn read_password(path: &str) -> Result<String> {
@@ -41,6 +42,11 @@ impl Requests {
         bytes: &[u8],
         mut visit: impl FnMut(&[&[u8]], &[u8]) -> Result,
     ) -> Result {
+        if self.input.len() + bytes.len() > STEP_BYTES {
+            // Whoever takes a request copies it.
+            let purpose = || "a write in the replication stream".to_owned();
+            memory::check(self.input.len() + bytes.len(), purpose)?;
+        }
         self.input.extend_from_slice(bytes);
         let (input, limits) = (&self.input, Limits::authenticated(usize::MAX >> 1));
         let (mut at, mut args) = (0, Vec::new());

@@ -18,6 +18,7 @@ use holdfast_wire::slot::{SlotSet, key_slot};
 
 use crate::error::{Error, Result};
 use crate::format::Snapshot;
+use crate::memory::{self, STEP_BYTES};
 use crate::meter::Meter;
 use crate::mutant::Mutant;
 use crate::scratch::limits;
@@ -38,6 +39,9 @@ impl Rdb {
     pub(crate) fn feed(&mut self, bytes: &[u8], mut visit: impl FnMut(Item) -> Result) -> Result {
         // Small chunks stay in the CPU's cache.
         for chunk in bytes.chunks(128 << 10) {
+            // A chunk can expand to several times its size. An element is copied once it is whole.
+            let purpose = || format!("the keys of {}", self.origin);
+            memory::check(STEP_BYTES + self.reader.leftover().len(), purpose)?;
             self.reader.feed(chunk);
             while let Some(item) =
                 self.reader.next_item().map_err(|e| Error::of_rdb(&self.origin, &e))?

@@ -11,9 +11,11 @@ use holdfast_search::Catalog;
 use holdfast_store::limits::{HashSeed, Limits};
 use holdfast_store::store::{ExpiryRule, Store, StoreConfig};
 use holdfast_wire::id::BootId;
+use holdfast_wire::resp::request::encoded_len;
 use holdfast_wire::state::STANDALONE_DATABASES_MAX;
 
 use crate::error::{Reason, Result};
+use crate::memory::{self, STEP_BYTES};
 
 /// The default encoding thresholds, with a hash seed that is random for each process.
 pub(crate) fn limits() -> Limits {
@@ -111,8 +113,13 @@ impl Scratch {
 
     /// Runs any request.
     pub(crate) fn run(&mut self, args: &[&[u8]]) -> Result {
+        let (purpose, before) = (|| "the keys it replays".to_owned(), self.0.store.used_bytes());
+        let room = memory::reserve(encoded_len(args), purpose)?;
         let result = self.0.apply_loaded(args);
         while self.0.store.reclaim(usize::from(u16::MAX)) {}
+        drop(room);
+        // A short request can add much, as COPY does.
+        memory::check(self.0.store.used_bytes().saturating_sub(before).min(STEP_BYTES), purpose)?;
         result.map_err(|error| {
             Reason::UnsupportedData.error(format!(
                 "failed to apply {}: {}",

@@ -8,6 +8,7 @@ use holdfast_wire::log_mark::{self, LogMark, Position};
 
 use crate::error::{Reason, Result};
 use crate::format::{OBJECT_BYTES_MAX, Packer, Snapshot};
+use crate::memory;
 use crate::net::topology::{Shard, full_sync};
 use crate::net::{Connection, Nodes, random_id};
 use crate::scratch::limits;
@@ -127,7 +128,8 @@ pub(crate) fn upload(
             scope.spawn(|| queued.into_iter().try_for_each(|(name, part)| store.put(&name, part)));
         let mut send = |packer: Packer, bytes: usize| {
             let name = snapshot.part(snapshot.parts);
-            let part = packer.finish(&name, &keys)?;
+            let part = memory::reserve(bytes, || "a snapshot".to_owned())
+                .and_then(|_room| packer.finish(&name, &keys))?;
             snapshot.parts += 1;
             snapshot.bytes += bytes as u64;
             snapshot.stored_bytes += part.len() as u64;

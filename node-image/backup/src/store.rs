@@ -13,7 +13,8 @@ use serde::de::DeserializeOwned;
 
 use crate::encryption::Keys;
 use crate::error::{Reason, Result};
-use crate::format::{self, BACKUPS, Manifest};
+use crate::format::{self, BACKUPS, Manifest, OBJECT_BYTES_MAX};
+use crate::memory;
 
 /// The number of names that one request lists or deletes.
 pub(crate) const PAGE: usize = 1000;
@@ -93,16 +94,20 @@ impl dyn Store + '_ {
         mut wants_more: impl FnMut(&[u8]) -> Result<bool>,
     ) -> Result {
         let keys = self.keys()?;
-        let read = |name: String| match self.fetch(&name)? {
-            Some(object) => format::unpack(&name, object, &keys),
-            None => Reason::MissingObject
-                .fail(format!("the object {name} is missing; use another backup")),
+        let read = |name: String| {
+            let reserve =
+                || memory::reserve(OBJECT_BYTES_MAX, || "the data it restores".to_owned());
+            match reserve().and_then(|_room| self.fetch(&name))? {
+                Some(object) => reserve().and_then(|_room| format::unpack(&name, object, &keys)),
+                None => Reason::MissingObject
+                    .fail(format!("the object {name} is missing; use another backup")),
+            }
         };
         in_parallel(names, read, |bytes| wants_more(&bytes?))
     }
 }
 
-/// Runs `work` on up to four items at once, and passes on the results in order.
+/// Runs `work` on a few items at once, and passes on the results in order.
 pub(crate) fn in_parallel<I: Send, O: Send>(
     items: impl IntoIterator<Item = I>,
     work: impl Fn(I) -> O + Sync,
@@ -110,9 +115,9 @@ pub(crate) fn in_parallel<I: Send, O: Send>(
 ) -> Result {
     let (mut items, work) = (items.into_iter().fuse(), &work);
     std::thread::scope(|scope| {
-        let mut running = VecDeque::new();
+        let (mut running, width) = (VecDeque::new(), memory::transfers_max());
         loop {
-            let more = items.by_ref().take(4 - running.len());
+            let more = items.by_ref().take(width - running.len());
             running.extend(more.map(|item| scope.spawn(move || work(item))));
             let Some(first) = running.pop_front() else { return Ok(()) };
             if !wants_more(joined(first))? {

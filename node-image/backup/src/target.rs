@@ -4,6 +4,7 @@
 //! that the nodes have. So a failover or a slot migration cannot lose a write unnoticed.
 
 mod batches;
+mod fetch;
 mod libraries;
 mod links;
 mod scan;
@@ -18,14 +19,15 @@ use std::time::Duration;
 use holdfast_search::{Catalog, Definitions};
 use holdfast_store::number::IntText;
 use holdfast_store::rdb::{
-    WriterOptions, dump_payload, libraries_payload, payload_libraries, restore_payload,
+    WriterOptions, dump_payload, libraries_payload, payload_libraries, restore_payload, saved_len,
 };
 use holdfast_store::value::Value;
 use holdfast_wire::log_mark::Position;
-use holdfast_wire::resp::request::encode_into;
+use holdfast_wire::resp::request::{encode_into, encoded_len};
 use holdfast_wire::slot::{SLOTS, SlotSet, key_slot};
 
 use crate::error::{Error, Reason, Result};
+use crate::memory::{self, STEP_BYTES};
 use crate::net::topology::{Shard, unserved};
 use crate::net::{Connection, Nodes};
 use crate::scratch::{Scratch, limits, shown};
@@ -58,6 +60,8 @@ struct Primary {
     node: Connection,
     position: Position,
     batch: Vec<u8>,
+    /// With positions, the bytes of the batch that the node already holds.
+    staged_bytes: usize,
     db: usize,
     unanswered: usize,
     /// The search definitions that it has once the batch has run.
@@ -76,17 +80,50 @@ impl Primary {
         if std::mem::replace(&mut self.db, db) != db {
             encode_into(&mut self.batch, &["SELECT", &db.to_string()]);
         }
-        encode_into(&mut self.batch, args);
+        if encoded_len(args) < STEP_BYTES {
+            encode_into(&mut self.batch, args);
+        } else {
+            self.queue(format!("*{}\r\n", args.len()).as_bytes())?;
+            for arg in args {
+                self.queue(format!("${}\r\n", arg.len()).as_bytes())?;
+                self.queue(arg)?;
+                self.queue(b"\r\n")?;
+            }
+        }
         if self.batch.len() >= BATCH_BYTES && !self.has_positions { self.send() } else { Ok(()) }
+    }
+
+    /// Adds bytes to the batch. Large ones go to the node at once, which saves a copy.
+    fn queue(&mut self, bytes: &[u8]) -> Result {
+        if bytes.len() < STEP_BYTES && self.batch.len() < STEP_BYTES {
+            self.batch.extend_from_slice(bytes);
+            return Ok(());
+        }
+        self.send()?;
+        self.send_chunks(bytes)?;
+        self.wait(0)
+    }
+
+    /// With positions, the node only keeps them until the batch is complete.
+    fn send_chunks(&mut self, bytes: &[u8]) -> Result {
+        let (command, chunk_bytes): (&[u8], _) = if self.has_positions {
+            // After an error, the batch is thus shorter than announced, and the node refuses it.
+            self.staged_bytes += bytes.len();
+            (b"STAGE", 8 * BATCH_BYTES)
+        } else {
+            (b"LOAD", 2 * BATCH_BYTES)
+        };
+        for chunk in bytes.chunks(chunk_bytes) {
+            self.node.send(&[b"HOLDFAST", command, chunk])?;
+            self.unanswered += 1;
+            self.wait(UNANSWERED_MAX)?;
+        }
+        Ok(())
     }
 
     fn send(&mut self) -> Result {
         let mut batch = std::mem::take(&mut self.batch);
-        for chunk in batch.chunks(2 * BATCH_BYTES) {
-            self.node.send(&[b"HOLDFAST", &b"LOAD"[..], chunk])?;
-            self.unanswered += 1;
-            self.wait(UNANSWERED_MAX)?;
-        }
+        self.send_chunks(&batch)?;
         batch.clear();
         batch.shrink_to(4 * BATCH_BYTES);
         self.batch = batch;
@@ -130,6 +167,7 @@ pub(crate) fn decode(
     expiry_ms: Option<i64>,
 ) -> Result<Option<Entry>> {
     let Some(payload) = payload.filter(|_| expiry_ms != Some(-2)) else { return Ok(None) };
+    let _room = memory::reserve(payload.len(), || format!("key {}", shown(&[key])))?;
     let value = restore_payload(payload, &limits())
         .map_err(|error| Error::of_rdb(&format!("key {}", shown(&[key])), &error))?;
     Ok(Some((value, expiry_ms.filter(|at_ms| *at_ms >= 0))))
@@ -188,6 +226,7 @@ impl Target {
                 node,
                 position,
                 batch: Vec::new(),
+                staged_bytes: 0,
                 db: 0,
                 unanswered: 0,
                 catalog: Catalog::default(),
@@ -282,34 +321,6 @@ impl Target {
         self.primaries.iter_mut().try_for_each(|primary| primary.wait(0))
     }
 
-    pub(crate) fn fetch<K: AsRef<[u8]>>(
-        &mut self,
-        db: usize,
-        keys: &[K],
-    ) -> Result<Vec<Option<Entry>>> {
-        self.flush()?;
-        let (db, mut requests) = (db.to_string(), vec![Vec::new(); self.primaries.len()]);
-        for key in keys.iter().map(K::as_ref) {
-            encode_into(
-                &mut requests[self.owner(key)],
-                &[b"HOLDFAST", &b"LOAD-DUMP"[..], db.as_bytes(), key],
-            );
-        }
-        self.primaries
-            .iter_mut()
-            .zip(requests)
-            .try_for_each(|(one, bytes)| one.node.write(&bytes))?;
-        let read = |key: &[u8]| {
-            let owner = self.owner(key);
-            let node = &mut self.primaries[owner].node;
-            match node.success()?.as_array() {
-                Some([payload, expiry]) => decode(key, payload.as_bytes(), expiry.as_integer()),
-                _ => Err(node.error("invalid reply to LOAD-DUMP")),
-            }
-        };
-        keys.iter().map(K::as_ref).map(read).collect()
-    }
-
     /// Counts the keys. Fails if the cluster has changed since the load began.
     pub(crate) fn keys(&mut self) -> Result<u64> {
         self.flush()?;
@@ -337,18 +348,31 @@ impl Target {
     }
 }
 
+/// About the size of a value in a request.
+fn request_bytes(value: &Value) -> usize {
+    match value.heap_bytes() {
+        bytes if bytes < 4 * STEP_BYTES || matches!(value, Value::String(_)) => bytes,
+        _ => saved_len(value, &limits()),
+    }
+}
+
 /// Passes on the request that gives a key this value.
-fn with_request<T>(
+fn with_request(
     key: &[u8],
     value: &Value,
     expiry_ms: Option<i64>,
-    take: impl FnOnce(&[&[u8]]) -> T,
-) -> T {
+    take: impl FnOnce(&[&[u8]]) -> Result,
+) -> Result {
     let at = IntText::new(expiry_ms.map_or(0, |at_ms| at_ms.max(1)));
     match (value, expiry_ms) {
         (Value::String(string), None) => take(&[b"SET", key, &string.text()]),
         (Value::String(string), _) => take(&[b"SET", key, &string.text(), b"PXAT", &at]),
-        _ => take(&[b"RESTORE", key, &at, &dump_payload(value, &limits()), b"REPLACE", b"ABSTTL"]),
+        _ => {
+            let payload =
+                memory::reserve(request_bytes(value), || format!("key {}", shown(&[key])))
+                    .map(|_room| dump_payload(value, &limits()))?;
+            take(&[b"RESTORE", key, &at, &payload, b"REPLACE", b"ABSTTL"])
+        }
     }
 }
 

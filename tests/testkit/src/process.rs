@@ -14,6 +14,7 @@ use crate::{field, poll};
 /// A command line, and the process that runs it, if any.
 pub struct Process {
     command: Vec<OsString>,
+    variables: Vec<(OsString, OsString)>,
     log: PathBuf,
     child: Option<Child>,
 }
@@ -21,7 +22,18 @@ pub struct Process {
 impl Process {
     /// A process that is not started yet. Its output is appended to the file `log` in `dir`.
     pub fn new(program: impl AsRef<OsStr>, dir: &Path) -> Self {
-        Self { command: vec![program.as_ref().to_owned()], log: dir.join("log"), child: None }
+        let command = vec![program.as_ref().to_owned()];
+        Self { command, variables: Vec::new(), log: dir.join("log"), child: None }
+    }
+
+    /// Sets an environment variable for all later starts.
+    pub fn set_variable(&mut self, name: &str, value: impl AsRef<OsStr>) {
+        self.variables.push((name.into(), value.as_ref().to_owned()));
+    }
+
+    /// The directory of its log.
+    pub fn dir(&self) -> &Path {
+        self.log.parent().unwrap()
     }
 
     /// Appends arguments for all later starts. Of two directives, the later one wins.
@@ -37,6 +49,7 @@ impl Process {
         let log = File::options().create(true).append(true).open(&self.log)?;
         let mut command = Command::new(&line[0]);
         command.args(&line[1..]).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        command.envs(self.variables.iter().cloned());
         let named =
             |error| io::Error::other(format!("cannot start {}: {error}", line[0].display()));
         self.child = Some(command.spawn().map_err(named)?);

@@ -10,6 +10,7 @@ use crate::archive::follow::SILENCE;
 use crate::archive::{Archive, Catalog, Offer, Urgency};
 use crate::error::{Reason, lock};
 use crate::format::OBJECT_BYTES_MAX;
+use crate::memory::transfers_max;
 use crate::meter::{date, now_ms};
 use crate::net::topology::Shard;
 use crate::snapshot;
@@ -20,7 +21,6 @@ const PUBLISH_INTERVAL: Duration = Duration::from_secs(3);
 const TOPOLOGY_INTERVAL: Duration = Duration::from_millis(200);
 /// Bounds the stream that a restore replays. A daily backup makes further bases unnecessary.
 const BASE_AGE_MS_MAX: i64 = 25 * 3_600_000;
-const BASES_AT_ONCE: usize = 2;
 /// Each attempt fills the store, and so holds up the streams.
 const FULL_RETRY: Duration = Duration::from_secs(60);
 const FINISH_TIMEOUT: Duration = Duration::from_secs(20);
@@ -46,7 +46,7 @@ pub(super) fn run(agent: &Agent, store: &dyn Store, archive: &Archive) {
             // An agent that was replaced leaves the nodes alone.
             let shards = archive.is_owner().then(|| agent.note("nodes", agent.nodes.shards()));
             for shard in shards.flatten().unwrap_or_default() {
-                let may_start = bases.len() < BASES_AT_ONCE || shard.slots.is_empty();
+                let may_start = bases.len() < transfers_max().div_ceil(2) || shard.slots.is_empty();
                 archiver.followers.ensure(scope, &shard);
                 if may_start && !bases.contains_key(&shard.id) && archiver.needs_base(&shard) {
                     bases.insert(shard.id.clone(), scope.spawn(move || archiver.take_base(&shard)));

@@ -163,7 +163,7 @@ impl Importer<'_> {
         self.agent.must_scan.store(is_kept || import.is_forbidden(), SeqCst);
         let (is_whole, has_older) = (import.record().is_whole, import.record().has_older);
         match result.as_ref().map_err(|error| error.reason) {
-            Ok(Some(_)) | Err(Reason::ClusterUnavailable) => {}
+            Ok(Some(_)) | Err(Reason::ClusterUnavailable | Reason::AgentTooSmall) => {}
             Ok(None) => import.save()?,
             Err(_) if import.is_refused() => drop(import.save()),
             // This copy cannot be completed. The error of the attempt says more than one from here.

@@ -151,7 +151,9 @@ impl Follower {
         let units = units(bytes, pass.until.saturating_sub(pass.from) as usize)?;
         let is_full = bytes.len() >= self.read_bytes;
         if is_full {
-            self.read_bytes = if units.is_empty() { 2 * self.read_bytes } else { READ_BYTES };
+            // What is read is in memory twice, so the steps are small.
+            let more = self.read_bytes + self.read_bytes / 4;
+            self.read_bytes = if units.is_empty() { more } else { READ_BYTES };
         }
         let (mut inexact, mut used) = (None, 0);
         if !units.is_empty() {

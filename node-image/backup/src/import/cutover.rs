@@ -1,6 +1,5 @@
 //! Ends an import: drains the source, checks that its writers have stopped, and compares contents.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use holdfast_wire::backup_agent::Cutover;
@@ -183,25 +182,29 @@ impl Import<'_> {
         db: usize,
         keys: &[Vec<u8>],
     ) -> Result<std::result::Result<u64, Difference>> {
-        let copies: BTreeMap<_, _> =
-            keys.iter().map(Vec::as_slice).zip(self.target.fetch(db, keys)?).collect();
         let (mut equal, mut differing, mut extra_rules) = (0, None, Vec::new());
-        self.foreign.primaries[index].dump(db, keys, |key, original, _| {
-            let Some(original @ (value, expiry_ms)) = &original else { return Ok(()) };
-            equal += 1;
-            match copies.get(key).and_then(Option::as_ref) {
-                Some(copy)
-                    if is_same(original, copy, now_ms())
-                        && let Some(extra) = extra_destinations(value, &copy.0) =>
-                {
-                    extra_rules.extend(extra.into_iter().map(|other| (key.to_vec(), other)));
+        self.target.fetch_groups(db, keys, |target, keys, copies| {
+            self.foreign.primaries[index].dump(db, keys, |key, original, _| {
+                let Some(original @ (value, expiry_ms)) = &original else { return Ok(()) };
+                equal += 1;
+                match copies.get(key) {
+                    Some(copy)
+                        if is_same(original, copy, now_ms())
+                            && let Some(extra) = extra_destinations(value, &copy.0) =>
+                    {
+                        extra_rules.extend(extra.into_iter().map(|other| (key.to_vec(), other)));
+                    }
+                    None if self
+                        .scans
+                        .as_mut()
+                        .is_some_and(|all| all[index].adopt(db, key, value)) =>
+                    {
+                        target.put(db, key, value, *expiry_ms)?;
+                    }
+                    _ => differing = Some(key.to_vec()),
                 }
-                None if self.scans.as_mut().is_some_and(|all| all[index].adopt(db, key, value)) => {
-                    self.target.put(db, key, value, *expiry_ms)?;
-                }
-                _ => differing = Some(key.to_vec()),
-            }
-            Ok(())
+                Ok(())
+            })
         })?;
         for (key, destination) in extra_rules {
             let links = self.target.stored_links(db, &[destination])?;

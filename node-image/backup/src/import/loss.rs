@@ -7,7 +7,7 @@
 //! A restart from a snapshot loses the writes since then, whatever the counts say. So every key of
 //! the copy must still be at such a source.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use holdfast_wire::slot::{SLOTS, SlotSet, key_slot};
 use xxhash_rust::xxh3::xxh3_64;
@@ -93,9 +93,9 @@ impl Census {
         let (sample, mut presence) = (Vec::from_iter(&self.sample), Vec::new());
         for batch in sample.chunk_by(|a, b| a.1 == b.1).flat_map(|run| run.chunks(BATCH_KEYS)) {
             let keys: Vec<_> = batch.iter().map(|(_, _, key)| key).collect();
-            let entries = target.fetch(batch[0].1, &keys)?;
-            presence
-                .extend(keys.iter().zip(entries).map(|(key, one)| (key_slot(key), one.is_some())));
+            target.fetch_each(batch[0].1, &keys, |key, entry| {
+                presence.push((key_slot(key), entry.is_some()));
+            })?;
         }
         let counts = |slots: &SlotSet, copied: u64| {
             let own = || presence.iter().filter(|(slot, _)| slots.contains(*slot));
@@ -144,16 +144,18 @@ pub(super) fn check_restart(old: &Record, primary: &mut Primary, target: &mut Ta
         target.scan(db, None, |target, mut keys| {
             keys.retain(|key| primary.owns(key));
             keys.chunks(COMPARED_KEYS).try_for_each(|keys| {
-                let copies: BTreeMap<_, _> =
-                    keys.iter().map(Vec::as_slice).zip(target.fetch(db, keys)?).collect();
-                primary.dump(db, keys, |key, original, _| {
-                    let now_ms = now_ms();
-                    match (copies.get(key).and_then(Option::as_ref), original) {
-                        (None, _) => Ok(()),
-                        (Some((_, Some(expiry_ms))), _) if *expiry_ms <= now_ms => Ok(()),
-                        (Some(copy), Some(original)) if is_same(copy, &original, now_ms) => Ok(()),
-                        _ => Err(differs(key)),
-                    }
+                target.fetch_groups(db, keys, |_, keys, copies| {
+                    primary.dump(db, keys, |key, original, _| {
+                        let now_ms = now_ms();
+                        match (copies.get(key), original) {
+                            (None, _) => Ok(()),
+                            (Some((_, Some(expiry_ms))), _) if *expiry_ms <= now_ms => Ok(()),
+                            (Some(copy), Some(original)) if is_same(copy, &original, now_ms) => {
+                                Ok(())
+                            }
+                            _ => Err(differs(key)),
+                        }
+                    })
                 })
             })
         })?;

@@ -8,6 +8,7 @@ use holdfast_wire::ledger::Point;
 use super::locate::Source;
 use super::source::{Primary, TIMEOUT};
 use crate::error::{Error, Result};
+use crate::memory::stream_buffer;
 use crate::net::Connection;
 use crate::net::topology::full_sync;
 use crate::restore::Rdb;
@@ -113,6 +114,8 @@ struct Reader {
     buffer: Vec<u8>,
     /// The offset up to which bytes are received.
     wanted: u64,
+    /// The same while memory is short.
+    needed: u64,
     acknowledged: Option<Instant>,
     /// Since when a read has waited for bytes in vain.
     starved: Option<Instant>,
@@ -121,7 +124,7 @@ struct Reader {
 impl Reader {
     fn new(link: Option<Connection>, start: Point, buffer: Vec<u8>) -> Self {
         let wanted = start.offset.saturating_add(AHEAD_BYTES);
-        Self { link, start, buffer, wanted, acknowledged: None, starved: None }
+        Self { link, start, buffer, wanted, needed: 0, acknowledged: None, starved: None }
     }
 
     fn end(&self) -> u64 {
@@ -137,7 +140,7 @@ impl Reader {
     fn pump(&mut self, withheld: u64) -> Result {
         let Some(mut link) = self.link.take() else { return Ok(()) };
         self.buffer.extend_from_slice(link.take());
-        while self.end() < self.wanted && link.poll()? {
+        while stream_buffer::may_receive(self.end(), self.needed, self.wanted) && link.poll()? {
             self.buffer.extend_from_slice(link.take());
             self.starved = None;
         }
@@ -178,10 +181,7 @@ impl Reader {
         let rest = &self.buffer[behind..];
         let bytes = rest.get(..bytes_max).unwrap_or(rest).to_vec();
         self.starved = (bytes.len() < bytes_max).then(|| self.starved.unwrap_or_else(Instant::now));
-        if behind > 2 * BEHIND_BYTES {
-            self.buffer = self.buffer.split_off(behind - BEHIND_BYTES);
-            self.start.offset += (behind - BEHIND_BYTES) as u64;
-        }
+        self.start.offset += stream_buffer::trim(&mut self.buffer, behind, BEHIND_BYTES);
         bytes
     }
 }
@@ -228,6 +228,9 @@ impl Links {
     ) -> Result<Option<Vec<u8>>> {
         self.readers.retain(|reader| reader.start.stream == from.stream);
         let found = self.readers.iter().rposition(|reader| reader.has(from.offset));
+        let needed = from.offset.saturating_add(bytes_max as u64);
+        let end = found.map_or(from.offset, |at| self.readers[at].end());
+        stream_buffer::check_read(needed.saturating_sub(end), bytes_max)?;
         let mut reader = match found {
             Some(at) => self.readers.remove(at),
             None => Reader::new(None, from.clone(), Vec::new()),
@@ -235,7 +238,8 @@ impl Links {
         if reader.link.is_none() && !reader.attach(source, primary)? {
             return Ok(None);
         }
-        reader.wanted = from.offset.saturating_add(AHEAD_BYTES.max(bytes_max as u64));
+        (reader.needed, reader.wanted) =
+            (needed, needed.max(from.offset.saturating_add(AHEAD_BYTES)));
         // No slot is further behind, so this reader replaces the older ones.
         self.readers.splice(..found.unwrap_or(self.readers.len()), [reader]);
         self.pump();

@@ -237,7 +237,9 @@ impl Primary {
             let expiry_ms =
                 if self.is_redis_7 { self.server.success()?.as_integer() } else { times.pop() };
             let bytes = payload.as_bytes().map_or(0, <[u8]>::len);
-            match decode(key, payload.as_bytes(), expiry_ms)? {
+            let entry = decode(key, payload.as_bytes(), expiry_ms)?;
+            drop(payload);
+            match entry {
                 Some(entry) if self.may_lack_links(&entry.0) => {
                     incomplete.push(key.clone());
                     entries.push((entry, bytes));

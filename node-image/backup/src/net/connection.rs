@@ -14,6 +14,7 @@ use super::Requests;
 use super::keepalive::{self, Transport, Wire};
 use super::topology::split_address;
 use crate::error::{Error, Reason, Result, lock};
+use crate::memory::{self, STEP_BYTES};
 
 const READ_BYTES: usize = 128 << 10;
 
@@ -255,6 +256,10 @@ impl Connection {
     }
 
     fn read(&mut self, may_wait: bool) -> Result<bool> {
+        if self.unread().len() > STEP_BYTES {
+            // A reply is copied once it is whole.
+            memory::check(self.unread().len(), || format!("a key of {}", self.address))?;
+        }
         self.client.stream_mut().may_wait = may_wait;
         match self.client.fill() {
             Ok(0) => return Err(self.error("the connection was closed")),

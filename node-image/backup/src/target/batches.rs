@@ -9,7 +9,7 @@ use holdfast_wire::ledger::{Advance, Lineage, Positions, SourcePosition};
 use holdfast_wire::resp::Value;
 use holdfast_wire::slot::SlotSet;
 
-use super::{BATCH_BYTES, Primary, Target, UNANSWERED_MAX};
+use super::{BATCH_BYTES, Primary, Target};
 use crate::error::{Reason, Result};
 use crate::follower::{Destination, Identity, ShardView};
 use crate::net::{Nodes, sum_of, text};
@@ -28,23 +28,24 @@ pub(super) struct Batches {
 }
 
 impl Primary {
+    fn queued_bytes(&self) -> usize {
+        self.staged_bytes + self.batch.len()
+    }
+
     /// Sends the batch. False if it would change nothing.
     fn send_batch(&mut self, stored: &Positions, queued: &Positions) -> Result<bool> {
         let to = queued.of(&self.shard.slots);
         let from = stored.of(&to.slots());
-        if self.batch.is_empty() && from == to {
+        if self.queued_bytes() == 0 && from == to {
             return Ok(false);
         }
+        let advance =
+            serde_json::json!(Advance { bytes: self.queued_bytes(), from, to }).to_string();
         let (batch, _) = (std::mem::take(&mut self.batch), std::mem::take(&mut self.db));
-        let advance = serde_json::json!(Advance { bytes: batch.len(), from, to }).to_string();
-        let mut chunks = batch.chunks(8 * BATCH_BYTES);
-        let last = chunks.next_back().unwrap_or_default();
-        for chunk in chunks {
-            self.node.send(&[b"HOLDFAST", &b"STAGE"[..], chunk])?;
-            self.unanswered += 1;
-            self.wait(UNANSWERED_MAX)?;
-        }
+        let (first, last) = batch.split_at(batch.len().saturating_sub(8 * BATCH_BYTES));
+        self.send_chunks(first)?;
         self.wait(0)?;
+        self.staged_bytes = 0;
         self.node.send(&[b"HOLDFAST", &b"APPLY"[..], advance.as_bytes(), last]).map(|()| true)
     }
 }
@@ -155,7 +156,7 @@ impl Destination for Target {
     }
 
     fn queued_bytes(&self) -> usize {
-        self.primaries.iter().map(|primary| primary.batch.len()).max().unwrap_or(0)
+        self.primaries.iter().map(Primary::queued_bytes).max().unwrap_or(0)
     }
 
     fn commit(&mut self) -> Result {

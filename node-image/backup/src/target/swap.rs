@@ -16,9 +16,10 @@ use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 use holdfast_wire::standby::parse_token;
 
 use super::stale::Stale;
-use super::{BATCH_BYTES, Target, no_database, with_request};
+use super::{BATCH_BYTES, Target, no_database, request_bytes, with_request};
 use crate::error::{Error, Result};
 use crate::follower::Destination;
+use crate::memory;
 
 /// A node needs this much for one batch, beside the keys, and serves nothing meanwhile.
 const SWAP_BYTES_MAX: usize = 32 << 20;
@@ -117,6 +118,12 @@ impl Swap<'_> {
         if db >= self.target.databases() {
             return Err(no_database(db));
         }
+        if self.held.is_some() {
+            let bytes = key.len() + request_bytes(value);
+            if bytes > SWAP_BYTES_MAX || !memory::has_spare(2 * bytes) {
+                self.write_in_place()?;
+            }
+        }
         let Some(held) = &mut self.held else {
             super::Sink::put(self.target, db, key, value, expiry_ms)?;
             return self.commit_if_due();
@@ -128,7 +135,10 @@ impl Swap<'_> {
         if std::mem::replace(selected, db) != db {
             encode_into(requests, &["SELECT", &db.to_string()]);
         }
-        with_request(key, value, expiry_ms, |args| encode_into(requests, args));
+        with_request(key, value, expiry_ms, |args| {
+            encode_into(requests, args);
+            Ok(())
+        })?;
         self.held_bytes += requests.len() - before;
         if requests.len() > SWAP_BYTES_MAX || self.held_bytes > self.held_bytes_max {
             self.write_in_place()?;
@@ -152,18 +162,18 @@ impl Swap<'_> {
         self.target.advance(&self.slots, position);
         self.target.commit()?;
         for (slot, requests) in self.held.take().unwrap_or_default() {
-            self.append(slot, requests);
+            self.append(slot, requests)?;
             self.commit_if_due()?;
         }
         Ok(())
     }
 
-    fn append(&mut self, slot: Slot, (db, requests): (usize, Vec<u8>)) {
+    fn append(&mut self, slot: Slot, (db, requests): (usize, Vec<u8>)) -> Result {
         let primary = &mut self.target.primaries[self.target.owners[usize::from(slot.0)]];
         if std::mem::replace(&mut primary.db, db) != 0 {
             encode_into(&mut primary.batch, &["SELECT", "0"]);
         }
-        primary.batch.extend_from_slice(&requests);
+        primary.queue(&requests)
     }
 
     /// Completes the copy with the source's libraries and search definitions.
@@ -212,7 +222,7 @@ impl Swap<'_> {
             self.target.advance(&group, position.clone());
             self.target.flush_slots(&group, None)?;
             for (slot, requests) in std::mem::replace(&mut held, later) {
-                self.append(slot, requests);
+                self.append(slot, requests)?;
             }
             self.target.commit()?;
             rest = rest.difference(&group);

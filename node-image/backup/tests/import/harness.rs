@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use holdfast_node::config::secrets::hex;
+use holdfast_node::engine::keyspace::memory::resident::LIMIT_FILE_VARIABLE;
 use holdfast_testkit::cluster::Builder;
 use holdfast_testkit::content::{self, Content};
 use holdfast_testkit::{Process, Server, TIMEOUT, eventually, free_port, poll, programs};
@@ -126,11 +127,17 @@ fn form_cluster(root: &Path, shards: usize, args: &[&str]) -> Vec<Server> {
     nodes
 }
 
-fn agent_with(settings: &Settings, root: &Path) -> Process {
+pub(crate) fn agent_with(settings: &Settings, root: &Path) -> Process {
     let mut agent = Process::new(env!("CARGO_BIN_EXE_holdfast-backup"), root);
     agent.add_args(&["agent", &serde_json::to_string(settings).unwrap()]);
     agent.add_args(&["--bind", "127.0.0.1"]);
+    agent.set_variable(LIMIT_FILE_VARIABLE, root.join("memory.max"));
     agent
+}
+
+/// Gives the agent a memory limit, which nothing enforces.
+pub(crate) fn set_limit(agent: &Process, limit_mib: u64) {
+    std::fs::write(agent.dir().join("memory.max"), (limit_mib << 20).to_string()).unwrap();
 }
 
 impl Import {
@@ -140,6 +147,11 @@ impl Import {
 
     /// `config` has names and values for the nodes' CONFIG SET.
     pub(crate) fn start_with(shards: usize, config: &[&str], job: Job) -> Self {
+        Self::start_within(None, shards, config, job)
+    }
+
+    /// The same with a memory limit for the agent.
+    pub(crate) fn start_within(mib: Option<u64>, shards: usize, config: &[&str], job: Job) -> Self {
         let (root, control_port) = (tempfile::tempdir().unwrap(), free_port());
         let password = root.path().join("password");
         std::fs::write(&password, PASSWORD).unwrap();
@@ -155,6 +167,7 @@ impl Import {
             standby: None,
         };
         let agent = agent_with(&settings, root.path());
+        mib.iter().for_each(|mib| set_limit(&agent, *mib));
         let instructions = Instructions { seeds, load: true, ..Instructions::default() };
         let mut import =
             Self { nodes, agent, instructions, control_port, requests: 0, settings, root };

@@ -12,6 +12,7 @@ mod every_write;
 mod failover;
 mod harness;
 mod large;
+mod memory;
 mod redis_modules;
 mod relay;
 mod resume;

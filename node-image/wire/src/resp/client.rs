@@ -62,6 +62,11 @@ impl<S: Read> Client<S> {
         let unread = self.buffer.get(self.start..self.end).unwrap_or_default();
         let Some((reply, used)) = self.parser.next(unread)? else { return Ok(None) };
         self.consume(used);
+        // A large reply must not stay in memory twice.
+        if used > self.read_bytes.saturating_mul(8) {
+            self.buffer = self.unread().to_vec();
+            (self.start, self.end) = (0, self.buffer.len());
+        }
         Ok(Some(reply))
     }
 

@@ -14,6 +14,7 @@ use crate::archive::Found;
 use crate::error::{Error, Reason, Result};
 use crate::follower::ShardView;
 use crate::format::{CATALOG, LOG, OBJECT_BYTES_MAX, parse_segment_name, segment_name};
+use crate::memory::{kept_bytes, stream_buffer};
 use crate::meter::now_ms;
 use crate::restore::find_cluster;
 use crate::store::{Bucket, Store};
@@ -112,6 +113,7 @@ impl Streams {
 
     /// Up to `length` bytes. They are fewer only if the archive has nothing later.
     pub(super) fn read(&self, shard: &ShardView, from: u64, length: usize) -> Result<Vec<u8>> {
+        stream_buffer::check_read(0, length)?;
         let (mut bytes, until) = (Vec::new(), from.saturating_add(length as u64));
         while bytes.len() < length {
             let offset = from + bytes.len() as u64;
@@ -197,10 +199,10 @@ impl Cache {
                 segment = Some((name.to_owned(), bytes.to_vec()));
                 Ok(true)
             })?;
-            let mut total = 0;
+            let (mut total, total_max) = (0, kept_bytes(CACHE_BYTES));
             self.segments.retain(|(_, bytes)| {
                 total += bytes.len();
-                total < CACHE_BYTES
+                total < total_max
             });
         }
         self.segments.push_front(segment.unwrap_or_default());

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::error::Result;
+use crate::memory::stream_buffer;
 use crate::net::Connection;
 
 /// Kept before the last read, for slots that have missed a step and for batches that have failed.
@@ -20,6 +21,8 @@ pub(super) struct Reader {
     buffer: Vec<u8>,
     /// The offset up to which bytes are received.
     wanted: u64,
+    /// The same while memory is short.
+    needed: u64,
     acknowledged: Option<Instant>,
 }
 
@@ -50,7 +53,7 @@ impl Reader {
 
     fn receive(&mut self, link: &mut Connection) -> Result {
         self.buffer.extend_from_slice(link.take());
-        while self.end() < self.wanted && link.poll()? {
+        while stream_buffer::may_receive(self.end(), self.needed, self.wanted) && link.poll()? {
             self.buffer.extend_from_slice(link.take());
         }
         if self.acknowledged.is_none_or(|at| at.elapsed() >= ACK_INTERVAL) {
@@ -72,8 +75,10 @@ impl Reader {
         if self.stream != stream || !(self.start..=self.end() + slack).contains(&from) {
             *self = Self { stream: stream.to_owned(), start: from, ..Self::default() };
         }
-        self.wanted = from + AHEAD_BYTES.max(bytes_max) as u64;
-        if self.link.is_none() && self.end() < from + bytes_max as u64 && !self.attach(open()?)? {
+        let needed = from + bytes_max as u64;
+        stream_buffer::check_read(needed.saturating_sub(self.end()), bytes_max)?;
+        (self.needed, self.wanted) = (needed, needed.max(from + AHEAD_BYTES as u64));
+        if self.link.is_none() && self.end() < needed && !self.attach(open()?)? {
             // What is buffered may end within a transaction, and the rest is gone anyway.
             return Ok(None);
         }
@@ -81,10 +86,7 @@ impl Reader {
         let behind = ((from - self.start) as usize).min(self.buffer.len());
         let bytes =
             self.buffer[behind..].get(..bytes_max).unwrap_or(&self.buffer[behind..]).to_vec();
-        if behind > 2 * BEHIND_BYTES {
-            self.buffer = self.buffer.split_off(behind - BEHIND_BYTES);
-            self.start += (behind - BEHIND_BYTES) as u64;
-        }
+        self.start += stream_buffer::trim(&mut self.buffer, behind, BEHIND_BYTES);
         Ok(Some(bytes))
     }
 

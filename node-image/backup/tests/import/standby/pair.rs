@@ -14,7 +14,7 @@ use holdfast_wire::standby::{self, FollowerState, StandbyState};
 use holdfast_wire::state::{BootState, NodeRole, NodeState};
 use tempfile::TempDir;
 
-use crate::harness::{PASSWORD, exchange, job_at};
+use crate::harness::{PASSWORD, agent_with, exchange, job_at};
 
 pub(crate) fn log_in(port: u16) -> Option<Connection> {
     let mut client = Connection::open_for(port, Duration::from_secs(10)).ok()?;
@@ -257,9 +257,7 @@ impl Agent {
         let seed = seeds[0].clone();
         let settings =
             Settings { control_port, password_file, cluster_id, seed, tls_dir: None, job, standby };
-        let mut process = Process::new(env!("CARGO_BIN_EXE_holdfast-backup"), root.path());
-        process.add_args(&["agent", &serde_json::to_string(&settings).unwrap()]);
-        process.add_args(&["--bind", "127.0.0.1"]);
+        let process = agent_with(&settings, root.path());
         let instructions = Instructions { seeds, load: true, ..Instructions::default() };
         let mut agent = Self { process, instructions, control_port, _root: root };
         agent.restart();

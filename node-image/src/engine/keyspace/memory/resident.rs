@@ -202,6 +202,12 @@ pub(super) fn resident_bytes() -> usize {
     kernel_bytes("/proc/self/status", "RssAnon:") as usize
 }
 
+/// The same once free pages have been returned, for the backup agent.
+pub fn purged_resident_bytes() -> usize {
+    allocator::give_back_now();
+    resident_bytes()
+}
+
 /// Whether the process can grow by so many bytes without being killed.
 pub(crate) fn has_room(core: &Core, bytes: usize) -> bool {
     let Some(limit) = core.memory.resident.limit else { return true };
