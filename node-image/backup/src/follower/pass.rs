@@ -151,8 +151,8 @@ impl Follower {
         let units = units(bytes, pass.until.saturating_sub(pass.from) as usize)?;
         let is_full = bytes.len() >= self.read_bytes;
         if is_full {
-            // What is read is in memory twice, so the steps are small.
-            let more = self.read_bytes + self.read_bytes / 4;
+            // What is read is in memory twice, so a large size grows by only a quarter.
+            let more = self.read_bytes + (self.read_bytes / 4).max(self.read_bytes.min(READ_BYTES));
             self.read_bytes = if units.is_empty() { more } else { READ_BYTES };
         }
         let (mut inexact, mut used) = (None, 0);
