@@ -29,8 +29,8 @@ const LIMITS: [(&str, &str); 5] = [
     ),
     (
         "ClientsRefused",
-        "refused connections at maxclients; use fewer connections, or raise maxclients in \
-         spec.config",
+        "refused connections at maxclients or for lack of memory; use fewer connections, or raise \
+         maxclients in spec.config or spec.resources.limits.memory",
     ),
     (
         "ClientsClosed",

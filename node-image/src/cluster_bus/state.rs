@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use holdfast_cluster::PacketCounters;
 use holdfast_search::Summary;
-use holdfast_wire::state::{BootState, NodeState, SearchState};
+use holdfast_wire::state::{BootState, ClosedClients, NodeState, SearchState};
 
 use super::event_loop::{self, Bus};
 use crate::base::proc_file::kernel_bytes;
@@ -89,6 +89,11 @@ impl Bus {
         state.slot_sizes = Some(resharding::sizes(shared));
         state.search = Some(search_state(&shared.search.summary.load()));
         state.standby = Some((**shared.standby.load()).clone());
+        let closed = state.closed_clients.insert(ClosedClients::default());
+        closed.evicted = shared.stats.evicted_clients.get();
+        closed.output = shared.stats.output_buffer_disconnections.get();
+        closed.input = shared.stats.query_buffer_disconnections.get();
+        closed.refused = shared.stats.rejected_connections.get();
         state
     }
 }

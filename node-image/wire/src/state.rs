@@ -257,7 +257,7 @@ pub struct ClosedClients {
     pub output: u64,
     /// Closed at `client-query-buffer-limit`.
     pub input: u64,
-    /// Refused at `maxclients`.
+    /// Refused at `maxclients`, or for lack of memory.
     pub refused: u64,
 }
 

@@ -43,5 +43,7 @@ async fn the_event_names_the_pod_and_the_field_to_raise() {
     until_ready(api, || ()).await;
     let message = provoke(api, "cache-gateway").await;
     assert!(message.contains("raise spec.gateway.resources.limits.memory"), "{message}");
+    let message = provoke(api, "cache-0-0").await;
+    assert!(message.contains("or maxmemory-clients in spec.config"), "{message}");
     kubernetes.stop(&folder).await;
 }
