@@ -7,8 +7,8 @@ use crate::base::proc_file::kernel_bytes;
 use crate::config::{Config, Name, allocator};
 use crate::net::transport::SESSION_BYTES;
 
-/// The cost of a connection without TLS. It is set high, so that the buffers of small clients always
-/// fit into what is left.
+/// The cost of a connection without TLS. It is set high, so that the buffers of small clients
+/// always fit into what is left.
 const CONNECTION_BYTES: usize = 3 * 1024;
 
 pub(super) const FULL: &[u8] = b"-OOM The gateway has no memory for another client. Raise the \

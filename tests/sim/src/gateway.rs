@@ -41,6 +41,8 @@ const RECOVERY_MS_MAX: u64 = 20_000;
 const EXPIRY_MS: u64 = 3000;
 /// What the network and the timers may add to a stated time.
 const SLACK_MS: u64 = 1000;
+/// In some seeds, the gateway has so little memory that clients wait for it.
+const SMALL_MEMORY_BYTES: usize = 2 << 20;
 
 /// Simulates one seed of the gateway.
 pub fn simulate_gateway(
@@ -105,7 +107,7 @@ impl World {
         if !is_planned {
             settings.request_timeout_ms = rng.between(500, 4000);
             if rng.percent(15) {
-                settings.memory_bytes_max = 2 << 20;
+                settings.memory_bytes_max = SMALL_MEMORY_BYTES;
             }
         }
         let cx = Context {

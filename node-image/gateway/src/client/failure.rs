@@ -13,7 +13,7 @@ use holdfast_wire::slot::Slot;
 
 use super::request::{Kind, Refusal, Request, State, Target};
 use super::streams::Pending;
-use super::{Client, Closing};
+use super::{Client, Closing, memory};
 use crate::command::Effect;
 use crate::mutant::Mutant;
 use crate::reply;
@@ -127,7 +127,9 @@ impl Client {
         let (has_not_run, text) = match ending {
             Ending::ByNode(end @ (End::Denied | End::Closed), text) => {
                 let is_explained = end == End::Denied && !text.is_empty() || is_for_memory(text);
-                let error = is_explained.then(|| reply::error(text));
+                // Other parts of a write may have run on other nodes.
+                let is_partial = request.kind == Kind::Part && request.effect != Effect::Read;
+                let error = is_explained.then(|| memory::error(text, is_partial));
                 self.answer(pending.sequence, error.unwrap_or_default());
                 self.request_mut(pending.sequence).into_iter().for_each(|r| r.state = State::Last);
                 return;

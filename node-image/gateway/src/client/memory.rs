@@ -138,7 +138,7 @@ impl Client {
     }
 
     /// Closes it for its memory, with an error if that can follow its output.
-    pub(crate) fn evict(&mut self, cx: &mut Shared, error: &str) {
+    pub(crate) fn evict(&mut self, cx: &mut Shared, text: &str) {
         /// More output than this is not kept for the sake of an error.
         const OUTPUT_BYTES_KEPT: usize = 16 * 1024;
         if self.closing.is_none() {
@@ -151,13 +151,7 @@ impl Client {
         let may_have_run = |one: &Request| {
             one.effect != Effect::Read && (one.state != State::Unsent || one.kind == Kind::Part)
         };
-        let error = match error.split_once(' ') {
-            Some((_, text)) if self.queue.iter().any(may_have_run) => {
-                reply::error(&format!("UNKNOWN Commands without a reply may have run. {text}"))
-            }
-            _ => reply::error(error),
-        };
-        self.output.push(&error);
+        self.output.push(&error(text, self.queue.iter().any(may_have_run)));
         self.output.shrink();
         self.close(cx, Closing::AfterOutput);
     }
@@ -165,6 +159,16 @@ impl Client {
     /// Changes whenever a request leaves the queue, or a message is delivered.
     fn progress(&self) -> u64 {
         self.input.start() + self.output.end()
+    }
+}
+
+/// The error of a client that is closed. If a write may have run, `UNKNOWN` replaces its code.
+pub(super) fn error(text: &str, may_have_run: bool) -> Vec<u8> {
+    match text.split_once(' ').filter(|(code, _)| may_have_run && *code != "UNKNOWN") {
+        Some((_, cause)) => {
+            reply::error(&format!("UNKNOWN Commands without a reply may have run. {cause}"))
+        }
+        None => reply::error(text),
     }
 }
 

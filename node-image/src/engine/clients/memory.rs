@@ -419,13 +419,12 @@ impl Core {
     /// Sends the reason in place of the pending output, unless a part of that has been sent. Short
     /// replies of a client that is evicted for something else are just dropped, as in Redis.
     fn explain_eviction(&mut self, id: ClientId, bytes: usize) {
-        let limit = self.memory.client_bytes_max.unwrap_or_default();
         let Some(client) = self.clients.get_mut(id) else { return };
         let has_run = !client.output.is_empty() || client.running_bytes > 0;
         let error = format!(
-            "{} The node closed this connection, whose buffers took {bytes} bytes. Clients may take \
-             {limit} together. Send smaller requests, read replies sooner, or raise \
-             maxmemory-clients or the memory limit.",
+            "{} The node closed this connection, because its buffers of {bytes} bytes did not \
+             fit. Send smaller requests, read replies sooner, or raise maxmemory-clients and the \
+             memory limit.",
             if has_run { "UNKNOWN Commands without a reply may have run." } else { "OOM" }
         );
         let is_for_state = has_run && client.output.len() < bytes / 4;

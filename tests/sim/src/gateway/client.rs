@@ -8,7 +8,7 @@ use holdfast_wire::resp::value::{Parser, Value};
 
 use super::ledger::Request;
 use super::workload::{self, GROUPS, Workload, is_write};
-use super::{Context, SLACK_MS, Verdict};
+use super::{Context, SLACK_MS, SMALL_MEMORY_BYTES, Verdict};
 
 /// The replies that the gateway may hold for a client: its own two limits, a window for each
 /// stream, and the largest reply.
@@ -288,9 +288,13 @@ impl Client {
 
 fn on_error(cx: &mut Context, id: usize, error: &[u8]) -> Verdict {
     let text = String::from_utf8_lossy(error);
+    let value_bytes: usize = cx.ledger.requests[id].keys.iter().map(|key| key.value_bytes).sum();
     if text.starts_with("UNKNOWN") {
         cx.coverage.fault("replies UNKNOWN");
         return Ok(());
+    } else if text.starts_with("OOM The request") && value_bytes > SMALL_MEMORY_BYTES / 4 {
+        cx.coverage.fault("requests too large");
+        return cx.ledger.on_void(id);
     } else if !text.starts_with("CLUSTERDOWN") {
         return Err(format!("G1: request {id} got {text}"));
     } else if cx.now_ms < cx.ledger.refusals_from_ms {
