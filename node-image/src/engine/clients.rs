@@ -32,7 +32,7 @@ use crate::engine::dispatch::spec::{Command, Flags};
 use crate::engine::gateway::Stream;
 use crate::engine::standalone::relayed::Hop;
 use crate::net::transport::Socket;
-use connection_memory::Charges;
+use connection_memory::{Account, Charges};
 use memory::Watching;
 use output::Output;
 use pubsub::Subscriptions;
@@ -257,8 +257,6 @@ pub struct Client {
     pub counted_bytes: usize,
     /// The same, plus the announced size of an argument that is still arriving.
     pub claims: usize,
-    charges: Charges,
-    turn: turns::Turn,
     /// Since when the output is over the soft limit.
     pub soft_limit_since_ms: Option<i64>,
 }
@@ -332,8 +330,6 @@ impl Client {
             flush_queued: false,
             counted_bytes: 0,
             claims: 0,
-            charges: Charges::default(),
-            turn: turns::Turn::default(),
             soft_limit_since_ms: None,
         }
     }
@@ -400,6 +396,8 @@ pub struct Clients {
     /// The same, plus the announced sizes of arguments that are still arriving.
     pub claims: usize,
     charges: Charges,
+    /// By the index in `entries`.
+    accounts: Vec<Account>,
     turns: turns::Turns,
     /// When the warning about a cross-protocol request from a browser was last logged.
     pub browser_ms: i64,
@@ -422,6 +420,7 @@ impl Clients {
             Some(empty) => *empty = client,
             None => self.entries.push(client),
         }
+        self.accounts.resize_with(self.entries.len(), Account::default);
         id
     }
 
@@ -442,7 +441,8 @@ impl Clients {
         self.serials.remove(&id.serial);
         self.counted_bytes -= client.counted_bytes;
         self.claims -= client.claims;
-        self.charges.replace(client.charges, Charges::default());
+        self.charge(id, Charges::default());
+        self.set_turn(id, turns::Turn::Unneeded);
         if client.socket.is_some() {
             self.connected -= 1;
         }

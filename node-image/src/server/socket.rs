@@ -152,10 +152,9 @@ fn is_throttled(core: &Core, id: ClientId) -> bool {
 /// [`resume`] queues the read again. A client that is blocked, paused or does not read its replies
 /// has no such requests, so it can finish sending unless it is throttled.
 fn defers_read(core: &mut Core, id: ClientId) -> bool {
-    let is_throttled = is_throttled(core, id);
+    let is_throttled = is_throttled(core, id) || turns::waits(core, id);
     let Some(client) = core.clients.get_mut(id) else { return false };
-    let defers = (client.has_backlog || is_throttled || turns::waits(client))
-        && client.kind == ClientKind::Normal;
+    let defers = (client.has_backlog || is_throttled) && client.kind == ClientKind::Normal;
     client.left_unread |= defers;
     defers
 }

@@ -4,7 +4,8 @@
 //! nothing. They count against `maxmemory`, so unlimited they could evict every key. Instead, new
 //! connections are refused once all together take a third of it.
 
-use super::Client;
+use super::turns::Turn;
+use super::{Client, ClientId, Clients};
 use crate::engine::core::Core;
 use crate::net::transport::SESSION_BYTES;
 
@@ -29,12 +30,32 @@ pub(super) struct Charges {
     pub(super) large_bytes: usize,
 }
 
-impl Charges {
+/// What is recorded for one client.
+#[derive(Debug, Default)]
+pub(super) struct Account {
+    charges: Charges,
+    turn: Turn,
+}
+
+impl Clients {
+    /// Replaces a client's part of the totals.
     #[inline]
-    pub(super) fn replace(&mut self, before: Self, after: Self) {
-        self.connection_bytes += after.connection_bytes;
-        self.connection_bytes -= before.connection_bytes;
-        self.large_bytes = self.large_bytes + after.large_bytes - before.large_bytes;
+    pub(super) fn charge(&mut self, id: ClientId, now: Charges) {
+        let Some(account) = self.accounts.get_mut(id.place) else { return };
+        let (before, all) = (std::mem::replace(&mut account.charges, now), &mut self.charges);
+        all.connection_bytes += now.connection_bytes;
+        all.connection_bytes -= before.connection_bytes;
+        all.large_bytes = all.large_bytes + now.large_bytes - before.large_bytes;
+    }
+
+    /// The client must exist.
+    #[inline]
+    pub(super) fn turn(&self, id: ClientId) -> Turn {
+        self.accounts.get(id.place).map_or(Turn::Unneeded, |account| account.turn)
+    }
+
+    pub(super) fn set_turn(&mut self, id: ClientId, turn: Turn) {
+        self.accounts.get_mut(id.place).into_iter().for_each(|account| account.turn = turn);
     }
 }
 

@@ -174,11 +174,11 @@ impl Client {
     }
 
     /// What counts against `maxmemory-clients`, given its [`Self::buffer_bytes`].
-    fn bounded_bytes(&self, buffer_bytes: usize) -> usize {
+    fn bounded_bytes(&self, buffer_bytes: usize, waits: bool) -> usize {
         let bytes = if self.is_migration {
             buffer_bytes - self.input.capacity() - self.taken_bytes.0
         } else {
-            buffer_bytes + if turns::waits(self) { 0 } else { self.announced_bytes() }
+            buffer_bytes + if waits { 0 } else { self.announced_bytes() }
         };
         if bytes > SMALL_BYTES { bytes } else { 0 }
     }
@@ -360,25 +360,28 @@ impl Core {
         if !self.counts_clients() {
             return;
         }
+        let waits = turns::waits(self, id);
         if let Some(client) = self.clients.get_mut(id) {
             client.is_migration |= client.is_receiving_key();
             let counts = client.counts();
             let buffer_bytes = client.buffer_bytes();
             let bytes = if counts { buffer_bytes + client.transport_bytes() } else { 0 };
             let before = std::mem::replace(&mut client.counted_bytes, bytes);
-            let claims =
-                if counts && !client.close_now { client.bounded_bytes(buffer_bytes) } else { 0 };
-            let is_large = claims > LARGE_BYTES && !client.no_evict && !turns::waits(client);
+            let claims = if counts && !client.close_now {
+                client.bounded_bytes(buffer_bytes, waits)
+            } else {
+                0
+            };
+            let is_large = claims > LARGE_BYTES && !client.no_evict && !waits;
             let charges = Charges {
                 connection_bytes: client.connection_bytes(),
                 large_bytes: if is_large { claims } else { 0 },
             };
-            let charged = std::mem::replace(&mut client.charges, charges);
             let claimed = std::mem::replace(&mut client.claims, claims);
             let all = &mut self.clients;
             all.counted_bytes = all.counted_bytes + bytes - before;
             all.claims = all.claims + claims - claimed;
-            all.charges.replace(charged, charges);
+            all.charge(id, charges);
         }
     }
 

@@ -78,14 +78,15 @@ pub(crate) fn is_crowded(core: &Core) -> bool {
 }
 
 /// Whether the client is in line.
-pub(crate) fn waits(client: &Client) -> bool {
-    client.turn == Turn::Awaited
+#[inline]
+pub(crate) fn waits(core: &Core, id: ClientId) -> bool {
+    core.clients.turn(id) == Turn::Awaited
 }
 
 /// The most to read from a client now.
 #[inline]
 pub(crate) fn read_bytes_max(core: &Core, client: &Client) -> usize {
-    let is_held = matches!(client.turn, Turn::Held(_));
+    let is_held = matches!(core.clients.turn(client.id), Turn::Held(_));
     if is_crowded(core) && !is_held && may_wait(core, client) { READ_BYTES } else { usize::MAX }
 }
 
@@ -99,7 +100,7 @@ pub(crate) fn go_on(core: &mut Core, id: ClientId, new: &[u8]) {
     if !is_crowded(core) || !new.is_empty() || may_run(core, id, max) {
         dispatch::go_on_with(core, id, new);
         let is_plain = |client: &Client| {
-            client.turn == Turn::Unneeded
+            core.clients.turn(id) == Turn::Unneeded
                 && client.parser.is_fresh()
                 && client.input.capacity() <= READ_BYTES
         };
@@ -114,7 +115,7 @@ pub(crate) fn go_on(core: &mut Core, id: ClientId, new: &[u8]) {
 pub(crate) fn pass(core: &mut Core) {
     while let Some(&(id, bytes)) = core.clients.turns.line.front() {
         let max = core.memory.client_bytes_max.unwrap_or(usize::MAX);
-        if core.clients.get(id).is_some_and(|client| waits(client) && !client.close_now) {
+        if core.clients.get(id).is_some_and(|client| waits(core, id) && !client.close_now) {
             if !has_room(core, id, bytes, max) {
                 if core.now_ms - core.clients.turns.moved_ms < STILL_MS_MAX {
                     return;
@@ -150,8 +151,8 @@ fn may_run(core: &mut Core, id: ClientId, max: usize) -> bool {
         || client.output.len() > LARGE_BYTES
         || core.config.output_limit("normal") != (0, 0, 0)
         || !dispatch::is_admitted(core, client);
-    if client.turn != Turn::Unneeded || is_exempt {
-        return !waits(client);
+    if core.clients.turn(id) != Turn::Unneeded || is_exempt {
+        return !waits(core, id);
     }
     let bytes = largest_reply(core, client);
     !(REPLY_BYTES_MIN..=max).contains(&bytes) || ask(core, id, bytes, max)
@@ -159,19 +160,21 @@ fn may_run(core: &mut Core, id: ClientId, max: usize) -> bool {
 
 /// Ends a turn that has been used, and asks for one if a large request has begun.
 fn review_input(core: &mut Core, id: ClientId, max: usize) {
-    let is_crowded = is_crowded(core);
+    let (is_crowded, turn) = (is_crowded(core), core.clients.turn(id));
     let Some(client) = core.clients.get_mut(id) else { return };
     let bytes = expected_request_bytes(client);
     if is_crowded && client.input.is_empty() && client.input.capacity() > READ_BYTES {
         client.input = Vec::new();
     }
-    if matches!(client.turn, Turn::Held(commands) if commands != client.commands || bytes == 0) {
-        client.turn = Turn::Unneeded;
+    if matches!(turn, Turn::Held(commands) if commands != client.commands || bytes == 0) {
+        core.clients.set_turn(id, Turn::Unneeded);
         core.clients.turns.holders.retain(|(holder, _)| *holder != id);
     }
     // A request that can never fit is refused at once.
     let asks = |client: &Client| {
-        client.turn == Turn::Unneeded && may_wait(core, client) && client.claimed_bytes() <= max
+        core.clients.turn(id) == Turn::Unneeded
+            && may_wait(core, client)
+            && client.claimed_bytes() <= max
     };
     if bytes > 0 && core.clients.get(id).is_some_and(asks) {
         ask(core, id, bytes.min(max), max);
@@ -180,7 +183,7 @@ fn review_input(core: &mut Core, id: ClientId, max: usize) {
 
 /// Returns true if the client gets its turn at once.
 fn ask(core: &mut Core, id: ClientId, bytes: usize, max: usize) -> bool {
-    core.clients.get_mut(id).into_iter().for_each(|client| client.turn = Turn::Awaited);
+    core.clients.set_turn(id, Turn::Awaited);
     core.count_client(id);
     if core.clients.turns.line.is_empty() {
         core.clients.turns.moved_ms = core.now_ms;
@@ -196,8 +199,8 @@ fn ask(core: &mut Core, id: ClientId, bytes: usize, max: usize) -> bool {
 }
 
 fn hold(core: &mut Core, id: ClientId, bytes: usize) {
-    let Some(client) = core.clients.get_mut(id) else { return };
-    client.turn = Turn::Held(client.commands);
+    let Some(client) = core.clients.get(id) else { return };
+    core.clients.set_turn(id, Turn::Held(client.commands));
     core.clients.turns.holders.push((id, bytes));
     core.count_client(id);
 }
