@@ -206,7 +206,8 @@ impl Client {
     fn on_reply(&mut self, cx: &mut Context, reply: &Value, is_last: bool) -> Verdict {
         let error = if let Value::Error(text) = reply { &text[..] } else { &[] };
         let next = self.unanswered().next().map(|id| cx.ledger.requests[id].name);
-        let may_dismiss = !self.has_replies || next == Some("select");
+        let is_partial = error.ends_with(b"other keys or shards.)");
+        let may_dismiss = !is_partial && (!self.has_replies || next == Some("select"));
         if error.ends_with(b"memory limit.") && cx.ledger.evicted.contains(&self.id.to_string()) {
             return Ok(());
         } else if !error.is_empty() && (cx.is_planned || self.workload.is_unaffected) {
