@@ -8,7 +8,7 @@ use holdfast_wire::resp::value::{Parser, Value};
 
 use super::ledger::Request;
 use super::workload::{self, GROUPS, Workload, is_write};
-use super::{Context, SLACK_MS, Verdict};
+use super::{Context, SLACK_MS, SMALL_MEMORY_BYTES, Verdict};
 
 /// The replies that the gateway may hold for a client: its own two limits, a window for each
 /// stream, and the largest reply.
@@ -206,7 +206,8 @@ impl Client {
     fn on_reply(&mut self, cx: &mut Context, reply: &Value, is_last: bool) -> Verdict {
         let error = if let Value::Error(text) = reply { &text[..] } else { &[] };
         let next = self.unanswered().next().map(|id| cx.ledger.requests[id].name);
-        let may_dismiss = !self.has_replies || next == Some("select");
+        let is_partial = error.ends_with(b"other keys or shards.)");
+        let may_dismiss = !is_partial && (!self.has_replies || next == Some("select"));
         if error.ends_with(b"memory limit.") && cx.ledger.evicted.contains(&self.id.to_string()) {
             return Ok(());
         } else if !error.is_empty() && (cx.is_planned || self.workload.is_unaffected) {
@@ -288,9 +289,13 @@ impl Client {
 
 fn on_error(cx: &mut Context, id: usize, error: &[u8]) -> Verdict {
     let text = String::from_utf8_lossy(error);
+    let value_bytes: usize = cx.ledger.requests[id].keys.iter().map(|key| key.value_bytes).sum();
     if text.starts_with("UNKNOWN") {
         cx.coverage.fault("replies UNKNOWN");
         return Ok(());
+    } else if text.starts_with("OOM The request") && value_bytes > SMALL_MEMORY_BYTES / 4 {
+        cx.coverage.fault("requests too large");
+        return cx.ledger.on_void(id);
     } else if !text.starts_with("CLUSTERDOWN") {
         return Err(format!("G1: request {id} got {text}"));
     } else if cx.now_ms < cx.ledger.refusals_from_ms {
