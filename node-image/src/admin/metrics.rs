@@ -164,7 +164,7 @@ impl Facts {
         )?;
         sheet.counter(
             "redis_rejected_connections",
-            "Connections rejected because of maxclients",
+            "Connections rejected because of maxclients or for lack of memory",
             self.connections_refused,
         )?;
         sheet.counter("redis_commands_processed", "Commands executed", self.commands)?;

@@ -30,7 +30,8 @@ pub enum Frame<'a> {
     Hello(Hello),
     /// From the gateway: a new stream.
     Open(u64, Opening),
-    /// From the gateway: the node may send that many more bytes of replies.
+    /// From the gateway: the node may send that many more bytes of replies. 0 takes back what the
+    /// stream has left, which a node of release 0.3.0 ignores.
     Credit(u64, u32),
     /// From the gateway: the next blocking command times out after that many milliseconds, or with
     /// 0 never.
