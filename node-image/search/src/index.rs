@@ -169,8 +169,8 @@ impl Index {
         self.room.note_growth(self.heap_bytes().saturating_sub(before));
     }
 
-    /// Tries some of the refused keys again, if they needed less than half of `room_bytes`. One that
-    /// fails waits for twice the room.
+    /// Tries some of the refused keys again, if they needed less than half of `room_bytes`. One
+    /// that fails waits for twice the room.
     pub(crate) fn retry(&mut self, source: &Source<'_>, room_bytes: usize) {
         let (mut left, mut keys) = (room_bytes / 2, Vec::new());
         for (key, need) in &self.refused {

@@ -70,7 +70,7 @@ impl Need {
     }
 
     fn reserve(self, core: &Core) -> Reserved {
-        // The unit and the log each take a copy, in what an earlier large write has left if they can.
+        // The unit and the log each take a copy. Both reuse what an earlier large write has left.
         let spare = [core.unit.spare_bytes(), core.log.surplus_bytes()];
         let copies = spare.map(|bytes| self.effects.saturating_sub(bytes)).iter().sum();
         let copies = if is_log_read(core) { copies } else { 0 };
