@@ -1,8 +1,9 @@
 """What the sweep stores, and the requests that it sends.
 
 A subject is stored under the key `a`, or as documents with the prefix `a`, until it takes 2 MB. A
-request has 500 kB. Both are multiplied by the scale. In a request, `#` is the client's number, `;`
-begins the next command, `~` is a space in an argument, and `@name` stands for one of `arguments`.
+request has 500 kB. Both are multiplied by the scale, and what multiplies a reply by its square.
+In a request, `#` is the client's number, `;` begins the next command, `~` is a space in an
+argument, and `@name` stands for one of `arguments`.
 """
 
 import json
@@ -119,7 +120,7 @@ SUBJECTS = {
         "'JSON.ARRAPPEND', 'a', '$', '{\"id\":' .. i .. ',\"tags\":[\"' .. m .. '\"]}'",
         """JSON.GET a
         JSON.GET a $..*
-        JSON.GET a INDENT @short
+        JSON.GET a INDENT @indent
         JSON.MGET a a a $
         JSON.RESP a
         JSON.TYPE a $..*""",
@@ -135,10 +136,10 @@ SUBJECTS = {
     ),
     "time-series": Subject(
         "'TS.ADD', 'a', i * 1000, math.random()",
-        """TS.RANGE a - +
-        TS.REVRANGE a - +
-        TS.RANGE a - + AGGREGATION avg 100 EMPTY
-        TS.MRANGE - + FILTER kind=a GROUPBY kind REDUCE sum""",
+        """TS.RANGE a - + COUNT @many
+        TS.REVRANGE a - + COUNT @many
+        TS.RANGE a - + COUNT @many AGGREGATION avg 1000 EMPTY
+        TS.MRANGE - + COUNT @many FILTER kind=a GROUPBY kind REDUCE sum""",
         "TS.ADD b# 1 1 CHUNK_SIZE 1048576",
         "TS.CREATE a LABELS kind a",
     ),
@@ -147,7 +148,7 @@ SUBJECTS = {
         "BF.SCANDUMP a 1\nBF.MEXISTS a @members",
         """DEL b# ; BF.RESERVE b# 0.001 @offset ; BF.MADD b# @members
         DEL b# ; CF.RESERVE b# @offset ; CF.INSERT b# ITEMS @members
-        DEL b# ; CMS.INITBYDIM b# @offset 1 ; CMS.MERGE b# 1 b#
+        DEL b# ; CMS.INITBYDIM b# @many 10 ; CMS.MERGE b# 1 b#
         DEL b# ; TOPK.RESERVE b# 10 @count 7 0.9 ; TOPK.ADD b# @members
         DEL b# ; TDIGEST.CREATE b# COMPRESSION 10000 ; TDIGEST.MERGE b# 1 b#""",
         "BF.RESERVE a 0.0000001 100000",
@@ -212,9 +213,11 @@ def arguments(scale: int) -> dict[str, list[bytes]]:
     rows = [{"id": number, "tags": ["new"]} for number in range(size // 30)]
     texts: dict[str, object] = {
         "count": 30_000 * scale,
-        "negative": -300_000 * scale,
+        "many": 30_000 * scale**2,
+        "negative": -30_000 * scale**2,
         "offset": 10 * size,
         "bit": 80 * size,
+        "indent": " " * scale**2,
         "short": "s" * 500 * scale,
         "quoted": json.dumps("q" * 50 * scale),
         "json": json.dumps(rows, separators=(",", ":")),
