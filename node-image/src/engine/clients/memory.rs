@@ -26,6 +26,7 @@ use super::turns::{self, LARGE_BYTES};
 use super::{Blocked, Client, ClientId, ClientKind};
 use crate::config::{Config, Name};
 use crate::engine::core::Core;
+use crate::engine::dispatch;
 use crate::engine::gateway::{Stream, ending};
 use crate::engine::keyspace::memory;
 use crate::net::transport::{SESSION_BYTES, Socket};
@@ -465,6 +466,7 @@ impl Core {
         );
         self.shared.stats.output_buffer_disconnections.add(1);
         if client.kind == ClientKind::Normal
+            && dispatch::is_admitted(self, client)
             && self.config.output_limit(client.output_class()) == (0, 0, 0)
         {
             self.explain(id, REPLY_TOO_LARGE.to_owned());
