@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use holdfast_wire::state::NodeState;
+use holdfast_wire::state::{ClosedClients, NodeState};
 use redis::Value;
 use tokio::sync::Semaphore;
 
@@ -28,6 +28,8 @@ const SILENT_NODE_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// Limit on the peer entries in all replies that are awaited at once. 128 pods fit.
 const PEERS_IN_FLIGHT_MAX: usize = 128 * 128;
+
+type Answer = Result<(NodeState, ClosedClients), LinkError>;
 
 /// Where the control port of a pod is; `None` while the pod has no address.
 pub fn endpoint(cluster: &ClusterKey, pod: &PodFact) -> Option<Endpoint> {
@@ -54,7 +56,7 @@ pub(super) async fn ask_all(
             } else {
                 ask(&ctx.links, &at, password).await
             };
-            Some(answer.and_then(|state| same_pod(pod, state)))
+            Some(answer.and_then(|(state, closed)| Ok((same_pod(pod, state)?, closed))))
         }
     });
     let answers = in_window(asked.collect()).await;
@@ -63,10 +65,11 @@ pub(super) async fn ask_all(
             None if pod.ip.is_empty() => NodeView::NotAsked,
             // It has an address but was not queried. It may still be a member.
             None => NodeView::Silent { for_ms: history.silent(&pod.uid) },
-            Some(Ok(state)) => NodeView::Answered {
-                for_ms: history.answered(&pod.uid, &state),
-                state: Box::new(state),
-            },
+            Some(Ok((state, closed))) => {
+                history.closed_clients.note(&pod.uid, closed);
+                let for_ms = history.answered(&pod.uid, &state);
+                NodeView::Answered { for_ms, state: Box::new(state) }
+            }
             Some(Err(why)) => {
                 let for_ms = history.silent(&pod.uid);
                 if for_ms == 0 {
@@ -110,7 +113,7 @@ async fn ask_briefly(
     at: Endpoint,
     password: &str,
     late: LateAnswers,
-) -> Result<NodeState, LinkError> {
+) -> Answer {
     let (links, wake) = (Arc::clone(&ctx.links), ctx.wake.clone());
     let (key, password) = (key.clone(), password.to_owned());
     let deadline = LinkError::Deadline((at.address, at.port).into());
@@ -130,7 +133,7 @@ async fn ask_briefly(
     }
 }
 
-async fn ask(links: &Links, at: &Endpoint, password: &str) -> Result<NodeState, LinkError> {
+async fn ask(links: &Links, at: &Endpoint, password: &str) -> Answer {
     let address = (at.address, at.port).into();
     let mut cmd = redis::cmd("HOLDFAST");
     cmd.arg("STATE");
@@ -141,10 +144,22 @@ async fn ask(links: &Links, at: &Endpoint, password: &str) -> Result<NodeState, 
             return Err(LinkError::Broken { address, reason });
         }
     };
-    serde_json::from_slice(&text).map_err(|e| LinkError::Broken {
+    parse(&text).map_err(|e| LinkError::Broken {
         address,
         reason: format!("invalid HOLDFAST STATE reply: {e}"),
     })
+}
+
+/// A flattened struct would buffer the peers of every reply, so the few with counts are read twice.
+fn parse(text: &[u8]) -> serde_json::Result<(NodeState, ClosedClients)> {
+    #[derive(Default, serde::Deserialize)]
+    #[serde(rename_all = "camelCase", default)]
+    struct Rest {
+        closed_clients: ClosedClients,
+    }
+    let has_counts = str::from_utf8(text).is_ok_and(|text| text.contains("closedClients"));
+    let rest = if has_counts { serde_json::from_slice(text)? } else { Rest::default() };
+    Ok((serde_json::from_slice(text)?, rest.closed_clients))
 }
 
 /// An address is never trusted: if another pod answers there, this one is silent.
@@ -165,6 +180,17 @@ mod tests {
     use tokio::sync::Barrier;
 
     use super::*;
+
+    #[test]
+    fn the_counts_of_closed_clients_arrive_beside_the_state() {
+        let (state, mut closed) =
+            (NodeState { keys: 7, ..NodeState::default() }, ClosedClients::default());
+        for refused in [0, 3] {
+            closed.refused = refused;
+            let text = serde_json::to_vec(&closed.beside(&state)).unwrap();
+            assert_eq!(parse(&text).unwrap(), (state.clone(), closed));
+        }
+    }
 
     #[tokio::test]
     async fn only_the_pods_of_a_large_cluster_are_queried_in_groups() {

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_wire::state::ClosedClients;
+
 use super::events::{EventNote, note};
 use crate::facts::Observed;
 
@@ -50,23 +52,33 @@ pub(crate) struct GatewayCount {
     pub(crate) evicted: Option<u64>,
 }
 
-/// The last counts of each pod, by its UID. `None` before the first observation.
+/// The counts of each pod, by its UID.
 #[derive(Default)]
-pub(crate) struct ClosedClientLog(Option<BTreeMap<String, Option<Counts>>>);
+pub(crate) struct ClosedClientLog {
+    /// `None` before the first observation.
+    known: Option<BTreeMap<String, Option<Counts>>>,
+    /// What nodes have answered since.
+    answers: BTreeMap<String, ClosedClients>,
+}
 
 impl ClosedClientLog {
+    pub(crate) fn note(&mut self, pod_uid: &str, closed: ClosedClients) {
+        self.answers.insert(pod_uid.to_owned(), closed);
+    }
+
     /// At most one event for each limit, which names the pod with the largest rise.
     pub(crate) fn events(&mut self, seen: &Observed, gateways: &[GatewayCount]) -> Vec<EventNote> {
+        let answers = std::mem::take(&mut self.answers);
         let nodes = seen.pods.iter().map(|pod| {
-            let closed = pod.view.state().and_then(|state| state.closed_clients);
+            let closed = answers.get(&pod.uid);
             let counts = closed.map(|it| [it.evicted, it.output, it.input, it.refused, 0]);
             (&pod.uid, &pod.name, counts)
         });
         let gateways =
             gateways.iter().map(|pod| (&pod.uid, &pod.name, pod.evicted.map(|n| [0, 0, 0, 0, n])));
-        let of_new_pod = self.0.is_some().then(Counts::default);
-        let known = self.0.take().unwrap_or_default();
-        let (all, mut largest) = (self.0.insert(BTreeMap::new()), [(0, ""); LIMITS.len()]);
+        let of_new_pod = self.known.is_some().then(Counts::default);
+        let known = self.known.take().unwrap_or_default();
+        let (all, mut largest) = (self.known.insert(BTreeMap::new()), [(0, ""); LIMITS.len()]);
         for (uid, name, counts) in nodes.chain(gateways) {
             let before = known.get(uid).copied().unwrap_or(of_new_pod);
             all.insert(uid.clone(), counts.or(before));

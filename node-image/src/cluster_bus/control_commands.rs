@@ -33,7 +33,7 @@ impl Bus {
                 self.reply(asker, Ok(Box::new(|out: &mut ReplyBuf| out.simple("PONG"))));
             }
             ControlCommand::State => {
-                let reply = json(serde_json::to_vec(&self.state()));
+                let reply = json(serde_json::to_vec(&self.closed_clients().beside(&self.state())));
                 self.reply(asker, reply);
             }
             ControlCommand::Traffic => {

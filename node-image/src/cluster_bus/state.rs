@@ -89,12 +89,16 @@ impl Bus {
         state.slot_sizes = Some(resharding::sizes(shared));
         state.search = Some(search_state(&shared.search.summary.load()));
         state.standby = Some((**shared.standby.load()).clone());
-        let closed = state.closed_clients.insert(ClosedClients::default());
+        state
+    }
+
+    pub(super) fn closed_clients(&self) -> ClosedClients {
+        let (shared, mut closed) = (&self.shared, ClosedClients::default());
         closed.evicted = shared.stats.evicted_clients.get();
         closed.output = shared.stats.output_buffer_disconnections.get();
         closed.input = shared.stats.query_buffer_disconnections.get();
         closed.refused = shared.stats.rejected_connections.get();
-        state
+        closed
     }
 }
 

@@ -163,9 +163,6 @@ pub struct NodeState {
     /// Its part of a standby; absent from nodes that cannot be one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub standby: Option<crate::standby::StandbyState>,
-    /// The clients that it has closed or refused at a limit; absent from older nodes.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub closed_clients: Option<ClosedClients>,
     /// All nodes that this node knows, except itself, arbiters and nodes in handshake.
     pub peers: Vec<PeerState>,
 }
@@ -246,7 +243,10 @@ pub struct SearchState {
     pub inherited_backlog: u64,
 }
 
-/// Counts of clients since the start of the process, or since `CONFIG RESETSTAT`.
+/// The clients that a node has closed or refused since its start, or since `CONFIG RESETSTAT`.
+///
+/// It is the member `closedClients` of the reply, unless all counts are 0. It is no field of
+/// [`NodeState`], because programs may build that with a literal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 #[non_exhaustive]
@@ -259,6 +259,20 @@ pub struct ClosedClients {
     pub input: u64,
     /// Refused at `maxclients`, or for lack of memory.
     pub refused: u64,
+}
+
+impl ClosedClients {
+    /// The whole reply of a node with this state.
+    pub fn beside(self, state: &NodeState) -> impl Serialize {
+        #[derive(Serialize)]
+        struct Reply<'a> {
+            #[serde(flatten)]
+            state: &'a NodeState,
+            #[serde(rename = "closedClients", skip_serializing_if = "Option::is_none")]
+            closed: Option<ClosedClients>,
+        }
+        Reply { state, closed: (self != Self::default()).then_some(self) }
+    }
 }
 
 /// A certificate that is in use.
