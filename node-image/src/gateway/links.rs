@@ -16,6 +16,10 @@ use crate::net::transport::{Socket, connect_from};
 /// Reads of one link in one turn.
 const READS_MAX: usize = 16;
 
+/// Replies in a link's socket must be taken whatever memory is left, and the kernel would let them
+/// grow to tens of megabytes. It doubles this size.
+const RECEIVE_BYTES: usize = 512 * 1024;
+
 /// The longest pause between two attempts to reach an address.
 const REDIAL_MS_MAX: u64 = 500;
 
@@ -95,6 +99,7 @@ impl Links {
     ) -> io::Result<()> {
         let tcp = connect_from(address, cx.config.text(Name::BindSourceAddr).parse().ok())?;
         tcp.set_nodelay(true)?;
+        socket2::SockRef::from(&tcp).set_recv_buffer_size(RECEIVE_BYTES)?;
         let mut socket = match cx.discovery.tls.contexts().filter(|_| is_secured) {
             Some(tls) => {
                 Socket::opened(tcp, Arc::clone(&tls.client), server_name(hostname, address.ip()))?

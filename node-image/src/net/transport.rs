@@ -234,6 +234,11 @@ impl Socket {
     pub fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
         self.tcp().map_or(Ok(()), |socket| socket.set_nodelay(nodelay))
     }
+
+    /// Lets the kernel take only about so many bytes beyond what the peer has room for.
+    pub(crate) fn limit_unsent(&self, bytes: u32) -> io::Result<()> {
+        self.tcp().map_or(Ok(()), |tcp| socket2::SockRef::from(tcp).set_tcp_notsent_lowat(bytes))
+    }
 }
 
 impl Secured {

@@ -8,7 +8,7 @@ use super::input::OK;
 use super::memory::REPLY_TOO_LARGE;
 use super::request::{Body, Kind, Request, State};
 use super::streams::RESUBSCRIPTION;
-use super::{Client, Closing, Ending, Exclusive, transaction};
+use super::{Client, Closing, Ending, Exclusive, Turn, transaction};
 use crate::buffer::reserve;
 use crate::reply;
 use crate::scripts::SCRIPTS_MAX;
@@ -37,7 +37,9 @@ impl Client {
             } else if self.reply_bytes + stream.partial.len() > cx.budget.reply_bytes_max() {
                 return self.evict(cx, REPLY_TOO_LARGE);
             } else {
-                if end.is_some() {
+                // A client that may have to wait for the rest takes no room for it yet.
+                let may_wait = cx.budget.is_tight() && !matches!(self.turn, Turn::Held(_));
+                if end.is_some() || may_wait {
                     stream.partial.reserve_exact(chunk.len());
                 }
                 reserve(&mut stream.partial, chunk.len(), stream.scanner.missing_bytes());

@@ -147,6 +147,10 @@ fn adopt(core: &mut Core, NewLink { mut socket, gateway_id, address, input }: Ne
     if let Err(error) = core.registry.register(&mut socket, Token(token), interest) {
         return tracing::warn!("failed to register the link of the gateway at {address}: {error}");
     }
+    // The gateway cannot take back the credit for what is in the socket.
+    if let Err(error) = socket.limit_unsent(OUTBOX_BYTES as u32) {
+        tracing::debug!("failed to set a socket option: {error}");
+    }
     tracing::info!("The gateway at {address} has connected.");
     links.resize_with(links.len().max(index + 1), || None);
     links[index] = Some(Link {

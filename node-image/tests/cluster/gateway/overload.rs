@@ -67,14 +67,35 @@ fn waves_of_each_kind(gateway: &Gateway, clients: usize, bytes: usize) {
     assert_eq!(gateway.metric("evicted_clients_total"), Some(0));
 }
 
-/// This runs with the slow tests because it depends on timing, and not for its length. It sometimes
-/// fails for a real fault: a burst fills the buffers, and the gateway closes clients.
 #[test]
-#[ignore = "slow"]
 fn clients_wait_for_the_gateways_memory() {
     let (_cluster, gateway) = three_shards(0, &["--maxmemory", "24mb"]);
     waves_of_each_kind(&gateway, 16, MIB);
     assert_peak_below(&gateway.process, 48 * MIB);
+}
+
+#[test]
+fn replies_that_nodes_send_while_the_gateway_stalls_close_no_client() {
+    let (cluster, gateway) = three_shards(0, &["--maxmemory", "12mb"]);
+    let value = "v".repeat(MIB / 2);
+    wave(gateway.port, 1, &[vec!["MSET", "a", &value, "b", &value, "c", &value]], 0);
+    let mut clients: Vec<_> = (0..60).map(|_| gateway.open()).collect();
+    // This opens their streams, and lets the kernel enlarge the links' buffers.
+    clients.iter_mut().for_each(|one| assert!(one.text("MGET a b c").len() > 3 * value.len()));
+    eventually("memory is ample", || gateway.metric("buffer_bytes") < Some(MIB / 2));
+    cluster.nodes.iter().for_each(|node| assert_eq!(node.ask("CLIENT PAUSE 200"), "OK"));
+    clients.iter_mut().for_each(|one| one.send(&["MGET", "a", "b", "c"]).unwrap());
+    std::thread::sleep(Duration::from_millis(100));
+    gateway.process.signal("STOP");
+    for node in cluster.nodes.iter().cycle().take(60) {
+        assert_eq!(node.ask("PING"), "PONG");
+    }
+    gateway.process.signal("CONT");
+    std::thread::scope(|scope| {
+        for one in &mut clients {
+            scope.spawn(|| assert!(one.read().unwrap().len() > 3 * value.len()));
+        }
+    });
 }
 
 #[test]
