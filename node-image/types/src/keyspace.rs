@@ -77,10 +77,20 @@ pub(crate) fn out_of_memory(work: &str, spare_bytes: usize) -> Error {
     ))
 }
 
+/// False for a regular expression that is short, and has neither counts nor Unicode classes.
+pub(crate) fn may_compile_large(pattern: &[u8]) -> bool {
+    pattern.len() > 64 || pattern.iter().any(|byte| matches!(byte, b'{' | b'\\'))
+}
+
 impl dyn Keyspace + '_ {
+    /// [`Keyspace::spare_bytes`], unless so many bytes need no check.
+    pub(crate) fn spare_for(&self, bytes: usize) -> usize {
+        if bytes < SMALL_NEED_BYTES { usize::MAX } else { self.spare_bytes() }
+    }
+
     /// Call before any change, with the memory that some `work` of the command takes.
     pub(crate) fn afford(&self, bytes: usize, work: &str) -> Result<(), Error> {
-        let spare = if bytes < SMALL_NEED_BYTES { usize::MAX } else { self.spare_bytes() };
+        let spare = self.spare_for(bytes);
         if bytes <= spare { Ok(()) } else { Err(out_of_memory(work, spare)) }
     }
 

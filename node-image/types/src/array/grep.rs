@@ -8,7 +8,7 @@ use super::read::reply_elements;
 use super::{Array, posix_regex};
 use crate::command::{Error, is_keyword};
 use crate::glob;
-use crate::keyspace::Keyspace;
+use crate::keyspace::{Keyspace, may_compile_large};
 
 const PREDICATES_MAX: usize = 250;
 const REGEX_BYTES_MAX: usize = 2048;
@@ -100,7 +100,8 @@ impl<'a> Query<'a> {
         }
         let bytes_max = COMPILED_BYTES_MAX.min(ALL_COMPILED_BYTES_MAX / regexes.len().max(1));
         // Each has caches too. One alone is never refused.
-        let need = regexes.len().saturating_sub(1) * 3 * bytes_max;
+        let large = regexes.iter().filter(|pattern| may_compile_large(pattern)).count();
+        let need = large.saturating_sub(1) * 3 * bytes_max;
         keys.afford(need, "compiling the regular expressions")?;
         for pattern in regexes {
             query.regexes.push(posix_regex::compile(pattern, query.ignores_case, bytes_max)?);

@@ -14,7 +14,7 @@ use super::path::{Condition, Operator, Path, Step, Term};
 use super::pattern::Pattern;
 use super::value::{Entry, Json};
 use crate::command::Error;
-use crate::keyspace::{Keyspace, SMALL_NEED_BYTES, out_of_memory};
+use crate::keyspace::{Keyspace, SMALL_NEED_BYTES, may_compile_large, out_of_memory};
 
 /// What every command may use. A step is about one visit to a value.
 const STEPS_MIN: usize = 1 << 21;
@@ -54,6 +54,7 @@ pub(crate) struct Budget {
     steps: Cell<usize>,
     matches: Cell<usize>,
     held_bytes: Cell<usize>,
+    held_bytes_max: Cell<usize>,
     kept_matches: Cell<usize>,
     /// The memory for the regular expressions after the first.
     spare_bytes: usize,
@@ -63,8 +64,8 @@ pub(crate) struct Budget {
 impl Budget {
     pub(crate) fn new() -> Self {
         let (steps, matches, spare_bytes) = (STEPS_MIN.into(), MATCHES_MIN.into(), usize::MAX);
-        let (held_bytes, kept_matches, patterns) = Default::default();
-        Self { steps, matches, held_bytes, kept_matches, spare_bytes, patterns }
+        let (held_bytes, held_bytes_max, kept_matches, patterns) = Default::default();
+        Self { steps, matches, held_bytes, held_bytes_max, kept_matches, spare_bytes, patterns }
     }
 
     /// The budget of a command. An argument may be a path with `=~`, unless it starts as a value.
@@ -90,14 +91,18 @@ impl Budget {
         Ok(())
     }
 
-    /// Counts memory that a write keeps until it ends, and checks each further megabyte.
+    /// Counts memory that a write keeps until it ends.
     pub(super) fn hold(&self, keys: &dyn Keyspace, bytes: usize) -> Result<(), Error> {
         let (old, new) = (self.held_bytes.get(), self.held_bytes.get().saturating_add(bytes));
         self.held_bytes.set(new);
-        if old / SMALL_NEED_BYTES == new / SMALL_NEED_BYTES {
-            return Ok(());
+        if old < SMALL_NEED_BYTES {
+            // Later, what is held would be missing from the spare bytes too.
+            self.held_bytes_max.set(keys.spare_for(new));
         }
-        keys.afford(new, "writing these values to the matches of the path")
+        match self.held_bytes_max.get() {
+            spare if new <= spare => Ok(()),
+            spare => Err(out_of_memory("writing these values to the matches of the path", spare)),
+        }
     }
 
     /// Whether two values are equal. The order of members does not matter. If `is_strict`, an
@@ -153,7 +158,8 @@ impl Budget {
             if patterns.len() == PATTERNS_MAX {
                 return Err(TOO_MANY_PATTERNS);
             }
-            if patterns.len() * PATTERN_BYTES > self.spare_bytes {
+            let large = patterns.keys().filter(|text| may_compile_large(text)).count();
+            if large * PATTERN_BYTES > self.spare_bytes {
                 return Err(out_of_memory("compiling the regular expressions", self.spare_bytes));
             }
             let compiled = Pattern::new(pattern, |steps| self.spend(steps))?;

@@ -11,7 +11,7 @@ use super::shape::Stored;
 use crate::command::{Error, is_keyword};
 use crate::double::reply_shortest;
 use crate::integer::parse_u64;
-use crate::keyspace::{Keyspace, key_of};
+use crate::keyspace::{Keyspace, SMALL_NEED_BYTES, key_of, out_of_memory};
 
 const COUNT_DEFAULT: usize = 10;
 const EF_DEFAULT: usize = 100;
@@ -150,12 +150,14 @@ pub(super) fn similar(
     reply: &mut ReplyBuf,
     args: &[&[u8]],
 ) -> Result<(), Error> {
-    let len = keys.get::<VectorSet>(key_of(args))?.map_or(0, |set| set.graph.len());
-    keys.afford(search_bytes(args, len), "a search with this COUNT, EF and FILTER")?;
+    let spare = keys.spare_for(search_bytes(args, u32::MAX as usize));
     let Some(set) = keys.get::<VectorSet>(key_of(args))? else {
         reply.array(0);
         return Ok(());
     };
+    if search_bytes(args, set.graph.len()) > spare.max(SMALL_NEED_BYTES) {
+        return Err(out_of_memory("a search with this COUNT, EF and FILTER", spare));
+    }
     let mut rest = args.get(2..).unwrap_or_default();
     let query = take_query(set, &mut rest)?;
     let mut options = Options::parse(rest)?;

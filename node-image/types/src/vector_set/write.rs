@@ -131,7 +131,7 @@ pub(super) fn add(
             if is_new_set {
                 let mut set = VectorSet::new(addition.shape.clone());
                 addition.apply(&mut set)?;
-                keys.reserve(set.shape.projection_bytes())?;
+                keys.afford(set.shape.projection_bytes(), "the projection")?;
                 keys.put(key, Box::new(set));
                 true
             } else {
