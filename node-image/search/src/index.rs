@@ -338,11 +338,19 @@ impl Index {
         key: &[u8],
     ) -> Option<Extract<'a>> {
         let bytes = record.bytes();
-        self.room.check_items(self, record, bytes).map_err(|need| self.refuse(need, key)).ok()?;
+        let old = id.and_then(|id| self.documents.get(id));
+        self.room
+            .check_items(self, record, bytes, old)
+            .map_err(|need| self.refuse(need, key))
+            .ok()?;
         let extract =
             record.extract(&self.schema, bytes).map_err(|why| self.fail(why, key)).ok()?;
-        if !id.and_then(|id| self.documents.get(id)).is_some_and(|it| it.has_text_of(&extract)) {
-            self.room.check_texts(self, &extract).map_err(|need| self.refuse(need, key)).ok()?;
+        let old = id.and_then(|id| self.documents.get(id));
+        if !old.is_some_and(|it| it.has_text_of(&extract)) {
+            self.room
+                .check_texts(self, &extract, old)
+                .map_err(|need| self.refuse(need, key))
+                .ok()?;
         }
         Some(extract)
     }

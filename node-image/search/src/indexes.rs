@@ -8,13 +8,15 @@
 //! Both paths read a key's current value, so they may meet it in any order. Hidden slots are
 //! indexed too, which makes them searchable at the moment of their handoff.
 //!
-//! Invariant: after [`Indexes::follow`], an index without a backfill reflects every key.
+//! Invariant: after [`Indexes::follow`], an index without a backfill reflects every key that is not
+//! hidden.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use holdfast_store::store::{Change, Store};
 use holdfast_vectors::Worker;
+use holdfast_wire::slot::key_slot;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::catalog::{Arguments, Catalog, Key, Kind};
@@ -40,6 +42,8 @@ pub struct Indexes {
     dropped: Vec<Index>,
     heap_bytes: usize,
     room: Arc<Room>,
+    /// A large key that a slot migration is still filling. Each refresh would read all of it.
+    arriving: Option<(usize, Box<[u8]>)>,
     /// No backfill may go on.
     pub(crate) lacks_memory: bool,
     /// The same for a short time, so that queries wait instead of failing.
@@ -132,6 +136,10 @@ impl Built {
     }
 }
 
+fn is_arriving(store: &Store, db: usize, key: &[u8]) -> bool {
+    store.hidden_slots().contains(key_slot(key)) && store.entry_bytes(db, key).is_some_and(is_large)
+}
+
 fn covers(index: &Index, key: &[u8]) -> bool {
     index.schema().prefixes.iter().any(|prefix| key.starts_with(prefix))
 }
@@ -154,14 +162,14 @@ impl Indexes {
             let all = self.built.iter().filter(|(name, _)| name.db == db);
             all.map(|(_, built)| &built.index).filter(|index| covers(index, key))
         };
-        // The loose bound of one index must not use up what the others need.
-        let count = covering().count();
-        covering().enumerate().try_fold(0, |sum: usize, (done, index)| {
-            let fits: Fits<'_> = &|bytes| fits(bytes.saturating_mul(count - done) + sum);
-            index
-                .growth(contents, fits)
-                .map(|bytes| sum + bytes)
-                .map_err(|it| sum + it * (count - done))
+        let bounds = covering().map(|index| index.growth(contents, None).unwrap_or(usize::MAX));
+        let bound = bounds.fold(0, usize::saturating_add);
+        if bound == 0 || fits(bound) {
+            return Ok(bound);
+        }
+        covering().try_fold(0, |sum: usize, index| {
+            let fits: Fits<'_> = &|bytes| fits(bytes + sum);
+            index.growth(contents, Some(fits)).map(|bytes| sum + bytes).map_err(|bytes| sum + bytes)
         })
     }
 
@@ -194,6 +202,10 @@ impl Indexes {
         let (mut replaced, mut keys) = (BTreeSet::new(), Vec::new());
         for change in changes {
             match change {
+                Change::Key(db, key) if is_arriving(store, db, &key) => {
+                    let former = self.arriving.replace((db, key));
+                    keys.extend(former.filter(|it| Some(it) != self.arriving.as_ref()));
+                }
                 Change::Key(db, key) => keys.push((db, key)),
                 Change::Swapped(left, right) => replaced.extend([left, right]),
                 Change::Flushed(db, _) => _ = replaced.insert(db),
@@ -201,6 +213,7 @@ impl Indexes {
                 _ => replaced.extend(self.built.keys().map(|key| key.db)),
             }
         }
+        keys.extend(self.arriving.take_if(|(db, key)| !is_arriving(store, *db, key)));
         if !replaced.is_empty() || self.followed != self.catalog.digest() {
             self.rebuild(store, &replaced);
         }

@@ -22,6 +22,9 @@ const VALUE_GAP: u32 = 100;
 /// The most terms that are remembered while one document is indexed.
 const KNOWN_TERMS_MAX: usize = 4096;
 
+/// A longer list is not copied to a block of its exact size. Its unused pages are not resident.
+const COPIED_OCCURRENCES_MAX: usize = 1 << 18;
+
 /// The part of a field's weight that a stem gets. As in Redis.
 const STEM_WEIGHT: f32 = 0.2;
 
@@ -137,6 +140,10 @@ impl Document {
         heap::shared(self.key.len()) + heap::array::<Entry>(self.entries.len()) + terms
     }
 
+    pub(super) fn occurrence_count(&self) -> usize {
+        self.terms.as_ref().map_or(0, |terms| terms.occurrences.len())
+    }
+
     pub(super) fn has_text_of(&self, extract: &Extract<'_>) -> bool {
         self.terms.as_ref().map(|terms| terms.digest) == extract.digest
     }
@@ -157,7 +164,9 @@ impl Document {
             for occurrences in self.terms.iter().flat_map(|terms| terms.by_term()) {
                 occurrences.iter().take(1).for_each(|it| dictionary.remove(it.term, id));
             }
-            self.terms = digest.map(|it| Terms::new(it, &extract, schema, dictionary, id).into());
+            let reused = self.terms.take().map(|it| it.occurrences.into_vec()).unwrap_or_default();
+            self.terms =
+                digest.map(|it| Terms::new(it, &extract, schema, dictionary, id, reused).into());
         }
         self.update_entries(id, extract.items, columns) || has_other_text
     }
@@ -221,10 +230,12 @@ impl Terms {
         schema: &Schema,
         dictionary: &mut Dictionary,
         id: Id,
+        mut occurrences: Vec<Occurrence>,
     ) -> Self {
+        occurrences.clear();
         // The ids of a term and of its stem, so that each is looked up and stemmed once.
         let mut known: BTreeMap<(String, bool), [Option<u32>; 2]> = BTreeMap::new();
-        let (mut occurrences, mut spans) = (Vec::new(), Vec::new());
+        let mut spans = Vec::new();
         let (mut position, mut length) = (0u32, 0u32);
         for values in extract.texts.chunk_by(|left, right| left.0 == right.0) {
             let field = values.first().and_then(|(field, _)| schema.fields.get(*field));
@@ -255,7 +266,9 @@ impl Terms {
             spans.push(Span { end: position, ..span });
         }
         occurrences.sort_unstable();
-        heap::shrink(&mut occurrences);
+        if occurrences.len() <= COPIED_OCCURRENCES_MAX {
+            heap::shrink(&mut occurrences);
+        }
         heap::shrink(&mut spans);
         let (occurrences, spans) = (occurrences.into(), spans.into());
         let terms = Self { digest, occurrences, spans, length, frequency_max: 0 };

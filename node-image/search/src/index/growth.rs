@@ -11,7 +11,7 @@ use holdfast_types::json_path::Content;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::record::{Extract, Record, scalars, select};
-use super::{Dictionary, Index, Occurrence};
+use super::{Dictionary, Document, Index, Occurrence};
 use crate::schema::{Field, FieldKind};
 use crate::text;
 
@@ -19,10 +19,12 @@ use crate::text;
 const BYTES_PER_BYTE_MAX: usize = 64;
 /// What a term or a tag takes in a dictionary, besides its bytes.
 const TERM_BYTES: usize = 104;
-/// The occurrences of a document are copied once, to a block of their exact size.
+/// The occurrences of a document are collected in a list that doubles.
 const OCCURRENCE_BYTES: usize = 2 * size_of::<Occurrence>();
 /// What a tag or a number takes while it is indexed.
 const ITEM_BYTES: usize = 96;
+/// A document that is indexed stays so if a write needs no more than this, and its old occurrences.
+const REWRITE_BYTES: usize = 64 << 10;
 /// The growth between two questions for memory.
 const STEP_BYTES: usize = 2 << 20;
 
@@ -66,14 +68,29 @@ impl Room {
     }
 
     /// Checks the fields of a record that are not text, before they are extracted.
-    pub(super) fn check_items(&self, index: &Index, record: Record<'_>, bytes: usize) -> Refused {
-        self.check(index, bytes, |count| count.record(record, false))
+    pub(super) fn check_items(
+        &self,
+        index: &Index,
+        record: Record<'_>,
+        bytes: usize,
+        old: Option<&Document>,
+    ) -> Refused {
+        self.check(index, bytes, old.map_or(0, |_| REWRITE_BYTES), |count| {
+            count.record(record, false)
+        })
     }
 
     /// Checks a text that is about to be indexed.
-    pub(super) fn check_texts(&self, index: &Index, extract: &Extract<'_>) -> Refused {
+    pub(super) fn check_texts(
+        &self,
+        index: &Index,
+        extract: &Extract<'_>,
+        old: Option<&Document>,
+    ) -> Refused {
         let bytes = extract.texts.iter().map(|(_, text)| text.len()).sum();
-        self.check(index, bytes, |count| {
+        let granted =
+            old.map_or(0, |old| REWRITE_BYTES + OCCURRENCE_BYTES * old.occurrence_count());
+        self.check(index, bytes, granted, |count| {
             let mut texts = extract.texts.iter();
             texts.try_for_each(|(at, text)| count.text(*at, index.schema.fields.get(*at)?, text))
         })
@@ -83,12 +100,15 @@ impl Room {
         &self,
         index: &Index,
         bytes: usize,
+        granted: usize,
         visit: impl FnOnce(&mut Count<'_>) -> Option<()>,
     ) -> Refused {
         let bound = bytes.saturating_mul(BYTES_PER_BYTE_MAX);
         if self.unchecked.load(Ordering::Relaxed).saturating_add(bound) >= STEP_BYTES {
-            Count::within(index, bound, &self.fits, visit)?;
-            self.unchecked.store(0, Ordering::Relaxed);
+            let fits = |bytes: usize| bytes <= granted || (self.fits)(bytes - granted);
+            if (self.fits)(bound) || Count::within(index, &fits, visit)? > granted {
+                self.unchecked.store(0, Ordering::Relaxed);
+            }
         }
         Ok(())
     }
@@ -100,17 +120,21 @@ pub(crate) fn is_large(bytes: usize) -> bool {
 }
 
 impl Index {
-    /// See [`Count::within`].
-    pub(crate) fn growth(&self, contents: Contents<'_>, fits: Fits<'_>) -> Result<usize, usize> {
-        let bound = |bytes: usize| bytes.saturating_mul(BYTES_PER_BYTE_MAX);
+    /// See [`Count::within`]. Without `fits`, only a loose bound.
+    pub(crate) fn growth(
+        &self,
+        contents: Contents<'_>,
+        fits: Option<Fits<'_>>,
+    ) -> Result<usize, usize> {
+        let measure = |bytes: usize, visit: &dyn Fn(&mut Count<'_>) -> Option<()>| match fits {
+            Some(fits) => Count::within(self, fits, visit),
+            None => Ok(bytes.saturating_mul(BYTES_PER_BYTE_MAX)),
+        };
         match contents {
-            Contents::Value(value) => {
-                Record::of(value, &self.schema, i64::MIN).map_or(Ok(0), |record| {
-                    Count::within(self, bound(record.bytes()), fits, |count| {
-                        count.record(record, true)
-                    })
-                })
-            }
+            Contents::Value(value) => Record::of(value, &self.schema, i64::MIN)
+                .map_or(Ok(0), |record| {
+                    measure(record.bytes(), &|count| count.record(record, true))
+                }),
             Contents::Fields(_) if self.schema.is_json => Ok(0),
             Contents::Fields(args) => {
                 let values = || {
@@ -121,7 +145,7 @@ impl Index {
                     })
                 };
                 let bytes = values().map(|(.., text)| text.len()).sum();
-                Count::within(self, bound(bytes), fits, |count| {
+                measure(bytes, &|count| {
                     values().try_for_each(|(at, field, text)| count.text(at, field, text))
                 })
             }
@@ -144,16 +168,12 @@ struct Count<'a> {
 }
 
 impl<'a> Count<'a> {
-    /// `bound` if that fits, or else what `visit` counts. The error is a part that does not fit.
+    /// What `visit` counts. The error is a part that does not fit.
     fn within(
         index: &'a Index,
-        bound: usize,
         fits: Fits<'a>,
         visit: impl FnOnce(&mut Self) -> Option<()>,
     ) -> Result<usize, usize> {
-        if bound == 0 || fits(bound) {
-            return Ok(bound);
-        }
         let mut count = Self { index, fits, bytes: 0, checked_bytes: 0, seen: BTreeMap::new() };
         let is_whole = visit(&mut count).is_some();
         drop(count.seen);

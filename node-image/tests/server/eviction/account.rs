@@ -8,13 +8,13 @@ use super::number;
 use crate::harness::{Client, Node, eventually, info, text};
 
 /// Runs a command for each `i` up to `count`, where `m` is a member of 10 kB.
-fn repeat(client: &mut Client, count: usize, call: &str) {
+pub(super) fn repeat(client: &mut Client, count: usize, call: &str) {
     let script = format!("for i=1,{count} do local m=i..ARGV[1] redis.call({call}) end return 1");
     assert_eq!(text(&client.call(&["EVAL", &script, "0", &"x".repeat(10_000)])), "1");
 }
 
 /// Other keys, of so many megabytes.
-fn fill(client: &mut Client, megabytes: usize) {
+pub(super) fn fill(client: &mut Client, megabytes: usize) {
     repeat(client, 100 * megabytes, "'SETRANGE','other'..i,9999,'x'");
 }
 
@@ -164,7 +164,7 @@ fn a_long_text_is_indexed_everywhere_or_refused() {
 fn documents_that_fit_are_accepted_together_and_stay_indexed_on_a_full_node() {
     let node = limited("noeviction");
     let mut client = node.client();
-    assert_eq!(client.ask("FT.CREATE i PREFIX 1 d SCHEMA body TEXT"), "OK");
+    assert_eq!(client.ask("FT.CREATE i PREFIX 1 d SCHEMA body TEXT title TEXT"), "OK");
     client.ask("MULTI");
     for n in 0..40 {
         client.call(&["HSET", &format!("d{n}"), "body", &"some text ".repeat(4000)]);
@@ -174,6 +174,29 @@ fn documents_that_fit_are_accepted_together_and_stay_indexed_on_a_full_node() {
     fill(&mut client, 26);
     assert_eq!(client.ask("HINCRBY d views 1"), "1");
     assert_eq!(client.ask("FT.SEARCH i ab NOCONTENT"), "[1 d]");
+    assert_eq!(client.ask("HSET d title new"), "1");
+    assert_eq!(client.ask("FT.SEARCH i new NOCONTENT"), "[1 d]");
+    assert_within_limit(&node, "a new title");
+}
+
+#[test]
+fn small_work_is_not_refused_on_a_full_cache() {
+    let node = limited("volatile-lru");
+    let mut client = node.client();
+    assert_eq!(client.ask("FT.CREATE a SCHEMA body TEXT"), "OK");
+    for name in 'b'..='h' {
+        assert_eq!(client.ask(&format!("FT.CREATE {name} SCHEMA {name} NUMERIC")), "OK");
+    }
+    repeat(&mut client, 4800, "'SETEX',i,1000,m");
+    let replies = [
+        text(&client.call(&["HSET", "log", "body", &log_file(15_000)])),
+        client.ask(&format!("ARGREP k - +{}", " RE a".repeat(9))),
+        client.ask(&format!("VADD v REDUCE 256 VALUES 1536 {}e", "1 ".repeat(1536))),
+        client.ask("CONFIG RESETSTAT"),
+        client.ask("VSIM v ELE e"),
+        info(&mut client, "keyspace_hits"),
+    ];
+    assert_eq!(replies, ["1", "[]", "1", "OK", "[e]", "1"]);
 }
 
 #[test]
