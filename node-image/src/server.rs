@@ -18,9 +18,11 @@ pub(crate) mod busy_script;
 mod cron;
 mod gateway_links;
 mod output;
+mod postponed;
 mod send_budget;
 pub(crate) mod socket;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
@@ -63,6 +65,8 @@ pub struct EventLoop {
     scratch: Box<[u8]>,
     /// Clients that were read in this turn, and whose requests have yet to run.
     group: Vec<ClientId>,
+    /// Clients for which an earlier turn was too full.
+    postponed: VecDeque<ClientId>,
     /// A listener may have more connections than the last turn accepted.
     to_accept: bool,
     next_tick_ms: i64,
@@ -83,6 +87,7 @@ impl EventLoop {
             mailbox,
             scratch: vec![0; READ_BYTES].into_boxed_slice(),
             group: Vec::new(),
+            postponed: VecDeque::new(),
             to_accept: false,
             next_tick_ms: 0,
             ticks: 0,
@@ -159,7 +164,7 @@ impl EventLoop {
         }
         accept::route_held(core);
         watch.passed("sockets");
-        Self::resume_clients(core);
+        self.resume_clients(core);
         dispatch::expire_blocked(core);
         watch.passed("resumed");
         if core.now_ms >= self.next_tick_ms {
@@ -173,6 +178,7 @@ impl EventLoop {
     fn may_wait(&self, core: &Core, wait_ms: Option<u64>) -> Duration {
         let busy = core.has_queued_clients()
             || !self.reported.is_empty()
+            || !self.postponed.is_empty()
             || self.to_accept
             || persistence::wants_turn(core)
             || snapshot::wants_turn(core)
@@ -221,6 +227,7 @@ impl EventLoop {
         ready.extend(self.events.iter().map(Ready::of));
         ready.extend(self.reported.drain(..).filter_map(|one| one.take_event()));
         self.events.clear();
+        self.serve_postponed(core);
         for id in core.take_unread() {
             if gateway::input::take_deferred(core, id) {
                 gateway_links::run(core, id);
@@ -271,9 +278,11 @@ impl EventLoop {
     }
 
     /// Resumes clients whose wait has ended.
-    fn resume_clients(core: &mut Core) {
+    fn resume_clients(&mut self, core: &mut Core) {
         for id in core.take_resumable() {
-            socket::resume(core, id);
+            if !self.postpone(core, id) {
+                socket::resume(core, id);
+            }
         }
     }
 

@@ -184,7 +184,7 @@ fn step(core: &mut Core) -> bool {
 pub(crate) fn cron(core: &mut Core) {
     if core.search.is_used() && !boot::is_loading(core) {
         follow(core);
-        let room_bytes = account::steady_bytes(core);
+        let room_bytes = account::index_room_bytes(core);
         core.search.indexes.retry(&core.store, core.now_ms, room_bytes);
     }
     publish(core);

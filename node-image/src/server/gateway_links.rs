@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{EventLoop, socket};
+use super::{EventLoop, postponed, socket};
 use crate::engine::clients::output_limit::check_output_size;
 use crate::engine::clients::{ClientId, turns};
 use crate::engine::core::Core;
@@ -18,7 +18,7 @@ pub(super) fn read(core: &mut Core, index: usize, ends: bool) {
         while let Some(id) = input::next_client(core, index) {
             run(core, id);
         }
-        if !has_more {
+        if !has_more || postponed::is_turn_full(core) {
             break;
         }
     }

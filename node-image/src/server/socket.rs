@@ -46,7 +46,7 @@ impl EventLoop {
     /// side, so the EOF follows the bytes and no further event will report it. Short input waits
     /// for [`Self::run_group`].
     pub(super) fn read_client(&mut self, core: &mut Core, id: ClientId, ends: bool) {
-        if defers_read(core, id) {
+        if defers_read(core, id) || self.postpone(core, id) && defers_read(core, id) {
             return;
         }
         let Some((read, mut drained)) = take_what_came(core, id, &mut self.scratch, ends) else {
@@ -145,7 +145,9 @@ pub(super) fn resume(core: &mut Core, id: ClientId) {
 /// Whether the node makes this client wait, and more of its input would risk its eviction.
 fn is_throttled(core: &Core, id: ClientId) -> bool {
     core.memory.client_bytes_max.is_some_and(|max| core.clients.claims > max / 4)
-        && core.clients.get(id).is_some_and(|one| one.paused && waiting_bytes(one) > BUFFER_BYTES)
+        && core.clients.get(id).is_some_and(|one| {
+            one.paused && (waiting_bytes(one) > BUFFER_BYTES || turns::has_enough_input(core, one))
+        })
 }
 
 /// A deep pipeline stays in the socket while requests that were read earlier can still run;

@@ -1,6 +1,7 @@
 //! Eviction: which keys are evicted, who is notified, and which writes are refused.
 
 mod account;
+mod bursts;
 mod container;
 mod large_keys;
 mod large_scripts;

@@ -56,7 +56,7 @@ class Pod:
             while not tail.endswith(END + b"\r\n") and (part := connection.recv(MIB)):
                 head, tail = head + part[: 4096 - len(head)], (tail + part[-64:])[-64:]
         errors = [it for it in head.split(b"\r\n") if it[:1] == b"-" and it[1:3].isalpha()]
-        if errors:
+        if errors and tail.endswith(END + b"\r\n"):
             return errors[0][1:].decode(errors="replace")
         return "served" if tail.endswith(END + b"\r\n") else "closed"
 

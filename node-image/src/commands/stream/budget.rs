@@ -7,8 +7,9 @@ use holdfast_wire::resp::ReplyBuf;
 
 use crate::commands::{CommandError, Ctx};
 
-/// What a delivery takes for each entry: its place among the pending ones, and its effects.
-const DELIVERY_BYTES: usize = 256;
+/// What a delivery takes for each entry: its place among the pending ones, and the copies of its
+/// effects.
+const DELIVERY_BYTES: usize = 1024;
 
 /// The smallest entry of a reply: the ID `0-1` of a deleted entry, in RESP3.
 const ENTRY_BYTES_MIN: usize = 16;

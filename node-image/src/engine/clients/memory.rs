@@ -403,8 +403,18 @@ impl Core {
         }
     }
 
-    /// Disconnects the largest clients until the rest claim at most `max` bytes.
+    /// Disconnects the largest clients until the rest claim at most `max` bytes. Buffers
+    /// that are only kept for reuse go first.
     pub(crate) fn evict_clients_to(&mut self, max: usize) {
+        for client in self.clients.iter_mut().filter(|it| it.claims > 0 && it.input.is_empty()) {
+            client.input = Vec::new();
+            client.parser.give_back();
+            if client.output.is_empty() && !self.memory.keeps_reply_buffers {
+                // The first call only forgets the peak.
+                client.output.shrink();
+                client.output.shrink();
+            }
+        }
         self.count_clients();
         let mut sum = self.clients.claims;
         let evictable = |c: &&Client| c.claims > 0 && !c.no_evict && !c.is_peer;

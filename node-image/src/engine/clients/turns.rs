@@ -7,8 +7,8 @@
 //! ```
 //!
 //! The first in line also goes on when no other client is large, because waiting would not help.
-//! If the line stands still, the largest clients are disconnected to make room. Small requests
-//! never wait, unless they follow a large one of the same client.
+//! If the line stands still, the largest clients are disconnected to make room. Requests of up to
+//! 2 KiB never wait, unless they follow a large one of the same client.
 //!
 //! A gateway's stream cannot be left unread, so the gateway sends one large request at a time.
 
@@ -18,21 +18,30 @@ use holdfast_wire::resp::request::{Limits, Parser, Step};
 
 use super::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
-use crate::engine::dispatch;
+use crate::engine::dispatch::{self, spec::Flags};
+use crate::engine::keyspace::memory::account;
 
 /// A client that claims more than this is large. A deep pipeline takes less.
 pub(super) const LARGE_BYTES: usize = 512 * 1024;
-/// A smaller reply does not wait.
+/// A smaller reply does not wait, and neither does such a request of many arguments.
 const REPLY_BYTES_MIN: usize = 64 * 1024;
+/// Turns of at most this size have more room than larger ones.
+const MEDIUM_BYTES: usize = 128 * 1024;
 /// So much of a client's input is searched for reads of large values.
 const SEARCHED_BYTES: usize = 256 * 1024;
 /// What is read at a time from a client that may have to wait, and kept of an empty buffer.
 const READ_BYTES: usize = 16 * 1024;
+/// The same while the node is congested. A client that waits with so little claims nothing.
+const CONGESTED_BYTES: usize = 1024;
+/// What the parser keeps for an argument, in a list that doubles.
+const ARGUMENT_BYTES: usize = 32;
+/// A transaction is taken to have so many commands like its first large one.
+const QUEUED_COMMANDS: usize = 4;
 /// How long the line may stand still.
 const STILL_MS_MAX: i64 = 5000;
 
 /// The commands that answer with the whole values of their keys.
-const WHOLE_READS: [&str; 11] = [
+const WHOLE_READS: [&str; 13] = [
     "get",
     "mget",
     "getex",
@@ -44,9 +53,13 @@ const WHOLE_READS: [&str; 11] = [
     "smembers",
     "json.get",
     "json.mget",
+    "bf.scandump",
+    "cf.scandump",
 ];
 /// Those that do if their range has no end.
 const RANGE_READS: [&str; 6] = ["getrange", "lrange", "zrange", "zrevrange", "xrange", "xrevrange"];
+/// Those that can answer with much without naming a large key.
+const KEYLESS_READS: [&str; 4] = ["keys", "scan", "ts.mrange", "ts.mrevrange"];
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Turn {
@@ -66,6 +79,15 @@ pub(super) struct Turns {
     moved_ms: i64,
     /// What large clients kept through the last standstill. Nobody waits for that again.
     standing_bytes: usize,
+    /// The latest large reply, for commands whose keys do not show the size of theirs.
+    precedent: Option<Precedent>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Precedent {
+    command: &'static str,
+    bytes: usize,
+    at_ms: i64,
 }
 
 /// Whether the next large reply might not fit.
@@ -77,6 +99,20 @@ pub(crate) fn is_crowded(core: &Core) -> bool {
     })
 }
 
+/// Whether many clients that are not large take much together, as when writers wait for the disk.
+/// Then every request that is not small needs a turn.
+#[inline]
+fn is_congested(core: &Core) -> bool {
+    let medium_bytes = core.clients.claims - core.clients.charges.large_bytes;
+    core.memory.client_bytes_max.is_some_and(|max| medium_bytes > max / 2)
+}
+
+/// Whether a client that the node makes wait has enough input for now.
+pub(crate) fn has_enough_input(core: &Core, client: &Client) -> bool {
+    let is_held = matches!(core.clients.turn(client.id), Turn::Held(_));
+    (is_held || is_congested(core)) && client.input.len() >= CONGESTED_BYTES
+}
+
 /// Whether the client is in line.
 #[inline]
 pub(crate) fn waits(core: &Core, id: ClientId) -> bool {
@@ -86,8 +122,18 @@ pub(crate) fn waits(core: &Core, id: ClientId) -> bool {
 /// The most to read from a client now.
 #[inline]
 pub(crate) fn read_bytes_max(core: &Core, client: &Client) -> usize {
-    let is_held = matches!(core.clients.turn(client.id), Turn::Held(_));
-    if is_crowded(core) && !is_held && may_wait(core, client) { READ_BYTES } else { usize::MAX }
+    if !is_crowded(core) || !is_ordinary(client) {
+        return usize::MAX;
+    }
+    let received = client.input.len() - client.input_start;
+    let missing = client.parser.wanted().unwrap_or(0).saturating_sub(received);
+    match (core.clients.turn(client.id), is_congested(core)) {
+        // Little of the next request is read, because its turn does not cover that.
+        (Turn::Held(_), _) if missing > CONGESTED_BYTES => missing + CONGESTED_BYTES / 4,
+        (Turn::Held(_), _) => (received / 2).max(CONGESTED_BYTES),
+        (_, true) => CONGESTED_BYTES,
+        (_, false) => READ_BYTES,
+    }
 }
 
 /// Runs a client's requests, unless they must wait. `new` is as for [`dispatch::go_on_with`], and
@@ -102,9 +148,11 @@ pub(crate) fn go_on(core: &mut Core, id: ClientId, new: &[u8]) {
         let is_plain = |client: &Client| {
             core.clients.turn(id) == Turn::Unneeded
                 && client.parser.is_fresh()
-                && client.input.capacity() <= READ_BYTES
+                && !client.has_backlog
+                && client.input.capacity() <= 2 * CONGESTED_BYTES
         };
         if !core.clients.get(id).is_none_or(is_plain) {
+            note_reply(core, id);
             review_input(core, id, max);
         }
     }
@@ -134,9 +182,13 @@ pub(crate) fn pass(core: &mut Core) {
     }
 }
 
+fn is_ordinary(client: &Client) -> bool {
+    client.kind == ClientKind::Normal && !(client.is_peer || client.is_migration || client.no_evict)
+}
+
 fn may_wait(core: &Core, client: &Client) -> bool {
-    client.kind == ClientKind::Normal
-        && !(client.is_peer || client.is_migration || client.no_evict || client.is_waiting())
+    is_ordinary(client)
+        && !client.is_waiting()
         && !(client.close_after_reply || client.close_now || core.scripts.running.is_some())
 }
 
@@ -158,15 +210,33 @@ fn may_run(core: &mut Core, id: ClientId, max: usize) -> bool {
     !(REPLY_BYTES_MIN..=max).contains(&bytes) || ask(core, id, bytes, max)
 }
 
+/// A large reply ends its client's batch, so it is that of the last command.
+fn note_reply(core: &mut Core, id: ClientId) {
+    let is_large = |client: &&Client| client.has_backlog && client.output.len() > REPLY_BYTES_MIN;
+    let Some(client) = core.clients.get(id).filter(is_large) else { return };
+    if let Some(command) = client.last_command.filter(|it| !it.flags.has(Flags::FAST)) {
+        let command = if command.container.is_empty() { command.name } else { command.container };
+        let bytes = client.output.held_bytes();
+        core.clients.turns.precedent = Some(Precedent { command, bytes, at_ms: core.now_ms });
+    }
+}
+
 /// Ends a turn that has been used, and asks for one if a large request has begun.
 fn review_input(core: &mut Core, id: ClientId, max: usize) {
     let (is_crowded, turn) = (is_crowded(core), core.clients.turn(id));
+    let is_congested = is_congested(core);
     let Some(client) = core.clients.get_mut(id) else { return };
-    let bytes = expected_request_bytes(client);
-    if is_crowded && client.input.is_empty() && client.input.capacity() > READ_BYTES {
+    let bytes =
+        expected_request_bytes(client, is_congested || is_crowded && turn != Turn::Unneeded);
+    let kept_bytes = if is_congested { CONGESTED_BYTES } else { READ_BYTES };
+    if is_crowded && client.input.is_empty() && client.input.capacity() > kept_bytes {
         client.input = Vec::new();
+        client.parser.give_back();
     }
-    if matches!(turn, Turn::Held(commands) if commands != client.commands || bytes == 0) {
+    // Transactions that waited half way could take all of the memory.
+    let is_queueing = client.multi_bytes() > 0;
+    let is_used = matches!(turn, Turn::Held(commands) if commands != client.commands || bytes == 0);
+    if is_used && !is_queueing && !client.paused {
         core.clients.set_turn(id, Turn::Unneeded);
         core.clients.turns.holders.retain(|(holder, _)| *holder != id);
     }
@@ -193,7 +263,9 @@ fn ask(core: &mut Core, id: ClientId, bytes: usize, max: usize) -> bool {
         }
     }
     core.clients.turns.line.push_back((id, bytes));
-    core.clients.get_mut(id).into_iter().for_each(|client| client.input.shrink_to_fit());
+    if let Some(client) = core.clients.get_mut(id) {
+        client.input = client.input.split_off(std::mem::take(&mut client.input_start));
+    }
     core.count_client(id);
     false
 }
@@ -213,7 +285,12 @@ fn has_room(core: &mut Core, id: ClientId, bytes: usize, max: usize) -> bool {
     };
     let promised: usize = holders.iter().copied().chain([(id, bytes)]).map(unclaimed).sum();
     // The rest is for small clients, and for the requests of gateways.
-    let room = if core.gateways.has_links() { max / 2 } else { max - max / 8 };
+    let room = match bytes {
+        ..=MEDIUM_BYTES => max - max / 4,
+        _ if account::is_tight(core) => max / 4,
+        _ if core.gateways.has_links() => max / 2,
+        _ => max - max / 8,
+    };
     let (large_bytes, turns) = (core.clients.charges.large_bytes, &mut core.clients.turns);
     turns.standing_bytes = turns.standing_bytes.min(large_bytes);
     let is_alone = holders.is_empty() && large_bytes == turns.standing_bytes;
@@ -222,18 +299,25 @@ fn has_room(core: &mut Core, id: ClientId, bytes: usize, max: usize) -> bool {
 }
 
 /// The size of a large incomplete request, if its missing arguments are like those so far. Else 0.
-fn expected_request_bytes(client: &Client) -> usize {
+fn expected_request_bytes(client: &Client, with_medium: bool) -> usize {
     let input = client.input.get(client.input_start..).unwrap_or_default();
     let known = input.len().max(client.parser.wanted().unwrap_or(0));
-    let is_estimated = client.parser.estimated_len().is_some_and(|len| len > LARGE_BYTES);
-    let is_large = known > LARGE_BYTES || client.parser.passed_bytes() > 0 || is_estimated;
+    let is_estimated = client.parser.estimated_len().is_some_and(|len| len > REPLY_BYTES_MIN);
+    let least = if with_medium { 2 * CONGESTED_BYTES } else { LARGE_BYTES };
+    let is_large = known > least || client.parser.passed_bytes() > 0 || is_estimated;
     if client.parser.is_fresh() || client.is_stream() || !is_large {
         return 0;
     }
     let digits = input.iter().skip(1).map_while(|byte| char::from(*byte).to_digit(10)).take(10);
     let count = digits.fold(0, |count, digit| count * 10 + digit as usize);
     let seen = client.parser.args().len().max(1);
-    (known / seen).saturating_mul(count.saturating_sub(1)).max(known)
+    let bytes = (known / seen + ARGUMENT_BYTES).saturating_mul(count.saturating_sub(1)).max(known);
+    if client.multi.is_some() {
+        bytes.saturating_mul(QUEUED_COMMANDS)
+    } else {
+        // For the spare capacity of its buffer, or for its reply.
+        bytes.saturating_add(bytes.min(LARGE_BYTES))
+    }
 }
 
 /// The size of the largest reply to the client's complete requests, as far as their keys show it.
@@ -259,8 +343,15 @@ fn reply_bytes(core: &Core, db: usize, args: &[impl AsRef<[u8]>]) -> usize {
     let is_in =
         |all: &[&str]| all.iter().any(|one| name.as_ref().eq_ignore_ascii_case(one.as_bytes()));
     let is_endless = || rest.iter().any(|arg| matches!(arg.as_ref(), b"-1" | b"+" | b"+inf"));
-    if !(is_in(&WHOLE_READS) || is_in(&RANGE_READS) && is_endless()) {
-        return 0;
+    let stored = || rest.iter().filter_map(|key| core.store.entry_bytes(db, key.as_ref())).sum();
+    if is_in(&WHOLE_READS) || is_in(&RANGE_READS) && is_endless() {
+        return stored();
     }
-    rest.iter().filter_map(|key| core.store.entry_bytes(db, key.as_ref())).sum()
+    let applies = |it: &Precedent| {
+        core.now_ms - it.at_ms < STILL_MS_MAX
+            && is_in(&[it.command])
+            && (is_in(&KEYLESS_READS) || stored() >= REPLY_BYTES_MIN)
+    };
+    let max = core.memory.client_bytes_max.unwrap_or(usize::MAX);
+    core.clients.turns.precedent.filter(applies).map_or(0, |it| it.bytes.min(max))
 }

@@ -41,6 +41,11 @@ impl Core {
         self.to_read.insert(id);
     }
 
+    /// Takes one of them, if it is there.
+    pub(crate) fn take_read(&mut self, id: ClientId) -> bool {
+        self.to_read.remove(&id)
+    }
+
     /// Takes the clients of [`Core::want_read`].
     pub(crate) fn take_unread(&mut self) -> BTreeSet<ClientId> {
         take(&mut self.to_read)

@@ -12,6 +12,7 @@ use super::{Call, checks, queue, run};
 use crate::config::Name;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
+use crate::engine::keyspace::memory::resident;
 use crate::engine::{acl, shutdown};
 use crate::messages::reply::CommandError;
 
@@ -142,6 +143,9 @@ pub(crate) fn replay_with(
         return Ok(slot);
     }
     let db = core.clients.get(id).map_or(0, |client| client.db);
+    if core.store.has_buried() {
+        resident::reclaim_for_replay(core);
+    }
     let mut reply = ReplyBuf::default();
     core.current_slot = slot;
     core.replication.nested_failure = None;

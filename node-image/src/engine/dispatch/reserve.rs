@@ -74,7 +74,7 @@ impl Need {
         let spare = [core.unit.spare_bytes(), core.log.surplus_bytes()];
         let copies = spare.map(|bytes| self.effects.saturating_sub(bytes)).iter().sum();
         let copies = if is_log_read(core) { copies } else { 0 };
-        let mut reservation = Reservation::new(core);
+        let mut reservation = Reservation::for_growth(core);
         reservation.take((self.data + copies).saturating_sub(self.released))?;
         reservation.keep(self.data.saturating_sub(self.replaced))
     }

@@ -24,6 +24,7 @@ use crate::disk::{ToDisk, mark_path, snapshot_path};
 use crate::engine::core::Core;
 use crate::engine::databases;
 use crate::engine::dispatch::context::Origin;
+use crate::engine::keyspace::memory::resident;
 use crate::engine::scripting::functions::Existing;
 use crate::engine::search::{self, definitions};
 use crate::engine::standalone::is_unavailable_to;
@@ -309,7 +310,11 @@ fn take(core: &mut Core, loaded: Loaded, over: LoadTarget) -> Result<(), ItemErr
             loaded.map_err(ItemError::Library)?;
         }
         // A later reload (DEBUG LOADAOF) adds nothing to the log.
-        Loaded::Log { begin, bytes } if is_loading(core) => core.log.restore(begin, &bytes),
+        Loaded::Log { begin, bytes } if is_loading(core) => {
+            let skipped = bytes.len().saturating_sub(core.log.backlog_bytes_max());
+            core.log.restore(begin + skipped as u64, bytes.split_at(skipped).1);
+            resident::note_written(core, bytes.len());
+        }
         Loaded::Log { .. } => {}
         Loaded::Aux(key, value) if key == b"repl-stream-db" && is_loading(core) => {
             let db = std::str::from_utf8(&value).ok().and_then(|text| text.parse().ok());

@@ -21,8 +21,10 @@ use crate::config::allocator;
 use crate::engine::core::Core;
 use crate::messages::reply::CommandError;
 
-/// Less work than this is never refused.
+/// Less work than this is not refused.
 pub(crate) const UNCHECKED_BYTES: usize = 256 << 10;
+/// The same for a write to a node that is above its hard mark.
+const UNCHECKED_GROWTH_BYTES: usize = 64 << 10;
 /// The same without a memory limit, where only the host's memory is checked.
 const UNCHECKED_HOST_BYTES: usize = 16 << 20;
 
@@ -99,6 +101,18 @@ pub(crate) fn steady_bytes(core: &Core) -> usize {
     Ceiling::of(core).map_or(usize::MAX, |it| it.hard.saturating_sub(counted + counted / 16))
 }
 
+/// Whether the last sample of the resident set was above the soft mark.
+pub(crate) fn is_tight(core: &Core) -> bool {
+    Ceiling::of(core).is_some_and(|it| core.memory.resident.sampled > it.soft)
+}
+
+/// What indexes could take for good, and also at once.
+pub(crate) fn index_room_bytes(core: &Core) -> usize {
+    let left =
+        |it: Ceiling| it.hard.midpoint(it.limit).saturating_sub(core.memory.resident.sampled);
+    steady_bytes(core).min(Ceiling::of(core).map_or(usize::MAX, left))
+}
+
 /// What one command has reserved. It ends with the command.
 #[derive(Debug, Clone)]
 pub(crate) struct Reservation {
@@ -138,6 +152,13 @@ impl Reservation {
     /// Refuses nothing, but returns free pages to the kernel in time, as the primary has.
     pub(crate) fn for_replay(core: &Core) -> Self {
         Self { may_refuse: false, counted: 0, counted_max: usize::MAX, ..Self::new(core) }
+    }
+
+    /// For a write that adds data. Those add up, so above the hard mark fewer go unchecked.
+    pub(crate) fn for_growth(core: &Core) -> Self {
+        let new = Self::new(core);
+        let is_above = new.ceiling.is_some_and(|it| core.memory.resident.sampled > it.hard);
+        Self { granted: if is_above { UNCHECKED_GROWTH_BYTES } else { new.granted }, ..new }
     }
 
     /// Reserves bytes that the command is about to allocate. After one refusal, all calls fail.

@@ -109,6 +109,8 @@ pub struct Resident {
     /// The smallest resident set since free pages were last returned.
     floor: usize,
     reduction: usize,
+    /// The resident set at the last sample.
+    pub(super) sampled: usize,
     /// A sample of this turn was above the soft mark.
     is_tight: bool,
 }
@@ -161,6 +163,15 @@ pub(crate) fn note_evicted(core: &mut Core, bytes: usize) {
         sample(core);
         core.memory.resident.quota = 0;
     }
+}
+
+/// Frees deleted values before a replayed command, as the primary did before it accepted that.
+#[cold]
+pub(crate) fn reclaim_for_replay(core: &mut Core) {
+    const CHUNKS: usize = 64;
+    let Some(limit) = core.memory.resident.limit else { return };
+    let goal = if core.memory.limit > 0 { core.memory.limit } else { limit / 4 * 3 };
+    while core.counted_bytes() > goal && core.store.reclaim(CHUNKS) {}
 }
 
 /// The end of a turn: what it replicated or received takes memory even if the data did not grow.
@@ -251,6 +262,7 @@ fn sample(core: &mut Core) {
         }
         state.floor = resident;
     }
+    state.sampled = resident;
     allocator::release_on_free(is_above(resident, 8));
     if let Some(marks) = marks {
         relief::on_sample(core, marks, resident, step);

@@ -1,0 +1,61 @@
+//! Work that fits one at a time also fits from many clients at once, on a replica and in a restart.
+
+use holdfast_wire::resp::request::encode;
+
+use super::account::{fill, repeat};
+use super::container::{assert_converges, assert_within_limit, limited, limited_with, replicate};
+use super::number;
+use crate::harness::{Client, Node, text};
+
+/// So many clients send these requests, which the node finds together. None may fail.
+fn burst(node: &Node, clients: usize, requests: &[Vec<&str>]) {
+    let encoded: Vec<u8> = requests.iter().flat_map(|args| encode(args)).collect();
+    let run = |mut client: Client| {
+        client.send_raw(&encoded);
+        for request in requests {
+            let reply = text(&client.receive());
+            assert!(!reply.starts_with('-'), "{}: {reply}", request[0]);
+        }
+    };
+    let clients: Vec<_> = (0..clients).map(|_| node.client()).collect();
+    let mut sleeper = node.client();
+    sleeper.send(&["DEBUG", "SLEEP", "0.3"]);
+    std::thread::scope(|scope| clients.into_iter().for_each(|one| _ = scope.spawn(|| run(one))));
+}
+
+#[test]
+fn many_small_writes_at_once_stay_within_the_limit() {
+    let node = limited_with("noeviction", &["--appendonly", "yes", "--maxmemory-clients", "10%"]);
+    fill(&mut node.client(), 40);
+    let value = "v".repeat(20_000);
+    burst(&node, 400, &vec![vec!["SET", "a", &value]; 3]);
+    assert_eq!(node.client().ask("CLIENT PAUSE 1000 WRITE"), "OK");
+    burst(&node, 400, &vec![vec!["SET", "a", &value]; 3]);
+    assert_within_limit(&node, "the bursts");
+}
+
+#[test]
+fn clients_wait_with_many_arguments_with_transactions_and_for_any_large_reply() {
+    let node = limited_with("noeviction", &["--maxmemory-clients", "10%"]);
+    let (members, value) = (vec!["a-member"; 15_000], "v".repeat(300_000));
+    repeat(&mut node.client(), 100, "'SADD','set',m");
+    burst(&node, 30, &[[&["SADD", "other"], &members[..]].concat()]);
+    let set = vec!["SET", "a", &value];
+    burst(&node, 30, &[vec!["MULTI"], set.clone(), set, vec!["EXEC"]]);
+    burst(&node, 30, &[vec!["SUNION", "set"]]);
+    assert_eq!(number(&mut node.client(), "evicted_clients"), 0);
+}
+
+#[test]
+fn a_replica_frees_replaced_values_as_early_as_its_primary() {
+    let (node, replica) = (limited("noeviction"), limited("noeviction"));
+    let mut client = node.client();
+    fill(&mut client, 36);
+    repeat(&mut client, 200, "'SADD','a',m");
+    replicate(&replica, &node);
+    replica.freeze(true);
+    (0..40).for_each(|_| assert_eq!(client.ask("SUNIONSTORE b a"), "200"));
+    replica.freeze(false);
+    assert_converges(&replica, &node);
+    assert_within_limit(&replica, "the replica");
+}
