@@ -442,7 +442,7 @@ impl Clients {
         self.counted_bytes -= client.counted_bytes;
         self.claims -= client.claims;
         self.charge(id, Charges::default());
-        self.set_turn(id, turns::Turn::Unneeded);
+        self.accounts.get_mut(id.place).map(std::mem::take);
         if client.socket.is_some() {
             self.connected -= 1;
         }

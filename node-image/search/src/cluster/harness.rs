@@ -227,6 +227,23 @@ mod tests {
     }
 
     #[test]
+    fn a_large_key_of_a_hidden_slot_is_indexed_once_it_has_arrived() {
+        let (mut shard, text) = (Shard::new(b""), "text ".repeat(40_000));
+        let documents = |shard: &mut Shard| {
+            shard.indexes.follow(&mut shard.store, NOW_MS);
+            shard.indexes.summary().documents
+        };
+        let before = documents(&mut shard);
+        shard.store.hide_slots(SlotSet::full());
+        for (key, added) in [("x", 0), ("x", 0), ("y", 1)] {
+            shard.run_with(&format!("HSET {key} t ?"), text.as_bytes());
+            assert_eq!(documents(&mut shard), before + added);
+        }
+        shard.store.hide_slots(SlotSet::default());
+        assert_eq!(documents(&mut shard), before + 2);
+    }
+
+    #[test]
     fn the_seeds_are_messages_of_this_release() {
         for seed in seeds("search_message") {
             let is_message = Request::decode(&seed).is_ok() || Response::decode(&seed).is_ok();

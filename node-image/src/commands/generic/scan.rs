@@ -202,7 +202,7 @@ pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let slot = options.slot().filter(|_| ctx.core.is_cluster());
     // One buffer for all names: an allocation for each takes several times the reply's size.
     let (mut bucket, mut names, mut ends) = (Vec::new(), Vec::new(), Vec::new());
-    let mut reservation = ctx.reservation();
+    let mut reservation = ctx.page_reservation();
     for _ in 0..options.steps() {
         let next = if is_of_all {
             inspect_shard(ctx, cursor, &options, &mut bucket, &mut expired)

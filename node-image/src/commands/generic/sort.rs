@@ -197,7 +197,7 @@ fn copied<E: Deref<Target = [u8]>>(
     count: usize,
     reservation: &mut Reservation,
 ) -> Result<Vec<Vec<u8>>, CommandError> {
-    reservation.take(count * (size_of::<(f64, usize)>() + size_of::<Vec<u8>>()))?;
+    reservation.defer(count * (size_of::<(f64, usize)>() + size_of::<Vec<u8>>()))?;
     let mut elements = Vec::with_capacity(count);
     for element in all.take(count) {
         reservation.take(ELEMENT_BYTES + element.len())?;

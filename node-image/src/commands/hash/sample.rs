@@ -106,7 +106,7 @@ fn write(reply: &mut ReplyBuf, (field, value): Pair<'_>, with_values: bool) {
 /// `HSCAN key cursor [MATCH pattern] [COUNT n] [NOVALUES]`
 pub(super) fn hscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let cursor = cursor::parse(ctx.core, args[2])?;
-    let reservation = ctx.reservation();
+    let reservation = ctx.page_reservation();
     let mut keys = ctx.keys();
     let Some(hash) = keys.hash(args[1])? else {
         // Redis looks at the key before it looks at the options.

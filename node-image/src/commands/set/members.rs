@@ -101,7 +101,7 @@ pub(super) fn smembers(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 /// `SSCAN key cursor [MATCH pattern] [COUNT n]`
 pub(super) fn sscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let cursor = cursor::parse(ctx.core, args[2])?;
-    let reservation = ctx.reservation();
+    let reservation = ctx.page_reservation();
     let mut keys = ctx.keys();
     let Some(set) = keys.set_of(args[1])? else {
         // Redis looks at the key before it looks at the options.

@@ -155,7 +155,7 @@ pub(super) fn zrandmember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 /// `ZSCAN key cursor [MATCH pattern] [COUNT n] [NOSCORES]`
 pub(super) fn zscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let cursor = cursor::parse(ctx.core, args[2])?;
-    let reservation = ctx.reservation();
+    let reservation = ctx.page_reservation();
     let mut keys = ctx.keys();
     let Some(set) = keys.sorted_set(args[1])? else {
         // Redis looks at the key before it looks at the options.

@@ -28,6 +28,8 @@ pub(super) struct Charges {
     pub(super) connection_bytes: usize,
     /// The claims of large clients that do not wait for a turn.
     pub(super) large_bytes: usize,
+    /// The part of those that ends with a request or a reply, so that it is worth waiting for.
+    pub(super) passing_bytes: usize,
 }
 
 /// What is recorded for one client.
@@ -35,6 +37,7 @@ pub(super) struct Charges {
 pub(super) struct Account {
     charges: Charges,
     turn: Turn,
+    is_slowed: bool,
 }
 
 impl Clients {
@@ -46,12 +49,22 @@ impl Clients {
         all.connection_bytes += now.connection_bytes;
         all.connection_bytes -= before.connection_bytes;
         all.large_bytes = all.large_bytes + now.large_bytes - before.large_bytes;
+        all.passing_bytes = all.passing_bytes + now.passing_bytes - before.passing_bytes;
     }
 
     /// The client must exist.
     #[inline]
     pub(super) fn turn(&self, id: ClientId) -> Turn {
         self.accounts.get(id.place).map_or(Turn::Unneeded, |account| account.turn)
+    }
+
+    /// Whether its latest request waits only for backpressure, and so outlasts the end of its input.
+    pub(crate) fn is_slowed(&self, id: ClientId) -> bool {
+        self.accounts.get(id.place).is_some_and(|account| account.is_slowed)
+    }
+
+    pub(crate) fn set_slowed(&mut self, id: ClientId, is_slowed: bool) {
+        self.accounts.get_mut(id.place).into_iter().for_each(|it| it.is_slowed = is_slowed);
     }
 
     pub(super) fn set_turn(&mut self, id: ClientId, turn: Turn) {

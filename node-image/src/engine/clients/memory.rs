@@ -173,6 +173,10 @@ impl Client {
         self.memory_bytes() + self.announced_bytes()
     }
 
+    fn is_in_transfer(&self) -> bool {
+        self.subscriptions.is_empty() && !(self.input.is_empty() && self.output.is_empty())
+    }
+
     fn announced_bytes(&self) -> usize {
         let end = self.parser.wanted().map_or(0, |wanted| self.input_start + wanted);
         end.saturating_sub(self.input.capacity())
@@ -381,6 +385,7 @@ impl Core {
             let charges = Charges {
                 connection_bytes: client.connection_bytes(),
                 large_bytes: if is_large { claims } else { 0 },
+                passing_bytes: if is_large && client.is_in_transfer() { claims } else { 0 },
             };
             let claimed = std::mem::replace(&mut client.claims, claims);
             let all = &mut self.clients;

@@ -6,9 +6,9 @@
 //!     └─ in line: not read, not run ─ it is first, and fits ──> goes on
 //! ```
 //!
-//! The first in line also goes on when no other client is large, because waiting would not help.
-//! If the line stands still, the largest clients are disconnected to make room. Requests of up to
-//! 2 KiB never wait, unless they follow a large one of the same client.
+//! The first in line also goes on when waiting would not help: no other large request or reply is
+//! under way, or the line stands still. Sizes are estimates, so nobody is disconnected for them.
+//! Requests of up to 2 KiB never wait, unless they follow a large one of the same client.
 //!
 //! A gateway's stream cannot be left unread, so the gateway sends one large request at a time.
 
@@ -35,8 +35,8 @@ const READ_BYTES: usize = 16 * 1024;
 const CONGESTED_BYTES: usize = 1024;
 /// What the parser keeps for an argument, in a list that doubles.
 const ARGUMENT_BYTES: usize = 32;
-/// A transaction is taken to have so many commands like its first large one.
-const QUEUED_COMMANDS: usize = 4;
+/// A transaction is taken to have so many more commands like its first large one.
+const QUEUED_COMMANDS: usize = 3;
 /// How long the line may stand still.
 const STILL_MS_MAX: i64 = 5000;
 
@@ -168,11 +168,8 @@ pub(crate) fn pass(core: &mut Core) {
                 if core.now_ms - core.clients.turns.moved_ms < STILL_MS_MAX {
                     return;
                 }
-                let all = &core.clients;
-                let rest = all.claims - all.charges.large_bytes;
-                core.evict_clients_to(max.saturating_sub(bytes).max(rest));
                 core.clients.turns.holders.clear();
-                core.clients.turns.standing_bytes = core.clients.charges.large_bytes;
+                core.clients.turns.standing_bytes = core.clients.charges.passing_bytes;
             }
             core.clients.turns.moved_ms = core.now_ms;
             hold(core, id, bytes);
@@ -291,9 +288,9 @@ fn has_room(core: &mut Core, id: ClientId, bytes: usize, max: usize) -> bool {
         _ if core.gateways.has_links() => max / 2,
         _ => max - max / 8,
     };
-    let (large_bytes, turns) = (core.clients.charges.large_bytes, &mut core.clients.turns);
-    turns.standing_bytes = turns.standing_bytes.min(large_bytes);
-    let is_alone = holders.is_empty() && large_bytes == turns.standing_bytes;
+    let (passing_bytes, turns) = (core.clients.charges.passing_bytes, &mut core.clients.turns);
+    turns.standing_bytes = turns.standing_bytes.min(passing_bytes);
+    let is_alone = holders.is_empty() && passing_bytes == turns.standing_bytes;
     turns.holders = holders;
     is_alone || core.clients.claims + promised <= room
 }
@@ -312,12 +309,10 @@ fn expected_request_bytes(client: &Client, with_medium: bool) -> usize {
     let count = digits.fold(0, |count, digit| count * 10 + digit as usize);
     let seen = client.parser.args().len().max(1);
     let bytes = (known / seen + ARGUMENT_BYTES).saturating_mul(count.saturating_sub(1)).max(known);
-    if client.multi.is_some() {
-        bytes.saturating_mul(QUEUED_COMMANDS)
-    } else {
-        // For the spare capacity of its buffer, or for its reply.
-        bytes.saturating_add(bytes.min(LARGE_BYTES))
-    }
+    // For the spare capacity of its buffer, for its reply, or for the rest of its transaction.
+    let more = if client.multi.is_some() { QUEUED_COMMANDS } else { 1 };
+    let queued = if client.multi.is_some() { bytes } else { 0 };
+    bytes.saturating_add(queued.max(more * bytes.min(LARGE_BYTES)))
 }
 
 /// The size of the largest reply to the client's complete requests, as far as their keys show it.
@@ -352,6 +347,5 @@ fn reply_bytes(core: &Core, db: usize, args: &[impl AsRef<[u8]>]) -> usize {
             && is_in(&[it.command])
             && (is_in(&KEYLESS_READS) || stored() >= REPLY_BYTES_MIN)
     };
-    let max = core.memory.client_bytes_max.unwrap_or(usize::MAX);
-    core.clients.turns.precedent.filter(applies).map_or(0, |it| it.bytes.min(max))
+    core.clients.turns.precedent.filter(applies).map_or(0, |it| it.bytes)
 }

@@ -58,6 +58,7 @@ impl Core {
             for id in take(&mut self.paused) {
                 if let Some(client) = self.clients.get_mut(id) {
                     client.paused = false;
+                    self.clients.set_slowed(id, false);
                     self.to_resume.push(id);
                 }
             }

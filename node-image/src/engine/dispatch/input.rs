@@ -44,7 +44,8 @@ pub(crate) fn go_on_with(core: &mut Core, id: ClientId, mut new: &[u8]) {
         return;
     }
     // After a deferred reply or a held-back request, this function is called again.
-    let ends = |client: &Client| client.half_closed && client.promised == 0 && !client.held_back;
+    let is_held = |client: &Client| client.held_back || client.paused && core.clients.is_slowed(id);
+    let ends = |client: &Client| client.half_closed && client.promised == 0 && !is_held(client);
     if core.clients.get(id).is_some_and(ends) {
         core.close_after_reply(id);
     }

@@ -111,6 +111,11 @@ impl Ctx<'_> {
         }
     }
 
+    /// The same for a page of a scan, whose reply must not close the client.
+    pub(crate) fn page_reservation(&self) -> Reservation {
+        self.reservation().at_most(self.reply_bytes_max())
+    }
+
     /// Reserves for a write to a string of `len` bytes that reaches up to `end`.
     #[inline]
     pub(crate) fn reserve_string(&self, key: &[u8], len: usize, end: usize) -> Reserved {

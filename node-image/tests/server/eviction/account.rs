@@ -102,6 +102,7 @@ fn nothing_is_removed_for_a_reply_that_would_close_its_client() {
     }
     assert_eq!(client.ask("EXEC").matches("OOM ").count(), 2);
     assert_eq!(client.ask("LLEN list"), "210");
+    assert!((10..300).contains(&(client.ask("HSCAN hash 0 COUNT 1000").len() / 10_000)));
     assert_eq!(client.ask("RPOP list 50").matches(' ').count(), 49);
     assert_eq!(client.ask("XGROUP CREATE log g 0"), "OK");
     let reads = std::iter::repeat_with(|| client.ask("XREADGROUP GROUP g c NOACK STREAMS log >"));

@@ -1,5 +1,8 @@
 //! Work that fits one at a time also fits from many clients at once, on a replica and in a restart.
 
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpStream};
+
 use holdfast_wire::resp::request::encode;
 
 use super::account::{fill, repeat};
@@ -58,4 +61,26 @@ fn a_replica_frees_replaced_values_as_early_as_its_primary() {
     replica.freeze(false);
     assert_converges(&replica, &node);
     assert_within_limit(&replica, "the replica");
+}
+
+#[test]
+fn no_client_is_closed_for_an_estimate() {
+    let node = limited_with("noeviction", &["--maxmemory-clients", "10%"]);
+    let (mut subscriber, mut client, value) = (node.client(), node.client(), "v".repeat(100_000));
+    for channel in 0..10 {
+        subscriber.call(&["SUBSCRIBE", &format!("{channel}{value}")]);
+    }
+    assert_eq!(client.ask(&format!("HSET h body {value}{}", " f 1".repeat(200))), "2");
+    assert_eq!(number(&mut client, "evicted_clients"), 0);
+}
+
+#[test]
+fn a_write_that_waits_for_a_copy_runs_although_its_client_has_closed_its_side() {
+    let node = Node::start(&[]);
+    let mut socket = TcpStream::connect(("127.0.0.1", node.port)).unwrap();
+    socket.write_all(b"SETRANGE a 19999999 x\r\nCOPY a b\r\nAPPEND b x\r\n").unwrap();
+    socket.shutdown(Shutdown::Write).unwrap();
+    let mut replies = String::new();
+    socket.read_to_string(&mut replies).unwrap();
+    assert_eq!(replies, ":20000000\r\n:1\r\n:20000001\r\n");
 }

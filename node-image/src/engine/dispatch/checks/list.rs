@@ -424,10 +424,19 @@ const PAUSE: Check = Check {
     passes: None,
 };
 
+/// A client that has closed its side still gets this reply, but must not take a job.
+fn slow_down_if(waits: bool, core: &mut Core, request: &Request<'_>) -> Result<(), Stop> {
+    if waits {
+        core.clients.set_slowed(request.id, !request.command.flags.has(Flags::BLOCKING));
+    }
+    wait_if(waits)
+}
+
 /// A migration, the disk or a snapshot cannot keep up.
 const BACKPRESSURE: Check = Check {
     decide: |core, request| {
-        wait_if(backpressure::must_wait(core, request.id, request.command, request.args))
+        let waits = backpressure::must_wait(core, request.id, request.command, request.args);
+        slow_down_if(waits, core, request)
     },
     is_idle: |core, _| {
         core.migrations.locks.is_empty()
@@ -443,7 +452,8 @@ const BACKPRESSURE: Check = Check {
 
 const LARGE_COPY: Check = Check {
     decide: |core, request| {
-        wait_if(backpressure::must_copy(core, request.db, request.command, request.args))
+        let waits = backpressure::must_copy(core, request.db, request.command, request.args);
+        slow_down_if(waits, core, request)
     },
     is_idle: |_, _| true,
     passes: Some(|core, request| {

@@ -127,6 +127,8 @@ pub(crate) struct Reservation {
     deferred: usize,
     /// Up to here nothing needs a check.
     granted: usize,
+    /// The most that it may have, whatever is free.
+    bytes_max: usize,
     may_refuse: bool,
     is_refused: bool,
 }
@@ -144,6 +146,7 @@ impl Reservation {
             taken: 0,
             built: 0,
             deferred: 0,
+            bytes_max: usize::MAX,
             may_refuse: true,
             is_refused: false,
         }
@@ -159,6 +162,10 @@ impl Reservation {
         let new = Self::new(core);
         let is_above = new.ceiling.is_some_and(|it| core.memory.resident.sampled > it.hard);
         Self { granted: if is_above { UNCHECKED_GROWTH_BYTES } else { new.granted }, ..new }
+    }
+
+    pub(crate) fn at_most(self, bytes_max: usize) -> Self {
+        Self { bytes_max, granted: self.granted.min(bytes_max), ..self }
     }
 
     /// Reserves bytes that the command is about to allocate. After one refusal, all calls fail.
@@ -239,9 +246,10 @@ impl Reservation {
         };
         let step = self.ceiling.map_or(UNCHECKED_HOST_BYTES, Ceiling::step);
         self.is_refused = self.is_refused
+            || used > self.bytes_max
             || !(self.ceiling.is_none_or(fits) && host_has(pending.saturating_add(step)))
                 && self.may_refuse;
-        self.granted = used.saturating_add(step);
+        self.granted = used.saturating_add(step).min(self.bytes_max);
         if self.is_refused { Err(self.refusal(used)) } else { Ok(()) }
     }
 
