@@ -1,7 +1,7 @@
 //! Ends a turn that has written much, and serves its remaining clients first in the next one.
 //!
 //! A turn's writes are in the log, in a batch of the append-only file and in each replica's output
-//! at once, and a restart reads a batch whole. Many writers in one turn could thus exceed the memory
+//! at once, and a restart reads a batch whole. Many writers in one turn could exceed the memory
 //! limit. A postponed client's requests stay in its socket, and wait no longer than they would
 //! behind the same writes in one turn.
 

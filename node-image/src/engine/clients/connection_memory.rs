@@ -58,7 +58,7 @@ impl Clients {
         self.accounts.get(id.place).map_or(Turn::Unneeded, |account| account.turn)
     }
 
-    /// Whether its latest request waits only for backpressure, and so outlasts the end of its input.
+    /// Whether its request waits only for backpressure, and so outlasts the end of its input.
     pub(crate) fn is_slowed(&self, id: ClientId) -> bool {
         self.accounts.get(id.place).is_some_and(|account| account.is_slowed)
     }

@@ -41,7 +41,7 @@ impl Core {
         self.to_read.insert(id);
     }
 
-    /// Takes one of them, if it is there.
+    /// Undoes [`Core::want_read`], and returns whether it had been called.
     pub(crate) fn take_read(&mut self, id: ClientId) -> bool {
         self.to_read.remove(&id)
     }

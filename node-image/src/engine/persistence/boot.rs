@@ -5,8 +5,9 @@
 //! found, and the node becomes ready. An unreadable file is fatal, because a primary that served
 //! without its data would wipe its replicas.
 
+mod info;
+
 use std::collections::VecDeque;
-use std::fmt::Write;
 use std::path::Path;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
@@ -27,11 +28,12 @@ use crate::engine::dispatch::context::Origin;
 use crate::engine::keyspace::memory::resident;
 use crate::engine::scripting::functions::Existing;
 use crate::engine::search::{self, definitions};
-use crate::engine::standalone::is_unavailable_to;
 use crate::engine::standby::ledger;
 use crate::engine::{durability, replication};
 use crate::messages::bus::ToBus;
 use crate::messages::reply::{CommandError, Unsupported};
+
+pub(super) use info::append_info;
 
 /// Time for loading between two turns of the event loop.
 const TURN_BUDGET: Duration = Duration::from_millis(10);
@@ -475,31 +477,4 @@ fn announce(core: &mut Core, found: bool) {
     held_output::hold(core);
     crate::engine::replication::publish_key_counts(core);
     core.to_bus.send(ToBus::Booted { has_data_mark: is_bereft, keys });
-}
-
-pub(super) fn append_info(core: &Core, out: &mut String) {
-    let boot = &core.persistence.boot;
-    // Client libraries wait for `loading:0` before they send their first command.
-    let is_refused = core
-        .executing
-        .is_some_and(|id| core.config.yes(Name::HoldfastBootstrap) || is_unavailable_to(core, id));
-    let _ = write!(
-        out,
-        "loading:{}\r\nasync_loading:{}\r\nrdb_last_load_keys_expired:{}\r\n\
-         rdb_last_load_keys_loaded:{}\r\n",
-        u8::from(is_loading(core) || is_refused),
-        u8::from(core.replication.serves_old_copy()),
-        boot.expired,
-        boot.keys,
-    );
-    if boot.is_loading {
-        let (read, total) = boot.progress;
-        let percent = read as f64 * 100.0 / total.max(1) as f64;
-        let _ = write!(
-            out,
-            "loading_start_time:{}\r\nloading_total_bytes:{total}\r\n\
-             loading_loaded_bytes:{read}\r\nloading_loaded_perc:{percent:.2}\r\n",
-            boot.began_ms / 1000,
-        );
-    }
 }
