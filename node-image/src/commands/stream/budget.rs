@@ -47,7 +47,8 @@ impl Budget {
         }
         self.entries_left = self.entries_left.min(share / DELIVERY_BYTES + 1);
         // The last entry exceeds it, and the buffer doubles as it grows.
-        let bytes_max = share.min(ctx.reply_bytes_max() / 4);
+        let unclaimed = (ctx.reply_bytes_max() / 2).saturating_sub(ctx.core.clients.claims);
+        let bytes_max = share.min(unclaimed / 2).max(DELIVERY_BYTES);
         self.full_len = self.full_len.min(ctx.reply.len().saturating_add(bytes_max));
         Ok(())
     }

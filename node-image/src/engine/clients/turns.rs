@@ -168,7 +168,7 @@ pub(crate) fn pass(core: &mut Core) {
                 if core.now_ms - core.clients.turns.moved_ms < STILL_MS_MAX {
                     return;
                 }
-                core.clients.turns.holders.clear();
+                end_turns(core, max);
                 core.clients.turns.standing_bytes = core.clients.charges.passing_bytes;
             }
             core.clients.turns.moved_ms = core.now_ms;
@@ -176,6 +176,18 @@ pub(crate) fn pass(core: &mut Core) {
             core.to_resume.push(id);
         }
         core.clients.turns.line.pop_front();
+    }
+}
+
+/// The line stands still. If memory is the cause, clients that have stopped within a request go.
+fn end_turns(core: &mut Core, max: usize) {
+    let is_short = core.clients.claims > max / 4;
+    for (id, _) in std::mem::take(&mut core.clients.turns.holders) {
+        let Some(client) = core.clients.get(id).filter(|it| may_wait(core, it)) else { continue };
+        let is_silent = core.now_ms - client.active_ms >= STILL_MS_MAX / 2;
+        if is_short && is_silent && !client.parser.is_fresh() {
+            core.evict_client(id, client.claims);
+        }
     }
 }
 
@@ -233,7 +245,13 @@ fn review_input(core: &mut Core, id: ClientId, max: usize) {
     // Transactions that waited half way could take all of the memory.
     let is_queueing = client.multi_bytes() > 0;
     let is_used = matches!(turn, Turn::Held(commands) if commands != client.commands || bytes == 0);
-    if is_used && !is_queueing && !client.paused {
+    let (may_end, has_little) = (!is_queueing && !client.paused, client.input.len() <= READ_BYTES);
+    // A later argument can be much larger than those that the turn was asked for.
+    let is_outgrown =
+        |&(holder, asked): &(ClientId, usize)| holder == id && 2 * asked < bytes.min(max);
+    let holders = &core.clients.turns.holders;
+    if may_end && (is_used || has_little && bytes > MEDIUM_BYTES && holders.iter().any(is_outgrown))
+    {
         core.clients.set_turn(id, Turn::Unneeded);
         core.clients.turns.holders.retain(|(holder, _)| *holder != id);
     }
@@ -309,10 +327,11 @@ fn expected_request_bytes(client: &Client, with_medium: bool) -> usize {
     let count = digits.fold(0, |count, digit| count * 10 + digit as usize);
     let seen = client.parser.args().len().max(1);
     let bytes = (known / seen + ARGUMENT_BYTES).saturating_mul(count.saturating_sub(1)).max(known);
-    // For the spare capacity of its buffer, for its reply, or for the rest of its transaction.
-    let more = if client.multi.is_some() { QUEUED_COMMANDS } else { 1 };
-    let queued = if client.multi.is_some() { bytes } else { 0 };
-    bytes.saturating_add(queued.max(more * bytes.min(LARGE_BYTES)))
+    bytes.saturating_add(match client.multi {
+        Some(_) => bytes.max(QUEUED_COMMANDS * bytes.min(LARGE_BYTES)),
+        // The buffer doubles, unless it holds a large argument.
+        None => bytes.min(2 * READ_BYTES),
+    })
 }
 
 /// The size of the largest reply to the client's complete requests, as far as their keys show it.

@@ -84,3 +84,15 @@ fn a_write_that_waits_for_a_copy_runs_although_its_client_has_closed_its_side() 
     socket.read_to_string(&mut replies).unwrap();
     assert_eq!(replies, ":20000000\r\n:1\r\n:20000001\r\n");
 }
+
+#[test]
+fn clients_that_stop_within_a_request_make_way_for_those_that_wait() {
+    let (node, value) = (Node::start(&["--maxmemory-clients", "3mb"]), "v".repeat(600_000));
+    let (mut client, mut dead) = (node.client(), [(); 4].map(|()| node.client()));
+    for one in &mut dead {
+        one.send_raw(&encode(&["SET", "a", &value])[..1000]);
+        assert_eq!(client.ask("PING"), "PONG");
+    }
+    assert_eq!(text(&client.call(&["SET", "a", &value])), "OK");
+    assert_eq!(number(&mut client, "evicted_clients"), 4);
+}

@@ -4,6 +4,7 @@ use std::io::Write;
 
 use holdfast_wire::resp::request::Parser;
 
+use super::{KEPT_INPUT_BYTES, SMALL_BYTES};
 use crate::engine::clients::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
 use crate::engine::dispatch;
@@ -26,9 +27,14 @@ impl Core {
     /// that are only kept for reuse go first.
     pub(crate) fn evict_clients_to(&mut self, max: usize) {
         for client in self.clients.iter_mut().filter(|it| it.claims > 0 && it.input.is_empty()) {
-            client.input = Vec::new();
+            if client.input.capacity() > KEPT_INPUT_BYTES {
+                client.input = Vec::new();
+            }
             client.parser.give_back();
-            if client.output.is_empty() && !self.memory.keeps_reply_buffers {
+            if client.output.is_empty()
+                && client.output.open_capacity() > SMALL_BYTES
+                && !self.memory.keeps_reply_buffers
+            {
                 // The first call only forgets the peak.
                 client.output.shrink();
                 client.output.shrink();
@@ -45,12 +51,17 @@ impl Core {
                 return;
             }
             sum -= bytes;
-            let shown_id = self.clients.get(id).map_or(0, Client::shown_id);
-            tracing::warn!("Evicting client {shown_id}: it uses {bytes} bytes.");
-            self.shared.stats.evicted_clients.add(1);
-            self.explain_eviction(id, bytes);
-            self.cut(id);
+            self.evict_client(id, bytes);
         }
+    }
+
+    /// Disconnects a client that claims so many bytes.
+    pub(crate) fn evict_client(&mut self, id: ClientId, bytes: usize) {
+        let shown_id = self.clients.get(id).map_or(0, Client::shown_id);
+        tracing::warn!("Evicting client {shown_id}: it uses {bytes} bytes.");
+        self.shared.stats.evicted_clients.add(1);
+        self.explain_eviction(id, bytes);
+        self.cut(id);
     }
 
     /// Short replies of a client that is evicted for something else are just dropped, as in Redis.
