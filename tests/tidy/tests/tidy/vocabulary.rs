@@ -36,7 +36,7 @@ const ORDINARY_IN: [(&str, &str); 4] = [
     // To sever a link, or to truncate bytes.
     (
         "cut cuts",
-        "tests/ /tests.rs cluster/src/ wire/ /server/ /links.rs /check.rs clients/memory.rs \
+        "tests/ /tests.rs cluster/src/ wire/ /server/ /links.rs /check.rs clients/memory/ \
          /receive.rs /bits.rs /crc64.rs /listpack.rs /tree.rs api_store/",
     ),
     // To depart.
