@@ -8,7 +8,7 @@
 //!
 //! The first in line also goes on when waiting would not help: no other large request or reply is
 //! under way, or the line stands still. Sizes are estimates, so nobody is disconnected for them.
-//! Requests of up to 2 KiB never wait, unless they follow a large one of the same client.
+//! A request of up to 2 KiB waits only behind a large one, or if its reply may be large.
 //!
 //! A gateway's stream cannot be left unread, so the gateway sends one large request at a time.
 

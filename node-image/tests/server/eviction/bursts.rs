@@ -1,4 +1,4 @@
-//! Work that fits one at a time also fits from many clients at once, on a replica and in a restart.
+//! Work that fits one at a time also fits from many clients at once, and on a replica.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
