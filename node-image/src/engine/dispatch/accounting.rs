@@ -10,6 +10,9 @@ use crate::engine::stats::command_log::{Large, request_bytes};
 use crate::engine::stats::latency;
 use crate::engine::stats::slot_stats::Counters;
 
+/// The most that the protocol adds to a request, and to each argument.
+const FRAMING_BYTES_MAX: usize = 25;
+
 /// Records the cost of a client's command. Commands called by a script count as part of the script.
 /// In a transaction, EXEC's time and reply size cover all queued commands.
 pub(super) fn note(
@@ -22,8 +25,13 @@ pub(super) fn note(
     if call.origin != Origin::Client || core.scripts.running.is_some() {
         return;
     }
-    let bytes = request_bytes(args);
-    if core.command_log.wants(Large::Request, bytes) {
+    // The exact size takes several times as long as this bound.
+    let bytes_max =
+        args.iter().fold(FRAMING_BYTES_MAX, |sum, it| sum + it.len() + FRAMING_BYTES_MAX);
+    if core.command_log.wants(Large::Request, bytes_max)
+        && let bytes = request_bytes(args)
+        && core.command_log.wants(Large::Request, bytes)
+    {
         add(core, call, args, Large::Request, bytes);
     }
     if !call.in_exec && core.command_log.wants(Large::Reply, reply_bytes) {
@@ -35,7 +43,7 @@ pub(super) fn note(
         let of_unit = |number: u64| if call.in_exec { 0 } else { number };
         let more = Counters {
             cpu_us: of_unit(took.as_micros() as u64),
-            bytes_in: bytes as u64,
+            bytes_in: request_bytes(args) as u64,
             bytes_out: of_unit(reply_bytes as u64),
         };
         core.slot_stats.add(slot, more);

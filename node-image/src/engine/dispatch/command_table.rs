@@ -82,9 +82,14 @@ impl CommandTable {
         if name.len() > NAME_BYTES_MAX {
             return None;
         }
-        let (before, behind) = self.by_name.split_at_checked(bucket_of(name))?;
-        let held = behind.iter().chain(before).map_while(|index| *index);
-        held.into_iter().find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
+        let mut bucket = bucket_of(name);
+        loop {
+            let command = (*self.by_name.get(bucket)?)?;
+            if command.name.as_bytes().eq_ignore_ascii_case(name) {
+                return Some(command);
+            }
+            bucket = (bucket + 1) % NAME_BUCKETS;
+        }
     }
 
     /// The command of a full name: `get` or `client|list`.
