@@ -13,12 +13,14 @@ mod channel;
 use std::collections::HashMap;
 use std::io;
 use std::mem::take;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use mio::{Events, Poll, Registry, Token, Waker};
 
 pub(crate) use channel::BUFFER_BYTES;
+use channel::ReadAhead;
 pub use channel::{Channel, Connection};
 
 use super::transport::Socket;
@@ -62,6 +64,7 @@ struct Worker {
     queue: Mutex<Queue>,
     waker: Waker,
     registry: Registry,
+    read_ahead: Arc<ReadAhead>,
 }
 
 impl Worker {
@@ -145,6 +148,7 @@ impl<T> Batch<T> {
 pub(crate) struct IoThreads {
     workers: Vec<Arc<Worker>>,
     adopted: usize,
+    read_ahead: Arc<ReadAhead>,
 }
 
 impl IoThreads {
@@ -155,7 +159,8 @@ impl IoThreads {
     ) -> io::Result<()> {
         let poll = Poll::new()?;
         let (waker, registry) = (Waker::new(poll.registry(), WAKER)?, poll.registry().try_clone()?);
-        let worker = Arc::new(Worker { queue: Mutex::default(), waker, registry });
+        let read_ahead = Arc::clone(&self.read_ahead);
+        let worker = Arc::new(Worker { queue: Mutex::default(), waker, registry, read_ahead });
         self.workers.push(Arc::clone(&worker));
         let thread = std::thread::Builder::new().name(format!("io-{}", self.workers.len()));
         thread.spawn(move || worker.run(poll, report)).map(drop)
@@ -170,6 +175,11 @@ impl IoThreads {
         self.adopted += 1;
         let channel = Channel::open(socket, Arc::clone(worker), Token(self.adopted), token)?;
         Ok(Socket::Threaded(Box::new(channel)))
+    }
+
+    /// Bounds the input that the threads hold to a part of `maxmemory-clients`.
+    pub(crate) fn bound_input(&self, client_bytes_max: Option<usize>) {
+        self.read_ahead.bytes_max.store(client_bytes_max.unwrap_or(usize::MAX) / 8, Relaxed);
     }
 
     /// Lets the threads begin with what has been submitted.

@@ -69,6 +69,7 @@ pub fn on_turn(core: &mut Core) {
 /// The periodic check, which evicts even if no client sends a command.
 pub fn cron(core: &mut Core) {
     resident::cron(core);
+    core.io_threads.bound_input(core.memory.client_bytes_max);
     if core.memory.limit > 0 {
         make_room(core);
     }

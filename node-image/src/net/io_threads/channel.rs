@@ -3,6 +3,7 @@
 //! The command thread takes the socket itself only where bytes must be with the kernel before it
 //! continues: for replicas, during a long script, and when it closes the connection. It also writes
 //! a backlog itself, because one buffer per turn would not keep up with many publishers.
+//! While the [`ReadAhead`] is used up, it reads all but the beginning of the input itself.
 
 use std::io::{self, ErrorKind, IoSlice, Read};
 use std::mem::take;
@@ -20,11 +21,21 @@ pub(crate) const BUFFER_BYTES: usize = 64 * 1024;
 /// The capacity that an empty buffer keeps.
 const KEPT_BYTES: usize = 1024;
 
+/// The input that all connections hold beyond [`KEPT_BYTES`] each. Clients cannot be made to wait
+/// with what has been read, so it must be a small part of their memory.
+#[derive(Debug, Default)]
+pub(super) struct ReadAhead {
+    bytes: AtomicUsize,
+    pub(super) bytes_max: AtomicUsize,
+}
+
 #[derive(Debug, Default)]
 struct State {
     /// `None` once it is closed.
     socket: Option<Socket>,
     input: Vec<u8>,
+    /// Its part of the [`ReadAhead`].
+    ahead_bytes: usize,
     output: Vec<u8>,
     /// The kernel has no input, so an event will report the next.
     is_drained: bool,
@@ -60,9 +71,10 @@ impl State {
         Ok(())
     }
 
+    /// Reads until the input is as long as `scratch`.
     fn receive(&mut self, scratch: &mut [u8]) -> io::Result<()> {
         let Some(socket) = &mut self.socket else { return Ok(()) };
-        while !self.is_drained && self.input.len() < BUFFER_BYTES {
+        while !self.is_drained && self.input.len() < scratch.len() {
             let room = &mut scratch[self.input.len()..];
             match socket.read(room) {
                 Ok(count) => {
@@ -90,6 +102,7 @@ pub struct Connection {
     token: Token,
     state: Mutex<State>,
     held_bytes: AtomicUsize,
+    read_ahead: Arc<ReadAhead>,
 }
 
 impl Connection {
@@ -102,13 +115,14 @@ impl Connection {
         }
         let before = (state.input.len(), state.has_ended, state.error);
         if state.error.is_none() {
+            let scratch = if self.may_read_ahead() { scratch } else { &mut scratch[..KEPT_BYTES] };
             state.error =
                 state.receive(scratch).and_then(|()| state.send()).err().map(|it| it.kind());
         }
         let readable = before != (state.input.len(), state.has_ended, state.error);
         let has_failed = state.error.is_some();
         let writable = (has_failed || !state.holds_back()) && take(&mut state.awaits_room);
-        self.measure(&state);
+        self.measure(&mut state);
         let (was_readable, was_writable) = state.event.unwrap_or_default();
         (readable || writable)
             && state.event.replace((readable || was_readable, writable || was_writable)).is_none()
@@ -122,7 +136,16 @@ impl Connection {
         Some(Ready { token: self.token, readable, writable, ends })
     }
 
-    fn measure(&self, state: &State) {
+    fn may_read_ahead(&self) -> bool {
+        self.read_ahead.bytes.load(Relaxed) < self.read_ahead.bytes_max.load(Relaxed)
+    }
+
+    fn measure(&self, state: &mut State) {
+        let bytes = state.input.capacity().saturating_sub(KEPT_BYTES);
+        let before = std::mem::replace(&mut state.ahead_bytes, bytes);
+        if bytes != before {
+            self.read_ahead.bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
+        }
         self.held_bytes.store(state.input.capacity() + state.output.capacity(), Relaxed);
     }
 
@@ -151,8 +174,8 @@ impl Channel {
         worker.registry.register(&mut socket, key, Interest::READABLE | Interest::WRITABLE)?;
         let (fd, is_secured) = (socket.as_raw_fd(), socket.is_secured());
         let state = Mutex::new(State { socket: Some(socket), ..State::default() });
-        let connection =
-            Arc::new(Connection { key, token, state, held_bytes: AtomicUsize::new(0) });
+        let (held_bytes, read_ahead) = (AtomicUsize::new(0), Arc::clone(&worker.read_ahead));
+        let connection = Arc::new(Connection { key, token, state, held_bytes, read_ahead });
         let channel = Self { connection, worker, fd, is_secured };
         channel.submit();
         channel.worker.wake();
@@ -198,13 +221,18 @@ impl Channel {
             state.check()?;
             return if state.has_ended { Ok(0) } else { Err(ErrorKind::WouldBlock.into()) };
         }
-        let was_full = state.input.len() == BUFFER_BYTES;
+        let has_more = !state.is_drained;
+        if has_more && state.error.is_none() && !self.connection.may_read_ahead() {
+            // The I/O thread finds an end or an error again, and reports it.
+            let _ = state.receive(buffer);
+            (state.is_drained, state.has_ended) = (false, false);
+        }
         let count = state.input.as_slice().read(buffer)?;
         state.input.drain(..count);
         release(&mut state.input);
-        self.connection.measure(&state);
+        self.connection.measure(&mut state);
         drop(state);
-        if was_full {
+        if has_more {
             self.submit();
             self.worker.wake();
         }
@@ -230,7 +258,8 @@ impl Channel {
 
 impl Drop for Channel {
     fn drop(&mut self) {
-        *lock(&self.connection.state) = State::default();
+        let ahead_bytes = take(&mut *lock(&self.connection.state)).ahead_bytes;
+        self.connection.read_ahead.bytes.fetch_sub(ahead_bytes, Relaxed);
         self.submit();
     }
 }
