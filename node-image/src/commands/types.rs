@@ -12,7 +12,7 @@ use super::{Categories, Command, CommandError, Ctx, Flags, KeySpec, KeyUse, tabl
 use crate::engine::acl;
 use crate::engine::durability::dependencies;
 use crate::engine::keyspace::access::{CommandResult, DONE};
-use crate::engine::keyspace::memory::{has_room_for, kernel_bytes};
+use crate::engine::keyspace::memory::account::{has_room_for, host_has};
 use crate::engine::keyspace::notify::EventClass;
 use crate::engine::replication::features::{self, Feature};
 
@@ -207,12 +207,9 @@ impl types::Keyspace for Keyspace<'_> {
         // Eviction makes room afterwards, but may take only keys with a TTL.
         let evicts_any = memory.limit > 0 && memory.policy.is_some_and(|policy| !policy.volatile);
         let kept = core.counted_bytes() - if evicts_any { core.store.used_bytes() } else { 0 };
-        // The empty pages of earlier filters are counted, but not resident yet.
-        let resident = kernel_bytes("/proc/self/status", "VmRSS:") as usize;
-        let owed = if evicts_any { 0 } else { core.store.used_bytes().saturating_sub(resident) };
         let limit = if memory.limit > 0 && kept.saturating_add(bytes) > memory.limit {
             "'maxmemory'"
-        } else if has_room_for(bytes.saturating_add(owed)) {
+        } else if has_room_for(bytes) && host_has(bytes.saturating_add(types::promised_bytes())) {
             return Ok(());
         } else {
             "the free memory"

@@ -6,14 +6,15 @@
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::ffi::{c_int, c_void};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, OnceLock};
 use std::thread::Thread;
 use std::time::Duration;
 
 use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t, mi_thread_init};
 use mimalloc::MiMalloc;
 
+use crate::base::proc_file::kernel_bytes;
 use crate::config::table::Name;
 use crate::config::{Config, cpu_affinity};
 
@@ -145,6 +146,9 @@ pub(crate) fn start(config: Config) -> std::io::Result<()> {
 /// Returns free pages to the kernel, on the calling thread.
 #[allow(unsafe_code)]
 pub(crate) fn give_back_now() {
+    /// mimalloc would return at once while another thread purges, with the pages still resident.
+    static PURGING: Mutex<()> = Mutex::new(());
+    let _alone = PURGING.lock();
     // SAFETY: neither takes a pointer, and any thread may call them at any time.
     unsafe {
         mi_thread_init();
@@ -157,6 +161,22 @@ pub(crate) fn give_back() {
     if let Some(giver) = GIVER.get() {
         giver.unpark();
     }
+}
+
+/// The resident set once filters and sketches have filled. Pages of the program's file are left
+/// out: the kernel can drop them.
+pub(crate) fn resident_bytes() -> usize {
+    kernel_bytes("/proc/self/status", "RssAnon:") as usize + holdfast_types::promised_bytes()
+}
+
+/// Whether the resident set can grow by so many bytes, if need be by returning free pages.
+pub(crate) fn stays_below(mark: usize, more: usize) -> bool {
+    let fits = || resident_bytes().saturating_add(more) <= mark;
+    let fits_after_purge = || {
+        give_back_now();
+        fits()
+    };
+    more <= mark && (fits() || fits_after_purge())
 }
 
 #[cfg(test)]

@@ -112,7 +112,8 @@ struct Open {
     batch: Option<Running>,
     /// The file offset after the last complete batch.
     batches_end: u64,
-    ready: VecDeque<Loaded>,
+    /// The rest of a complete transaction.
+    ready: VecDeque<Vec<Vec<u8>>>,
     /// The number of empty keys skipped in a snapshot.
     empty_keys: u64,
     ended: bool,
@@ -246,8 +247,8 @@ impl Open {
     }
 
     fn next(&mut self, chain: &mut Chain) -> Result<Option<Loaded>, LoadError> {
-        if let Some(loaded) = self.ready.pop_front() {
-            return Ok(Some(loaded));
+        if let Some(args) = self.ready.pop_front() {
+            return Ok(Some(Loaded::Command(args)));
         }
         if matches!(self.form, Form::Unknown) {
             self.find_form();
@@ -433,9 +434,9 @@ impl Open {
                 None
             }
             Some((_, commands)) if is(b"EXEC") => {
-                self.ready.extend(std::mem::take(commands).into_iter().map(Loaded::Command));
+                self.ready = std::mem::take(commands).into();
                 self.unit = None;
-                self.ready.pop_front()
+                self.ready.pop_front().map(Loaded::Command)
             }
             Some((_, commands)) => {
                 commands.push(args);

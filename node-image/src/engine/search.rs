@@ -171,7 +171,7 @@ pub(crate) fn on_turn(core: &mut Core, watch: &Stopwatch) {
 fn check_memory(core: &mut Core) {
     let lacks = core.memory.limit > 0 && core.counted_bytes() > core.memory.tolerated_bytes();
     core.search.indexes.set_lacks_memory(lacks);
-    core.search.indexes.set_paused(relief::holds_backfills(core));
+    core.search.indexes.set_paused(relief::is_compacting(core));
 }
 
 /// Returns false if nothing is left to do.

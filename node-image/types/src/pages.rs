@@ -5,12 +5,13 @@
 //! ```
 //!
 //! With one allocation, the first write during a snapshot would copy a filter of a gigabyte, and
-//! creating it would block all clients. A page of zeros is allocated by its first write, but it
-//! counts from the start, because that write cannot be refused.
+//! creating it would block all clients. A page of zeros is allocated by its first write. That write
+//! cannot be refused, so the page counts from the start, also as resident ([`promised_bytes`]).
 
 use std::borrow::Cow;
 use std::iter::once;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use crate::format::{DecodeError, Field, Fields};
 use crate::{heap, unshared};
@@ -24,16 +25,53 @@ const WHOLE_BYTES_MAX: usize = 1 << 20;
 
 static ZEROS: [u8; PAGE_BYTES] = [0; PAGE_BYTES];
 
+static PROMISED_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// The pages that this process's filters and sketches will allocate as they fill.
+pub fn promised_bytes() -> usize {
+    PROMISED_BYTES.load(Relaxed)
+}
+
+/// The part of [`promised_bytes`] that an array and its clones have together.
+#[derive(Debug)]
+struct Promise(AtomicUsize);
+
+impl Promise {
+    fn settle(&self, bytes: usize) {
+        let before = self.0.fetch_update(Relaxed, Relaxed, |left| Some(left.saturating_sub(bytes)));
+        PROMISED_BYTES.fetch_sub(before.unwrap_or(0).min(bytes), Relaxed);
+    }
+}
+
+impl Drop for Promise {
+    fn drop(&mut self) {
+        self.settle(usize::MAX);
+    }
+}
+
 /// See the module. Bytes beyond the end read as zero, and writes to them are ignored.
 #[derive(Debug, Clone)]
 pub(crate) struct Pages {
     pages: Vec<Option<Arc<[u8]>>>,
     len: usize,
+    promise: Option<Arc<Promise>>,
 }
 
 impl Pages {
     pub(crate) fn zeroed(len: usize) -> Self {
-        Self { pages: vec![None; len.div_ceil(PAGE_BYTES)], len }
+        Self { pages: vec![None; len.div_ceil(PAGE_BYTES)], len, promise: None }.promised()
+    }
+
+    /// A sole page is allocated at once, which costs less than a promise.
+    fn promised(mut self) -> Self {
+        if self.pages.len() <= 1 {
+            self.page_mut(0);
+            return self;
+        }
+        let missing = self.pages.iter().enumerate().filter(|(_, page)| page.is_none());
+        let bytes = missing.map(|(index, _)| self.zeros(index).len()).sum();
+        PROMISED_BYTES.fetch_add(bytes, Relaxed);
+        Self { promise: Some(Arc::new(Promise(AtomicUsize::new(bytes)))), ..self }
     }
 
     /// Reads a string field.
@@ -54,14 +92,15 @@ impl Pages {
             close(&open);
         }
         heap::shrink(&mut all.pages);
-        Ok(all)
+        Ok(all.promised())
     }
 
     /// The memory of an array of `len` bytes.
     pub(crate) const fn heap_bytes_of(len: usize) -> usize {
         let tail = if len.is_multiple_of(PAGE_BYTES) { 0 } else { heap::shared(len % PAGE_BYTES) };
         let pointers = heap::array::<Option<Arc<[u8]>>>(len.div_ceil(PAGE_BYTES));
-        len / PAGE_BYTES * heap::shared(PAGE_BYTES) + tail + pointers
+        let promise = if len > PAGE_BYTES { heap::shared(size_of::<Promise>()) } else { 0 };
+        len / PAGE_BYTES * heap::shared(PAGE_BYTES) + tail + pointers + promise
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
@@ -163,7 +202,10 @@ impl Pages {
 
     fn page_mut(&mut self, index: usize) -> Option<&mut [u8]> {
         let zeros = self.zeros(index);
-        let page = self.pages.get_mut(index)?.get_or_insert_with(|| zeros.into());
+        let page = self.pages.get_mut(index)?.get_or_insert_with(|| {
+            self.promise.iter().for_each(|promise| promise.settle(zeros.len()));
+            zeros.into()
+        });
         if Arc::strong_count(page) > 1 {
             unshared::add(heap::shared(page.len()));
         }

@@ -46,6 +46,19 @@ pub fn must_stream_wait(core: &Core) -> bool {
     persistence::is_backlogged(core) || retained::is_crowded(core) || relief::holds_stream(core)
 }
 
+/// The same for the stream's next request, which has been read already.
+#[inline]
+pub(crate) fn must_replay_wait(core: &mut Core, id: ClientId, args: &[&[u8]]) -> bool {
+    if core.store.has_snapshots()
+        && let Some(key) = core.commands.find_request(args).and_then(|it| changed_string(it, args))
+        && let Some(db) = core.clients.get(id).map(|client| client.db)
+        && retained::lacks_room_for_copy(core, db, key)
+    {
+        return true;
+    }
+    relief::holds_stream(core)
+}
+
 fn must_not_add(core: &Core, id: ClientId, command: &'static Command, args: &[&[u8]]) -> bool {
     let backlogged = persistence::holds_writers(core);
     let is_indexing = core.search.holds_writers();
@@ -86,9 +99,9 @@ fn must_not_add(core: &Core, id: ClientId, command: &'static Command, args: &[&[
     }
 }
 
-/// True if a command would first have to copy a large shared string. The copy is then made
-/// incrementally while the command waits. Scripts and transactions copy it all at once.
-pub fn must_copy(core: &mut Core, db: usize, command: &Command, args: &[&[u8]]) -> bool {
+/// The key of a string that the command changes in place.
+#[inline]
+fn changed_string<'a>(command: &Command, args: &[&'a [u8]]) -> Option<&'a [u8]> {
     let changes_in_place = match command.name {
         "append" | "setrange" | "setbit" => true,
         "bitfield" => {
@@ -98,7 +111,13 @@ pub fn must_copy(core: &mut Core, db: usize, command: &Command, args: &[&[u8]]) 
         }
         _ => false,
     };
-    let Some(key) = args.get(1).filter(|_| changes_in_place) else { return false };
+    args.get(1).copied().filter(|_| changes_in_place)
+}
+
+/// True if a command would first have to copy a large shared string. The copy is then made
+/// incrementally while the command waits. Scripts and transactions copy it all at once.
+pub fn must_copy(core: &mut Core, db: usize, command: &Command, args: &[&[u8]]) -> bool {
+    let Some(key) = changed_string(command, args) else { return false };
     // Without memory for the copy, the command goes on and is refused.
     retained::lacks_room_for_copy(core, db, key)
         || core.store.bytes_to_copy(db, key).is_some_and(account::has_room_for)

@@ -143,14 +143,12 @@ pub(crate) fn replay_with(
         return Ok(slot);
     }
     let db = core.clients.get(id).map_or(0, |client| client.db);
-    if core.store.has_buried() {
-        resident::reclaim_for_replay(core);
-    }
     let mut reply = ReplyBuf::default();
     core.current_slot = slot;
     core.replication.nested_failure = None;
     run(core, Call { id, db, command, origin, in_exec: false, woken: false }, args, &mut reply);
     core.end_unit();
+    resident::after_replay(core);
     match reply.as_bytes() {
         [b'-', text @ ..] => {
             let text = String::from_utf8_lossy(text);

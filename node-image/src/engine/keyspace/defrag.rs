@@ -46,8 +46,8 @@ impl Defragmentation {
     }
 
     /// Starts a run that takes as much time as it can get.
-    pub(super) fn force(&mut self) {
-        (self.run, self.share, self.is_forced) = (Some(Defrag::default()), 100, true);
+    pub(super) fn force(&mut self, run: Defrag) {
+        (self.run, self.share, self.is_forced) = (Some(run), 100, true);
     }
 
     /// Whether such a run is in progress.
@@ -113,12 +113,17 @@ pub(crate) fn cron(core: &mut Core) {
 
 /// Runs one slice of defragmentation, if it is due.
 pub(crate) fn on_turn(core: &mut Core) {
+    if core.now_ms >= core.memory.defrag.due_ms() {
+        run_for(core, SLICE);
+    }
+}
+
+/// Continues the current run for about so long.
+pub(super) fn run_for(core: &mut Core, time: Duration) {
     let state = &mut core.memory.defrag;
-    let Some(run) = state.run.as_mut().filter(|_| core.now_ms >= state.next_slice_us / 1000) else {
-        return;
-    };
+    let Some(run) = state.run.as_mut() else { return };
     let (began, mut goes_on) = (Instant::now(), true);
-    while goes_on && began.elapsed() < SLICE {
+    while goes_on && began.elapsed() < time {
         goes_on = core.store.defrag(run);
     }
     state.moved += std::mem::take(&mut run.moved);
@@ -159,7 +164,7 @@ mod tests {
     fn the_share_of_a_forced_run_does_not_pass_to_the_next() {
         let mut state = Defragmentation::default();
         state.on_sample(&shrinking(), 100 * MIB, 50 * MIB);
-        state.force();
+        state.force(Defrag::default());
         state.run = None;
         state.on_sample(&shrinking(), 100 * MIB, 30 * MIB);
         assert!(state.run.is_some());

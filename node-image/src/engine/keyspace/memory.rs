@@ -134,6 +134,11 @@ impl Memory {
         self.client_bytes_max.map_or(0, |bound| bound.min(self.limit / 8))
     }
 
+    /// Counts a change of the scripts now. A pipeline can load many before the next measurement.
+    pub(crate) fn recount(&mut self, before: usize, after: usize) {
+        self.others = (self.others + after).saturating_sub(before);
+    }
+
     /// The minimum capacity of a reply buffer.
     pub fn reply_bytes_min(&self) -> usize {
         if self.keeps_reply_buffers { output::KEPT_BYTES } else { output::OPEN_BYTES }

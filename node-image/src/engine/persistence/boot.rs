@@ -25,7 +25,7 @@ use crate::disk::{ToDisk, mark_path, snapshot_path};
 use crate::engine::core::Core;
 use crate::engine::databases;
 use crate::engine::dispatch::context::Origin;
-use crate::engine::keyspace::memory::resident;
+use crate::engine::keyspace::memory::{relief, resident};
 use crate::engine::scripting::functions::Existing;
 use crate::engine::search::{self, definitions};
 use crate::engine::standby::ledger;
@@ -224,6 +224,9 @@ fn read(
                     let advice = advice(&why, ahead.last_file().zip(end));
                     BootError::Content(format!("{why}{advice}"))
                 })?;
+                while relief::holds_stream(core) && is_loading(core) && core.exit_code.is_none() {
+                    turn(core);
+                }
             }
             if turned.elapsed() >= TURN_BUDGET {
                 turn(core);

@@ -3,13 +3,14 @@
 use super::link::READ_BYTES;
 use super::refusal;
 use crate::engine::core::Core;
-use crate::engine::dispatch::Stream;
+use crate::engine::dispatch::{Stream, backpressure};
 use crate::engine::persistence::is_inside_transaction;
 use crate::messages::reply::CommandError;
 
-/// Applies every complete request received so far.
+/// Applies every complete request received so far, or pauses the link before one that lacks memory.
 pub(super) fn apply(core: &mut Core) -> Result<(), CommandError> {
     let Some(following) = &mut core.replication.following else { return Ok(()) };
+    let (may_wait, mut waits) = (!following.ends, false);
     let input = std::mem::take(&mut following.input);
     let mut parser = std::mem::take(&mut following.parser);
     // Taken as well: a request of the stream may ask how much of the input is left.
@@ -17,13 +18,19 @@ pub(super) fn apply(core: &mut Core) -> Result<(), CommandError> {
     let client = core.primary_client;
     let mut stream = Stream { client, input: &input, parser: &mut parser, at: &mut at };
     let result = stream.run(core, |core, args, raw| {
+        waits = may_wait && backpressure::must_replay_wait(core, client, args);
+        if waits {
+            return Err(CommandError::OOM);
+        }
         let was_queueing = is_inside_transaction(core);
         core.try_replicated(args, raw).map_err(|error| {
             let is_torn = was_queueing && !is_inside_transaction(core);
             refusal::of_request(core, args, &error, is_torn)
         })
     });
+    let result = if waits { Ok(()) } else { result };
     let Some(following) = &mut core.replication.following else { return result };
+    following.paused |= waits;
     following.input = input;
     following.parser = parser;
     following.at = at;

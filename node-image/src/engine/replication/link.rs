@@ -30,7 +30,7 @@ use crate::config::Name;
 use crate::engine::clients::watch;
 use crate::engine::core::Core;
 use crate::engine::dispatch::backpressure;
-use crate::engine::keyspace::memory::resident;
+use crate::engine::keyspace::memory::{resident, retained};
 use crate::engine::persistence;
 use crate::messages::shared::Shared;
 use crate::net::tls::server_name;
@@ -87,7 +87,7 @@ pub struct PrimaryLink {
     pub(super) acks: Acks,
     pub(super) backoff: Backoff,
     /// CLIENT PAUSE is active, so input is buffered but not applied.
-    paused: bool,
+    pub(super) paused: bool,
     /// This node is about to be promoted.
     pub(super) ends: bool,
 }
@@ -361,7 +361,7 @@ pub fn is_held_back(core: &Core) -> bool {
     };
     let paused = core.pauses.is_asked_for(core.now_ms);
     let is_full = following.input.len() > core.memory.allowance(PAUSED_BYTES_MAX);
-    (paused && is_full) || backpressure::must_stream_wait(core)
+    (paused && is_full) || backpressure::must_stream_wait(core) || retained::delays_copy(core)
 }
 
 /// Reads new input and what the last turn left. Must run with the other sockets' I/O: consumers

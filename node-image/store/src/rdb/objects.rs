@@ -14,6 +14,9 @@ use crate::value::Value;
 
 /// A longer string is read in parts of this size, as it arrives.
 const PART_BYTES: u64 = 64 << 10;
+/// Parts that are kept until the value is complete have the size class of a filter's pages. Each
+/// page then takes the place of a part.
+const KEPT_PART_BYTES: u64 = 8 << 10;
 
 const UNEXPECTED: &str = "a module's value has an unexpected field";
 
@@ -118,7 +121,7 @@ impl PartialObject {
                 return Ok(false);
             }
             Source::Module { fields, left: left @ 1.., .. } => {
-                let part = cursor.take(PART_BYTES.min(*left))?;
+                let part = cursor.take(KEPT_PART_BYTES.min(*left))?;
                 *left -= part.len() as u64;
                 fields.push(Field::Part(part.to_vec().into()));
             }

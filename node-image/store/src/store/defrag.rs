@@ -10,17 +10,21 @@
 //! the copies in the gaps of those same pages, so any gap that it offers there is held (*plugged*)
 //! until the page is empty.
 //!
-//! Entries, strings and the blocks of small collections are moved; the nodes of large collections
-//! are not. A count made stale by writes only costs an extra or a missed copy.
+//! Entries, strings and the blocks of small collections are moved. The nodes of larger ones move
+//! only in a run that *rebuilds* them from their payloads, which fills one page after another. A
+//! count made stale by writes only costs an extra or a missed copy.
 //!
-//! Invariant: nothing changes that a client or a snapshot can see.
+//! Invariant: nothing changes that a client or a snapshot can see, except what a reload changes
+//! in a rebuilt value.
 
 use std::collections::BTreeMap;
 use std::mem::MaybeUninit;
 use std::sync::Arc;
 
 use super::Store;
+use crate::Limits;
 use crate::entry::{Content, Entry, allocated};
+use crate::rdb::{dump_payload, restore_payload};
 use crate::string::StringValue;
 use crate::value::Value;
 
@@ -35,6 +39,7 @@ const PLUGS_AT_ONCE: usize = 128;
 /// The progress of a defragmentation run.
 #[derive(Debug, Default)]
 pub struct Defrag {
+    rebuilt_bytes_max: usize,
     is_counted: bool,
     db: usize,
     slot: usize,
@@ -96,6 +101,24 @@ fn copy_of(entry: &Entry) -> Option<Entry> {
 }
 
 impl Defrag {
+    /// A run that also rebuilds the values of up to this size, while no snapshot shares them.
+    pub fn rebuilding(bytes_max: usize) -> Self {
+        Self { rebuilt_bytes_max: bytes_max, ..Self::default() }
+    }
+
+    fn rebuild(&self, entry: &mut Entry, limits: &Limits) {
+        if !self.is_counted
+            && entry.bytes() <= self.rebuilt_bytes_max
+            && let Ok(value) = entry.value_mut()
+            && !matches!(value, Value::String(_) | Value::Object(_))
+            && value.block().is_none()
+            && let Ok(copy) = restore_payload(&dump_payload(value, limits), limits)
+            && copy == *value
+        {
+            *value = copy;
+        }
+    }
+
     fn count(&mut self, entry: &Entry) {
         for block in blocks(entry) {
             let page = self.pages.entry(block.page).or_default();
@@ -166,6 +189,7 @@ impl Defrag {
 impl Store {
     /// Defragments one bucket, about ten keys. Returns false when the run is complete.
     pub fn defrag(&mut self, run: &mut Defrag) -> bool {
+        let limits = (!self.has_snapshots()).then(|| self.limits());
         let Some(db) = self.dbs.get_mut(run.db) else {
             if run.is_counted {
                 // Release the remaining plugs, one page per call.
@@ -186,6 +210,7 @@ impl Store {
         for entry in table.table.bucket_entries_mut(run.bucket) {
             // A copy has no room to spare, where the original may have had some.
             let before = entry.bytes();
+            limits.iter().for_each(|limits| run.rebuild(entry, limits));
             if !run.visit(entry) {
                 return true;
             }

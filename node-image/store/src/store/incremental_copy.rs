@@ -61,6 +61,11 @@ impl Store {
         Some(shared.len() - running.map_or(0, |copying| copying.copy.len()))
     }
 
+    /// Whether [`Store::retained_by_copy`] is worth asking.
+    pub fn has_snapshots(&self) -> bool {
+        self.snapshots.is_running()
+    }
+
     /// The bytes that a snapshot would retain if this large string were modified in place.
     pub fn retained_by_copy(&self, db: usize, key: &[u8]) -> Option<usize> {
         let is_held =

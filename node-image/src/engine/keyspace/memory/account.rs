@@ -16,8 +16,9 @@ use holdfast_store::rdb::saved_len;
 use holdfast_store::{Limits, Value};
 
 use super::kernel_bytes;
-use super::resident::{Thresholds, resident_bytes};
-use crate::config::allocator;
+use super::resident::Thresholds;
+use crate::base::buffer_budget::PAYLOAD_FACTOR_MAX;
+use crate::config::allocator::{resident_bytes, stays_below};
 use crate::engine::core::Core;
 use crate::messages::reply::CommandError;
 
@@ -27,9 +28,6 @@ pub(crate) const UNCHECKED_BYTES: usize = 256 << 10;
 const UNCHECKED_GROWTH_BYTES: usize = 64 << 10;
 /// The same without a memory limit, where only the host's memory is checked.
 const UNCHECKED_HOST_BYTES: usize = 16 << 20;
-
-/// How many times larger than in memory an object can be in a payload.
-const OBJECT_PAYLOAD_FACTOR: usize = 16;
 
 /// The memory limit of the process, and the marks below it.
 #[derive(Debug, Clone, Copy)]
@@ -62,13 +60,9 @@ pub(super) fn publish(core: &Core) {
     CEILING.set(Ceiling::of(core));
 }
 
-fn stays_below(mark: usize, more: usize) -> bool {
-    let fits = || resident_bytes().saturating_add(more) <= mark;
-    let fits_after_purge = || {
-        allocator::give_back_now();
-        fits()
-    };
-    more <= mark && (fits() || fits_after_purge())
+/// The hard mark, for work on other threads.
+pub(crate) fn hard_bytes(core: &Core) -> usize {
+    Ceiling::of(core).map_or(usize::MAX, |it| it.hard)
 }
 
 /// A quarter of the host's free memory is left to others.
@@ -79,7 +73,7 @@ fn host_bytes() -> usize {
     }
 }
 
-fn host_has(more: usize) -> bool {
+pub(crate) fn host_has(more: usize) -> bool {
     more <= UNCHECKED_HOST_BYTES || more <= host_bytes()
 }
 
@@ -104,6 +98,15 @@ pub(crate) fn steady_bytes(core: &Core) -> usize {
 /// Whether the last sample of the resident set was above the soft mark.
 pub(crate) fn is_tight(core: &Core) -> bool {
     Ceiling::of(core).is_some_and(|it| core.memory.resident.sampled > it.soft)
+}
+
+/// Whether writes that `maxmemory` does not refuse have used up their part of the headroom.
+pub(crate) fn is_exhausted(core: &Core) -> bool {
+    let is_above = |it: Ceiling| {
+        let (counted, resident) = (core.counted_bytes(), core.memory.resident.sampled);
+        counted > core.memory.limit && (counted > it.soft || resident > it.hard)
+    };
+    core.memory.is_short && Ceiling::of(core).is_some_and(is_above)
 }
 
 /// What indexes could take for good, and also at once.
@@ -211,7 +214,7 @@ impl Reservation {
     ) -> Result<(), CommandError> {
         let take = |bytes: usize| self.clone().take(copies * bytes);
         // The text of a JSON document, or the samples of a time series, take more than here.
-        let factor = if matches!(value, Value::Object(_)) { OBJECT_PAYLOAD_FACTOR } else { 1 };
+        let factor = if matches!(value, Value::Object(_)) { PAYLOAD_FACTOR_MAX } else { 1 };
         take(factor * value.heap_bytes()).or_else(|_| take(saved_len(value, limits)))
     }
 

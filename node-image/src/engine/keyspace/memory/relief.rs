@@ -1,35 +1,57 @@
-//! Compacts a fragmented heap near the memory limit, where evicting keys is no remedy.
+//! Compacts a fragmented heap near the memory limit.
 //!
-//! A primary evicts more keys when gaps fill its headroom. A replica must hold what its primary
-//! holds, so it gets rid of the gaps:
+//! A primary also evicts more keys when gaps fill its headroom, but that frees few pages until
+//! nearly all keys are gone. A replica, a standby and a node that loads its log *replay*: they must
+//! hold what that primary held, so they go further.
 //!
 //! ```text
-//!   above `soft`, and growing      it defragments, whatever `activedefrag` says
-//!   half-way to `hard`             it applies no writes until that run has ended
-//!   above `hard` after the run     it takes a full sync, which rebuilds the heap
+//!   above `soft`, and growing      any node defragments, whatever `activedefrag` says
+//!   half-way to `hard`             a replica or a load applies no writes until that run has ended
+//!   still there after the run      a node that replays rebuilds its collections in a second run
+//!   above `hard` after that        a replica takes a full sync, which rebuilds the heap
 //! ```
 //!
 //! A backfill on a full cache makes such gaps, since an index seldom fits where evicted keys were.
 //! Its runs begin below `soft`, and it waits for each.
 
+use std::time::Duration;
+
+use holdfast_store::store::Defrag;
+
 use super::Usage;
-use super::resident::{Thresholds, resident_bytes};
-use crate::config::allocator;
+use super::resident::Thresholds;
+use crate::config::allocator::{self, resident_bytes};
 use crate::engine::core::Core;
+use crate::engine::keyspace::defrag;
+use crate::engine::persistence::boot;
 use crate::engine::replication::receive::memory_limit;
+use crate::engine::search;
+
+/// Rebuilding a larger collection would stop the node for too long.
+const REBUILT_BYTES_MAX: usize = 8 << 20;
+
+/// What a run gets for each sample besides its usual slices, so that it keeps up with long turns.
+const SAMPLE_SLICE: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Relief {
-    /// The smallest resident set since the work began or the last run ended. Only growth starts a
-    /// run, so gaps that nothing removes do not cause one after another.
-    floor: Option<usize>,
+    /// The smallest resident set, and the smallest gaps, since the work began or the last run ended.
+    /// Only growth starts a run, so gaps that nothing removes do not cause one after another.
+    floor: Option<(usize, usize)>,
     /// Set while a run is in progress.
     run: Option<Thresholds>,
+    is_second_run: bool,
+    /// A sample of this turn has found the run in progress.
+    is_behind: bool,
     holds_stream: bool,
 }
 
 fn is_streaming(core: &Core) -> bool {
     core.replication.is_replica() && !core.replication.is_stale()
+}
+
+fn replays(core: &Core) -> bool {
+    is_streaming(core) || boot::is_loading(core) || core.replication.standby.is_on()
 }
 
 /// Whether the node would be well within its limit without the gaps.
@@ -39,29 +61,44 @@ fn is_fragmented(core: &Core, marks: Thresholds) -> bool {
 
 pub(super) fn on_sample(core: &mut Core, marks: Thresholds, resident: usize, step: usize) {
     let is_backfill = core.search.has_backfill();
-    if !is_streaming(core) && !is_backfill {
+    let replays = replays(core);
+    if core.replication.is_replica() && !replays && !is_backfill {
         core.memory.relief = Relief::default();
         return;
     }
-    let floor = core.memory.relief.floor.map_or(resident, |floor| floor.min(resident));
+    let gaps = resident.saturating_sub(core.counted_bytes());
+    let floor = core.memory.relief.floor.unwrap_or((resident, gaps));
     let mark = marks.soft - if is_backfill { (marks.hard - marks.soft) / 4 } else { 0 };
-    let has_grown = resident > mark.max(floor + step);
-    if has_grown && core.memory.relief.run.is_none() && is_fragmented(core, marks) {
-        core.memory.defrag.force();
+    let is_passing = !replays && !is_backfill && search::has_query_pages(core);
+    let has_grown = resident > mark && (resident > floor.0 + step || gaps > floor.1 + 4 * step);
+    if has_grown && !is_passing && core.memory.relief.run.is_none() && is_fragmented(core, marks) {
+        core.memory.defrag.force(Defrag::default());
         core.memory.relief.run = Some(marks);
     }
     let state = &mut core.memory.relief;
-    state.floor = Some(floor);
-    state.holds_stream = state.run.is_some() && resident > marks.soft.midpoint(marks.hard);
+    state.is_behind = state.run.is_some();
+    state.floor = Some((floor.0.min(resident), floor.1.min(gaps)));
+    state.holds_stream =
+        replays && state.run.is_some() && resident > marks.soft.midpoint(marks.hard);
 }
 
 pub(super) fn on_turn(core: &mut Core) {
+    if std::mem::take(&mut core.memory.relief.is_behind) {
+        defrag::run_for(core, SAMPLE_SLICE);
+    }
     let has_ended = !core.memory.defrag.is_forced();
     let Some(marks) = core.memory.relief.run.filter(|_| has_ended) else { return };
     allocator::give_back_now();
     let resident = resident_bytes();
-    core.memory.relief = Relief { floor: Some(resident), ..Relief::default() };
-    if resident > marks.hard && is_streaming(core) && is_fragmented(core, marks) {
+    let is_high = resident > marks.soft.midpoint(marks.hard) && is_fragmented(core, marks);
+    if is_high && replays(core) && !std::mem::replace(&mut core.memory.relief.is_second_run, true) {
+        // A value and its payload fit the margin above the hard mark.
+        let bytes_max = ((marks.hard - marks.soft) / 2).min(REBUILT_BYTES_MAX);
+        return core.memory.defrag.force(Defrag::rebuilding(bytes_max));
+    }
+    let floor = Some((resident, resident.saturating_sub(core.counted_bytes())));
+    core.memory.relief = Relief { floor, ..Relief::default() };
+    if resident > marks.hard && is_high && is_streaming(core) {
         memory_limit::rebuild(core);
     }
 }
@@ -71,7 +108,7 @@ pub(crate) fn holds_stream(core: &Core) -> bool {
     core.memory.relief.holds_stream
 }
 
-/// Whether backfills must wait for a run.
-pub(crate) fn holds_backfills(core: &Core) -> bool {
+/// Whether a run is in progress. Backfills wait for it.
+pub(crate) fn is_compacting(core: &Core) -> bool {
     core.memory.relief.run.is_some()
 }

@@ -8,7 +8,7 @@
 //!   above 17/16 of maxmemory   free pages are returned in the background
 //!   above `soft`               they are returned at once; lagging replicas are disconnected;
 //!                              a replica in a full sync discards its old data;
-//!                              any other replica compacts its heap (`relief.rs`);
+//!                              any other node compacts its heap (`relief.rs`);
 //!                              the effective `maxmemory` falls, down to zero at `hard`
 //!   above `hard`               clients with large buffers are disconnected
 //! ```
@@ -19,8 +19,11 @@
 
 use std::path::Path;
 
+use holdfast_types::unshared;
+
 use super::{account, kernel_bytes, relief, retained};
-use crate::config::{Name, allocator};
+use crate::config::Name;
+use crate::config::allocator::{self, resident_bytes};
 use crate::engine::clients::Client;
 use crate::engine::core::Core;
 use crate::engine::replication::feed;
@@ -104,8 +107,10 @@ pub struct Resident {
     quota: usize,
     /// Bytes that clients must give up at the end of this turn.
     client_excess: usize,
-    /// The sum of the replication offset and of a full sync's progress at the last turn's end.
+    /// The replication offset, a full sync's progress and the unshared bytes after the last turn.
     traffic: u64,
+    /// The counted memory and the unshared bytes after the last replayed command.
+    replayed: usize,
     /// The smallest resident set since free pages were last returned.
     floor: usize,
     reduction: usize,
@@ -165,20 +170,25 @@ pub(crate) fn note_evicted(core: &mut Core, bytes: usize) {
     }
 }
 
-/// Frees deleted values before a replayed command, as the primary did before it accepted that.
-#[cold]
-pub(crate) fn reclaim_for_replay(core: &mut Core) {
+/// Makes room after a replayed command, as the primary did before it accepted the next. A few bytes
+/// of a stream can add megabytes, so the samples between turns do not suffice.
+#[inline]
+pub(crate) fn after_replay(core: &mut Core) {
     const CHUNKS: usize = 64;
     let Some(limit) = core.memory.resident.limit else { return };
+    let held = |core: &Core| core.counted_bytes().wrapping_add(unshared::total());
+    let grown = held(core).saturating_sub(core.memory.resident.replayed);
     let goal = if core.memory.limit > 0 { core.memory.limit } else { limit / 4 * 3 };
-    while core.counted_bytes() > goal && core.store.reclaim(CHUNKS) {}
+    while core.store.has_buried() && core.counted_bytes() > goal && core.store.reclaim(CHUNKS) {}
+    core.memory.resident.replayed = held(core);
+    note_written(core, grown);
 }
 
 /// The end of a turn: what it replicated or received takes memory even if the data did not grow.
 pub(crate) fn on_turn(core: &mut Core) {
     let received =
         core.shared.stats.repl_input_bytes.get() + memory_limit::incoming_bytes(core) as u64;
-    let traffic = core.log.end().wrapping_add(received);
+    let traffic = core.log.end().wrapping_add(received).wrapping_add(unshared::total() as u64);
     let before = std::mem::replace(&mut core.memory.resident.traffic, traffic);
     note_written(core, usize::try_from(traffic.saturating_sub(before)).unwrap_or(usize::MAX));
     let excess = std::mem::take(&mut core.memory.resident.client_excess);
@@ -208,26 +218,20 @@ pub(crate) fn cron(core: &mut Core) {
     sample(core);
 }
 
-/// Pages of the program's file are left out: the kernel can drop them.
-pub(super) fn resident_bytes() -> usize {
+/// The resident set once free pages have been returned, for the backup agent.
+pub fn purged_resident_bytes() -> usize {
+    allocator::give_back_now();
     kernel_bytes("/proc/self/status", "RssAnon:") as usize
 }
 
-/// The same once free pages have been returned, for the backup agent.
-pub fn purged_resident_bytes() -> usize {
-    allocator::give_back_now();
-    resident_bytes()
+/// Whether the process can grow by so many bytes without being killed.
+pub(crate) fn can_grow(core: &Core, bytes: usize) -> bool {
+    core.memory.resident.limit.is_none_or(|limit| allocator::stays_below(limit - limit / 32, bytes))
 }
 
-/// Whether the process can grow by so many bytes without being killed.
+/// The same, and the limit holds the data.
 pub(crate) fn has_room(core: &Core, bytes: usize) -> bool {
-    let Some(limit) = core.memory.resident.limit else { return true };
-    let fits = || resident_bytes() + bytes <= limit - limit / 32;
-    let fits_after_purge = || {
-        allocator::give_back_now();
-        fits()
-    };
-    holds_data(core) && (fits() || fits_after_purge())
+    holds_data(core) && can_grow(core, bytes)
 }
 
 /// Whether the limit holds the data, of which a COPY may not have made all resident yet.
@@ -283,6 +287,8 @@ fn relieve(core: &mut Core, marks: Thresholds, resident: usize) {
         buffers += client.counted_bytes;
         evictable += if client.no_evict { 0 } else { client.counted_bytes.min(client.claims) };
     }
+    let medium = core.clients.iter().filter(|client| client.counted_bytes <= LARGE_CLIENT_BYTES);
+    buffers += medium.map(|client| client.claims).sum::<usize>().min(marks.hard - marks.soft);
     // A large script's effects, and old values beyond their allowance, are soon gone by themselves.
     let file_bytes = core.shared.stats.aof_waiting_bytes.get() as usize;
     buffers += core.log.surplus_bytes()
@@ -290,7 +296,9 @@ fn relieve(core: &mut Core, marks: Thresholds, resident: usize) {
         + retained::excess(core, 0);
     // So are the rows of queries, which are bounded by the hard mark.
     let rows = if search::has_query_pages(core) { usize::MAX } else { search::cursor_bytes(core) };
-    buffers += rows.min(marks.hard - marks.soft);
+    // Gaps are too, while a run removes them.
+    let gaps = if relief::is_compacting(core) { (marks.hard - marks.soft) / 2 } else { 0 };
+    buffers += rows.min(marks.hard - marks.soft).max(gaps);
     let (maxmemory, state) = (core.memory.limit, &mut core.memory.resident);
     state.is_tight = true;
     state.reduction = marks.reduction(resident.saturating_sub(buffers), maxmemory);
