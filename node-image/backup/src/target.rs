@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_node::net::key_commands;
 use holdfast_search::{Catalog, Definitions};
 use holdfast_store::number::IntText;
 use holdfast_store::rdb::{
@@ -38,6 +39,8 @@ pub(crate) use links::links_of;
 use stale::Stale;
 
 const BATCH_BYTES: usize = 128 << 10;
+/// A larger value is sent in parts, because a node needs several times the size of a request.
+const WHOLE_BYTES_MAX: usize = 2 << 20;
 const UNANSWERED_MAX: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -380,6 +383,19 @@ impl Sink for Target {
     fn put(&mut self, db: usize, key: &[u8], value: &Value, expiry_ms: Option<i64>) -> Result {
         self.note_value(db, key, value)?;
         self.stale.renew(db, key);
+        // A standby has readers, and holds a whole batch in any case.
+        let is_whole = value.heap_bytes() < WHOLE_BYTES_MAX
+            || self.primaries.iter().any(|primary| primary.has_positions);
+        let (at_ms, mut result) = (expiry_ms.map(|at_ms| at_ms.max(1) as u64), Ok(()));
+        let emit = &mut |args: &[&[u8]]| {
+            if result.is_ok() {
+                result = self.write(db, key, args);
+            }
+        };
+        if !is_whole && key_commands::build(key, value, at_ms, &limits(), emit) {
+            return result;
+        }
+        result?;
         with_request(key, value, expiry_ms, |args| self.write(db, key, args))
     }
 

@@ -6,7 +6,6 @@ mod events;
 pub(crate) mod functions;
 mod job;
 pub(crate) mod jobs;
-mod key_commands;
 mod replica_acks;
 pub(crate) mod stream;
 mod successor;

@@ -50,6 +50,33 @@ fn a_key_that_does_not_fit_is_reported_and_copied_with_a_higher_limit() {
     assert_eq!(import.keys(), 1);
 }
 
+const SMALL_NODE: [&str; 4] = ["holdfast-memory-limit", "64mb", "maxmemory", "48mb"];
+
+#[test]
+fn large_keys_arrive_within_the_limit_of_the_node() {
+    let source = Source::ours(&[]);
+    let mut client = source.connect();
+    set(&mut client, "string", 16 * MIB);
+    (0..160).for_each(|_| assert!(write(&mut client, "RPUSH", "list", MIB / 10)));
+    assert_eq!(client.text("EXPIRE list 1000"), "1");
+    assert_eq!(client.text("BF.INSERT filter CAPACITY 2000000 ITEMS a"), "[1]");
+    let mut import = Import::start_with(1, &SMALL_NODE, Job::Import(source.job()));
+    import.until_following();
+    assert_within(&import.nodes[0], 64);
+    assert_eq!(import.nodes[0].control().text("CONFIG SET holdfast-memory-limit 0"), "OK");
+    import.cut_over(Cutover { full: true, ..Cutover::default() }).unwrap();
+    assert_eq!(import.keys(), 3);
+}
+
+#[test]
+fn a_sketch_whose_request_does_not_fit_the_node_is_reported() {
+    let source = Source::ours(&[]);
+    assert_eq!(source.connect().text("CMS.INITBYDIM a 700000 10"), "OK");
+    let import = Import::start_with(1, &SMALL_NODE, Job::Import(source.job()));
+    import.until_failure("TargetTooSmall");
+    assert_within(&import.nodes[0], 64);
+}
+
 #[test]
 #[ignore = "slow"]
 fn an_import_and_its_cutover_need_three_times_the_largest_key() {

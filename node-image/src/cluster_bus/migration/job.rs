@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use holdfast_cluster::slot_handoff::{SourceEvent, SourceState, Step};
 use holdfast_cluster::{ClusterCommand, CommandFacts, Reply, TransitChange};
 use holdfast_wire::id::NodeId;
-use holdfast_wire::slot::SlotSet;
+use holdfast_wire::slot::{Slot, SlotSet};
 
 use super::functions::LibraryCopy;
 use super::transfer::Transfer;
@@ -57,6 +57,12 @@ pub(super) enum JobError {
     Refused { what: &'static str, reason: String },
     #[error("failed to send the keys: {0}")]
     Spoilt(&'static str),
+    #[error(
+        "failed to send a value of {} MiB in slot {slot}: {reason}. It needs up to twice its size \
+         in free memory on this node, and four times on the target. Add memory, or split the key",
+        bytes.div_ceil(1 << 20)
+    )]
+    LargeValue { slot: Slot, bytes: usize, reason: String, may_pass: bool },
     #[error("failed to transfer the slots: the target did not claim them")]
     NotTaken,
     #[error("failed to delete {0} local keys that were moved to the target")]
@@ -73,6 +79,7 @@ impl JobError {
         match self {
             Self::Peer(PeerError::Refused(_)) | Self::Refused { .. } => false,
             Self::Cancelled | Self::Deaf | Self::NotClean(_) | Self::Replaced => false,
+            Self::LargeValue { may_pass, .. } => *may_pass,
             Self::Peer(_) | Self::Spoilt(_) | Self::NotTaken => true,
         }
     }

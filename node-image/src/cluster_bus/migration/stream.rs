@@ -180,11 +180,13 @@ impl<'a> MigrationStream<'a> {
     }
 
     pub(super) fn feed(&mut self) -> Result<(), PeerError> {
-        let mut bytes = Vec::with_capacity(self.buffer.len() + 64);
-        encode_into(&mut bytes, &[&b"HOLDFAST"[..], b"FEED", &self.buffer]);
-        let (from, sent) = (self.end, self.peer.send(&bytes));
-        self.end = from.behind(&self.buffer);
-        self.buffer.clear();
+        // Framed in place, because it may hold a large value.
+        let (from, mut bytes) = (self.end, std::mem::take(&mut self.buffer));
+        self.end = from.behind(&bytes);
+        let head = format!("*3\r\n$8\r\nHOLDFAST\r\n$4\r\nFEED\r\n${}\r\n", bytes.len());
+        bytes.splice(..0, head.bytes());
+        bytes.extend_from_slice(b"\r\n");
+        let sent = self.peer.send(&bytes);
         self.spoke = Instant::now();
         self.unanswered.push_back(PendingFeed {
             from,

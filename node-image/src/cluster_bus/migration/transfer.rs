@@ -17,26 +17,32 @@ use std::time::{Duration, Instant};
 use holdfast_cluster::TransitChange;
 use holdfast_cluster::slot_handoff::{SourceEvent, SourceState, Step};
 use holdfast_store::Limits;
+use holdfast_store::rdb::saved_len;
 use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::encode_into;
-use holdfast_wire::slot::SlotSet;
+use holdfast_wire::slot::{SlotSet, key_slot};
 
 use super::functions::LibraryCopy;
 use super::job::{Channels, JobError, connect, open_again, settle, slot_tokens};
-use super::key_commands;
 use super::replica_acks::{ClaimPermit, TargetReplicaAck, UnacknowledgedSince};
 use super::stream::{MigrationStream, TIMEOUT};
+use crate::base::buffer_budget::PAYLOAD_FACTOR_MAX;
 use crate::base::clock::unix_ms;
+use crate::config::allocator;
 use crate::messages::disk::SnapshotEntry;
 use crate::messages::migration::flow_control::Flow;
 use crate::messages::migration::progress::Job;
 use crate::messages::migration::{ExportChunk, KeyRequest, Libraries};
 use crate::messages::shared::migration_held_at;
+use crate::net::key_commands;
 use crate::net::peer::{Peer, PeerError, is_disabled};
 
 /// While keys remain to be sent, changes are not urgent and are batched for this long, because each
 /// FEED wakes the target and its replicas.
 const GATHER_FOR: Duration = Duration::from_millis(2);
+
+/// A request from this size needs a check of the free memory.
+const LARGE_REQUEST_BYTES: usize = 1 << 20;
 
 /// With less than this in flight the slots may be closed, because the rest is sent quickly.
 const NEARLY_DONE_BYTES: usize = 64 * 1024;
@@ -363,18 +369,46 @@ impl<'a> Transfer<'a> {
     }
 }
 
-/// Adds the requests that build a key.
+/// Adds the requests that build a key. Large ones travel one at a time, and only if they fit.
 fn build(
     line: &mut MigrationStream<'_>,
     entry: &SnapshotEntry,
     limits: &Limits,
-) -> Result<(), PeerError> {
-    let mut result = line.select(entry.db as usize);
-    key_commands::build(entry, limits, &mut |args| {
+) -> Result<(), JobError> {
+    let mark = line.flow.resident_bytes_max.load(Relaxed);
+    let fits = |bytes| bytes < LARGE_REQUEST_BYTES || allocator::stays_below(mark, bytes);
+    let failure = |bytes, error: Option<PeerError>| JobError::LargeValue {
+        slot: key_slot(&entry.key),
+        bytes,
+        may_pass: matches!(error, Some(PeerError::Broken(_))),
+        reason: error.map_or_else(|| "this node lacks the memory".to_owned(), |it| it.to_string()),
+    };
+    line.select(entry.db as usize)?;
+    let mut send = |args: &[&[u8]]| match args.iter().map(|arg| arg.len()).sum() {
+        ..LARGE_REQUEST_BYTES => Ok(line.request(args)?),
+        bytes if !fits(bytes) => Err(failure(bytes, None)),
+        bytes => line
+            .request(args)
+            .and_then(|()| if line.hurries { Ok(()) } else { line.hear_all() })
+            .map_err(|error| failure(bytes, Some(error))),
+    };
+    let mut result = Ok(());
+    let emit = &mut |args: &[&[u8]]| {
         if result.is_ok() {
-            result = line.request(args);
+            result = send(args);
         }
-    });
+    };
+    let SnapshotEntry { key, value, expires_at_ms, .. } = entry;
+    if !key_commands::build(key, value, *expires_at_ms, limits, emit) {
+        // The payload, and its copy in the stream.
+        if !fits(2 * PAYLOAD_FACTOR_MAX * value.heap_bytes())
+            && let bytes = saved_len(value, limits)
+            && !fits(2 * bytes)
+        {
+            return Err(failure(bytes, None));
+        }
+        key_commands::restore(key, value, *expires_at_ms, limits, emit);
+    }
     result
 }
 

@@ -66,6 +66,9 @@ pub(super) fn dump(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     acl::check_implied(ctx.core, ctx.client, "dump")?;
     check_closed(ctx.core)?;
     let db = database(ctx, args[2])?;
+    if let Some(stored) = ctx.core.store.stored_key(db, args[3]) {
+        ctx.reservation().check_payload(&stored.value(), &ctx.core.store.limits(), 1)?;
+    }
     let store = &mut ctx.core.store;
     store.set_expiry_rule(ExpiryRule::Ignore);
     let expiry_ms = store.expiry_ms(db, args[3], ctx.now_ms).flatten();

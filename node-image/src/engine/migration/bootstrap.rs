@@ -13,12 +13,16 @@ use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::Origin;
 use crate::engine::dispatch::{Stream, replay_with};
+use crate::engine::keyspace::memory::account::Reservation;
+use crate::engine::keyspace::memory::resident;
 use crate::engine::replication::refusal;
 use crate::engine::search::definitions;
 use crate::engine::{persistence, reconfigure, standby};
 use crate::messages::reply::CommandError;
 
 const INPUT_KEPT_BYTES: usize = 1 << 20;
+/// A request is in the input, in its value, in the unit and in the log.
+const REQUEST_COPIES: usize = 4;
 
 /// The load in progress.
 pub(crate) struct Load {
@@ -89,6 +93,11 @@ pub(crate) fn feed(core: &mut Core, client: ClientId, bytes: &[u8]) -> Result<()
     if at > 0 {
         // A large key must not leave its buffer behind.
         load.input.shrink_to(INPUT_KEPT_BYTES);
+    }
+    let wanted = load.parser.wanted().unwrap_or(0);
+    let missing = (REQUEST_COPIES * wanted).saturating_sub(load.input.len());
+    if result.is_ok() && wanted > INPUT_KEPT_BYTES && !resident::can_grow(core, missing) {
+        return Err(Reservation::new(core).refusal(REQUEST_COPIES * wanted));
     }
     core.migrations.bootstrap = result.is_ok().then_some(load);
     result

@@ -36,7 +36,7 @@ use crate::engine::core::Core;
 use crate::engine::dispatch::backpressure::runs_a_script;
 use crate::engine::dispatch::keys;
 use crate::engine::dispatch::spec::Command;
-use crate::engine::keyspace::memory::retained;
+use crate::engine::keyspace::memory::{account, retained};
 use crate::engine::standby::ledger;
 use crate::engine::time_budget::{self, TimeBudget};
 use crate::messages::disk::SnapshotEntry;
@@ -293,6 +293,7 @@ pub(super) fn begin(
     let snapshot = core.store.begin_cut(SnapshotFilter::Slots(slots.clone()));
     let seen = core.log.end();
     flow.taken(0, 0, core.now_ms);
+    flow.resident_bytes_max.store(account::hard_bytes(core), Ordering::Relaxed);
     let export = Export {
         slots,
         snapshot: Some(snapshot),

@@ -52,6 +52,8 @@ pub struct Flow {
     pub(crate) is_urgent: AtomicBool,
     /// The target keeps a ledger, so it gets the slots' part of this node's.
     pub(crate) takes_ledger: AtomicBool,
+    /// The resident set that the job's thread must not exceed.
+    pub(crate) resident_bytes_max: AtomicUsize,
     /// The command thread is waiting for room.
     is_missed: AtomicBool,
 }

@@ -1,16 +1,16 @@
-//! Converts a key into short commands that recreate it.
+//! Converts a key into short commands that recreate it, for slot migrations and restores.
 //!
 //! Small values become RESTORE, strings become SET, and a large collection becomes commands of a
 //! few kilobytes each, so that the target and its replicas stay responsive. The first command
 //! removes any existing value, so a key may be sent twice.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use holdfast_store::listpack::Element;
 use holdfast_store::rdb::dump_payload;
 use holdfast_store::stream::{Log, Stream, StreamId};
 use holdfast_store::{Limits, Value};
-
-use crate::messages::disk::SnapshotEntry;
 
 /// A collection up to this size is sent as one RESTORE.
 const WHOLE_BYTES: usize = 32 * 1024;
@@ -25,24 +25,40 @@ const STRING_BYTES: usize = 256 * 1024;
 /// Receives the generated commands in order.
 type Emit<'a> = dyn FnMut(&[&[u8]]) + 'a;
 
-/// Emits the commands that recreate this entry's key.
-pub(super) fn build(entry: &SnapshotEntry, limits: &Limits, emit: &mut Emit<'_>) {
-    let key = entry.key.as_slice();
-    let at = entry.expires_at_ms.map(|at_ms| at_ms.max(1).to_string());
-    match &entry.value {
-        Value::String(text) => return string(key, &text.text(), at.as_deref(), emit),
-        value if value.heap_bytes() <= WHOLE_BYTES || is_bare_stream(value) => {
-            let (payload, ttl) = (dump_payload(value, limits), at.as_deref().unwrap_or("0"));
-            return emit(&[b"RESTORE", key, ttl.as_bytes(), &payload, b"REPLACE", b"ABSTTL"]);
-        }
-        value => {
+/// Emits the commands that recreate a key. False if a large value has none, and needs a RESTORE.
+#[must_use]
+pub fn build(
+    key: &[u8],
+    value: &Value,
+    expires_at_ms: Option<u64>,
+    limits: &Limits,
+    emit: &mut Emit<'_>,
+) -> bool {
+    let at = expires_at_ms.map(|at_ms| at_ms.max(1).to_string());
+    match value {
+        Value::String(text) => string(key, &text.text(), at.as_deref(), emit),
+        _ if value.heap_bytes() <= WHOLE_BYTES => restore(key, value, expires_at_ms, limits, emit),
+        _ => {
             emit(&[b"DEL", key]);
-            collection(key, value, limits, emit);
+            if is_bare_stream(value) || !collection(key, value, limits, emit) {
+                return false;
+            }
+            at.inspect(|at| emit(&[b"PEXPIREAT", key, at.as_bytes()]));
         }
     }
-    if let Some(at) = at {
-        emit(&[b"PEXPIREAT", key, at.as_bytes()]);
-    }
+    true
+}
+
+/// Emits one command with the whole value.
+pub(crate) fn restore(
+    key: &[u8],
+    value: &Value,
+    expires_at_ms: Option<u64>,
+    limits: &Limits,
+    emit: &mut Emit<'_>,
+) {
+    let at = expires_at_ms.map_or(0, |at_ms| at_ms.max(1)).to_string();
+    emit(&[b"RESTORE", key, at.as_bytes(), &dump_payload(value, limits), b"REPLACE", b"ABSTTL"]);
 }
 
 /// An empty stream cannot be recreated with XADD.
@@ -75,6 +91,10 @@ impl<'a, 'b> CommandBuilder<'a, 'b> {
 
     /// Adds arguments that must stay in one command.
     fn add<const N: usize>(&mut self, args: [&[u8]; N]) {
+        if args.iter().any(|arg| arg.len() >= COMMAND_BYTES) {
+            self.end();
+            return (self.emit)(&[&self.head[..], &args].concat());
+        }
         for arg in args {
             self.bytes += arg.len();
             self.args.push(arg.to_vec());
@@ -94,14 +114,11 @@ impl<'a, 'b> CommandBuilder<'a, 'b> {
     }
 }
 
-fn collection(key: &[u8], value: &Value, limits: &Limits, emit: &mut Emit<'_>) {
+/// False if the value has no such commands.
+fn collection(key: &[u8], value: &Value, limits: &Limits, emit: &mut Emit<'_>) -> bool {
     match value {
-        Value::String(_) => {}
-        Value::Object(object) => {
-            if !object.recreate(key, emit) {
-                emit(&[b"RESTORE", key, b"0", &dump_payload(value, limits)]);
-            }
-        }
+        Value::String(_) => return false,
+        Value::Object(object) => return object.recreate(key, emit),
         Value::List(list) => {
             let mut row = CommandBuilder::new("RPUSH", key, emit);
             list.iter().for_each(|element| row.add([&element]));
@@ -139,6 +156,7 @@ fn collection(key: &[u8], value: &Value, limits: &Limits, emit: &mut Emit<'_>) {
             finish(key, &stream.log, &gone, emit);
         }
     }
+    true
 }
 
 /// Pending IDs whose entries were deleted or trimmed. XCLAIM skips those, so each gets a
@@ -157,9 +175,15 @@ fn entries(key: &[u8], log: &Log, gone: &BTreeSet<StreamId>, emit: &mut Emit<'_>
         while let Some(id) = gone.next_if(|id| **id < entry.id) {
             stand_in(id, emit);
         }
-        let mut args = vec![b"XADD".to_vec(), key.to_vec(), entry.id.to_string().into_bytes()];
-        args.extend(entry.fields().flat_map(|(name, value)| [name.to_vec(), value.to_vec()]));
-        emit(&args.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        let id = entry.id.to_string();
+        let texts = entry.fields().flat_map(<[_; 2]>::from).map(|element| match element {
+            Element::Bytes(bytes) => Cow::Borrowed(bytes),
+            Element::Integer(_) => element.to_vec().into(),
+        });
+        let texts: Vec<_> = texts.collect();
+        let mut args = vec![b"XADD", key, id.as_bytes()];
+        args.extend(texts.iter().map(|text| &text[..]));
+        emit(&args);
     }
     gone.for_each(|id| stand_in(id, emit));
 }
@@ -213,12 +237,11 @@ mod tests {
 
     use super::*;
 
-    fn reported(value: Value, expires_at_ms: Option<u64>) -> Vec<Vec<Vec<u8>>> {
+    fn reported(value: &Value, expires_at_ms: Option<u64>) -> Vec<Vec<Vec<u8>>> {
         let mut all = Vec::new();
-        let entry = SnapshotEntry { db: 0, key: b"k".to_vec(), value, expires_at_ms, usage: None };
-        build(&entry, &Limits::new(HashSeed([0; 16])), &mut |args| {
+        assert!(build(b"k", value, expires_at_ms, &Limits::new(HashSeed([0; 16])), &mut |args| {
             all.push(args.iter().map(|arg| arg.to_vec()).collect());
-        });
+        }));
         all
     }
 
@@ -229,7 +252,7 @@ mod tests {
         for n in 0..20_000 {
             list.push(End::Right, format!("element {n}").as_bytes(), &limits);
         }
-        let commands = reported(list.into(), Some(5));
+        let commands = reported(&list.into(), Some(5));
         assert_eq!(commands[0], [b"DEL".to_vec(), b"k".to_vec()]);
         assert_eq!(commands.last().unwrap()[0], b"PEXPIREAT");
         let pushed = &commands[1..commands.len() - 1];
@@ -241,7 +264,7 @@ mod tests {
     #[test]
     fn a_long_string_goes_in_chunks() {
         let text = vec![b'x'; STRING_BYTES * 2 + 1];
-        let commands = reported(holdfast_store::string::StringValue::new(&text).into(), None);
+        let commands = reported(&holdfast_store::string::StringValue::new(&text).into(), None);
         let names: Vec<&[u8]> = commands.iter().map(|args| &args[0][..]).collect();
         assert_eq!(names, [&b"SET"[..], b"APPEND", b"APPEND"]);
         assert_eq!(commands.iter().map(|args| args[2].len()).sum::<usize>(), text.len());
