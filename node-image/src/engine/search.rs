@@ -14,6 +14,7 @@
 pub(crate) mod definitions;
 pub(crate) mod inline;
 pub(crate) mod jobs;
+mod query_size;
 mod remote;
 mod threads;
 

@@ -120,6 +120,11 @@ pub(crate) fn is_large(bytes: usize) -> bool {
 }
 
 impl Index {
+    /// Whether the node has so many bytes for a moment.
+    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+        (self.room.fits)(bytes)
+    }
+
     /// See [`Count::within`]. Without `fits`, only a loose bound.
     pub(crate) fn growth(
         &self,

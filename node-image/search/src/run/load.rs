@@ -172,7 +172,7 @@ impl Loader {
             self.reads_key.then(|| with_record(document, schema, source, |it| fill(Some(it))));
         row.fields = filled.flatten().unwrap_or_else(|| fill(None))?;
         if let Some(marker) = &self.marker {
-            marker.apply(&mut row.fields, selection, schema, value_bytes, room)?;
+            marker.apply(&mut row.fields, selection, probe.index, value_bytes, room)?;
         }
         Ok(())
     }

@@ -8,9 +8,10 @@ use holdfast_types::Error;
 use super::Work;
 use super::load::ROW_TOO_LARGE;
 use super::matcher::MATCH_WORK_MAX;
+use crate::index::Index;
 use crate::query::{Clause, Query, STEM_MARK};
 use crate::rows::{Name, Value};
-use crate::schema::{FieldKind, Schema};
+use crate::schema::FieldKind;
 use crate::task::{Highlight, Selection, Summary};
 use crate::text::{self, Language, Pattern, is_separator};
 
@@ -24,6 +25,16 @@ const WORK_PER_BYTE: usize = 4;
 
 /// A guess at the bytes of a text for each distinct term.
 const BYTES_PER_TERM: usize = 16;
+
+/// Terms that do not match are remembered only among so many, because a log has few repeats.
+const KNOWN_TERMS_MAX: usize = 8192;
+
+/// The free memory is checked for so many matches at a time.
+const CHECKED_MATCHES: usize = 16 * 1024;
+
+const NO_MEMORY: Error = Error::new(
+    "OOM HIGHLIGHT or SUMMARIZE finds too many matches in a document. Split it, or add memory.",
+);
 
 const TOO_COMPLEX: Error = Error::new(
     "HIGHLIGHT or SUMMARIZE is too complex for one of the documents: use fewer patterns or fields",
@@ -40,7 +51,8 @@ struct Match {
     bytes: Range<usize>,
     /// The number of tokens before it.
     position: usize,
-    term: String,
+    /// The same for equal terms.
+    term: usize,
 }
 
 impl Marker {
@@ -67,10 +79,11 @@ impl Marker {
         &self,
         fields: &mut [(Name, Value)],
         selection: &Selection,
-        schema: &Schema,
+        index: &Index,
         value_bytes: usize,
         mut room: usize,
     ) -> Result<(), Error> {
+        let schema = index.schema();
         let work = &mut Work::new(MATCH_WORK_MAX + value_bytes * WORK_PER_BYTE);
         for (name, value) in fields {
             let load = selection.loads.iter().find(|load| load.name == *name);
@@ -91,8 +104,7 @@ impl Marker {
             if highlight.is_none() && summary.is_none() {
                 continue;
             }
-            let matches =
-                self.matches(text, schema, is_stemmed.then_some(schema.language), work)?;
+            let matches = self.matches(text, index, is_stemmed.then_some(schema.language), work)?;
             let added = highlight.map_or(0, |it| it.open.len() + it.close.len())
                 + summary.map_or(0, |it| it.separator.len());
             room = room.checked_sub(added.saturating_mul(matches.len())).ok_or(ROW_TOO_LARGE)?;
@@ -116,7 +128,7 @@ impl Marker {
     fn matches(
         &self,
         text: &[u8],
-        schema: &Schema,
+        index: &Index,
         language: Option<Language>,
         work: &mut Work,
     ) -> Result<Vec<Match>, Error> {
@@ -127,19 +139,28 @@ impl Marker {
                 || stem()
                     .is_some_and(|it| self.terms.contains(&[&[STEM_MARK], it.as_bytes()].concat()))
         };
-        let tokens = text::tokens(text).filter(|(_, term)| !schema.is_stopped(term)).enumerate();
-        let (mut known, mut matches) = (BTreeMap::<String, bool>::new(), Vec::new());
+        let tokens =
+            text::tokens(text).filter(|(_, term)| !index.schema().is_stopped(term)).enumerate();
+        let (mut known, mut matches) = (BTreeMap::<String, Option<usize>>::new(), Vec::new());
         work.spend(text.len());
         for (position, (bytes, term)) in tokens {
             if work.is_spent() {
                 return Err(TOO_COMPLEX);
             }
-            let is_match = known.get(&term).copied().unwrap_or_else(|| {
+            let found = known.get(&term).copied().unwrap_or_else(|| {
                 work.spend(self.pattern_work(term.as_bytes()));
-                *known.entry(term.clone()).or_insert(is_wanted(&term))
+                let found = is_wanted(&term).then_some(position);
+                if found.is_some() || known.len() < KNOWN_TERMS_MAX {
+                    known.insert(term, found);
+                }
+                found
             });
-            if is_match {
-                matches.push(Match { bytes, position, term });
+            let Some(term) = found else { continue };
+            matches.push(Match { bytes, position, term });
+            // For the fragments or the marks, and for the result and its copies.
+            let needed = 3 * text.len() + size_of_val(matches.as_slice());
+            if matches.len().is_multiple_of(CHECKED_MATCHES) && !index.has_room(needed) {
+                return Err(NO_MEMORY);
             }
         }
         Ok(matches)
@@ -186,7 +207,7 @@ fn summarize(
     let mut fragments: Vec<_> =
         fragments.filter_map(|it| Some((it.first()?, it.last()?, it))).collect();
     fragments.sort_by_cached_key(|(.., matches)| {
-        std::cmp::Reverse(matches.iter().map(|it| &it.term).collect::<BTreeSet<_>>().len())
+        std::cmp::Reverse(matches.iter().map(|it| it.term).collect::<BTreeSet<_>>().len())
     });
     fragments.truncate(summary.fragments);
     fragments.sort_by_key(|(first, ..)| first.position);

@@ -162,7 +162,7 @@ pub(super) fn cron(core: &mut Core) {
     let (is_running, is_due) = (Arc::clone(&state.is_running), Arc::clone(&state.is_due));
     is_running.store(true, Relaxed);
     let mut cluster = Remote::new(core, None, false);
-    core.search.threads.coordinate(move || {
+    core.search.threads.coordinate(false, move || {
         is_due.store(!holdfast_search::spread(&catalog, &nodes, &mut cluster), Relaxed);
         is_running.store(false, Relaxed);
     });

@@ -12,12 +12,15 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::slot::{SLOTS, SlotSet};
 
-use super::definitions;
 use super::jobs::{self, FEW_ROWS};
 use super::remote::Remote;
+use super::threads::COORDINATORS_MAX;
+use super::{definitions, query_size};
+use crate::config::allocator::stays_below;
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::{Ctx, Origin, Outcome};
 use crate::engine::dispatch::write_lease;
+use crate::engine::keyspace::memory::account;
 use crate::engine::replication::{features, refusal};
 use crate::messages::reply::CommandError;
 use crate::messages::{ToCore, WriteReply};
@@ -64,11 +67,12 @@ pub(crate) fn run(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandE
     if !is_alone && !can_wait {
         return Err(if has_every_slot { NO_LEASE } else { NEEDS_OTHER_SHARDS });
     }
+    let is_large = !ctx.command.is_write() && reserve_query(ctx, args)?;
     let (mut call, mut unfinished) = (call(ctx, args), None);
     // A pipeline can take long for few rows, and another thread may hold the cursors.
     let may_take_long =
         matches!(ctx.command.name, "ft.aggregate" | "ft.hybrid" | "ft.profile" | "ft.cursor");
-    if is_alone && !(can_wait && may_take_long) {
+    if is_alone && !(can_wait && (may_take_long || is_large)) {
         let (core, origin, began) = (&mut *ctx.core, ctx.origin, Instant::now());
         let mut node =
             Alone { core, origin, began, can_wait, is_cut_short: false, unfinished: None };
@@ -85,7 +89,7 @@ pub(crate) fn run(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandE
     if is_read {
         core.search.coordinated.push((token, cluster.make_cancellable()));
     }
-    core.search.threads.coordinate(move || {
+    core.search.threads.coordinate(is_large, move || {
         let reply = catch_unwind(AssertUnwindSafe(|| coordinate(&mut call, &mut cluster)));
         let reply = match reply.unwrap_or(Err(Error::new("ERR Internal error; see the log"))) {
             Ok(reply) => Ok(Box::new(move |out: &mut ReplyBuf| out.raw(&reply)) as WriteReply),
@@ -94,6 +98,18 @@ pub(crate) fn run(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandE
         to_core.send(ToCore::Answer { token, reply });
     });
     Ok(Outcome::Promised(token))
+}
+
+/// Refuses a query that can never fit, or has no room to wait. Returns whether it is too large for
+/// every coordinator to have one.
+fn reserve_query(ctx: &Ctx<'_>, args: &[&[u8]]) -> Result<bool, CommandError> {
+    let (bytes, left) = (query_size::estimate(args), account::steady_bytes(ctx.core));
+    let is_large = bytes > (left / 2 / COORDINATORS_MAX).max(account::UNCHECKED_BYTES);
+    let waiting = args.iter().map(|arg| arg.len()).sum();
+    if is_large && (bytes > left || !stays_below(account::hard_bytes(ctx.core), waiting)) {
+        return Err(ctx.reservation().refusal(bytes));
+    }
+    Ok(is_large)
 }
 
 fn call(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Call {

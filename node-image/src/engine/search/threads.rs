@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use holdfast_search::{Indexes, Worker};
 
 /// More commands than this wait for a coordinator.
-const COORDINATORS_MAX: usize = 32;
+pub(super) const COORDINATORS_MAX: usize = 32;
 
 /// More reads of this node's cursors by other nodes than this wait for a thread.
 const CURSOR_READERS_MAX: usize = 8;
@@ -29,6 +29,7 @@ type Work = Box<dyn FnOnce() + Send>;
 #[derive(Default)]
 pub(super) struct Threads {
     coordinators: Pool,
+    large_coordinator: Pool,
     cursor_readers: Pool,
     background: Pool,
     graphs: Option<Thread>,
@@ -38,9 +39,13 @@ pub(super) struct Threads {
 }
 
 impl Threads {
-    /// Runs work that waits for nodes.
-    pub(super) fn coordinate(&self, work: impl FnOnce() + Send + 'static) {
-        self.coordinators.run("search", COORDINATORS_MAX, Box::new(work));
+    /// Runs work that waits for nodes. Large queries run one at a time.
+    pub(super) fn coordinate(&self, is_large: bool, work: impl FnOnce() + Send + 'static) {
+        if is_large {
+            self.large_coordinator.run("search-large", 1, Box::new(work));
+        } else {
+            self.coordinators.run("search", COORDINATORS_MAX, Box::new(work));
+        }
     }
 
     /// Runs work that waits for shards, and for which another node's coordinator waits.
