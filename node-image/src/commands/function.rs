@@ -200,7 +200,9 @@ fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         replace = true;
     }
     let core = &mut *ctx.core;
+    let before = core.functions.lua_bytes() + core.functions.cached_bytes();
     let name = core.functions.load(&core.config, source, replace, ctx.origin)?;
+    core.memory.recount(before, core.functions.lua_bytes() + core.functions.cached_bytes());
     if uses_server_table(source) {
         ctx.effect_needs(Feature::Redis8);
     }

@@ -208,7 +208,11 @@ fn evalsha_ro(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError
 
 fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let body = args.get(2).copied().unwrap_or_default();
-    match ctx.core.scripts.load(&ctx.core.config, body) {
+    let held = |ctx: &Ctx<'_>| ctx.core.scripts.lua_bytes() + ctx.core.scripts.cached_bytes();
+    let (before, loaded) = (held(ctx), ctx.core.scripts.load(&ctx.core.config, body));
+    let after = held(ctx);
+    ctx.core.memory.recount(before, after);
+    match loaded {
         // A missing script is no reason to stop replicating.
         Err(_) if ctx.is_replay() => {}
         sha => ctx.reply.bulk_str(&sha?),

@@ -26,6 +26,7 @@ use std::time::Instant;
 
 use holdfast_wire::resp::ReplyBuf;
 
+use crate::base::buffer_budget::allowance;
 use crate::config::{Config, Name};
 use crate::lua::api::sha1_hex;
 use crate::lua::runtime::Engine;
@@ -169,7 +170,7 @@ impl Scripts {
             None => {
                 let script = self.compile(config, sha, body)?;
                 self.evaluated.push(Rc::clone(&script));
-                self.make_room()?;
+                self.make_room(config)?;
                 self.ready(&script)?
             }
         };
@@ -207,14 +208,18 @@ impl Scripts {
         Ok(program)
     }
 
-    /// Evicts the least recently used EVAL scripts while there are too many.
-    fn make_room(&mut self) -> Result<(), CommandError> {
-        while self.evaluated.len() > EVALUATED_MAX {
+    /// Evicts the least recently used EVAL scripts while they are too many or too large.
+    fn make_room(&mut self, config: &Config) -> Result<(), CommandError> {
+        let bytes_max = allowance(config.size(Name::Maxmemory), usize::MAX) / 2;
+        let mut bytes: usize = self.evaluated.iter().map(|script| script.bytes()).sum();
+        while self.evaluated.len() > if bytes > bytes_max { 1 } else { EVALUATED_MAX } {
             let all = self.evaluated.iter().enumerate();
             let Some((oldest, _)) = all.min_by_key(|(_, script)| script.used.get()) else { break };
             let oldest = self.evaluated.swap_remove(oldest);
             self.cache.remove(&oldest.sha);
             self.cached_bytes -= oldest.bytes();
+            bytes -= oldest.bytes();
+            self.recent.forget(&oldest);
             self.evicted += 1;
             if let Some(engine) = &self.engine {
                 engine

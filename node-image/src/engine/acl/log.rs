@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::base::buffer_budget::logged;
+
 /// Identical refusals within this interval share an entry.
 const GROUPED_MS_MAX: i64 = 60_000;
 
@@ -53,6 +55,9 @@ pub struct AclLog {
 impl AclLog {
     /// Adds a refusal, and forgets the oldest beyond `entries_max`.
     pub fn add(&mut self, entry: Entry, entries_max: usize) {
+        let client = String::from_utf8_lossy(&logged(entry.client.as_bytes())).into_owned();
+        let (object, username) = (logged(&entry.object), logged(&entry.username));
+        let entry = Entry { object, username, client, ..entry };
         let known = self.entries.iter().take(COMPARED_MAX).position(|(_, old)| old.is_like(&entry));
         let before = known.and_then(|at| self.entries.remove(at));
         let new = Identity { id: self.next_id, created_ms: entry.at_ms };

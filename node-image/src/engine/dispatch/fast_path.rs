@@ -17,8 +17,8 @@ use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::slot::{Slot, key_slot};
 
 use super::context::{Ctx, Origin, Outcome};
-use super::spec::{Command, Flags};
-use super::{Call, checks, finish, keys, settle};
+use super::spec::Command;
+use super::{Call, checks, finish, keys, reserve, settle};
 use crate::engine::clients::{Client, ClientId, ClientKind, ReplyMode};
 use crate::engine::core::Core;
 use crate::engine::keyspace::eviction;
@@ -212,7 +212,7 @@ impl PlainRequest<'_> {
         if !core.pushed_to_executing.is_empty() {
             self.reply.raw(&std::mem::take(&mut core.pushed_to_executing));
         }
-        !is_short || !self.command.flags.has(Flags::DENYOOM)
+        !is_short || !reserve::needs_memory(core, self.command)
     }
 }
 

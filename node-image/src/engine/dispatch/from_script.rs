@@ -13,6 +13,7 @@ use super::{Call, keys, large_unit, open_slot, reserve, run, write_timeout_reply
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::gateway::admission::with_remedy;
+use crate::engine::keyspace::memory::account;
 use crate::engine::replication::receive::memory_limit;
 use crate::engine::standalone;
 use crate::engine::{acl, persistence, replication};
@@ -148,7 +149,10 @@ fn admit(core: &mut Core, rules: &Rules, command: &Command) -> Result<(), Comman
         return Err(CommandError::new("ERR Can not execute the command on a stale replica"));
     }
     let has_effect = command.is_write() || command.flags.has(Flags::MAY_REPLICATE);
-    if core.unit.growth.is_at_limit && has_effect {
+    let is_exhausted = account::is_exhausted(core) && reserve::needs_memory(core, command);
+    if core.unit.growth.is_at_limit && has_effect
+        || is_exhausted && (rules.wrote || rules.allow_oom)
+    {
         return Err(AT_MEMORY_LIMIT);
     }
     // Nothing else stops a script that has begun to write half-way.
@@ -163,7 +167,7 @@ fn admit(core: &mut Core, rules: &Rules, command: &Command) -> Result<(), Comman
             return Err(error);
         }
     }
-    if command.flags.has(Flags::DENYOOM) && !rules.allow_oom && core.memory.is_short {
+    if core.memory.is_short && !rules.allow_oom && reserve::needs_memory(core, command) {
         return Err(CommandError::OOM);
     }
     Ok(())

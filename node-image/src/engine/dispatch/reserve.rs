@@ -1,14 +1,16 @@
 //! What requests and their handlers reserve from the [account](crate::engine::keyspace::memory).
 
+use std::collections::BTreeMap;
+
 use holdfast_search::Contents;
 use holdfast_store::Value;
 
 use super::context::Ctx;
 use super::fast_path::is_log_read;
 use super::spec::{Command, Flags, Group};
-use crate::engine::clients::ClientId;
+use crate::engine::clients::{ClientId, Multi};
 use crate::engine::core::Core;
-use crate::engine::keyspace::memory::account::{Reservation, UNCHECKED_BYTES};
+use crate::engine::keyspace::memory::account::{self, Reservation, UNCHECKED_BYTES};
 use crate::messages::reply::CommandError;
 
 /// A shorter request needs no reservation, even if all of it is indexed.
@@ -20,6 +22,16 @@ pub(crate) const LUA_BYTES_PER_BYTE: usize = 3;
 /// The framing of a bulk string.
 const FRAMING_BYTES: usize = 8;
 
+/// What the node keeps for a key or a channel that a client awaits, watches or subscribes to.
+const REGISTRATION_BYTES: usize = 512;
+/// What compiling a script takes, for each byte of it.
+const SCRIPT_BYTES_PER_BYTE: usize = 8;
+
+/// Commands that can add memory, although Redis allows them above `maxmemory`.
+const MAY_GROW: &str = "expire expireat pexpire pexpireat getex hexpire hexpireat hpexpire \
+    hpexpireat hgetex rename renamenx move smove xautoclaim xclaim xnack xreadgroup xcfgset \
+    json.numincrby json.nummultby json.numpowby ts.createrule";
+
 type Reserved = Result<(), CommandError>;
 
 /// The memory that requests need, going by their arguments.
@@ -27,6 +39,7 @@ type Reserved = Result<(), CommandError>;
 struct Need {
     data: usize,
     effects: usize,
+    work: usize,
     /// The values that they may replace.
     replaced: usize,
     /// What is freed as they run.
@@ -35,6 +48,7 @@ struct Need {
 
 impl Need {
     fn add(&mut self, core: &Core, db: usize, command: &Command, args: &[&[u8]]) -> Reserved {
+        self.work += work_bytes(command, args);
         if !command.flags.has(Flags::DENYOOM) || !command.is_write() {
             return Ok(());
         }
@@ -75,9 +89,35 @@ impl Need {
         let copies = spare.map(|bytes| self.effects.saturating_sub(bytes)).iter().sum();
         let copies = if is_log_read(core) { copies } else { 0 };
         let mut reservation = Reservation::for_growth(core);
-        reservation.take((self.data + copies).saturating_sub(self.released))?;
+        reservation.take((self.data + self.work + copies).saturating_sub(self.released))?;
         reservation.keep(self.data.saturating_sub(self.replaced))
     }
+}
+
+/// What a request takes for its registrations or its script.
+fn work_bytes(command: &Command, args: &[&[u8]]) -> usize {
+    let script =
+        |source: Option<&&[u8]>| source.map_or(0, |text| SCRIPT_BYTES_PER_BYTE * text.len());
+    let registrations = || args.iter().map(|arg| REGISTRATION_BYTES + 4 * arg.len()).sum();
+    match (command.container, command.name) {
+        ("", "eval" | "eval_ro") => script(args.get(1)),
+        ("script" | "function", "load") => script(args.last()),
+        ("", "watch" | "subscribe" | "psubscribe" | "ssubscribe") | ("client", "tracking") => {
+            registrations()
+        }
+        _ if command.flags.has(Flags::BLOCKING) => registrations(),
+        _ => 0,
+    }
+}
+
+/// Whether the command is refused while no key can be evicted.
+#[cold]
+pub(super) fn needs_memory(core: &Core, command: &Command) -> bool {
+    let may_grow = || {
+        MAY_GROW.split(' ').any(|name| name == command.name)
+            || matches!((command.container, command.name), ("script", "load"))
+    };
+    command.flags.has(Flags::DENYOOM) || account::is_exhausted(core) && may_grow()
 }
 
 /// Reserves what a request stores and logs.
@@ -90,15 +130,51 @@ pub(super) fn request(core: &Core, db: usize, command: &Command, args: &[&[u8]])
 /// The same for all requests of a transaction.
 pub(super) fn transaction(core: &Core, id: ClientId) -> Reserved {
     let Some(client) = core.clients.get(id) else { return Ok(()) };
-    let Some(multi) = client.multi.as_ref().filter(|it| it.bytes >= SHORT_REQUEST_BYTES) else {
+    let Some(multi) = client.multi.as_ref() else { return Ok(()) };
+    if let Some(max) = core.memory.client_bytes_max.filter(|_| !client.no_evict)
+        && let bytes = removed_bytes(core, client.db, multi)
+        && 2 * bytes > max
+    {
+        return Err(reply_refusal(bytes));
+    }
+    if multi.bytes < SHORT_REQUEST_BYTES {
         return Ok(());
-    };
+    }
     let mut need = Need { released: multi.bytes, ..Need::default() };
     for (command, args) in &multi.queued {
         need.add(core, client.db, command, &args.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
     }
     // Later writes may overwrite earlier ones, so only the peak is known.
     Need { replaced: need.data, ..need }.reserve(core)
+}
+
+/// About what a transaction removes and returns in pieces that are too small for their own check.
+fn removed_bytes(core: &Core, db: usize, multi: &Multi) -> usize {
+    const REMOVALS: [&str; 7] = ["getdel", "getset", "lpop", "rpop", "spop", "zpopmin", "zpopmax"];
+    let mut counts = BTreeMap::<&[u8], usize>::new();
+    let removals = multi.queued.iter().filter(|(command, _)| REMOVALS.contains(&command.name));
+    for key in removals.filter_map(|(_, args)| args.get(1)) {
+        *counts.entry(key).or_default() += 1;
+    }
+    let bytes = |(key, count): (&[u8], usize)| {
+        let len = match core.store.stored_key(db, key)?.value().as_ref() {
+            Value::List(list) => list.len(),
+            Value::Set(set) => set.len(),
+            Value::SortedSet(set) => set.len(),
+            _ => 1,
+        };
+        let each = core.store.entry_bytes(db, key)?.checked_div(len)?;
+        (each <= UNCHECKED_BYTES).then(|| each * count.min(len))
+    };
+    counts.into_iter().filter_map(bytes).sum()
+}
+
+fn reply_refusal(bytes: usize) -> CommandError {
+    CommandError::text(format!(
+        "OOM The reply of {} MiB would exceed 'maxmemory-clients'. Remove less at once, or raise \
+         that limit.",
+        bytes.div_ceil(1 << 20)
+    ))
 }
 
 impl Ctx<'_> {
@@ -192,11 +268,7 @@ impl Ctx<'_> {
         // A reply's buffer doubles as it grows.
         let buffer_bytes = if count > 1 { 2 * reply_bytes } else { reply_bytes };
         if 2 * earlier_bytes + buffer_bytes > self.reply_bytes_max() {
-            return Err(CommandError::text(format!(
-                "OOM The reply of {} MiB would exceed 'maxmemory-clients'. Remove less at once, or \
-                 raise that limit.",
-                (earlier_bytes + reply_bytes).div_ceil(1 << 20)
-            )));
+            return Err(reply_refusal(earlier_bytes + reply_bytes));
         }
         let in_lua =
             usize::from(self.core.scripts.running.is_some()) * LUA_BYTES_PER_BYTE * reply_bytes;

@@ -1,8 +1,7 @@
 //! A small cache of the most recently run scripts.
 //!
 //! Clients send the same few scripts repeatedly. These are found by their text, without computing a
-//! digest or looking up the Lua function. They are always in the main script cache too, because
-//! that holds far more.
+//! digest or looking up the Lua function. They are always in the main script cache too.
 
 use std::rc::Rc;
 
@@ -54,6 +53,13 @@ impl Recent {
             None => self.ready.push(new),
         }
         self.oldest = (self.oldest + 1) % READY_MAX;
+    }
+
+    pub(super) fn forget(&mut self, script: &Rc<Script>) {
+        if let Some(at) = self.ready.iter().position(|ready| Rc::ptr_eq(&ready.script, script)) {
+            self.ready.remove(at);
+            self.oldest = self.ready.len();
+        }
     }
 
     /// Makes a cached script findable by its text too.

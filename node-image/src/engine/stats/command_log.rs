@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 
 use super::latency::{SlowCommand, shortened};
+use crate::base::buffer_budget::logged;
 use crate::config::{Config, Name};
 
 /// Which size a log records.
@@ -84,7 +85,7 @@ impl CommandLog {
             micros: bytes as u64,
             args: shortened(args),
             address: address.to_owned(),
-            name: name.to_vec(),
+            name: logged(name),
         });
         log.next_id += 1;
         log.entries.truncate(log.entries_max);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::latency::histogram::Histogram;
+use crate::base::buffer_budget::LOGGED_BYTES_MAX;
 use crate::engine::dispatch::command_table::CommandTable;
 use crate::engine::dispatch::spec::Command;
 
@@ -155,7 +156,7 @@ impl CommandStats {
         let code = text.split([' ', '\r', '\n']).next().unwrap_or("ERR");
         if let Some(count) = self.errors.get_mut(code) {
             *count += 1;
-        } else if self.errors.len() < ERROR_KINDS_MAX {
+        } else if self.errors.len() < ERROR_KINDS_MAX && code.len() <= LOGGED_BYTES_MAX {
             self.errors.insert(code.to_owned(), 1);
         }
     }

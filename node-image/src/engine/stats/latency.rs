@@ -6,6 +6,7 @@ pub mod histogram;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use crate::base::buffer_budget::logged;
 use crate::base::clock::thread_time;
 use crate::base::latency_event::Event;
 use crate::base::stats::Stats;
@@ -118,7 +119,7 @@ impl Latency {
             micros: u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
             args: shortened(args),
             address: address.to_owned(),
-            name: name.to_vec(),
+            name: logged(name),
         };
         self.entries.push_front(entry);
         self.entries.truncate(self.entries_max);

@@ -303,7 +303,9 @@ const MEMORY: Check = Check {
     decide: |core, request| {
         let is_refused = request.is_external()
             && eviction::is_short(core)
-            && (request.some_have.has(Flags::DENYOOM) || request.is_queued());
+            && (request.some_have.has(Flags::DENYOOM)
+                || request.is_queued()
+                || reserve::needs_memory(core, request.command));
         if is_refused { Err(Stop::Refuse(CommandError::OOM)) } else { Ok(()) }
     },
     is_idle: |_, _| true,
