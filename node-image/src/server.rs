@@ -165,6 +165,9 @@ impl EventLoop {
         accept::route_held(core);
         watch.passed("sockets");
         self.resume_clients(core);
+        if dispatch::unblock::has_room_for_deferred(core) {
+            dispatch::unblock::serve_deferred(core);
+        }
         dispatch::expire_blocked(core);
         watch.passed("resumed");
         if core.now_ms >= self.next_tick_ms {
@@ -178,7 +181,8 @@ impl EventLoop {
     fn may_wait(&self, core: &Core, wait_ms: Option<u64>) -> Duration {
         let busy = core.has_queued_clients()
             || !self.reported.is_empty()
-            || !self.postponed.is_empty()
+            || !self.postponed.is_empty() && !core.awaits_release()
+            || dispatch::unblock::has_room_for_deferred(core)
             || self.to_accept
             || persistence::wants_turn(core)
             || snapshot::wants_turn(core)

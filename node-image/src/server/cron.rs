@@ -68,6 +68,7 @@ impl EventLoop {
         search::cron(core);
         core.end_unit();
         dispatch::unblock::retry_claimers(core);
+        dispatch::unblock::serve_deferred(core);
     }
 }
 

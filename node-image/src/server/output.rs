@@ -4,7 +4,7 @@ use std::io;
 
 use super::send_budget::{self, BudgetedWriter};
 use crate::engine::clients::output_limit::check_output_size;
-use crate::engine::clients::{Client, ClientId, ClientKind};
+use crate::engine::clients::{Client, ClientId, ClientKind, turns};
 use crate::engine::core::Core;
 use crate::engine::dispatch::{self, write_lease};
 use crate::engine::gateway;
@@ -45,6 +45,7 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
     let is_writing_turn = write_lease::is_writing_turn(core);
     let keeps_buffers = core.memory.keeps_reply_buffers;
     let is_urgent = core.exit_code.is_some() || core.scripts.running.is_some();
+    let is_crowded = turns::is_half_full(core);
     let budget = send_budget::of(core, id);
     let Some(client) = core.clients.get_mut(id) else { return };
     client.flush_queued = false;
@@ -67,6 +68,9 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
         Ok(written) => {
             if !keeps_buffers {
                 client.output.give_back();
+                if is_crowded && client.output.is_empty() {
+                    client.output.shrink_to_fit();
+                }
             }
             client.written_bytes += written as u64;
             // The remaining output is sent in a later turn.

@@ -1,20 +1,21 @@
-//! Ends a turn that has written much, and serves its remaining clients first in the next one.
+//! Ends a turn that has written or replied much, and serves its other clients first in the next.
 //!
 //! A turn's writes are in the log, in a batch of the append-only file and in each replica's output
 //! at once, and a restart reads a batch whole. Many writers in one turn could exceed the memory
 //! limit. A postponed client's requests stay in its socket, and wait no longer than they would
-//! behind the same writes in one turn.
+//! behind the same writes in one turn. Replies leave only at its end, so they add up too.
 
 use super::{EventLoop, socket};
 use crate::engine::clients::{ClientId, ClientKind};
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory::resident;
 
-/// Whether this turn should add no more writes.
+/// Whether this turn should add no more writes or replies.
 #[inline]
 pub(super) fn is_turn_full(core: &Core) -> bool {
     core.memory.resident.limit().is_some()
-        && resident::step(core).is_some_and(|step| core.turn_bytes() > step as u64)
+        && (resident::step(core).is_some_and(|step| core.turn_bytes() > step as u64)
+            || core.clients.claims > core.turn_claims_max)
 }
 
 impl EventLoop {

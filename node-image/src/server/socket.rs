@@ -26,6 +26,9 @@ const PIPELINE_BYTES: usize = 128 * 1024;
 /// group.
 const IN_PLACE_BYTES: u64 = 4096;
 
+/// From this size, an incomplete request is checked against the memory limit.
+const LARGE_INPUT_BYTES: usize = 1 << 20;
+
 enum Drained {
     /// The socket is empty.
     Yes,
@@ -215,7 +218,8 @@ fn run_what_came(core: &mut Core, id: ClientId, read: u64, drained: &Drained, sc
                 client.left_unread = true;
             }
         }
-        Drained::Broken => core.close(id),
+        // Many can break in one turn, each with replies that no limit counts any more.
+        Drained::Broken => core.cut(id),
     }
 }
 
@@ -296,6 +300,8 @@ pub(super) fn check_input_size(core: &mut Core, id: ClientId) {
         );
         core.shared.stats.query_buffer_disconnections.add(1);
         core.cut(id);
+    } else if waiting > LARGE_INPUT_BYTES && !client.parser.is_fresh() {
+        core.check_large_input(id);
     }
 }
 
@@ -356,6 +362,15 @@ mod tests {
         core.clients.get_mut(id).unwrap().paused = false;
         resume(&mut core, id);
         assert_eq!(core.clients.get(id).unwrap().output.len(), 2 * b":16000\r\n".len());
+    }
+
+    #[test]
+    fn the_replies_of_a_broken_connection_are_freed_at_once() {
+        let mut core = core();
+        let (id, _other) = connect(&mut core);
+        say(&mut core, id, &["ECHO", &"x".repeat(20_000)]);
+        run_what_came(&mut core, id, 0, &Drained::Broken, &[]);
+        assert!(core.clients.get(id).unwrap().memory_bytes() < 4096);
     }
 
     /// It could be the SCRIPT KILL that ends the script.

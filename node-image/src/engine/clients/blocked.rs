@@ -62,6 +62,8 @@ pub struct BlockedClients {
     pub(crate) claimers: BTreeSet<ClientId>,
     /// Clients that wait only for their deadline, while their relay is in doubt.
     pub(crate) suspended: BTreeSet<ClientId>,
+    /// Streams with readers whose replies did not fit yet.
+    pub(crate) deferred: BTreeSet<Key>,
     /// The source of sequence numbers for arrivals and queues.
     counter: u64,
 }
@@ -93,6 +95,22 @@ impl BlockedClients {
             let after = (lane == Demand::Stream).then(|| demand::read_position(blocked, index));
             (lane.clone(), after.flatten().unwrap_or_default())
         });
+    }
+
+    /// Moves the deadline of a reader of a deferred stream. False for any other client.
+    pub(crate) fn extend_if_deferred(
+        &mut self,
+        id: ClientId,
+        it: &mut Blocked,
+        to_ms: i64,
+    ) -> bool {
+        let is_awaited = |(db, key): &Key| *db == it.db && it.block.keys.contains(key);
+        let is_deferred = self.deferred.iter().any(is_awaited) && Demand::of(it) == Demand::Stream;
+        if is_deferred && let Some(from_ms) = it.block.deadline_ms.replace(to_ms) {
+            self.deadlines.remove(&(from_ms, id));
+            self.deadlines.insert((to_ms, id));
+        }
+        is_deferred
     }
 
     /// Takes a client out of its queues, until it is added again.

@@ -331,8 +331,7 @@ impl Core {
         for client in self.clients.iter_mut() {
             client.input.shrink_to_fit();
             client.parser.give_back();
-            client.output.shrink();
-            client.output.shrink();
+            client.output.shrink_to_fit();
         }
         self.log.trim();
         self.unit.trim();

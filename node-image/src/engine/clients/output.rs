@@ -370,6 +370,12 @@ impl Output {
         }
     }
 
+    /// Shrinks the open buffer whatever its peak was.
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.peak_bytes = self.open.len();
+        self.shrink();
+    }
+
     /// The recent peak length of the open buffer.
     pub fn peak_bytes(&self) -> usize {
         self.peak_bytes.max(self.open.len())

@@ -12,14 +12,15 @@
 //!
 //! A gateway's stream cannot be left unread, so the gateway sends one large request at a time.
 
-use std::collections::VecDeque;
+mod estimates;
 
-use holdfast_wire::resp::request::{Limits, Parser, Step};
+use std::collections::VecDeque;
 
 use super::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
-use crate::engine::dispatch::{self, spec::Flags};
+use crate::engine::dispatch;
 use crate::engine::keyspace::memory::account;
+use estimates::{Precedent, expected_request_bytes, largest_reply, note_reply};
 
 /// A client that claims more than this is large. A deep pipeline takes less.
 pub(super) const LARGE_BYTES: usize = 512 * 1024;
@@ -27,39 +28,14 @@ pub(super) const LARGE_BYTES: usize = 512 * 1024;
 const REPLY_BYTES_MIN: usize = 64 * 1024;
 /// Turns of at most this size have more room than larger ones.
 const MEDIUM_BYTES: usize = 128 * 1024;
-/// So much of a client's input is searched for reads of large values.
-const SEARCHED_BYTES: usize = 256 * 1024;
 /// What is read at a time from a client that may have to wait, and kept of an empty buffer.
 const READ_BYTES: usize = 16 * 1024;
 /// The same while the node is congested. A client that waits with so little claims nothing.
 const CONGESTED_BYTES: usize = 1024;
-/// What the parser keeps for an argument, in a list that doubles.
-const ARGUMENT_BYTES: usize = 32;
-/// A transaction is taken to have so many more commands like its first large one.
-const QUEUED_COMMANDS: usize = 3;
 /// How long the line may stand still.
 const STILL_MS_MAX: i64 = 5000;
-
-/// The commands that answer with the whole values of their keys.
-const WHOLE_READS: [&str; 13] = [
-    "get",
-    "mget",
-    "getex",
-    "getdel",
-    "dump",
-    "hgetall",
-    "hvals",
-    "hkeys",
-    "smembers",
-    "json.get",
-    "json.mget",
-    "bf.scandump",
-    "cf.scandump",
-];
-/// Those that do if their range has no end.
-const RANGE_READS: [&str; 6] = ["getrange", "lrange", "zrange", "zrevrange", "xrange", "xrevrange"];
-/// Those that can answer with much without naming a large key.
-const KEYLESS_READS: [&str; 4] = ["keys", "scan", "ts.mrange", "ts.mrevrange"];
+/// The same after a standstill, until memory is free again. Many in line may not read either.
+const STALLED_MS_MAX: i64 = 100;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Turn {
@@ -77,17 +53,11 @@ pub(super) struct Turns {
     holders: Vec<(ClientId, usize)>,
     /// When the line began, or last moved.
     moved_ms: i64,
+    is_stalled: bool,
     /// What large clients kept through the last standstill. Nobody waits for that again.
     standing_bytes: usize,
     /// The latest large reply, for commands whose keys do not show the size of theirs.
     precedent: Option<Precedent>,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Precedent {
-    command: &'static str,
-    bytes: usize,
-    at_ms: i64,
 }
 
 /// Whether the next large reply might not fit.
@@ -97,6 +67,12 @@ pub(crate) fn is_crowded(core: &Core) -> bool {
     core.memory.client_bytes_max.is_some_and(|max| {
         all.charges.large_bytes > max / 16 || all.claims > max / 2 || !all.turns.line.is_empty()
     })
+}
+
+/// Whether clients claim half of `maxmemory-clients`.
+#[inline]
+pub(crate) fn is_half_full(core: &Core) -> bool {
+    core.memory.client_bytes_max.is_some_and(|max| core.clients.claims > max / 2)
 }
 
 /// Whether many clients that are not large take much together, as when writers wait for the disk.
@@ -165,9 +141,12 @@ pub(crate) fn pass(core: &mut Core) {
         let max = core.memory.client_bytes_max.unwrap_or(usize::MAX);
         if core.clients.get(id).is_some_and(|client| waits(core, id) && !client.close_now) {
             if !has_room(core, id, bytes, max) {
-                if core.now_ms - core.clients.turns.moved_ms < STILL_MS_MAX {
+                core.clients.turns.is_stalled &= is_half_full(core);
+                let Turns { is_stalled, moved_ms, .. } = core.clients.turns;
+                if core.now_ms - moved_ms < if is_stalled { STALLED_MS_MAX } else { STILL_MS_MAX } {
                     return;
                 }
+                core.clients.turns.is_stalled = true;
                 end_turns(core, max);
                 core.clients.turns.standing_bytes = core.clients.charges.passing_bytes;
             }
@@ -219,17 +198,6 @@ fn may_run(core: &mut Core, id: ClientId, max: usize) -> bool {
     !(REPLY_BYTES_MIN..=max).contains(&bytes) || ask(core, id, bytes, max)
 }
 
-/// A large reply ends its client's batch, so it is that of the last command.
-fn note_reply(core: &mut Core, id: ClientId) {
-    let is_large = |client: &&Client| client.has_backlog && client.output.len() > REPLY_BYTES_MIN;
-    let Some(client) = core.clients.get(id).filter(is_large) else { return };
-    if let Some(command) = client.last_command.filter(|it| !it.flags.has(Flags::FAST)) {
-        let command = if command.container.is_empty() { command.name } else { command.container };
-        let bytes = client.output.held_bytes();
-        core.clients.turns.precedent = Some(Precedent { command, bytes, at_ms: core.now_ms });
-    }
-}
-
 /// Ends a turn that has been used, and asks for one if a large request has begun.
 fn review_input(core: &mut Core, id: ClientId, max: usize) {
     let (is_crowded, turn) = (is_crowded(core), core.clients.turn(id));
@@ -271,7 +239,7 @@ fn ask(core: &mut Core, id: ClientId, bytes: usize, max: usize) -> bool {
     core.clients.set_turn(id, Turn::Awaited);
     core.count_client(id);
     if core.clients.turns.line.is_empty() {
-        core.clients.turns.moved_ms = core.now_ms;
+        (core.clients.turns.moved_ms, core.clients.turns.is_stalled) = (core.now_ms, false);
         if has_room(core, id, bytes, max) {
             hold(core, id, bytes);
             return true;
@@ -311,60 +279,4 @@ fn has_room(core: &mut Core, id: ClientId, bytes: usize, max: usize) -> bool {
     let is_alone = holders.is_empty() && passing_bytes == turns.standing_bytes;
     turns.holders = holders;
     is_alone || core.clients.claims + promised <= room
-}
-
-/// The size of a large incomplete request, if its missing arguments are like those so far. Else 0.
-fn expected_request_bytes(client: &Client, with_medium: bool) -> usize {
-    let input = client.input.get(client.input_start..).unwrap_or_default();
-    let known = input.len().max(client.parser.wanted().unwrap_or(0));
-    let is_estimated = client.parser.estimated_len().is_some_and(|len| len > REPLY_BYTES_MIN);
-    let least = if with_medium { 2 * CONGESTED_BYTES } else { LARGE_BYTES };
-    let is_large = known > least || client.parser.passed_bytes() > 0 || is_estimated;
-    if client.parser.is_fresh() || client.is_stream() || !is_large {
-        return 0;
-    }
-    let digits = input.iter().skip(1).map_while(|byte| char::from(*byte).to_digit(10)).take(10);
-    let count = digits.fold(0, |count, digit| count * 10 + digit as usize);
-    let seen = client.parser.args().len().max(1);
-    let bytes = (known / seen + ARGUMENT_BYTES).saturating_mul(count.saturating_sub(1)).max(known);
-    bytes.saturating_add(match client.multi {
-        Some(_) => bytes.max(QUEUED_COMMANDS * bytes.min(LARGE_BYTES)),
-        // The buffer doubles, unless it holds a large argument.
-        None => bytes.min(2 * READ_BYTES),
-    })
-}
-
-/// The size of the largest reply to the client's complete requests, as far as their keys show it.
-fn largest_reply(core: &Core, client: &Client) -> usize {
-    let input = client.input.get(client.input_start..).unwrap_or_default();
-    let input = input.get(..SEARCHED_BYTES).unwrap_or(input);
-    let (mut parser, mut at, mut largest) = (Parser::new(), 0, 0);
-    while let Ok(Step::Request { end }) =
-        parser.next(input, at, &Limits::authenticated(input.len()))
-    {
-        let args: Vec<&[u8]> =
-            parser.args().iter().filter_map(|arg| input.get(arg.clone())).collect();
-        let is_exec = args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"exec"));
-        let queued = client.multi.iter().filter(|_| is_exec).flat_map(|multi| &multi.queued);
-        let queued: usize = queued.map(|(_, args)| reply_bytes(core, client.db, args)).sum();
-        (at, largest) = (end, largest.max(queued + reply_bytes(core, client.db, &args)));
-    }
-    largest
-}
-
-fn reply_bytes(core: &Core, db: usize, args: &[impl AsRef<[u8]>]) -> usize {
-    let Some((name, rest)) = args.split_first() else { return 0 };
-    let is_in =
-        |all: &[&str]| all.iter().any(|one| name.as_ref().eq_ignore_ascii_case(one.as_bytes()));
-    let is_endless = || rest.iter().any(|arg| matches!(arg.as_ref(), b"-1" | b"+" | b"+inf"));
-    let stored = || rest.iter().filter_map(|key| core.store.entry_bytes(db, key.as_ref())).sum();
-    if is_in(&WHOLE_READS) || is_in(&RANGE_READS) && is_endless() {
-        return stored();
-    }
-    let applies = |it: &Precedent| {
-        core.now_ms - it.at_ms < STILL_MS_MAX
-            && is_in(&[it.command])
-            && (is_in(&KEYLESS_READS) || stored() >= REPLY_BYTES_MIN)
-    };
-    core.clients.turns.precedent.filter(applies).map_or(0, |it| it.bytes)
 }

@@ -3,6 +3,9 @@
 //! After a unit of work, the commands blocked on its keys run again, oldest first, each as its own
 //! unit. They may unblock others in turn. A command that still finds nothing keeps its position,
 //! and those behind it in its lane are skipped.
+//!
+//! One entry wakes all readers of a stream. Once their replies crowd `maxmemory-clients`, the rest
+//! are *deferred* until those have been sent.
 
 use holdfast_cluster::{Access, Down, Presence, Route};
 use holdfast_store::Value;
@@ -13,6 +16,7 @@ use super::context::{Origin, Outcome};
 use super::{Call, backpressure, close_reply, open_reply, run, write_timeout_reply};
 use crate::engine::clients::ClientId;
 use crate::engine::clients::blocked::demand::Demand;
+use crate::engine::clients::turns::is_half_full;
 use crate::engine::core::Core;
 use crate::engine::gateway::{blocking, ending};
 use crate::engine::standalone::relayed;
@@ -23,11 +27,17 @@ use crate::messages::reply::CommandError;
 /// itself, because each woken command removes an element. This limit only guards against bugs.
 const ROUNDS_MAX: usize = 1_000_000;
 
+/// Readers with replies of this size in all are never deferred, so that they make progress.
+const WOKEN_BYTES_MIN: usize = 64 << 10;
+/// A deferred reader's timeout is extended in steps of this length.
+const EXTENSION_MS: i64 = 100;
+
 /// Runs the commands that wait for keys touched so far.
 pub fn serve_touched(core: &mut Core) {
     if core.blocked.is_empty() {
         return;
     }
+    let claims_max = core.clients.claims + WOKEN_BYTES_MIN;
     for _ in 0..ROUNDS_MAX {
         let Some(key) = core.blocked.pop_touched() else { return };
         let mut exhausted = None;
@@ -38,11 +48,29 @@ pub fn serve_touched(core: &mut Core) {
             };
             let next = core.blocked.next_waiter(&key, exhausted.clone(), list_len);
             let Some((lane, id)) = next.map(|(lane, id)| (lane.clone(), id)) else { break };
-            if !serve(core, id, &lane, &key) {
+            if lane == Demand::Stream && core.clients.claims > claims_max && is_half_full(core) {
+                core.blocked.deferred.insert(key.clone());
                 exhausted = Some(lane);
+            } else if !serve(core, id, &lane, &key) {
+                exhausted = Some(lane);
+            } else if matches!(lane, Demand::Stream | Demand::Group(..)) {
+                core.on_pushed(id);
             }
         }
     }
+}
+
+/// Whether deferred readers could be served now.
+pub(crate) fn has_room_for_deferred(core: &Core) -> bool {
+    !core.blocked.deferred.is_empty() && !is_half_full(core)
+}
+
+/// Serves some deferred readers.
+pub(crate) fn serve_deferred(core: &mut Core) {
+    for (db, key) in std::mem::take(&mut core.blocked.deferred) {
+        core.blocked.touched(db, &key);
+    }
+    serve_touched(core);
 }
 
 /// Retries the clients in XREADGROUP CLAIM, because pending entries may have become idle, and the
@@ -224,6 +252,12 @@ fn run_again(core: &mut Core, id: ClientId) -> bool {
 /// Sends the timeout reply to blocked clients whose deadline has passed.
 pub fn expire_blocked(core: &mut Core) {
     while let Some(id) = core.blocked.next_expired(core.now_ms) {
+        // A reader from `$` would miss the entry that it was deferred for.
+        if let Some(blocked) = core.clients.get_mut(id).and_then(|client| client.blocked.as_mut())
+            && core.blocked.extend_if_deferred(id, blocked, core.now_ms + EXTENSION_MS)
+        {
+            continue;
+        }
         if !unblock(core, id, None) {
             return;
         }

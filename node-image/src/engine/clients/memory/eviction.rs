@@ -9,6 +9,7 @@ use crate::engine::clients::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
 use crate::engine::dispatch;
 use crate::engine::gateway::ending;
+use crate::engine::keyspace::memory::resident;
 use crate::net::transport::Socket;
 
 const REPLY_TOO_LARGE: &str = "UNKNOWN Commands without a reply may have run. The node closed this \
@@ -35,9 +36,7 @@ impl Core {
                 && client.output.open_capacity() > SMALL_BYTES
                 && !self.memory.keeps_reply_buffers
             {
-                // The first call only forgets the peak.
-                client.output.shrink();
-                client.output.shrink();
+                client.output.shrink_to_fit();
             }
         }
         self.count_clients();
@@ -51,7 +50,24 @@ impl Core {
                 return;
             }
             sum -= bytes;
-            self.evict_client(id, bytes);
+            // A publisher's request is freed, and its client checked, when it has run.
+            if self.executing != Some(id) {
+                self.evict_client(id, bytes);
+            }
+        }
+    }
+
+    /// Disconnects a client that `maxmemory-clients` does not bound, if the rest of its request would
+    /// exceed the memory limit.
+    #[cold]
+    pub(crate) fn check_large_input(&mut self, id: ClientId) {
+        let has_bound = self.memory.client_bytes_max.is_some();
+        let is_exempt = |it: &&Client| !has_bound || it.is_migration || it.is_peer || it.no_evict;
+        let Some(client) = self.clients.get(id).filter(is_exempt) else { return };
+        let received = client.input.len() - client.input_start;
+        let missing = client.parser.wanted().unwrap_or(0).saturating_sub(received);
+        if client.kind == ClientKind::Normal && !resident::can_grow(self, missing) {
+            self.evict_client(id, received + missing);
         }
     }
 
