@@ -141,3 +141,30 @@ fn cluster_mode_is_refused_while_a_compaction_rule_joins_two_slots() {
     assert_eq!(node.ask("TS.ADD raw 5 1"), "5");
     assert_compacted("cluster mode", &mut node.connect(), "raw", "{raw}sums");
 }
+
+#[test]
+fn a_sketch_moves_only_if_both_nodes_have_room_for_its_request() {
+    let cluster = Cluster::create(2, 0, EXTRA);
+    let [target, source] = &cluster.nodes[..] else { unreachable!() };
+    run_all(&mut source.connect(), "CMS.INITBYDIM a 500000 10; CMS.INCRBY a item 7");
+    for (limits_mib, short) in
+        [([256, 48], Some(source)), ([24, 256], Some(target)), ([256; 2], None)]
+    {
+        for (node, mib) in cluster.nodes.iter().zip(limits_mib) {
+            assert_eq!(node.ask(&format!("CONFIG SET holdfast-memory-limit {mib}mb")), "OK");
+            let line = format!("holdfast_memory_limit:{}", mib << 20);
+            eventually("it applies", || node.ask("INFO memory").contains(&line));
+        }
+        let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 15495 15495 NODE {}", target.id());
+        eventually("it begins", || source.ask(&line) == "OK");
+        let Some(short) = short else { break };
+        eventually("it fails", || job_state(&cluster, 1).0 == "failed");
+        let error = job_state(&cluster, 1).2;
+        assert!(error.contains("a value of 20 MiB in slot 15495"), "{error}");
+        let peak_kib = short.status("VmHWM").unwrap() - short.status("RssFile").unwrap();
+        assert!(peak_kib < 24 << 10, "{peak_kib}");
+        assert_eq!(source.ask("CMS.QUERY a item"), "[7]");
+    }
+    wait_job(&cluster, 1);
+    assert_eq!(target.ask("CMS.QUERY a item"), "[7]");
+}

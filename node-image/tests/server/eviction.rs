@@ -5,6 +5,8 @@ mod bursts;
 mod container;
 mod large_keys;
 mod large_scripts;
+mod leftovers;
+mod replays;
 mod shapes;
 
 use holdfast_wire::resp::value::Value;

@@ -9,7 +9,8 @@ use crate::harness::{Client, Node, eventually, info, text};
 
 /// Runs a command for each `i` up to `count`, where `m` is a member of 10 kB.
 pub(super) fn repeat(client: &mut Client, count: usize, call: &str) {
-    let script = format!("for i=1,{count} do local m=i..ARGV[1] redis.call({call}) end return 1");
+    let call = call.replace(",m", ",i..ARGV[1]");
+    let script = format!("for i=1,{count} do redis.call({call}) end return 1");
     assert_eq!(text(&client.call(&["EVAL", &script, "0", &"x".repeat(10_000)])), "1");
 }
 

@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
+use std::time::{Duration, Instant};
 
 use holdfast_wire::resp::request::encode;
 
@@ -95,4 +96,64 @@ fn clients_that_stop_within_a_request_make_way_for_those_that_wait() {
     }
     assert_eq!(text(&client.call(&["SET", "a", &value])), "OK");
     assert_eq!(number(&mut client, "evicted_clients"), 4);
+}
+
+#[test]
+fn io_threads_read_little_ahead_of_clients_that_wait() {
+    let node = limited_with("noeviction", &["--io-threads", "3", "--maxmemory-clients", "10%"]);
+    burst(&node, 200, &vec![vec!["SET", "a", &"v".repeat(20_000)]; 5]);
+}
+
+#[test]
+fn many_pipelines_of_small_reads_wait_for_the_replies_before_them() {
+    let node = limited_with("noeviction", &["--appendonly", "yes", "--maxmemory-clients", "10%"]);
+    assert_eq!(node.client().ask("SETRANGE a 3999 x"), "4000");
+    burst(&node, 500, &[vec![vec!["INCR", "b"]], vec![vec!["GET", "a"]; 10]].concat());
+}
+
+#[test]
+fn large_queries_run_one_at_a_time() {
+    let node = limited("allkeys-lru");
+    let mut client = node.client();
+    assert_eq!(client.ask("FT.CREATE i PREFIX 1 d SCHEMA g TAG"), "OK");
+    repeat(&mut client, 2000, "'HSET','d'..i,'g',i%10");
+    fill(&mut client, 42);
+    let tags = (5..10_000).map(|tag| tag.to_string()).collect::<Vec<_>>().join("|");
+    let line = format!("FT.AGGREGATE i -@g:{{{tags}}} GROUPBY 1 @g TIMEOUT 0");
+    burst(&node, 32, &[line.split(' ').collect()]);
+    assert_within_limit(&node, "the queries");
+}
+
+#[test]
+fn every_reader_of_a_stream_gets_a_large_entry() {
+    let node = limited_with("noeviction", &["--maxmemory-clients", "10%"]);
+    let mut readers = [(); 200].map(|()| node.client());
+    readers.iter_mut().for_each(|one| one.send(&["XREAD", "BLOCK", "0", "STREAMS", "s", "$"]));
+    node.wait_for_blocked(200);
+    node.client().call(&["XADD", "s", "*", "f", &"v".repeat(400_000)]);
+    readers.iter_mut().for_each(|one| assert!(text(&one.receive()).len() > 400_000));
+    assert_within_limit(&node, "the readers");
+}
+
+#[test]
+fn a_publisher_is_not_closed_for_the_buffers_of_its_subscribers() {
+    let node = Node::start(&["--maxmemory-clients", "2mb"]);
+    let mut subscribers = [(); 20].map(|()| node.client());
+    subscribers.iter_mut().for_each(|one| _ = one.ask("SUBSCRIBE c"));
+    assert_eq!(text(&node.client().call(&["PUBLISH", "c", &"v".repeat(200_000)])), "20");
+}
+
+#[test]
+#[ignore = "slow"]
+fn many_clients_that_do_not_read_stop_the_line_only_once() {
+    let node =
+        limited_with("noeviction", &["--appendonly", "yes", "--maxmemory-clients", "9600kb"]);
+    let (mut client, mut stuck) = (node.client(), [(); 50].map(|()| node.client()));
+    assert_eq!(client.ask("SETRANGE a 1048575 x"), "1048576");
+    stuck.iter_mut().for_each(|one| one.send_raw(&encode(&["GET", "a"]).repeat(20)));
+    // Their sockets fill meanwhile.
+    std::thread::sleep(Duration::from_millis(500));
+    let began = Instant::now();
+    assert_eq!(client.call(&["GET", "a"]).as_bytes().map(<[u8]>::len), Some(1 << 20));
+    assert!(began.elapsed() < Duration::from_secs(15));
 }

@@ -1,5 +1,6 @@
 //! A node whose `maxmemory` is three quarters of its memory limit stays below that limit.
 
+use super::account::repeat;
 use super::number;
 use super::shapes::{
     HASHES_WITH_FIELD_TTL, STREAMS_WITH_GROUP, STRINGS_100_KB, Shape, Writer, peak_bytes,
@@ -13,10 +14,14 @@ pub(super) fn limited(policy: &str) -> Node {
 }
 
 pub(super) fn limited_with(policy: &str, extra: &[&str]) -> Node {
+    limited_in(tempfile::tempdir().unwrap(), policy, extra)
+}
+
+pub(super) fn limited_in(dir: tempfile::TempDir, policy: &str, extra: &[&str]) -> Node {
     let limit = LIMIT_BYTES.to_string();
     let limits = ["--holdfast-memory-limit", &limit, "--maxmemory", "48mb"];
     let others = ["--maxmemory-policy", policy, "--save", "", "--rdbcompression", "no"];
-    Node::start(&[&limits[..], &others, &["--enable-debug-command", "yes"], extra].concat())
+    Node::start_in(dir, &[&limits[..], &others, &["--enable-debug-command", "yes"], extra].concat())
 }
 
 pub(super) fn replicate(replica: &Node, primary: &Node) {
@@ -77,9 +82,10 @@ fn a_cache_whose_values_change_their_size_stays_within_the_limit() {
 fn gaps_that_new_values_cannot_use_refuse_writes_before_the_limit() {
     let node = limited("noeviction");
     let mut client = node.client();
-    let mut small = Writer::new(|n, _| format!("SET k{n} #2000"));
+    // Compaction does not move the fields of a large hash.
+    let mut small = Writer::new(|n, _| format!("HSET h k{n} #2000"));
     small.fill(&mut client);
-    write(&mut client, |n, _| format!("DEL k{} k{} k{}", 4 * n, 4 * n + 1, 4 * n + 2), 6000);
+    write(&mut client, |n, _| format!("HDEL h k{} k{} k{}", 4 * n, 4 * n + 1, 4 * n + 2), 6000);
     Writer::new(STRINGS_100_KB).fill(&mut client);
     assert_within_limit(&node, "gaps");
     assert!(number(&mut client, "holdfast_maxmemory_reduction") > 0);
@@ -170,4 +176,16 @@ fn a_pipeline_that_the_node_delays_stays_in_its_socket() {
     assert_eq!(node.client().ask("CLIENT PAUSE 1000 WRITE"), "OK");
     (0..2000).for_each(|_| client.send(&["SET", "k", &value]));
     (0..2000).for_each(|_| assert_eq!(text(&client.receive()), "OK"));
+}
+
+#[test]
+fn a_primary_compacts_its_gaps_and_then_takes_writes_again() {
+    let node = limited("noeviction");
+    let mut client = node.client();
+    repeat(&mut client, 40_000, "'SETRANGE',i,999,'x'");
+    repeat(&mut client, 40_000, "i%4==0 and 'EXISTS' or 'DEL',i");
+    for key in 0..250 {
+        eventually("it has room", || client.ask(&format!("SETRANGE b{key} 99999 x")) == "100000");
+    }
+    assert_within_limit(&node, "the larger values");
 }

@@ -1,0 +1,80 @@
+//! What a primary has accepted also fits on its replica, and in a restart.
+
+use super::account::repeat;
+use super::container::{
+    assert_converges, assert_within_limit, digest, limited_in, limited_with, replicate,
+};
+use super::number;
+use crate::harness::{Client, Node, eventually, text};
+
+const LOGGED: [&str; 4] = ["--appendonly", "yes", "--auto-aof-rewrite-percentage", "0"];
+
+fn script(client: &mut Client, source: &str) {
+    assert_eq!(text(&client.call(&["EVAL", &format!("{source} return 1"), "0"])), "1");
+}
+
+/// The primary has no limit, so that it does not decide how fragmented the others get.
+#[test]
+#[ignore = "slow"]
+fn results_that_replace_scattered_keys_fit_a_replica_and_a_restart() {
+    let mut node = Node::start(&[&LOGGED[..], &["--enable-debug-command", "yes"]].concat());
+    let (replica, mut client) = (limited_with("noeviction", &[]), node.client());
+    script(&mut client, "for i=1,8000 do redis.call('ZADD','a',i,redis.sha1hex(i)..'x') end");
+    for part in 0..40 {
+        let call = format!("redis.call('SETRANGE','{part}:'..i,999,'x')");
+        script(&mut client, &format!("for i=0,899 do {call} end"));
+    }
+    replicate(&replica, &node);
+    replica.freeze(true);
+    for part in 0..44 {
+        let call = "redis.call('DEL',p..':'..i)";
+        script(&mut client, &format!("for p=0,39 do for i={part},899,45 do {call} end end"));
+        assert_eq!(client.ask(&format!("ZUNIONSTORE b{part} 1 a")), "8000");
+    }
+    assert!(number(&mut client, "used_memory") < 48 << 20);
+    replica.freeze(false);
+    assert_converges(&replica, &node);
+    assert_within_limit(&replica, "the replica");
+    assert_eq!(number(&mut client, "sync_full"), 1);
+    let expected = digest(&node);
+    node.terminate();
+    let again = limited_in(node.dir, "noeviction", &LOGGED);
+    assert_within_limit(&again, "the restart");
+    assert_eq!([digest(&replica), digest(&again)], [expected.clone(), expected]);
+}
+
+#[test]
+fn a_replica_that_saves_waits_with_a_change_of_a_large_string() {
+    let [node, replica] = [(); 2].map(|()| limited_with("noeviction", &[]));
+    let (mut client, mut reader) = (node.client(), replica.client());
+    repeat(&mut client, 3500, "'APPEND','a',m");
+    replicate(&replica, &node);
+    assert_eq!(reader.ask("CONFIG SET rdb-key-save-delay 500000"), "OK");
+    assert!(reader.ask("BGSAVE").contains("started"));
+    client.ask("SETRANGE a 0 new");
+    eventually("it is applied", || reader.ask("GETRANGE a 0 2") == "new");
+    assert_within_limit(&replica, "the replica");
+}
+
+#[test]
+fn a_large_filter_is_in_memory_once_during_a_full_sync() {
+    let [node, replica] = [(); 2].map(|()| limited_with("noeviction", &[]));
+    let mut client = node.client();
+    assert_eq!(client.ask("BF.RESERVE a 0.001 21000000"), "OK");
+    script(&mut client, "for i=1,5000 do redis.call('BF.ADD','a',i) end");
+    replicate(&replica, &node);
+    assert_within_limit(&replica, "the replica");
+}
+
+#[test]
+fn sketches_are_created_only_while_their_empty_pages_fit() {
+    let node = limited_with("allkeys-random", &[]);
+    let mut client = node.client();
+    repeat(&mut client, 40_000, "'SETRANGE',i,999,'x'");
+    let create = |key: &usize| client.ask(&format!("CMS.INITBYDIM s{key} 100000 10")) == "OK";
+    let keys: Vec<usize> = (0..8).filter(create).collect();
+    assert!(!keys.is_empty());
+    let calls = keys.iter().map(|key| format!("redis.pcall('CMS.INCRBY','s{key}',i,1) "));
+    script(&mut client, &format!("for i=1,300 do {} end", calls.collect::<String>()));
+    assert_within_limit(&node, "the filled sketches");
+}
