@@ -7,6 +7,7 @@ mod batches;
 mod fetch;
 mod libraries;
 mod links;
+mod parts;
 mod scan;
 mod search;
 mod stale;
@@ -16,7 +17,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_node::net::key_commands;
 use holdfast_search::{Catalog, Definitions};
 use holdfast_store::number::IntText;
 use holdfast_store::rdb::{
@@ -39,8 +39,6 @@ pub(crate) use links::links_of;
 use stale::Stale;
 
 const BATCH_BYTES: usize = 128 << 10;
-/// A larger value is sent in parts, because a node needs several times the size of a request.
-const WHOLE_BYTES_MAX: usize = 2 << 20;
 const UNANSWERED_MAX: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -307,10 +305,17 @@ impl Target {
         self.primaries.iter_mut().try_for_each(|primary| primary.write(db, args))
     }
 
+    /// Sets a key in one request.
+    pub(crate) fn put_whole(&mut self, db: usize, key: &[u8], value: &Value, at_ms: Option<i64>) -> Result {
+        self.note_value(db, key, value)?;
+        self.stale.renew(db, key);
+        with_request(key, value, at_ms, |args| self.write(db, key, args))
+    }
+
     /// Sets or deletes a key.
     pub(crate) fn replace(&mut self, db: usize, key: &[u8], entry: Option<Entry>) -> Result {
         match entry {
-            Some((value, expiry_ms)) => self.put(db, key, &value, expiry_ms),
+            Some((value, expiry_ms)) => self.put_whole(db, key, &value, expiry_ms),
             None => self.write(db, key, &[b"UNLINK", key]),
         }
     }
@@ -381,22 +386,10 @@ fn with_request(
 
 impl Sink for Target {
     fn put(&mut self, db: usize, key: &[u8], value: &Value, expiry_ms: Option<i64>) -> Result {
-        self.note_value(db, key, value)?;
-        self.stale.renew(db, key);
-        // A standby has readers, and holds a whole batch in any case.
-        let is_whole = value.heap_bytes() < WHOLE_BYTES_MAX
-            || self.primaries.iter().any(|primary| primary.has_positions);
-        let (at_ms, mut result) = (expiry_ms.map(|at_ms| at_ms.max(1) as u64), Ok(()));
-        let emit = &mut |args: &[&[u8]]| {
-            if result.is_ok() {
-                result = self.write(db, key, args);
-            }
-        };
-        if !is_whole && key_commands::build(key, value, at_ms, &limits(), emit) {
-            return result;
+        if self.put_in_parts(db, key, value, expiry_ms)? {
+            return self.note_value(db, key, value);
         }
-        result?;
-        with_request(key, value, expiry_ms, |args| self.write(db, key, args))
+        self.put_whole(db, key, value, expiry_ms)
     }
 
     /// Shards can have different libraries of one name. The first one wins.

@@ -168,8 +168,8 @@ pub struct Core {
     pub(super) turn_began_at: u64,
     /// The clients' claims above which this turn runs no more requests.
     pub(crate) turn_claims_max: usize,
-    /// The latest turn that began with room or without held replies, in Unix milliseconds.
-    unheld_ms: i64,
+    /// When that was last raised.
+    claims_renewed_ms: i64,
     pub(super) to_close: Vec<ClientId>,
     pub(super) to_resume: Vec<ClientId>,
     /// Clients whose sockets may hold more input than one turn reads.
@@ -270,7 +270,7 @@ impl Core {
             followed: config_reload::ConfigReload::new(&config),
             turn_began_at: 0,
             turn_claims_max: usize::MAX,
-            unheld_ms: 0,
+            claims_renewed_ms: 0,
             to_close: Vec::new(),
             to_resume: Vec::new(),
             to_read: BTreeSet::new(),

@@ -11,7 +11,6 @@ use super::scan::Scan;
 use crate::error::{Error, Reason, Result};
 use crate::meter::{date, now_ms};
 use crate::scratch::shown;
-use crate::target::Sink as _;
 
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// For this long the source must have no writes. Meanwhile a sample of its keys is compared.
@@ -199,7 +198,7 @@ impl Import<'_> {
                         .as_mut()
                         .is_some_and(|all| all[index].adopt(db, key, value)) =>
                     {
-                        target.put(db, key, value, *expiry_ms)?;
+                        target.put_whole(db, key, value, *expiry_ms)?;
                     }
                     _ => differing = Some(key.to_vec()),
                 }

@@ -24,7 +24,7 @@ pub(super) struct Batches {
     stored: Positions,
     queued: Positions,
     /// It stays after a commit, because more writes may follow.
-    last: Option<(SlotSet, SourcePosition)>,
+    pub(super) last: Option<(SlotSet, SourcePosition)>,
 }
 
 impl Primary {

@@ -43,6 +43,8 @@ const GATHER_FOR: Duration = Duration::from_millis(2);
 
 /// A request from this size needs a check of the free memory.
 const LARGE_REQUEST_BYTES: usize = 1 << 20;
+/// How long it waits for that memory.
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// With less than this in flight the slots may be closed, because the rest is sent quickly.
 const NEARLY_DONE_BYTES: usize = 64 * 1024;
@@ -369,6 +371,18 @@ impl<'a> Transfer<'a> {
     }
 }
 
+/// Whether so many bytes fit below the mark, at the latest when other work has had time to end.
+fn awaits_memory(mark: usize, bytes: usize, patience: Duration) -> bool {
+    let began = Instant::now();
+    while bytes >= LARGE_REQUEST_BYTES && !allocator::stays_below(mark, bytes) {
+        if began.elapsed() >= patience {
+            return false;
+        }
+        std::thread::sleep(patience / 10);
+    }
+    true
+}
+
 /// Adds the requests that build a key. Large ones travel one at a time, and only if they fit.
 fn build(
     line: &mut MigrationStream<'_>,
@@ -376,7 +390,8 @@ fn build(
     limits: &Limits,
 ) -> Result<(), JobError> {
     let mark = line.flow.resident_bytes_max.load(Relaxed);
-    let fits = |bytes| bytes < LARGE_REQUEST_BYTES || allocator::stays_below(mark, bytes);
+    let patience = if line.hurries { Duration::ZERO } else { MEMORY_TIMEOUT };
+    let fits = |bytes| awaits_memory(mark, bytes, patience);
     let failure = |bytes, error: Option<PeerError>| JobError::LargeValue {
         slot: key_slot(&entry.key),
         bytes,
@@ -401,7 +416,7 @@ fn build(
     let SnapshotEntry { key, value, expires_at_ms, .. } = entry;
     if !key_commands::build(key, value, *expires_at_ms, limits, emit) {
         // The payload, and its copy in the stream.
-        if !fits(2 * PAYLOAD_FACTOR_MAX * value.heap_bytes())
+        if allocator::resident_bytes() + 2 * PAYLOAD_FACTOR_MAX * value.heap_bytes() > mark
             && let bytes = saved_len(value, limits)
             && !fits(2 * bytes)
         {

@@ -38,11 +38,11 @@ impl Budget {
     pub(super) fn bound_delivery(
         &mut self,
         ctx: &Ctx<'_>,
-        adds_pending: bool,
+        adds_memory: bool,
     ) -> Result<(), CommandError> {
         let reservation = ctx.reservation();
         let share = reservation.spare_bytes() / 4;
-        if share == 0 && adds_pending {
+        if share == 0 && adds_memory {
             return Err(reservation.refusal(DELIVERY_BYTES));
         }
         self.entries_left = self.entries_left.min(share / DELIVERY_BYTES + 1);

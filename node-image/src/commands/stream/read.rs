@@ -2,6 +2,7 @@
 //!
 //! A blocked command runs again with `$` and `+` replaced by the id that they stood for.
 
+use holdfast_store::Value;
 use holdfast_store::stream::{Stream, StreamId};
 
 use super::access::{no_group, write_entry};
@@ -218,7 +219,16 @@ fn read(ctx: &mut Ctx<'_>, args: &[&[u8]], in_group: bool) -> CommandResult {
     let positions = request.positions(ctx)?;
     let mut budget = Budget::new(ctx.reply, request.max_count, request.max_size);
     if in_group {
-        budget.bound_delivery(ctx, !request.no_ack && positions.contains(&After::New))?;
+        let is_new =
+            |key: &&[u8]| match (ctx.core.store.peek(ctx.db, key, ctx.now_ms), request.group) {
+                (Some(Value::Stream(stream)), Some((group, name))) => {
+                    stream.groups.get(group).is_some_and(|group| group.consumer(name).is_none())
+                }
+                _ => false,
+            };
+        let adds = !request.no_ack && positions.contains(&After::New)
+            || ctx.core.memory.is_short && request.keys.iter().any(is_new);
+        budget.bound_delivery(ctx, adds)?;
     }
     let Request { no_ack, claim_ms, .. } = request;
     let mark = ctx.reply.mark();

@@ -60,10 +60,12 @@ pub struct BlockedClients {
     deadlines: BTreeSet<(i64, ClientId)>,
     /// Clients in XREADGROUP CLAIM, for which the passing of time can make an entry available.
     pub(crate) claimers: BTreeSet<ClientId>,
-    /// Clients that wait only for their deadline, while their relay is in doubt.
+    /// Clients that wait only for their deadline, while their relay is in doubt or memory is short.
     pub(crate) suspended: BTreeSet<ClientId>,
     /// Streams with readers whose replies did not fit yet.
     pub(crate) deferred: BTreeSet<Key>,
+    /// About the clients' claims without the replies before those.
+    pub(crate) deferred_claims: usize,
     /// The source of sequence numbers for arrivals and queues.
     counter: u64,
 }

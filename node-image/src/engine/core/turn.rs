@@ -6,12 +6,12 @@ use std::mem::take;
 use holdfast_wire::slot::Slot;
 
 use super::Core;
-use crate::engine::clients::{ClientId, turns};
+use crate::engine::clients::ClientId;
 use crate::engine::dispatch::write_lease;
 use crate::engine::replication::feed;
 
 /// After so long, requests run although replies are held, because one of them may end the stall.
-const RELEASE_MS_MAX: i64 = 1000;
+const HELD_MS_MAX: u64 = 500;
 
 impl Core {
     /// Starts a turn at this Unix time.
@@ -19,14 +19,14 @@ impl Core {
         self.now_ms = now_ms;
         self.shared.stats.core_tick_ms.set(now_ms);
         self.turn_began_at = self.log.end();
-        if !turns::is_half_full(self) || !self.holds_replies() {
-            self.unheld_ms = now_ms;
+        let own =
+            self.memory.client_bytes_max.map_or(usize::MAX, |max| self.clients.claims + max / 4);
+        // Turns whose replies are held share one budget.
+        if self.holds_replies() && now_ms.abs_diff(self.claims_renewed_ms) < HELD_MS_MAX {
+            self.turn_claims_max = self.turn_claims_max.min(own);
+        } else {
+            (self.turn_claims_max, self.claims_renewed_ms) = (own, now_ms);
         }
-        self.turn_claims_max = match self.memory.client_bytes_max {
-            Some(_) if self.awaits_release() => 0,
-            Some(max) => self.clients.claims + max / 4,
-            None => usize::MAX,
-        };
     }
 
     fn holds_replies(&self) -> bool {
@@ -35,9 +35,7 @@ impl Core {
 
     /// Whether more replies would not fit beside those that await the disk or the replicas.
     pub(crate) fn awaits_release(&self) -> bool {
-        turns::is_half_full(self)
-            && self.holds_replies()
-            && self.now_ms - self.unheld_ms < RELEASE_MS_MAX
+        self.clients.claims > self.turn_claims_max && self.holds_replies()
     }
 
     /// The bytes that this turn has added to the effect log.

@@ -149,10 +149,7 @@ fn admit(core: &mut Core, rules: &Rules, command: &Command) -> Result<(), Comman
         return Err(CommandError::new("ERR Can not execute the command on a stale replica"));
     }
     let has_effect = command.is_write() || command.flags.has(Flags::MAY_REPLICATE);
-    let is_exhausted = account::is_exhausted(core) && reserve::needs_memory(core, command);
-    if core.unit.growth.is_at_limit && has_effect
-        || is_exhausted && (rules.wrote || rules.allow_oom)
-    {
+    if core.unit.growth.is_at_limit && has_effect {
         return Err(AT_MEMORY_LIMIT);
     }
     // Nothing else stops a script that has begun to write half-way.
@@ -167,7 +164,10 @@ fn admit(core: &mut Core, rules: &Rules, command: &Command) -> Result<(), Comman
             return Err(error);
         }
     }
-    if core.memory.is_short && !rules.allow_oom && reserve::needs_memory(core, command) {
+    // Any first write would allow all later ones.
+    if command.flags.has(Flags::DENYOOM) && !rules.allow_oom && core.memory.is_short
+        || command.is_write() && account::is_exhausted(core)
+    {
         return Err(CommandError::OOM);
     }
     Ok(())

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use holdfast_search::Contents;
 use holdfast_store::Value;
+use holdfast_types::integer::parse_u64;
 
 use super::context::Ctx;
 use super::fast_path::is_log_read;
@@ -29,7 +30,7 @@ const SCRIPT_BYTES_PER_BYTE: usize = 8;
 
 /// Commands that can add memory, although Redis allows them above `maxmemory`.
 const MAY_GROW: &str = "expire expireat pexpire pexpireat getex hexpire hexpireat hpexpire \
-    hpexpireat hgetex rename renamenx move smove xautoclaim xclaim xnack xreadgroup xcfgset \
+    hpexpireat hgetex rename renamenx move smove xautoclaim xclaim xnack xcfgset \
     json.numincrby json.nummultby json.numpowby ts.createrule";
 
 type Reserved = Result<(), CommandError>;
@@ -133,7 +134,7 @@ pub(super) fn transaction(core: &Core, id: ClientId) -> Reserved {
     let Some(multi) = client.multi.as_ref() else { return Ok(()) };
     if let Some(max) = core.memory.client_bytes_max.filter(|_| !client.no_evict)
         && let bytes = removed_bytes(core, client.db, multi)
-        && 2 * bytes > max
+        && bytes > max
     {
         return Err(reply_refusal(bytes));
     }
@@ -148,25 +149,37 @@ pub(super) fn transaction(core: &Core, id: ClientId) -> Reserved {
     Need { replaced: need.data, ..need }.reserve(core)
 }
 
-/// About what a transaction removes and returns in pieces that are too small for their own check.
+/// About the buffer for what a transaction removes and returns. Small removals have no own check.
 fn removed_bytes(core: &Core, db: usize, multi: &Multi) -> usize {
     const REMOVALS: [&str; 7] = ["getdel", "getset", "lpop", "rpop", "spop", "zpopmin", "zpopmax"];
-    let mut counts = BTreeMap::<&[u8], usize>::new();
-    let removals = multi.queued.iter().filter(|(command, _)| REMOVALS.contains(&command.name));
-    for key in removals.filter_map(|(_, args)| args.get(1)) {
-        *counts.entry(key).or_default() += 1;
+    let mut counts = BTreeMap::<(&[u8], bool), usize>::new();
+    for (command, args) in multi.queued.iter().filter(|(it, _)| REMOVALS.contains(&it.name)) {
+        let Some(key) = args.get(1) else { continue };
+        let count = args.get(2).and_then(|arg| parse_u64(arg)).unwrap_or(1) as usize;
+        let sum = counts.entry((key, command.name == "rpop")).or_default();
+        *sum = sum.saturating_add(count);
     }
-    let bytes = |(key, count): (&[u8], usize)| {
-        let len = match core.store.stored_key(db, key)?.value().as_ref() {
-            Value::List(list) => list.len(),
-            Value::Set(set) => set.len(),
-            Value::SortedSet(set) => set.len(),
-            _ => 1,
-        };
-        let each = core.store.entry_bytes(db, key)?.checked_div(len)?;
-        (each <= UNCHECKED_BYTES).then(|| each * count.min(len))
+    let bytes = |((key, is_right), count): ((&[u8], bool), usize)| {
+        Some(match core.store.stored_key(db, key)?.value().as_ref() {
+            Value::List(list) => {
+                let start = if is_right { list.len().saturating_sub(count) } else { 0 };
+                list.iter_from(start).take(count).map(|it| buffer_bytes(it.len())).sum()
+            }
+            // Other members may go, which are taken to be like these.
+            Value::Set(set) => set.iter().take(count).map(|it| buffer_bytes(it.len())).sum(),
+            Value::SortedSet(set) => {
+                set.iter().take(count).map(|it| buffer_bytes(it.0.len())).sum()
+            }
+            Value::String(text) => buffer_bytes(text.len()),
+            _ => 0,
+        })
     };
     counts.into_iter().filter_map(bytes).sum()
+}
+
+/// What an element takes in a reply's buffer, which doubles as small ones fill it.
+fn buffer_bytes(len: usize) -> usize {
+    if len > UNCHECKED_BYTES { len } else { 2 * (len + FRAMING_BYTES) }
 }
 
 fn reply_refusal(bytes: usize) -> CommandError {

@@ -48,21 +48,34 @@ pub fn serve_touched(core: &mut Core) {
             };
             let next = core.blocked.next_waiter(&key, exhausted.clone(), list_len);
             let Some((lane, id)) = next.map(|(lane, id)| (lane.clone(), id)) else { break };
-            if lane == Demand::Stream && core.clients.claims > claims_max && is_half_full(core) {
-                core.blocked.deferred.insert(key.clone());
+            let is_crowded = core.clients.claims > claims_max && is_half_full(core);
+            let has_left = match lane {
+                Demand::Stream if is_crowded => {
+                    core.blocked.deferred.insert(key.clone());
+                    core.blocked.deferred_claims = claims_max - WOKEN_BYTES_MIN / 2;
+                    false
+                }
+                // It writes, so its retry needs the checks of a write.
+                Demand::Group(..) if is_crowded && is_nearly_full(core) => suspend(core, id),
+                _ => serve(core, id, &lane, &key),
+            };
+            core.count_client(id);
+            if !has_left {
                 exhausted = Some(lane);
-            } else if !serve(core, id, &lane, &key) {
-                exhausted = Some(lane);
-            } else if matches!(lane, Demand::Stream | Demand::Group(..)) {
-                core.on_pushed(id);
             }
         }
     }
 }
 
-/// Whether deferred readers could be served now.
+/// Suspended readers wait for a tick, so they get more room than deferred ones.
+fn is_nearly_full(core: &Core) -> bool {
+    core.memory.client_bytes_max.is_some_and(|max| core.clients.claims > max - max / 4)
+}
+
+/// Whether the replies that readers were deferred for have left.
 pub(crate) fn has_room_for_deferred(core: &Core) -> bool {
-    !core.blocked.deferred.is_empty() && !is_half_full(core)
+    !core.blocked.deferred.is_empty()
+        && (core.clients.claims <= core.blocked.deferred_claims || !is_half_full(core))
 }
 
 /// Serves some deferred readers.

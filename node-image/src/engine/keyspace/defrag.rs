@@ -50,6 +50,11 @@ impl Defragmentation {
         (self.run, self.share, self.is_forced) = (Some(run), 100, true);
     }
 
+    /// Lets such a run move no more keys.
+    pub(super) fn cut_short(&mut self) {
+        self.run.iter_mut().filter(|_| self.is_forced).for_each(Defrag::cut_short);
+    }
+
     /// Whether such a run is in progress.
     pub(super) fn is_forced(&self) -> bool {
         self.is_forced

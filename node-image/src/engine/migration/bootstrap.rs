@@ -95,7 +95,10 @@ pub(crate) fn feed(core: &mut Core, client: ClientId, bytes: &[u8]) -> Result<()
         load.input.shrink_to(INPUT_KEPT_BYTES);
     }
     let wanted = load.parser.wanted().unwrap_or(0);
-    let missing = (REQUEST_COPIES * wanted).saturating_sub(load.input.len());
+    let held = load.input.len()
+        + core.unit.spare_bytes().min(wanted)
+        + core.log.surplus_bytes().min(wanted);
+    let missing = (REQUEST_COPIES * wanted).saturating_sub(held);
     if result.is_ok() && wanted > INPUT_KEPT_BYTES && !resident::can_grow(core, missing) {
         return Err(Reservation::new(core).refusal(REQUEST_COPIES * wanted));
     }

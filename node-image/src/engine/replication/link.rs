@@ -367,6 +367,9 @@ pub fn is_held_back(core: &Core) -> bool {
 /// Reads new input and what the last turn left. Must run with the other sockets' I/O: consumers
 /// that have already read the turn's log would miss anything applied at the end of the turn.
 pub fn read_some(core: &mut Core) {
+    if retained::delays_copy(core) && !backpressure::must_stream_wait(core) {
+        resume(core);
+    }
     if is_held_back(core) {
         // This node is not reading, so the silence must not count as a timeout.
         heard(core);
@@ -377,9 +380,14 @@ pub fn read_some(core: &mut Core) {
         read(core, TURN_BUDGET, resident::step(core).unwrap_or(usize::MAX));
         core.end_unit();
     }
+    resume(core);
+}
+
+fn resume(core: &mut Core) {
     if !core.pauses.is_asked_for(core.now_ms)
         && core.replication.following.as_mut().is_some_and(|f| std::mem::take(&mut f.paused))
     {
+        retained::forget_delay(core);
         // Apply what arrived during the pause, then read again: the stream may have ended.
         match take(core, b"") {
             Ok(()) => core.replication.following.iter_mut().for_each(|link| link.more = true),

@@ -106,6 +106,11 @@ impl Defrag {
         Self { rebuilt_bytes_max: bytes_max, ..Self::default() }
     }
 
+    /// Skips the remaining keys. The run still releases its plugs in steps.
+    pub fn cut_short(&mut self) {
+        (self.db, self.is_counted) = (usize::MAX, true);
+    }
+
     fn rebuild(&self, entry: &mut Entry, limits: &Limits) {
         if !self.is_counted
             && entry.bytes() <= self.rebuilt_bytes_max

@@ -101,6 +101,11 @@ fn nothing_is_removed_for_a_reply_that_would_close_its_client() {
     for line in ["MULTI", "LPOP list 90", "LPOP list 90", "LPOP list 90"] {
         client.ask(line);
     }
+    assert!(client.ask("EXEC").starts_with("-EXECABORT"));
+    let pop = "LMPOP 1 list LEFT COUNT 90";
+    for line in ["MULTI", pop, pop, pop] {
+        client.ask(line);
+    }
     assert_eq!(client.ask("EXEC").matches("OOM ").count(), 2);
     assert_eq!(client.ask("LLEN list"), "210");
     assert!((10..300).contains(&(client.ask("HSCAN hash 0 COUNT 1000").len() / 10_000)));

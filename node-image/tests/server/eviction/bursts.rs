@@ -128,10 +128,16 @@ fn large_queries_run_one_at_a_time() {
 fn every_reader_of_a_stream_gets_a_large_entry() {
     let node = limited_with("noeviction", &["--maxmemory-clients", "10%"]);
     let mut readers = [(); 200].map(|()| node.client());
-    readers.iter_mut().for_each(|one| one.send(&["XREAD", "BLOCK", "0", "STREAMS", "s", "$"]));
-    node.wait_for_blocked(200);
-    node.client().call(&["XADD", "s", "*", "f", &"v".repeat(400_000)]);
-    readers.iter_mut().for_each(|one| assert!(text(&one.receive()).len() > 400_000));
+    for line in ["XREAD BLOCK 0 STREAMS s $", "XREADGROUP GROUP # c NOACK BLOCK 0 STREAMS s >"] {
+        for (group, reader) in readers.iter_mut().enumerate() {
+            reader.ask(&format!("XGROUP DESTROY s {group}"));
+            assert_eq!(reader.ask(&format!("XGROUP CREATE s {group} $ MKSTREAM")), "OK");
+            reader.send(&line.replace('#', &group.to_string()).split(' ').collect::<Vec<_>>());
+        }
+        node.wait_for_blocked(readers.len());
+        node.client().call(&["XADD", "s", "*", "f", &"v".repeat(200_000)]);
+        readers.iter_mut().for_each(|one| assert!(text(&one.receive()).len() > 200_000));
+    }
     assert_within_limit(&node, "the readers");
 }
 

@@ -17,15 +17,16 @@ fn growth_that_redis_allows_above_maxmemory_ends_below_the_limit() {
     for line in [
         "RENAME other# #@",
         "XAUTOCLAIM log g #@ 0 0",
+        "XREADGROUP GROUP g #@ STREAMS log 0",
         "SCRIPT LOAD return'#@'",
-        "EVAL redis.call('DEL','a')redis.call('SET',ARGV[1],1) 0 #@",
+        "EVAL redis.call('DEL','log')redis.call('MSET',ARGV[1],1,'log',1) 0 #@",
     ] {
         let (node, mut client) = full();
         assert_eq!(client.ask("XGROUP CREATE log g 0 MKSTREAM"), "OK");
         let long = line.replace('@', &"x".repeat(20_000));
         let mut replies = (1..2000).map(|n| client.ask(&long.replace('#', &n.to_string())));
         assert!(replies.any(|reply| reply.starts_with("-OOM")), "{line}");
-        assert_eq!(client.ask("DEL other4000"), "1");
+        assert_eq!(client.ask("DEL log"), "1", "deletions work, and no script stops half way");
         assert_within_limit(&node, line);
     }
 }

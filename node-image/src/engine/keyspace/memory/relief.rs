@@ -28,7 +28,7 @@ use crate::engine::replication::receive::memory_limit;
 use crate::engine::search;
 
 /// Rebuilding a larger collection would stop the node for too long.
-const REBUILT_BYTES_MAX: usize = 8 << 20;
+const REBUILT_BYTES_MAX: usize = 4 << 20;
 
 /// What a run gets for each sample besides its usual slices, so that it keeps up with long turns.
 const SAMPLE_SLICE: Duration = Duration::from_millis(10);
@@ -75,8 +75,13 @@ pub(super) fn on_sample(core: &mut Core, marks: Thresholds, resident: usize, ste
         core.memory.defrag.force(Defrag::default());
         core.memory.relief.run = Some(marks);
     }
+    // Neither a primary's run nor a rebuild is worth its time once the excess has passed.
+    let is_costly = !replays && !is_backfill || core.memory.relief.is_second_run;
+    if is_costly && resident < marks.soft - (marks.hard - marks.soft) / 2 {
+        core.memory.defrag.cut_short();
+    }
     let state = &mut core.memory.relief;
-    state.is_behind = state.run.is_some();
+    state.is_behind = state.run.is_some() && resident > marks.soft;
     state.floor = Some((floor.0.min(resident), floor.1.min(gaps)));
     state.holds_stream =
         replays && state.run.is_some() && resident > marks.soft.midpoint(marks.hard);

@@ -76,3 +76,8 @@ pub(crate) fn lacks_room_for_copy(core: &mut Core, db: usize, key: &[u8]) -> boo
 pub(crate) fn delays_copy(core: &Core) -> bool {
     core.now_ms.abs_diff(core.memory.copy_waited_ms) < 200
 }
+
+/// Call before such a write asks again, to learn at once if it no longer waits.
+pub(crate) fn forget_delay(core: &mut Core) {
+    core.memory.copy_waited_ms = 0;
+}

@@ -1,0 +1,47 @@
+//! Sends a large key in short requests, because a node needs several times the size of each.
+//!
+//! An interruption leaves a part of the key. So this is only for a first copy, which nobody can
+//! read or open before it is complete.
+
+use holdfast_node::net::key_commands;
+use holdfast_store::value::Value;
+
+use super::{BATCH_BYTES, Target};
+use crate::error::Result;
+use crate::follower::Destination;
+use crate::scratch::limits;
+
+const WHOLE_BYTES_MAX: usize = 2 << 20;
+
+impl Target {
+    fn is_first_copy(&self) -> bool {
+        let is_partial = self.batches.last.as_ref().is_some_and(|(_, it)| it.is_partial);
+        self.stale.slots.is_empty()
+            && self.batches.identity.term.is_none()
+            && (is_partial || !self.primaries.iter().any(|primary| primary.has_positions))
+    }
+
+    /// False if the key must be sent whole.
+    pub(super) fn put_in_parts(
+        &mut self,
+        db: usize,
+        key: &[u8],
+        value: &Value,
+        expiry_ms: Option<i64>,
+    ) -> Result<bool> {
+        if value.heap_bytes() <= WHOLE_BYTES_MAX || !self.is_first_copy() {
+            return Ok(false);
+        }
+        let mut send = |args: &[&[u8]]| {
+            self.write(db, key, args)?;
+            if self.queued_bytes() < BATCH_BYTES { Ok(()) } else { self.flush() }
+        };
+        let (at_ms, mut result) = (expiry_ms.map(|at_ms| at_ms.max(1) as u64), Ok(()));
+        let is_sent = key_commands::build(key, value, at_ms, &limits(), &mut |args| {
+            if result.is_ok() {
+                result = send(args);
+            }
+        });
+        result.map(|()| is_sent)
+    }
+}
