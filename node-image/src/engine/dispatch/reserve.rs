@@ -23,6 +23,8 @@ pub(crate) const LUA_BYTES_PER_BYTE: usize = 3;
 /// The framing of a bulk string.
 const FRAMING_BYTES: usize = 8;
 
+/// What an argument takes in a restart, more than in a request.
+const LOADED_ARGUMENT_BYTES: usize = 24;
 /// What the node keeps for a key or a channel that a client awaits, watches or subscribes to.
 const REGISTRATION_BYTES: usize = 512;
 /// What compiling a script takes, for each byte of it.
@@ -49,13 +51,14 @@ struct Need {
 
 impl Need {
     fn add(&mut self, core: &Core, db: usize, command: &Command, args: &[&[u8]]) -> Reserved {
-        self.work += work_bytes(command, args);
+        self.work = self.work.max(work_bytes(command, args));
         if !command.flags.has(Flags::DENYOOM) || !command.is_write() {
             return Ok(());
         }
         let bytes: usize = args.iter().map(|arg| arg.len()).sum();
         self.data += bytes + ELEMENT_BYTES * args.len();
         self.effects += bytes + FRAMING_BYTES * args.len();
+        self.work = self.work.max(LOADED_ARGUMENT_BYTES * args.len());
         if let Some(key) = command.first_key().and_then(|at| args.get(at))
             && bytes >= SHORT_REQUEST_BYTES
         {

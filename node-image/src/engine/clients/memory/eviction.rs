@@ -57,13 +57,10 @@ impl Core {
         }
     }
 
-    /// Disconnects a client that `maxmemory-clients` does not bound, if the rest of its request would
-    /// exceed the memory limit.
+    /// Disconnects a client if the rest of its request would exceed the memory limit.
     #[cold]
     pub(crate) fn check_large_input(&mut self, id: ClientId) {
-        let has_bound = self.memory.client_bytes_max.is_some();
-        let is_exempt = |it: &&Client| !has_bound || it.is_migration || it.is_peer || it.no_evict;
-        let Some(client) = self.clients.get(id).filter(is_exempt) else { return };
+        let Some(client) = self.clients.get(id) else { return };
         let received = client.input.len() - client.input_start;
         let missing = client.parser.wanted().unwrap_or(0).saturating_sub(received);
         if client.kind == ClientKind::Normal && !resident::can_grow(self, missing) {
