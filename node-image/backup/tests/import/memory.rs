@@ -56,16 +56,15 @@ const SMALL_NODE: [&str; 4] = ["holdfast-memory-limit", "64mb", "maxmemory", "48
 fn large_keys_arrive_within_the_limit_of_the_node() {
     let source = Source::ours(&[]);
     let mut client = source.connect();
-    set(&mut client, "string", 16 * MIB);
-    (0..160).for_each(|_| assert!(write(&mut client, "RPUSH", "list", MIB / 10)));
+    set(&mut client, "string", 12 * MIB);
+    (0..120).for_each(|_| assert!(write(&mut client, "RPUSH", "list", MIB / 10)));
     assert_eq!(client.text("EXPIRE list 1000"), "1");
     assert_eq!(client.text("BF.INSERT filter CAPACITY 2000000 ITEMS a"), "[1]");
     let mut import = Import::start_with(1, &SMALL_NODE, Job::Import(source.job()));
     import.until_following();
-    assert_within(&import.nodes[0], 64);
-    assert_eq!(import.nodes[0].control().text("CONFIG SET holdfast-memory-limit 0"), "OK");
     import.cut_over(Cutover { full: true, ..Cutover::default() }).unwrap();
     assert_eq!(import.keys(), 3);
+    assert_within(&import.nodes[0], 64);
 }
 
 #[test]

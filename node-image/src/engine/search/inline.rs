@@ -85,6 +85,9 @@ pub(crate) fn run(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandE
     }
     let reads_copy = ctx.core.clients.get(ctx.client).is_some_and(|client| client.is_reader);
     let (token, is_read, core) = (ctx.promise(), !ctx.command.is_write(), &mut *ctx.core);
+    // A job would keep its rows while it waits.
+    let unfinished = unfinished.filter(|_| !is_read || !core.search.threads.has_backlog());
+    core.search.threads.free_bytes = account::steady_bytes(core);
     let (mut cluster, to_core) = (Remote::new(core, unfinished, reads_copy), core.to_core.clone());
     if is_read {
         core.search.coordinated.push((token, cluster.make_cancellable()));

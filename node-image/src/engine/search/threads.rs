@@ -13,6 +13,10 @@ use holdfast_search::{Indexes, Worker};
 
 /// More commands than this wait for a coordinator.
 pub(super) const COORDINATORS_MAX: usize = 32;
+/// The same on a full node. Some are left when others wait for a backfill.
+const COORDINATORS_MIN: usize = 10;
+/// The free memory for each. Its thread, its plan and its first rows take about a third of that.
+const BYTES_PER_COORDINATOR: usize = 2 << 20;
 
 /// More reads of this node's cursors by other nodes than this wait for a thread.
 const CURSOR_READERS_MAX: usize = 8;
@@ -28,6 +32,8 @@ type Work = Box<dyn FnOnce() + Send>;
 
 #[derive(Default)]
 pub(super) struct Threads {
+    /// The memory that the data left when the latest command came.
+    pub(super) free_bytes: usize,
     coordinators: Pool,
     large_coordinator: Pool,
     cursor_readers: Pool,
@@ -44,8 +50,18 @@ impl Threads {
         if is_large {
             self.large_coordinator.run("search-large", 1, Box::new(work));
         } else {
-            self.coordinators.run("search", COORDINATORS_MAX, Box::new(work));
+            let count = self.free_bytes / BYTES_PER_COORDINATOR;
+            self.coordinators.run(
+                "search",
+                count.clamp(COORDINATORS_MIN, COORDINATORS_MAX),
+                Box::new(work),
+            );
         }
+    }
+
+    /// Whether many commands wait for a coordinator.
+    pub(super) fn has_backlog(&self) -> bool {
+        lock(&self.coordinators.0.0).work.len() > COORDINATORS_MIN / 2
     }
 
     /// Runs work that waits for shards, and for which another node's coordinator waits.
@@ -96,6 +112,7 @@ struct Pool(Arc<(Mutex<Queue>, Condvar)>);
 struct Queue {
     work: VecDeque<Work>,
     threads: usize,
+    threads_max: usize,
     idle: usize,
 }
 
@@ -103,6 +120,7 @@ impl Pool {
     fn run(&self, name: &'static str, threads_max: usize, work: Work) {
         let mut queue = lock(&self.0.0);
         queue.work.push_back(work);
+        queue.threads_max = threads_max;
         if queue.work.len() > queue.idle && queue.threads < threads_max {
             // Otherwise the work stays queued, and the next call tries again.
             queue.threads += usize::from(self.spawn(name));
@@ -126,8 +144,10 @@ impl Pool {
             let waited = self.0.1.wait_timeout_while(queue, IDLE_MAX, |it| it.work.is_empty());
             queue = waited.unwrap_or_else(PoisonError::into_inner).0;
             queue.idle -= 1;
-            let Some(work) = queue.work.pop_front() else {
+            let is_needed = queue.threads <= queue.threads_max;
+            let Some(work) = queue.work.pop_front_if(|_| is_needed) else {
                 queue.threads -= 1;
+                self.0.1.notify_one();
                 return;
             };
             drop(queue);
