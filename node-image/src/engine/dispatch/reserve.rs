@@ -9,6 +9,7 @@ use holdfast_types::integer::parse_u64;
 use super::context::Ctx;
 use super::fast_path::is_log_read;
 use super::spec::{Command, Flags, Group};
+use crate::config::Name;
 use crate::engine::clients::{ClientId, Multi};
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory::account::{self, Reservation, UNCHECKED_BYTES};
@@ -90,8 +91,12 @@ impl Need {
     fn reserve(self, core: &Core) -> Reserved {
         // The unit and the log each take a copy. Both reuse what an earlier large write has left.
         let spare = [core.unit.spare_bytes(), core.log.surplus_bytes()];
-        let copies = spare.map(|bytes| self.effects.saturating_sub(bytes)).iter().sum();
-        let copies = if is_log_read(core) { copies } else { 0 };
+        let copies: usize = spare.map(|bytes| self.effects.saturating_sub(bytes)).iter().sum();
+        // So do the file and the replicas at the end of the turn. They may use half of the margin.
+        let readers = usize::from(core.config.yes(Name::Appendonly))
+            + core.replication.feed.with_observers().take(1).count();
+        let late = (readers * self.effects).saturating_sub(account::margin_bytes(core) / 2);
+        let copies = if is_log_read(core) { copies + late } else { 0 };
         let mut reservation = Reservation::for_growth(core);
         reservation.take((self.data + self.work + copies).saturating_sub(self.released))?;
         reservation.keep(self.data.saturating_sub(self.replaced))

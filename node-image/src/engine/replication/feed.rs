@@ -136,7 +136,7 @@ impl Feed {
         self.with_observers().filter(|replica| !replica.is_observer)
     }
 
-    fn with_observers(&self) -> impl Iterator<Item = &Replica> {
+    pub(crate) fn with_observers(&self) -> impl Iterator<Item = &Replica> {
         self.replicas.iter().filter(|replica| replica.stage != Stage::Greeting)
     }
 

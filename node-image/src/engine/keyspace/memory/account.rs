@@ -65,6 +65,11 @@ pub(crate) fn hard_bytes(core: &Core) -> usize {
     Ceiling::of(core).map_or(usize::MAX, |it| it.hard)
 }
 
+/// What the limit leaves above the hard mark.
+pub(crate) fn margin_bytes(core: &Core) -> usize {
+    Ceiling::of(core).map_or(usize::MAX, |it| it.limit - it.hard)
+}
+
 /// A quarter of the host's free memory is left to others.
 fn host_bytes() -> usize {
     match kernel_bytes("/proc/meminfo", "MemAvailable:") as usize {
