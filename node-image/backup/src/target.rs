@@ -306,7 +306,13 @@ impl Target {
     }
 
     /// Sets a key in one request.
-    pub(crate) fn put_whole(&mut self, db: usize, key: &[u8], value: &Value, at_ms: Option<i64>) -> Result {
+    pub(crate) fn put_whole(
+        &mut self,
+        db: usize,
+        key: &[u8],
+        value: &Value,
+        at_ms: Option<i64>,
+    ) -> Result {
         self.note_value(db, key, value)?;
         self.stale.renew(db, key);
         with_request(key, value, at_ms, |args| self.write(db, key, args))

@@ -166,10 +166,6 @@ pub struct Core {
     pub(crate) durability: Durability,
     /// End of the effect log when this turn began.
     pub(super) turn_began_at: u64,
-    /// The clients' claims above which this turn runs no more requests.
-    pub(crate) turn_claims_max: usize,
-    /// When that was last raised.
-    claims_renewed_ms: i64,
     pub(super) to_close: Vec<ClientId>,
     pub(super) to_resume: Vec<ClientId>,
     /// Clients whose sockets may hold more input than one turn reads.
@@ -269,8 +265,6 @@ impl Core {
             durability: Durability::default(),
             followed: config_reload::ConfigReload::new(&config),
             turn_began_at: 0,
-            turn_claims_max: usize::MAX,
-            claims_renewed_ms: 0,
             to_close: Vec::new(),
             to_resume: Vec::new(),
             to_read: BTreeSet::new(),

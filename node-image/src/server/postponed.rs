@@ -15,7 +15,7 @@ use crate::engine::keyspace::memory::resident;
 pub(super) fn is_turn_full(core: &Core) -> bool {
     core.memory.resident.limit().is_some()
         && (resident::step(core).is_some_and(|step| core.turn_bytes() > step as u64)
-            || core.clients.claims > core.turn_claims_max)
+            || core.clients.claims > core.memory.turn_claims_max)
 }
 
 impl EventLoop {

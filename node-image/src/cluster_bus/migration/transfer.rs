@@ -372,13 +372,13 @@ impl<'a> Transfer<'a> {
 }
 
 /// Whether so many bytes fit below the mark, at the latest when other work has had time to end.
-fn awaits_memory(mark: usize, bytes: usize, patience: Duration) -> bool {
+fn awaits_memory(mark: usize, bytes: usize, timeout: Duration) -> bool {
     let began = Instant::now();
     while bytes >= LARGE_REQUEST_BYTES && !allocator::stays_below(mark, bytes) {
-        if began.elapsed() >= patience {
+        if began.elapsed() >= timeout {
             return false;
         }
-        std::thread::sleep(patience / 10);
+        std::thread::sleep(timeout / 10);
     }
     true
 }
@@ -390,8 +390,8 @@ fn build(
     limits: &Limits,
 ) -> Result<(), JobError> {
     let mark = line.flow.resident_bytes_max.load(Relaxed);
-    let patience = if line.hurries { Duration::ZERO } else { MEMORY_TIMEOUT };
-    let fits = |bytes| awaits_memory(mark, bytes, patience);
+    let timeout = if line.hurries { Duration::ZERO } else { MEMORY_TIMEOUT };
+    let fits = |bytes| awaits_memory(mark, bytes, timeout);
     let failure = |bytes, error: Option<PeerError>| JobError::LargeValue {
         slot: key_slot(&entry.key),
         bytes,

@@ -6,7 +6,7 @@ use std::mem::take;
 use holdfast_wire::slot::Slot;
 
 use super::Core;
-use crate::engine::clients::ClientId;
+use crate::engine::clients::{ClientId, turns};
 use crate::engine::dispatch::write_lease;
 use crate::engine::replication::feed;
 
@@ -21,11 +21,14 @@ impl Core {
         self.turn_began_at = self.log.end();
         let own =
             self.memory.client_bytes_max.map_or(usize::MAX, |max| self.clients.claims + max / 4);
-        // Turns whose replies are held share one budget.
-        if self.holds_replies() && now_ms.abs_diff(self.claims_renewed_ms) < HELD_MS_MAX {
-            self.turn_claims_max = self.turn_claims_max.min(own);
+        // Near that limit, turns whose replies are held share one budget.
+        if turns::is_half_full(self)
+            && self.holds_replies()
+            && now_ms.abs_diff(self.memory.claims_renewed_ms) < HELD_MS_MAX
+        {
+            self.memory.turn_claims_max = self.memory.turn_claims_max.min(own);
         } else {
-            (self.turn_claims_max, self.claims_renewed_ms) = (own, now_ms);
+            (self.memory.turn_claims_max, self.memory.claims_renewed_ms) = (own, now_ms);
         }
     }
 
@@ -35,7 +38,7 @@ impl Core {
 
     /// Whether more replies would not fit beside those that await the disk or the replicas.
     pub(crate) fn awaits_release(&self) -> bool {
-        self.clients.claims > self.turn_claims_max && self.holds_replies()
+        self.clients.claims > self.memory.turn_claims_max && self.holds_replies()
     }
 
     /// The bytes that this turn has added to the effect log.

@@ -40,29 +40,39 @@ pub fn serve_touched(core: &mut Core) {
     let claims_max = core.clients.claims + WOKEN_BYTES_MIN;
     for _ in 0..ROUNDS_MAX {
         let Some(key) = core.blocked.pop_touched() else { return };
-        let mut exhausted = None;
-        loop {
-            let list_len = match core.store.get_quietly(key.0, &key.1, i64::MIN) {
-                Some(Value::List(list)) => list.len(),
-                _ => 0,
-            };
-            let next = core.blocked.next_waiter(&key, exhausted.clone(), list_len);
-            let Some((lane, id)) = next.map(|(lane, id)| (lane.clone(), id)) else { break };
-            let is_crowded = core.clients.claims > claims_max && is_half_full(core);
-            let has_left = match lane {
-                Demand::Stream if is_crowded => {
-                    core.blocked.deferred.insert(key.clone());
-                    core.blocked.deferred_claims = claims_max - WOKEN_BYTES_MIN / 2;
-                    false
-                }
-                // It writes, so its retry needs the checks of a write.
-                Demand::Group(..) if is_crowded && is_nearly_full(core) => suspend(core, id),
-                _ => serve(core, id, &lane, &key),
-            };
-            core.count_client(id);
-            if !has_left {
-                exhausted = Some(lane);
+        serve_lanes(core, &key, claims_max, |_| true);
+    }
+}
+
+fn serve_lanes(
+    core: &mut Core,
+    key: &(usize, Vec<u8>),
+    claims_max: usize,
+    is_due: fn(&Demand) -> bool,
+) {
+    let mut exhausted = None;
+    loop {
+        let list_len = match core.store.get_quietly(key.0, &key.1, i64::MIN) {
+            Some(Value::List(list)) => list.len(),
+            _ => 0,
+        };
+        let next = core.blocked.next_waiter(key, exhausted.clone(), list_len);
+        let Some((lane, id)) = next.map(|(lane, id)| (lane.clone(), id)) else { break };
+        let is_crowded = core.clients.claims > claims_max && is_half_full(core);
+        let has_left = match lane {
+            _ if !is_due(&lane) => false,
+            Demand::Stream if is_crowded => {
+                core.blocked.deferred.insert(key.clone());
+                core.blocked.deferred_claims = claims_max - WOKEN_BYTES_MIN / 2;
+                false
             }
+            // It writes, so its retry needs the checks of a write.
+            Demand::Group(..) if is_crowded && is_nearly_full(core) => suspend(core, id),
+            _ => serve(core, id, &lane, key),
+        };
+        core.count_client(id);
+        if !has_left {
+            exhausted = Some(lane);
         }
     }
 }
@@ -78,12 +88,12 @@ pub(crate) fn has_room_for_deferred(core: &Core) -> bool {
         && (core.clients.claims <= core.blocked.deferred_claims || !is_half_full(core))
 }
 
-/// Serves some deferred readers.
+/// Serves some deferred readers, and no others, because writes may be paused by now.
 pub(crate) fn serve_deferred(core: &mut Core) {
-    for (db, key) in std::mem::take(&mut core.blocked.deferred) {
-        core.blocked.touched(db, &key);
+    let claims_max = core.clients.claims + WOKEN_BYTES_MIN;
+    for key in std::mem::take(&mut core.blocked.deferred) {
+        serve_lanes(core, &key, claims_max, |lane| *lane == Demand::Stream);
     }
-    serve_touched(core);
 }
 
 /// Retries the clients in XREADGROUP CLAIM, because pending entries may have become idle, and the

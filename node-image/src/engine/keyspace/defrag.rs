@@ -51,8 +51,8 @@ impl Defragmentation {
     }
 
     /// Lets such a run move no more keys.
-    pub(super) fn cut_short(&mut self) {
-        self.run.iter_mut().filter(|_| self.is_forced).for_each(Defrag::cut_short);
+    pub(super) fn cancel(&mut self) {
+        self.run.iter_mut().filter(|_| self.is_forced).for_each(Defrag::cancel);
     }
 
     /// Whether such a run is in progress.

@@ -65,6 +65,10 @@ pub struct Memory {
     pub defrag: Defragmentation,
     /// The resident set and its limit.
     pub resident: resident::Resident,
+    /// The clients' claims above which this turn runs no more requests.
+    pub(crate) turn_claims_max: usize,
+    /// When that was last raised.
+    pub(crate) claims_renewed_ms: i64,
     /// The bound of `maxmemory-clients`; `None` without one.
     pub client_bytes_max: Option<usize>,
     /// The counted memory after the last eviction check; `None` after a configuration change.
@@ -91,6 +95,8 @@ impl Default for Memory {
             reply_buffers_keep_ms: Some(memory::REPLY_BUFFERS_KEEP_MS),
             defrag: Defragmentation::default(),
             resident: resident::Resident::default(),
+            turn_claims_max: usize::MAX,
+            claims_renewed_ms: 0,
             client_bytes_max: None,
             counted_before: None,
             has_discarded: false,

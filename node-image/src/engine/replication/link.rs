@@ -86,7 +86,7 @@ pub struct PrimaryLink {
     pub(super) more: bool,
     pub(super) acks: Acks,
     pub(super) backoff: Backoff,
-    /// CLIENT PAUSE is active, so input is buffered but not applied.
+    /// CLIENT PAUSE is active, or memory is short, so input is buffered but not applied.
     pub(super) paused: bool,
     /// This node is about to be promoted.
     pub(super) ends: bool,

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 /// What a term or a tag takes in the query, in the shard's request and in its plan.
-const WORD_BYTES: usize = 192;
+const TERM_BYTES: usize = 192;
 /// The copies of each byte in those.
 const COPIES: usize = 3;
 /// A smaller command is not worth a closer look.
@@ -25,9 +25,9 @@ pub(super) fn estimate(args: &[&[u8]]) -> usize {
     let (pairs, _) = parameters.and_then(|at| args.get(at + 2..)).unwrap_or_default().as_chunks();
     let lengths: HashMap<_, _> =
         pairs.iter().rev().map(|[name, value]| (*name, value.len())).collect();
-    let words = query.split(|byte| b" |,(){}[]*%".contains(byte)).filter(|word| !word.is_empty());
-    let substituted = |word: &[u8]| -> usize {
-        word.split(|byte| *byte == b'$').skip(1).filter_map(|name| lengths.get(name)).sum()
+    let terms = query.split(|byte| b" |,(){}[]*%".contains(byte)).filter(|term| !term.is_empty());
+    let substituted = |term: &[u8]| -> usize {
+        term.split(|byte| *byte == b'$').skip(1).filter_map(|name| lengths.get(name)).sum()
     };
-    COPIES * bytes + words.map(|word| WORD_BYTES + COPIES * substituted(word)).sum::<usize>()
+    COPIES * bytes + terms.map(|term| TERM_BYTES + COPIES * substituted(term)).sum::<usize>()
 }

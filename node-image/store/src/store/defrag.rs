@@ -107,7 +107,7 @@ impl Defrag {
     }
 
     /// Skips the remaining keys. The run still releases its plugs in steps.
-    pub fn cut_short(&mut self) {
+    pub fn cancel(&mut self) {
         (self.db, self.is_counted) = (usize::MAX, true);
     }
 

@@ -35,7 +35,7 @@ const SAMPLE_SLICE: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Relief {
-    /// The smallest resident set, and the smallest gaps, since the work began or the last run ended.
+    /// The smallest resident set and gaps, since the start or since the last run ended.
     /// Only growth starts a run, so gaps that nothing removes do not cause one after another.
     floor: Option<(usize, usize)>,
     /// Set while a run is in progress.
@@ -78,7 +78,7 @@ pub(super) fn on_sample(core: &mut Core, marks: Thresholds, resident: usize, ste
     // Neither a primary's run nor a rebuild is worth its time once the excess has passed.
     let is_costly = !replays && !is_backfill || core.memory.relief.is_second_run;
     if is_costly && resident < marks.soft - (marks.hard - marks.soft) / 2 {
-        core.memory.defrag.cut_short();
+        core.memory.defrag.cancel();
     }
     let state = &mut core.memory.relief;
     state.is_behind = state.run.is_some() && resident > marks.soft;
