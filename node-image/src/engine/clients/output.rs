@@ -249,7 +249,7 @@ impl Output {
     }
 
     /// True if the peer may have got a part of a reply.
-    pub(super) fn is_torn(&self) -> bool {
+    pub(crate) fn is_torn(&self) -> bool {
         self.is_torn
     }
 

@@ -284,7 +284,10 @@ fn must_read_first(core: &Core, client: &Client) -> bool {
         core.config.output_limit("normal") != (0, 0, 0)
             || client.no_evict && core.memory.client_bytes_max.is_some()
     };
-    client.output.len() > reply_budget(core).max(client.query_bytes())
+    // The end of a payload for the agent keeps all of it in memory.
+    let is_ending = client.is_uncounted() && client.output.is_torn();
+    let budget = if is_ending { 0 } else { reply_budget(core) };
+    client.output.len() > budget.max(client.query_bytes())
         && client.kind == ClientKind::Normal
         && (client.is_peer || !is_buffered())
 }
