@@ -56,8 +56,8 @@ const SMALL_NODE: [&str; 4] = ["holdfast-memory-limit", "64mb", "maxmemory", "48
 fn large_keys_arrive_within_the_limit_of_the_node() {
     let source = Source::ours(&[]);
     let mut client = source.connect();
-    set(&mut client, "string", 12 * MIB);
-    (0..120).for_each(|_| assert!(write(&mut client, "RPUSH", "list", MIB / 10)));
+    set(&mut client, "string", 6 * MIB);
+    (0..140).for_each(|_| assert!(write(&mut client, "RPUSH", "list", MIB / 10)));
     assert_eq!(client.text("EXPIRE list 1000"), "1");
     assert_eq!(client.text("BF.INSERT filter CAPACITY 2000000 ITEMS a"), "[1]");
     let mut import = Import::start_with(1, &SMALL_NODE, Job::Import(source.job()));

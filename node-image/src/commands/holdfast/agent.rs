@@ -1,5 +1,6 @@
 //! The HOLDFAST subcommands for the backup agent.
 
+use holdfast_store::Value;
 use holdfast_store::rdb::dump_payload;
 use holdfast_store::store::ExpiryRule;
 use holdfast_wire::log_mark::{Position, PositionReply};
@@ -63,11 +64,17 @@ pub(super) fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `HOLDFAST LOAD-DUMP db key`: the payload and the expiry time or -1, even of an expired key.
 pub(super) fn dump(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    /// A string of up to this size is also in the compressor's buffer.
+    const COMPRESSED_BYTES_MAX: usize = 16 << 20;
     acl::check_implied(ctx.core, ctx.client, "dump")?;
     check_closed(ctx.core)?;
     let db = database(ctx, args[2])?;
     if let Some(stored) = ctx.core.store.stored_key(db, args[3]) {
-        ctx.reservation().check_payload(&stored.value(), &ctx.core.store.limits(), 1)?;
+        let (value, mut reservation) = (stored.value(), ctx.reservation());
+        if let Value::String(text) = value.as_ref() {
+            reservation.defer(text.len().min(COMPRESSED_BYTES_MAX))?;
+        }
+        reservation.check_payload(&value, &ctx.core.store.limits(), 1)?;
     }
     let store = &mut ctx.core.store;
     store.set_expiry_rule(ExpiryRule::Ignore);
