@@ -104,6 +104,11 @@ async fn every_type_survives_an_import_a_backup_and_a_point_in_time_restore() {
     source.restart();
     let mut load = writes::Load::new(false);
     writes::prepare(&mut source.connect());
+    // By default, producers expire after 100 seconds, which can fall between two comparisons.
+    for key in ["idmp1", "idmp2"] {
+        source.ask(&format!("XADD {key} * f 1"));
+        assert_eq!(source.ask(&format!("XCFGSET {key} IDMP-DURATION 86400")), "OK");
+    }
     let import = json!({"import": {"address": format!("127.0.0.1:{}", source.port)}});
     create(api, "cache", import, json!({"destination": store_at, "continuous": true}));
     until("the import follows", || status()["bootstrap"].get("lag").cloned());
