@@ -48,7 +48,7 @@ pub(crate) const RECORD_LIBRARY: &str = "holdfast_import";
 /// A value and its expiry time.
 pub(crate) type Entry = (Value, Option<i64>);
 
-/// Where restored data goes.
+/// Where restored data goes. Nobody can read or open it before it is complete.
 pub(crate) trait Sink {
     fn put(&mut self, db: usize, key: &[u8], value: &Value, expiry_ms: Option<i64>) -> Result;
     fn library(&mut self, source: &[u8]) -> Result;
@@ -393,6 +393,7 @@ fn with_request(
 impl Sink for Target {
     fn put(&mut self, db: usize, key: &[u8], value: &Value, expiry_ms: Option<i64>) -> Result {
         if self.put_in_parts(db, key, value, expiry_ms)? {
+            self.stale.renew(db, key);
             return self.note_value(db, key, value);
         }
         self.put_whole(db, key, value, expiry_ms)

@@ -25,9 +25,30 @@ const STRING_BYTES: usize = 256 * 1024;
 /// Receives the generated commands in order.
 type Emit<'a> = dyn FnMut(&[&[u8]]) + 'a;
 
+/// How the consumer groups of a large stream travel.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Groups {
+    /// In one request, however many entries are pending.
+    Whole,
+    /// In short commands, after which the consumers count as just seen.
+    InParts,
+}
+
 /// Emits the commands that recreate a key. False if a large value has none, and needs a RESTORE.
 #[must_use]
 pub fn build(
+    key: &[u8],
+    value: &Value,
+    expires_at_ms: Option<u64>,
+    limits: &Limits,
+    emit: &mut Emit<'_>,
+) -> bool {
+    build_with(Groups::Whole, key, value, expires_at_ms, limits, emit)
+}
+
+#[must_use]
+pub(crate) fn build_with(
+    form: Groups,
     key: &[u8],
     value: &Value,
     expires_at_ms: Option<u64>,
@@ -40,7 +61,7 @@ pub fn build(
         _ if value.heap_bytes() <= WHOLE_BYTES => restore(key, value, expires_at_ms, limits, emit),
         _ => {
             emit(&[b"DEL", key]);
-            if is_bare_stream(value) || !collection(key, value, limits, emit) {
+            if is_bare_stream(value) || !collection(form, key, value, limits, emit) {
                 return false;
             }
             at.inspect(|at| emit(&[b"PEXPIREAT", key, at.as_bytes()]));
@@ -115,7 +136,13 @@ impl<'a, 'b> CommandBuilder<'a, 'b> {
 }
 
 /// False if the value has no such commands.
-fn collection(key: &[u8], value: &Value, limits: &Limits, emit: &mut Emit<'_>) -> bool {
+fn collection(
+    form: Groups,
+    key: &[u8],
+    value: &Value,
+    limits: &Limits,
+    emit: &mut Emit<'_>,
+) -> bool {
     match value {
         Value::String(_) => return false,
         Value::Object(object) => return object.recreate(key, emit),
@@ -144,15 +171,21 @@ fn collection(key: &[u8], value: &Value, limits: &Limits, emit: &mut Emit<'_>) -
             }
         }
         Value::Stream(stream) => {
-            if stream.log.producers.is_some() {
-                // No command sets the producers' counters, so they travel in an empty stream.
-                let mut empty = Stream::new();
-                empty.log.producers.clone_from(&stream.log.producers);
+            // No command sets the producers' counters or the consumers' times.
+            let mut empty = Stream::new();
+            empty.log.producers.clone_from(&stream.log.producers);
+            let mut gone = BTreeSet::new();
+            match form {
+                Groups::Whole => empty.groups.clone_from(&stream.groups),
+                Groups::InParts => gone = pending_and_gone(stream),
+            }
+            if empty != Stream::new() {
                 emit(&[b"RESTORE", key, b"0", &dump_payload(&empty.into(), limits)]);
             }
-            let gone = pending_and_gone(stream);
             entries(key, &stream.log, &gone, emit);
-            groups(key, stream, emit);
+            if form == Groups::InParts {
+                groups(key, stream, emit);
+            }
             finish(key, &stream.log, &gone, emit);
         }
     }

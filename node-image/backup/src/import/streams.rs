@@ -13,7 +13,7 @@ use super::foreign::Transfer;
 use crate::error::{Reason, Result};
 use crate::follower::{Destination, Follower, Stepped};
 use crate::meter::now_ms;
-use crate::target::Sink;
+use crate::target::{Sink, Target};
 
 /// Each step asks every primary, so an idle source is not asked more often than this.
 const STEP_INTERVAL: Duration = Duration::from_millis(20);
@@ -107,8 +107,9 @@ impl Import<'_> {
                 self.foreign.begin(&transfer, self.target)?;
                 self.target.overwrite(&transfer.slots)?;
             }
+            let put = if self.foreign.record.can_open() { Target::put_whole } else { Sink::put };
             let (keys, bytes) = self.foreign.receive(&mut transfer, |db, key, value, at_ms| {
-                self.target.put(db, key, value, at_ms)?;
+                put(self.target, db, key, value, at_ms)?;
                 if self.target.queued_bytes() < BATCH_BYTES { Ok(()) } else { self.target.flush() }
             })?;
             self.meter.add(keys, bytes);

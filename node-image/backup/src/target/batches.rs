@@ -19,12 +19,12 @@ const STANDBY_TIMEOUT: Duration = Duration::from_secs(10);
 /// What a target with positions knows.
 #[derive(Default)]
 pub(super) struct Batches {
-    pub(super) identity: Identity,
+    identity: Identity,
     /// As the nodes have them.
     stored: Positions,
     queued: Positions,
     /// It stays after a commit, because more writes may follow.
-    pub(super) last: Option<(SlotSet, SourcePosition)>,
+    last: Option<(SlotSet, SourcePosition)>,
 }
 
 impl Primary {

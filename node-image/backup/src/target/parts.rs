@@ -1,7 +1,7 @@
 //! Sends a large key in short requests, because a node needs several times the size of each.
 //!
-//! An interruption leaves a part of the key. So this is only for a first copy, which nobody can
-//! read or open before it is complete.
+//! An interruption leaves a part of the key. So this is only for a copy that nobody can read or
+//! open before it is complete.
 
 use holdfast_node::net::key_commands;
 use holdfast_store::value::Value;
@@ -14,13 +14,6 @@ use crate::scratch::limits;
 const WHOLE_BYTES_MAX: usize = 2 << 20;
 
 impl Target {
-    fn is_first_copy(&self) -> bool {
-        let is_partial = self.batches.last.as_ref().is_some_and(|(_, it)| it.is_partial);
-        self.stale.slots.is_empty()
-            && self.batches.identity.term.is_none()
-            && (is_partial || !self.primaries.iter().any(|primary| primary.has_positions))
-    }
-
     /// False if the key must be sent whole.
     pub(super) fn put_in_parts(
         &mut self,
@@ -29,7 +22,7 @@ impl Target {
         value: &Value,
         expiry_ms: Option<i64>,
     ) -> Result<bool> {
-        if value.heap_bytes() <= WHOLE_BYTES_MAX || !self.is_first_copy() {
+        if value.heap_bytes() <= WHOLE_BYTES_MAX {
             return Ok(false);
         }
         let mut send = |args: &[&[u8]]| {

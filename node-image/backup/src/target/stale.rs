@@ -9,7 +9,7 @@ use crate::net::text;
 
 /// The slots that may have keys of the old copy, and the hashes of their keys in the new one.
 pub(super) struct Stale {
-    pub(super) slots: SlotSet,
+    slots: SlotSet,
     renewed: Vec<u64>,
 }
 

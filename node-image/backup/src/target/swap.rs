@@ -125,7 +125,7 @@ impl Swap<'_> {
             }
         }
         let Some(held) = &mut self.held else {
-            super::Sink::put(self.target, db, key, value, expiry_ms)?;
+            self.target.put_whole(db, key, value, expiry_ms)?;
             return self.commit_if_due();
         };
         self.target.note_value(db, key, value)?;

@@ -1,5 +1,6 @@
 //! The agent stays within the memory limit of its container, or says that it needs more.
 
+use holdfast_testkit::content;
 use holdfast_testkit::{Connection, Process, eventually};
 use holdfast_wire::backup_agent::{Cutover, ImportJob, Job, Location, RecoveryJob};
 
@@ -65,6 +66,45 @@ fn large_keys_arrive_within_the_limit_of_the_node() {
     import.cut_over(Cutover { full: true, ..Cutover::default() }).unwrap();
     assert_eq!(import.keys(), 3);
     assert_within(&import.nodes[0], 64);
+}
+
+#[test]
+fn a_stream_that_arrives_in_parts_keeps_the_times_of_its_consumers() {
+    let source = Source::ours(&[]);
+    let (mut client, value) = (source.connect(), "v".repeat(MIB / 10));
+    (1..40).for_each(|id| _ = client.text(&format!("XADD s {id} f {value}")));
+    for line in [
+        "XGROUP CREATE s g 0",
+        "XGROUP CREATECONSUMER s g idle",
+        "XREADGROUP GROUP g busy COUNT 6 STREAMS s >",
+        "XNACK s g FAIL IDS 1 5",
+        "XTRIM s MINID 2",
+        "XDEL s 3 39",
+    ] {
+        assert!(!client.text(line).starts_with('-'), "{line}");
+    }
+    let mut import = Import::start(1, source.job());
+    import.until_following();
+    import.cut_over(Cutover::default()).unwrap();
+    assert!(import.nodes[0].ask("INFO commandstats").contains("cmdstat_xadd"));
+    assert!(import.content(&[]) == content::of(&source, &[]));
+}
+
+/// A forced cutover could open the cluster between two parts.
+#[test]
+fn a_later_copy_sends_a_large_key_whole_even_into_empty_slots() {
+    let source = Source::ours(&["--repl-backlog-size", "16kb"]);
+    let mut import = Import::start(1, source.job());
+    import.until_following();
+    import.agent.signal("STOP");
+    assert_eq!(source.ask("CLIENT KILL TYPE replica"), "1");
+    set(&mut source.connect(), "large", 3 * MIB);
+    assert_eq!(source.ask("PING"), "PONG");
+    import.restart_agent();
+    eventually("it arrives", || import.keys() == 1);
+    import.until_following();
+    assert!(source.ask("INFO stats").contains("sync_full:2"));
+    assert!(!import.nodes[0].ask("INFO commandstats").contains("cmdstat_append"));
 }
 
 #[test]

@@ -34,7 +34,7 @@ use crate::messages::migration::flow_control::Flow;
 use crate::messages::migration::progress::Job;
 use crate::messages::migration::{ExportChunk, KeyRequest, Libraries};
 use crate::messages::shared::migration_held_at;
-use crate::net::key_commands;
+use crate::net::key_commands::{self, Groups};
 use crate::net::peer::{Peer, PeerError, is_disabled};
 
 /// While keys remain to be sent, changes are not urgent and are batched for this long, because each
@@ -414,7 +414,7 @@ fn build(
         }
     };
     let SnapshotEntry { key, value, expires_at_ms, .. } = entry;
-    if !key_commands::build(key, value, *expires_at_ms, limits, emit) {
+    if !key_commands::build_with(Groups::InParts, key, value, *expires_at_ms, limits, emit) {
         // The payload, and its copy in the stream.
         if allocator::resident_bytes() + 2 * PAYLOAD_FACTOR_MAX * value.heap_bytes() > mark
             && let bytes = saved_len(value, limits)
