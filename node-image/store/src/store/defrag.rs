@@ -254,4 +254,20 @@ mod tests {
         });
         assert_eq!(seen, 1000);
     }
+
+    #[test]
+    fn a_rebuild_shrinks_a_thinned_collection_and_keeps_its_members() {
+        let seed = HashSeed([7; 16]);
+        let mut store = Store::new(StoreConfig { databases: 1, cluster: false, seed });
+        let mut hash = crate::hash::Hash::new();
+        (0..5000_u16).for_each(|n| _ = hash.set(&n.to_be_bytes(), b"value", &store.limits()));
+        (50..5000_u16).for_each(|n| _ = hash.remove(&n.to_be_bytes()));
+        let value = Value::from(hash);
+        store.insert(0, b"k", value.clone(), Some(9), 0);
+        let (mut run, before) = (Defrag::rebuilding(usize::MAX), store.used_bytes());
+        while store.defrag(&mut run) {}
+        assert!(store.used_bytes() < before);
+        assert_eq!(store.peek(0, b"k", 0), Some(&value));
+        assert_eq!(store.expiry_ms(0, b"k", 0), Some(Some(9)));
+    }
 }
