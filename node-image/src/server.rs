@@ -164,10 +164,10 @@ impl EventLoop {
         }
         accept::route_held(core);
         watch.passed("sockets");
-        self.resume_clients(core);
         if dispatch::unblock::has_room_for_deferred(core) {
             dispatch::unblock::serve_deferred(core);
         }
+        self.resume_clients(core);
         dispatch::expire_blocked(core);
         watch.passed("resumed");
         if core.now_ms >= self.next_tick_ms {

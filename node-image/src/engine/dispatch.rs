@@ -10,10 +10,12 @@
 
 mod accounting;
 pub mod backpressure;
+mod carried;
 mod checks;
 pub mod command_table;
 pub mod context;
 mod data_type;
+mod exhaustion;
 mod fast_path;
 pub mod from_script;
 mod input;

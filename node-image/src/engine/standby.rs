@@ -50,7 +50,7 @@ pub(crate) struct Standby {
     /// The end of the log when it was sealed. No client's write follows.
     sealed_at: u64,
     /// The start of a batch that is larger than one request.
-    staged: Option<(ClientId, Vec<u8>)>,
+    pub(crate) staged: Option<(ClientId, Vec<u8>)>,
     /// True while a batch repeats the source's writes, as opposed to copying its keys.
     pub(crate) is_repeating: bool,
 }

@@ -2,14 +2,14 @@
 
 use super::Core;
 use crate::engine::clients::ClientId;
+use crate::engine::keyspace::memory::account;
 
 impl Core {
     /// Queues bytes for a client, after its pending output. A client that is executing a command
     /// gets them after that command's reply.
     pub fn push(&mut self, id: ClientId, bytes: &[u8]) {
         if self.executing == Some(id) {
-            self.pushed_to_executing.extend_from_slice(bytes);
-            return;
+            return self.push_to_executing(id, bytes);
         }
         let after = self.reply_after();
         if let Some(client) = self.clients.get_mut(id)
@@ -18,6 +18,18 @@ impl Core {
             client.output.push(bytes, after);
             self.on_pushed(id);
         }
+    }
+
+    /// A client can get its own message once for each of its patterns.
+    fn push_to_executing(&mut self, id: ClientId, bytes: &[u8]) {
+        if self.clients.get(id).is_some_and(|client| client.close_now) {
+            return;
+        }
+        let len = self.pushed_to_executing.len() + bytes.len();
+        if len > self.pushed_to_executing.capacity() && !account::has_room_for(2 * len) {
+            return self.cut_for_output(id, len);
+        }
+        self.pushed_to_executing.extend_from_slice(bytes);
     }
 
     /// Schedules the client's output to be written.

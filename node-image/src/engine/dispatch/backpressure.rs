@@ -9,6 +9,7 @@
 //!   the AOF's first base is being written      writers that need durability
 //!   a large string is shared with readers      writers that would have to copy it
 //!   too many vectors await a search graph      writers of the keys of its index
+//!   readers of a stream are deferred           writers of its entries
 //!   a host name is being resolved              CONFIG SET that would listen on it
 //! ```
 //!
@@ -16,6 +17,7 @@
 //! ends a condition (the encoder, the disk, a timer) triggers a turn. A replica delays its
 //! primary's stream by not reading it.
 
+use super::carried::Copies;
 use super::keys;
 use super::spec::{Command, Flags, KeyUse};
 use crate::engine::clients::ClientId;
@@ -23,6 +25,9 @@ use crate::engine::clients::listeners::awaits_lookup;
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory::{account, relief, retained};
 use crate::engine::{migration, persistence};
+
+/// The writes of a stream's consumers, which leave its entries as they are.
+const CONSUMES: [&str; 5] = ["xreadgroup", "xack", "xnack", "xclaim", "xautoclaim"];
 
 /// True when the command must be tried again later.
 pub fn must_wait(core: &Core, id: ClientId, command: &'static Command, args: &[&[u8]]) -> bool {
@@ -49,20 +54,54 @@ pub fn must_stream_wait(core: &Core) -> bool {
 /// The same for the stream's next request, which has been read already.
 #[inline]
 pub(crate) fn must_replay_wait(core: &mut Core, id: ClientId, args: &[&[u8]]) -> bool {
-    if core.store.has_snapshots()
-        && let Some(key) = core.commands.find_request(args).and_then(|it| changed_string(it, args))
-        && let Some(db) = core.clients.get(id).map(|client| client.db)
-        && retained::lacks_room_for_copy(core, db, key)
-    {
-        return true;
+    core.store.has_snapshots() && lacks_room_to_replay(core, id, args) || relief::holds_stream(core)
+}
+
+fn lacks_room_to_replay(core: &mut Core, id: ClientId, args: &[&[u8]]) -> bool {
+    let Some(client) = core.clients.get(id) else { return false };
+    let mut copies = Copies::from_database(client.db);
+    match (&client.multi, args) {
+        (Some(multi), [name]) if name.eq_ignore_ascii_case(b"exec") => {
+            for (_, args) in &multi.queued {
+                copies.add_request(core, &args.iter().map(Vec::as_slice).collect::<Vec<_>>());
+            }
+        }
+        (Some(_), _) => {}
+        (None, _) => copies.add_request(core, args),
     }
-    relief::holds_stream(core)
+    lacks_room(core, &copies)
+}
+
+/// Like [`must_replay_wait`], for a batch of a slot migration or of the agent.
+pub(super) fn must_batch_wait(
+    core: &mut Core,
+    db: usize,
+    command: &Command,
+    args: &[&[u8]],
+) -> bool {
+    let (db, start) = match (command.container, command.name) {
+        ("holdfast", "feed") => (db, None),
+        ("holdfast", "load") => (db, core.migrations.bootstrap.as_ref().map(|load| &load.input)),
+        ("holdfast", "apply") => (0, core.replication.standby.staged.as_ref().map(|it| &it.1)),
+        _ => return false,
+    };
+    let mut copies = Copies::from_database(db);
+    if let Some(rest) = args.last().filter(|_| core.store.has_snapshots()) {
+        copies.add_batch(core, start.map_or(&[], Vec::as_slice), rest);
+    }
+    lacks_room(core, &copies) || relief::holds_stream(core)
+}
+
+fn lacks_room(core: &mut Core, copies: &Copies) -> bool {
+    let keys: Vec<_> = copies.keys.iter().map(|(db, key)| (*db, key.as_slice())).collect();
+    retained::lacks_room_for_copies(core, &keys)
 }
 
 fn must_not_add(core: &Core, id: ClientId, command: &'static Command, args: &[&[u8]]) -> bool {
     let backlogged = persistence::holds_writers(core);
     let is_indexing = core.search.holds_writers();
-    if !backlogged && !is_indexing && !retained::holds_writers(core) {
+    let is_retaining = backlogged || is_indexing || retained::holds_writers(core);
+    if !is_retaining && core.blocked.deferred.is_empty() {
         return false;
     }
     let Some(client) = core.clients.get(id) else { return false };
@@ -75,6 +114,8 @@ fn must_not_add(core: &Core, id: ClientId, command: &'static Command, args: &[&[
         Some(object) if object.linked_keys().into_iter().any(is_retained) => true,
         _ => is_retained(key),
     };
+    let is_deferred =
+        |key: &[u8]| core.blocked.deferred.iter().any(|it| it.0 == client.db && it.1 == key);
     let adds = |command: &Command, args: &[&[u8]]| {
         if !command.is_write() && !runs_a_script(command) {
             return false;
@@ -84,7 +125,9 @@ fn must_not_add(core: &Core, id: ClientId, command: &'static Command, args: &[&[
         let is_batch = command.container == "holdfast" && command.name == "apply";
         let mut hit = backlogged || (is_short && needs_memory) || (is_crowded && is_batch);
         let is_held = |key: &&[u8]| {
-            retains_more(key) || is_indexing && needs_memory && core.search.holds(client.db, key)
+            is_retaining && retains_more(key)
+                || is_indexing && needs_memory && core.search.holds(client.db, key)
+                || is_deferred(key) && !CONSUMES.contains(&command.name)
         };
         keys::visit(command, args, |at, _| hit |= args.get(at).is_some_and(is_held));
         hit
@@ -101,7 +144,7 @@ fn must_not_add(core: &Core, id: ClientId, command: &'static Command, args: &[&[
 
 /// The key of a string that the command changes in place.
 #[inline]
-fn changed_string<'a>(command: &Command, args: &[&'a [u8]]) -> Option<&'a [u8]> {
+pub(super) fn changed_string<'a>(command: &Command, args: &[&'a [u8]]) -> Option<&'a [u8]> {
     let changes_in_place = match command.name {
         "append" | "setrange" | "setbit" => true,
         "bitfield" => {
@@ -119,7 +162,7 @@ fn changed_string<'a>(command: &Command, args: &[&'a [u8]]) -> Option<&'a [u8]> 
 pub fn must_copy(core: &mut Core, db: usize, command: &Command, args: &[&[u8]]) -> bool {
     let Some(key) = changed_string(command, args) else { return false };
     // Without memory for the copy, the command goes on and is refused.
-    retained::lacks_room_for_copy(core, db, key)
+    retained::lacks_room_for_copies(core, &[(db, key)])
         || core.store.bytes_to_copy(db, key).is_some_and(account::has_room_for)
             && core.store.must_copy(db, key)
 }

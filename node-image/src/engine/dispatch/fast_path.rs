@@ -18,7 +18,7 @@ use holdfast_wire::slot::{Slot, key_slot};
 
 use super::context::{Ctx, Origin, Outcome};
 use super::spec::Command;
-use super::{Call, checks, finish, keys, reserve, settle};
+use super::{Call, checks, exhaustion, finish, keys, settle};
 use crate::engine::clients::{Client, ClientId, ClientKind, ReplyMode};
 use crate::engine::core::Core;
 use crate::engine::keyspace::eviction;
@@ -212,7 +212,7 @@ impl PlainRequest<'_> {
         if !core.pushed_to_executing.is_empty() {
             self.reply.raw(&std::mem::take(&mut core.pushed_to_executing));
         }
-        !is_short || !reserve::needs_memory(core, self.command)
+        !is_short || !exhaustion::needs_memory(core, self.db, self.command, self.args)
     }
 }
 

@@ -9,7 +9,7 @@ use holdfast_wire::slot::{Slot, key_slot};
 
 use super::context::{Origin, Outcome};
 use super::spec::{Command, Flags};
-use super::{Call, keys, large_unit, open_slot, reserve, run, write_timeout_reply};
+use super::{Call, exhaustion, keys, large_unit, open_slot, reserve, run, write_timeout_reply};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::gateway::admission::with_remedy;
@@ -112,6 +112,12 @@ fn call_found(
     let id = rules.client;
     let db = core.clients.get(id).map_or(0, |client| client.db);
     if client_asks {
+        if writes
+            && account::is_exhausted(core)
+            && exhaustion::refuses_call(core, db, command, args, rules.wrote)
+        {
+            return Err(CommandError::OOM);
+        }
         reserve::request(core, db, command, args)?;
     }
     if writes {
@@ -164,10 +170,7 @@ fn admit(core: &mut Core, rules: &Rules, command: &Command) -> Result<(), Comman
             return Err(error);
         }
     }
-    // Any first write would allow all later ones.
-    if command.flags.has(Flags::DENYOOM) && !rules.allow_oom && core.memory.is_short
-        || command.is_write() && account::is_exhausted(core)
-    {
+    if command.flags.has(Flags::DENYOOM) && !rules.allow_oom && core.memory.is_short {
         return Err(CommandError::OOM);
     }
     Ok(())

@@ -1,16 +1,15 @@
 //! What requests and their handlers reserve from the [account](crate::engine::keyspace::memory).
 
-use std::collections::BTreeMap;
+mod removals;
 
 use holdfast_search::Contents;
 use holdfast_store::Value;
-use holdfast_types::integer::parse_u64;
 
 use super::context::Ctx;
 use super::fast_path::is_log_read;
 use super::spec::{Command, Flags, Group};
 use crate::config::Name;
-use crate::engine::clients::{ClientId, Multi};
+use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory::account::{self, Reservation, UNCHECKED_BYTES};
 use crate::messages::reply::CommandError;
@@ -30,11 +29,6 @@ const LOADED_ARGUMENT_BYTES: usize = 24;
 const REGISTRATION_BYTES: usize = 512;
 /// What compiling a script takes, for each byte of it.
 const SCRIPT_BYTES_PER_BYTE: usize = 8;
-
-/// Commands that can add memory, although Redis allows them above `maxmemory`.
-const MAY_GROW: &str = "expire expireat pexpire pexpireat getex hexpire hexpireat hpexpire \
-    hpexpireat hgetex rename renamenx move smove xautoclaim xclaim xnack xcfgset \
-    json.numincrby json.nummultby json.numpowby ts.createrule";
 
 type Reserved = Result<(), CommandError>;
 
@@ -93,14 +87,19 @@ impl Need {
         let spare = [core.unit.spare_bytes(), core.log.surplus_bytes()];
         let copies: usize = spare.map(|bytes| self.effects.saturating_sub(bytes)).iter().sum();
         // So do the file and the replicas at the end of the turn. They may use half of the margin.
-        let readers = usize::from(core.config.yes(Name::Appendonly))
-            + core.replication.feed.with_observers().take(1).count();
-        let late = (readers * self.effects).saturating_sub(account::margin_bytes(core) / 2);
+        let late =
+            (late_copies(core) * self.effects).saturating_sub(account::margin_bytes(core) / 2);
         let copies = if is_log_read(core) { copies + late } else { 0 };
         let mut reservation = Reservation::for_growth(core);
         reservation.take((self.data + self.work + copies).saturating_sub(self.released))?;
         reservation.keep(self.data.saturating_sub(self.replaced))
     }
+}
+
+/// The copies of a write that the file and the replicas take at the end of its turn.
+pub(crate) fn late_copies(core: &Core) -> usize {
+    usize::from(core.config.yes(Name::Appendonly))
+        + core.replication.feed.with_observers().take(1).count()
 }
 
 /// What a request takes for its registrations or its script.
@@ -119,16 +118,6 @@ fn work_bytes(command: &Command, args: &[&[u8]]) -> usize {
     }
 }
 
-/// Whether the command is refused while no key can be evicted.
-#[cold]
-pub(super) fn needs_memory(core: &Core, command: &Command) -> bool {
-    let may_grow = || {
-        MAY_GROW.split(' ').any(|name| name == command.name)
-            || matches!((command.container, command.name), ("script", "load"))
-    };
-    command.flags.has(Flags::DENYOOM) || account::is_exhausted(core) && may_grow()
-}
-
 /// Reserves what a request stores and logs.
 pub(super) fn request(core: &Core, db: usize, command: &Command, args: &[&[u8]]) -> Reserved {
     let mut need = Need::default();
@@ -141,7 +130,7 @@ pub(super) fn transaction(core: &Core, id: ClientId) -> Reserved {
     let Some(client) = core.clients.get(id) else { return Ok(()) };
     let Some(multi) = client.multi.as_ref() else { return Ok(()) };
     if let Some(max) = core.memory.client_bytes_max.filter(|_| !client.no_evict)
-        && let bytes = removed_bytes(core, client.db, multi)
+        && let bytes = removals::reply_bytes(core, client.db, multi)
         && bytes > max
     {
         return Err(reply_refusal(bytes));
@@ -155,39 +144,6 @@ pub(super) fn transaction(core: &Core, id: ClientId) -> Reserved {
     }
     // Later writes may overwrite earlier ones, so only the peak is known.
     Need { replaced: need.data, ..need }.reserve(core)
-}
-
-/// About the buffer for what a transaction removes and returns. Small removals have no own check.
-fn removed_bytes(core: &Core, db: usize, multi: &Multi) -> usize {
-    const REMOVALS: [&str; 7] = ["getdel", "getset", "lpop", "rpop", "spop", "zpopmin", "zpopmax"];
-    let mut counts = BTreeMap::<(&[u8], bool), usize>::new();
-    for (command, args) in multi.queued.iter().filter(|(it, _)| REMOVALS.contains(&it.name)) {
-        let Some(key) = args.get(1) else { continue };
-        let count = args.get(2).and_then(|arg| parse_u64(arg)).unwrap_or(1) as usize;
-        let sum = counts.entry((key, command.name == "rpop")).or_default();
-        *sum = sum.saturating_add(count);
-    }
-    let bytes = |((key, is_right), count): ((&[u8], bool), usize)| {
-        Some(match core.store.stored_key(db, key)?.value().as_ref() {
-            Value::List(list) => {
-                let start = if is_right { list.len().saturating_sub(count) } else { 0 };
-                list.iter_from(start).take(count).map(|it| buffer_bytes(it.len())).sum()
-            }
-            // Other members may go, which are taken to be like these.
-            Value::Set(set) => set.iter().take(count).map(|it| buffer_bytes(it.len())).sum(),
-            Value::SortedSet(set) => {
-                set.iter().take(count).map(|it| buffer_bytes(it.0.len())).sum()
-            }
-            Value::String(text) => buffer_bytes(text.len()),
-            _ => 0,
-        })
-    };
-    counts.into_iter().filter_map(bytes).sum()
-}
-
-/// What an element takes in a reply's buffer, which doubles as small ones fill it.
-fn buffer_bytes(len: usize) -> usize {
-    if len > UNCHECKED_BYTES { len } else { 2 * (len + FRAMING_BYTES) }
 }
 
 fn reply_refusal(bytes: usize) -> CommandError {

@@ -5,7 +5,7 @@
 //! and those behind it in its lane are skipped.
 //!
 //! One entry wakes all readers of a stream. Once their replies crowd `maxmemory-clients`, the rest
-//! are *deferred* until those have been sent.
+//! are *deferred* until those have been sent. The stream's writers wait meanwhile.
 
 use holdfast_cluster::{Access, Down, Presence, Route};
 use holdfast_store::Value;
@@ -93,6 +93,10 @@ pub(crate) fn serve_deferred(core: &mut Core) {
     let claims_max = core.clients.claims + WOKEN_BYTES_MIN;
     for key in std::mem::take(&mut core.blocked.deferred) {
         serve_lanes(core, &key, claims_max, |lane| *lane == Demand::Stream);
+        // The first writer may defer them again, so each must get to be the first.
+        if !core.blocked.deferred.contains(&key) && !core.paused.is_empty() {
+            core.paused.rotate_left(1);
+        }
     }
 }
 

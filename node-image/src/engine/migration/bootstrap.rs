@@ -12,7 +12,7 @@ use crate::config::Name;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::Origin;
-use crate::engine::dispatch::{Stream, replay_with};
+use crate::engine::dispatch::{Stream, replay_with, reserve};
 use crate::engine::keyspace::memory::account::Reservation;
 use crate::engine::keyspace::memory::resident;
 use crate::engine::replication::refusal;
@@ -21,15 +21,19 @@ use crate::engine::{persistence, reconfigure, standby};
 use crate::messages::reply::CommandError;
 
 const INPUT_KEPT_BYTES: usize = 1 << 20;
-/// A request is in the input, in its value, in the unit and in the log.
-const REQUEST_COPIES: usize = 4;
 
 /// The load in progress.
 pub(crate) struct Load {
     pub(super) client: ClientId,
     /// The start of a request that spans batches.
-    input: Vec<u8>,
+    pub(crate) input: Vec<u8>,
     parser: Parser,
+}
+
+/// A request of the agent is in its value, in the unit and in the log. It is also in the input,
+/// which is freed before the file and the replicas take their copies.
+pub(crate) fn request_copies(core: &Core) -> usize {
+    3 + reserve::late_copies(core).max(1)
 }
 
 /// Fails unless clients are kept out and no slots move.
@@ -98,9 +102,9 @@ pub(crate) fn feed(core: &mut Core, client: ClientId, bytes: &[u8]) -> Result<()
     let held = load.input.len()
         + core.unit.spare_bytes().min(wanted)
         + core.log.surplus_bytes().min(wanted);
-    let missing = (REQUEST_COPIES * wanted).saturating_sub(held);
+    let missing = (request_copies(core) * wanted).saturating_sub(held);
     if result.is_ok() && wanted > INPUT_KEPT_BYTES && !resident::can_grow(core, missing) {
-        return Err(Reservation::new(core).refusal(REQUEST_COPIES * wanted));
+        return Err(Reservation::new(core).refusal(request_copies(core) * wanted));
     }
     core.migrations.bootstrap = result.is_ok().then_some(load);
     result

@@ -165,6 +165,12 @@ impl Functions {
         Some((name, self.libraries.get(library)?.functions.get(name)?))
     }
 
+    /// The source of the library that has this function.
+    pub(crate) fn source_of(&self, name: &[u8]) -> Option<&[u8]> {
+        let (library, _) = self.names.get(&std::str::from_utf8(name).ok()?.to_ascii_lowercase())?;
+        Some(&self.libraries.get(library)?.source)
+    }
+
     /// Returns the flags of the function with this name.
     pub fn flags(&self, name: &[u8]) -> Option<ScriptFlags> {
         self.named(name).map(|(_, function)| function.flags)

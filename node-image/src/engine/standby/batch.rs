@@ -30,8 +30,6 @@ use crate::messages::reply::CommandError;
 /// A source that evicts stays at its `maxmemory`, and an equal standby needs a little more.
 const EXCESS_DIVISOR: usize = 8;
 const STAGED_BYTES_MAX: usize = 4 << 30;
-/// A batch that runs is also in the keyspace, in its unit of work and in the log.
-const COPIES: usize = 3;
 const KEYS_PER_DEL: usize = 64;
 
 fn check_role(core: &Core) -> Result<(), CommandError> {
@@ -49,7 +47,8 @@ pub(crate) fn stage(core: &mut Core, client: ClientId, bytes: &[u8]) -> Result<(
     let mut staged = staged.unwrap_or((client, Vec::new()));
     check_role(core)?;
     let total = staged.1.len() + bytes.len();
-    let fits = total <= STAGED_BYTES_MAX && resident::has_room(core, COPIES * total);
+    let missing = (bootstrap::request_copies(core) - 1) * total;
+    let fits = total <= STAGED_BYTES_MAX && resident::has_room(core, missing);
     if !fits || staged.1.try_reserve(bytes.len()).is_err() {
         return Err(CommandError::OOM);
     }

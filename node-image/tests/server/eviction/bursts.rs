@@ -142,6 +142,19 @@ fn every_reader_of_a_stream_gets_a_large_entry() {
 }
 
 #[test]
+fn readers_get_a_large_entry_although_their_timeout_passes_and_their_stream_is_deleted() {
+    let node = limited_with("noeviction", &["--maxmemory-clients", "10%"]);
+    let (mut readers, mut writer) = ([(); 100].map(|()| node.client()), node.client());
+    let add = "redis.call('XADD',KEYS[1],'*','f',string.rep('v',200000))";
+    readers.iter_mut().for_each(|one| one.send(&["XREAD", "BLOCK", "3000", "STREAMS", "s", "$"]));
+    node.wait_for_blocked(readers.len());
+    let requests = [&["EVAL", add, "1", "s"][..], &["DEBUG", "SLEEP", "3"], &["DEL", "s"]];
+    writer.send_raw(&requests.map(encode).concat());
+    readers.iter_mut().for_each(|one| assert!(text(&one.receive()).len() > 200_000));
+    assert_eq!(requests.map(|_| text(&writer.receive()))[2], "1");
+}
+
+#[test]
 fn a_publisher_is_not_closed_for_the_buffers_of_its_subscribers() {
     let node = Node::start(&["--maxmemory-clients", "2mb"]);
     let mut subscribers = [(); 20].map(|()| node.client());

@@ -3,7 +3,7 @@
 use super::account::{fill, repeat};
 use super::container::{assert_within_limit, limited};
 use super::number;
-use crate::harness::{Client, Node, text};
+use crate::harness::{Client, Node, eventually, text};
 
 fn full() -> (Node, Client) {
     let node = limited("noeviction");
@@ -29,6 +29,41 @@ fn growth_that_redis_allows_above_maxmemory_ends_below_the_limit() {
         assert_eq!(client.ask("DEL log"), "1", "deletions work, and no script stops half way");
         assert_within_limit(&node, line);
     }
+}
+
+#[test]
+fn an_exhausted_node_renews_and_releases_locks() {
+    let (_node, mut client) = full();
+    let library = "#!lua name=a\nredis.register_function{function_name='free', \
+        flags={'allow-oom'}, callback=function() return redis.call('DEL','lock') end}";
+    assert_eq!(text(&client.call(&["FUNCTION", "LOAD", library])), "a");
+    assert_eq!([client.ask("SET lock 1 EX 900"), client.ask("MSET a 1 b 1")], ["OK"; 2]);
+    assert_eq!(client.ask("CONFIG SET maxmemory 30mb holdfast-memory-limit 44mb"), "OK");
+    eventually("it applies", || number(&mut client, "holdfast_memory_limit") == 44 << 20);
+    for (line, expected) in [
+        ("EXPIRE a 900", "-OOM"),
+        ("EXPIRE lock 900", "1"),
+        ("EVAL return(redis.call('PEXPIRE','lock',900000)) 0", "1"),
+        ("EVAL redis.call('DEL','a')redis.call('SET','c',1) 0", "-OOM"),
+        ("EVAL redis.call('DEL','a')redis.call('GET'..ARGV[1],'c',1) 0 SET", "-OOM"),
+        ("EVAL redis.call('DEL','a')pcall(redis.call,'SET','c',1) 0", "-OOM"),
+        ("EVAL return(redis.call('DEL','a')+redis.call('DEL','b')) 0", "2"),
+        ("EVAL redis.call('DEL','a')redis[ARGV[1]]('SET','c',1) 0 call", "-OOM"),
+        ("FCALL free 0", "1"),
+    ] {
+        let reply = client.ask(line);
+        assert!(reply.starts_with(expected), "{line}: {reply}");
+    }
+}
+
+#[test]
+fn a_publisher_that_matches_its_own_message_too_often_is_closed() {
+    let (node, mut client) = full();
+    client.ask("HELLO 3");
+    (0..200).for_each(|n| _ = client.ask(&format!("PSUBSCRIBE [c{n}]")));
+    client.send(&["PUBLISH", "c", &"v".repeat(200_000)]);
+    eventually("it is closed", || number(&mut node.client(), "pubsub_patterns") == 0);
+    assert_within_limit(&node, "the messages");
 }
 
 #[test]
@@ -62,11 +97,24 @@ fn a_request_that_no_other_limit_bounds_ends_its_connection_and_not_the_node() {
 
 #[test]
 fn a_transaction_removes_nothing_if_its_many_small_replies_would_close_its_client() {
-    let (_node, mut client) = full();
-    repeat(&mut client, 200, "'RPUSH','list',m");
+    let node = limited("noeviction");
+    let mut client = node.client();
+    fill(&mut client, 2);
+    assert_eq!(client.ask("RPUSH short 1"), "1");
+    for call in ["'RPUSH','list',m", "'ZADD','zset',0,m", "'HSET','hash',i,m"] {
+        repeat(&mut client, 200, call);
+    }
     assert_eq!(client.ask("CONFIG SET maxmemory-clients 1mb"), "OK");
     let before = number(&mut client, "rdb_changes_since_last_save");
-    for line in ["GETDEL other#", "LPOP list"] {
+    for line in [
+        "GETDEL other#",
+        "SET other# 1 GET",
+        "LPOP list",
+        "BRPOP short list 0",
+        "LMPOP 2 none list RIGHT",
+        "ZMPOP 1 zset MIN COUNT 1",
+        "HGETDEL hash FIELDS 1 #",
+    ] {
         client.ask("MULTI");
         (1..200).for_each(|n| assert_eq!(client.ask(&line.replace('#', &n.to_string())), "QUEUED"));
         assert!(client.ask("EXEC").contains("because of: OOM The reply"), "{line}");

@@ -1,5 +1,7 @@
 //! What a primary has accepted also fits on its replica, and in a restart.
 
+use holdfast_wire::resp::request::encode;
+
 use super::account::repeat;
 use super::container::{
     assert_converges, assert_within_limit, digest, limited_in, limited_with, replicate,
@@ -53,7 +55,31 @@ fn a_replica_that_saves_waits_with_a_change_of_a_large_string() {
     assert!(reader.ask("BGSAVE").contains("started"));
     client.ask("SETRANGE a 0 new");
     eventually("it is applied", || reader.ask("GETRANGE a 0 2") == "new");
+    eventually("it has saved", || number(&mut reader, "rdb_bgsave_in_progress") == 0);
+    // The transaction begins in another database.
+    assert_eq!([client.ask("SELECT 1"), client.ask("SET b 1")], ["OK"; 2]);
+    assert!(reader.ask("BGSAVE").contains("started"));
+    let other = "redis.call('SET','b',2) redis.call('SELECT',0)";
+    script(&mut client, &format!("{other} redis.call('SETRANGE','a',0,'two')"));
+    eventually("it is applied", || reader.ask("GETRANGE a 0 2") == "two");
     assert_within_limit(&replica, "the replica");
+}
+
+#[test]
+fn a_load_waits_with_the_next_part_of_a_string_that_is_being_saved() {
+    let node = limited_with("noeviction", &["--rdb-key-save-delay", "500000"]);
+    let (mut agent, part) = (node.client(), "x".repeat(250_000));
+    assert_eq!(agent.ask("CONFIG SET holdfast-bootstrap yes"), "OK");
+    assert_eq!(agent.ask("HOLDFAST LOAD-BEGIN"), "OK");
+    let request = String::from_utf8(encode(&["APPEND", "a", &part])).unwrap();
+    let (start, rest) = request.split_at(1000);
+    for count in 0..141 {
+        assert_eq!(text(&agent.call(&["HOLDFAST", "LOAD", start])), "OK");
+        assert!(count < 140 || agent.ask("BGSAVE").contains("started"));
+        assert_eq!(text(&agent.call(&["HOLDFAST", "LOAD", rest])), "OK");
+    }
+    assert!(agent.ask("HOLDFAST LOAD-DUMP 0 a").starts_with("-OOM"), "no copy of it fits");
+    assert_within_limit(&node, "the load");
 }
 
 #[test]

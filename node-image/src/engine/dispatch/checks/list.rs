@@ -14,7 +14,7 @@ use crate::engine::clients::{Client, ClientId, ClientKind, peers};
 use crate::engine::core::Core;
 use crate::engine::dispatch::fast_path::PlainRequest;
 use crate::engine::dispatch::spec::{Command, Flags};
-use crate::engine::dispatch::{backpressure, reserve};
+use crate::engine::dispatch::{backpressure, exhaustion, reserve};
 use crate::engine::durability::admission::{self, Verdict};
 use crate::engine::durability::dependencies;
 use crate::engine::gateway;
@@ -305,7 +305,7 @@ const MEMORY: Check = Check {
             && eviction::is_short(core)
             && (request.some_have.has(Flags::DENYOOM)
                 || request.is_queued()
-                || reserve::needs_memory(core, request.command));
+                || exhaustion::needs_memory(core, request.db, request.command, request.args));
         if is_refused { Err(Stop::Refuse(CommandError::OOM)) } else { Ok(()) }
     },
     is_idle: |_, _| true,
@@ -426,10 +426,13 @@ const PAUSE: Check = Check {
     passes: None,
 };
 
-/// A client that has closed its side still gets this reply, but must not take a job.
+/// A client that has closed its side still gets this reply, but must not take a job. The sender
+/// of a batch has given up by then, and sends it again.
 fn slow_down_if(waits: bool, core: &mut Core, request: &Request<'_>) -> Result<(), Stop> {
     if waits {
-        core.clients.set_slowed(request.id, !request.command.flags.has(Flags::BLOCKING));
+        let command = request.command;
+        let is_dropped = command.flags.has(Flags::BLOCKING) || command.container == "holdfast";
+        core.clients.set_slowed(request.id, !is_dropped);
     }
     wait_if(waits)
 }
@@ -444,6 +447,7 @@ const BACKPRESSURE: Check = Check {
         core.migrations.locks.is_empty()
             && !persistence::holds_writers(core)
             && !core.search.holds_writers()
+            && core.blocked.deferred.is_empty()
             && core.migrations.exports.lets_pass(core.now_ms)
     },
     passes: Some(|core, request| {
@@ -454,7 +458,8 @@ const BACKPRESSURE: Check = Check {
 
 const LARGE_COPY: Check = Check {
     decide: |core, request| {
-        let waits = backpressure::must_copy(core, request.db, request.command, request.args);
+        let waits = backpressure::must_copy(core, request.db, request.command, request.args)
+            || backpressure::must_batch_wait(core, request.db, request.command, request.args);
         slow_down_if(waits, core, request)
     },
     is_idle: |_, _| true,

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //!   above `soft`, and growing      any node defragments, whatever `activedefrag` says
-//!   half-way to `hard`             a replica or a load applies no writes until that run has ended
+//!   half-way to `hard`             a node that replays applies no writes until that run has ended
 //!   still there after the run      a node that replays rebuilds its collections in a second run
 //!   above `hard` after that        a replica takes a full sync, which rebuilds the heap
 //! ```

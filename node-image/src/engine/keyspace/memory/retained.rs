@@ -62,11 +62,12 @@ pub(crate) fn is_overdrawn(core: &Core, more: usize) -> bool {
     excess > 0 && core.counted_bytes() + excess > room
 }
 
-/// Whether a write to this large string must wait until the snapshots have saved it.
-pub(crate) fn lacks_room_for_copy(core: &mut Core, db: usize, key: &[u8]) -> bool {
-    let lacks = core.store.retained_by_copy(db, key).is_some_and(|bytes| is_overdrawn(core, bytes));
+/// Whether a write to these large strings must wait until the snapshots have saved them.
+pub(crate) fn lacks_room_for_copies(core: &mut Core, keys: &[(usize, &[u8])]) -> bool {
+    let bytes = keys.iter().filter_map(|(db, key)| core.store.retained_by_copy(*db, key)).sum();
+    let lacks = bytes > 0 && is_overdrawn(core, bytes);
     if lacks {
-        core.store.save_next(db, key);
+        keys.iter().for_each(|(db, key)| core.store.save_next(*db, key));
         core.memory.copy_waited_ms = core.now_ms;
     }
     lacks

@@ -1,0 +1,69 @@
+//! What an [exhausted](account::is_exhausted) node refuses, although Redis allows it above
+//! `maxmemory`. Whatever only frees memory or renews a TTL still runs, also in a script.
+
+use super::spec::{Command, Flags};
+use crate::engine::core::Core;
+use crate::engine::keyspace::memory::account;
+
+/// Commands without `DENYOOM` that can add memory.
+const MAY_GROW: &str = "hexpire hexpireat hpexpire hpexpireat hgetex rename renamenx move smove \
+    xautoclaim xclaim xnack xcfgset json.numincrby json.nummultby json.numpowby ts.createrule";
+/// These add a few bytes to a key that has no TTL yet.
+const SETS_TTL: [&str; 5] = ["expire", "expireat", "pexpire", "pexpireat", "getex"];
+
+fn may_grow(command: &Command) -> bool {
+    command.flags.has(Flags::DENYOOM)
+        || MAY_GROW.split(' ').any(|name| name == command.name)
+        || matches!((command.container, command.name), ("script", "load"))
+        || command.subcommands.iter().any(may_grow)
+}
+
+/// Whether a request is refused while no key can be evicted.
+#[cold]
+pub(super) fn needs_memory(core: &Core, db: usize, command: &Command, args: &[&[u8]]) -> bool {
+    let adds_ttl = || {
+        let key = args.get(1).filter(|_| SETS_TTL.contains(&command.name));
+        key.and_then(|key| core.store.stored_key(db, key)).is_some_and(|it| it.expiry_ms.is_none())
+    };
+    command.flags.has(Flags::DENYOOM)
+        || account::is_exhausted(core) && (may_grow(command) || adds_ttl())
+}
+
+/// Whether an exhausted node refuses this write of the running script.
+///
+/// A script must not stop half-way, so its source decides at its first write. Only a call that the
+/// source hides can fail later.
+#[cold]
+pub(super) fn refuses_call(
+    core: &Core,
+    db: usize,
+    command: &Command,
+    args: &[&[u8]],
+    has_written: bool,
+) -> bool {
+    if has_written {
+        may_grow(command) && only_frees(core)
+    } else {
+        needs_memory(core, db, command, args) || !only_frees(core)
+    }
+}
+
+/// Whether each call in the running script, or in its library, plainly names a command that adds
+/// no memory.
+fn only_frees(core: &Core) -> bool {
+    let source = core.scripts.running.as_ref().and_then(|running| {
+        let name = running.name.as_bytes();
+        if running.is_function { core.functions.source_of(name) } else { core.scripts.text(name) }
+    });
+    let frees = |call: &str| {
+        let command = literal_name(call).and_then(|name| core.commands.find(name.as_bytes()));
+        call.starts_with(char::is_alphabetic) || command.is_some_and(|it| !may_grow(it))
+    };
+    source.is_some_and(|source| String::from_utf8_lossy(source).split("call").skip(1).all(frees))
+}
+
+/// The first of the arguments with which the text begins, if it is a string literal.
+fn literal_name(text: &str) -> Option<&str> {
+    let (first, _) = text.trim_start().strip_prefix('(')?.split_once([',', ')'])?;
+    first.trim().strip_prefix(['"', '\''])?.strip_suffix(['"', '\''])
+}
