@@ -132,7 +132,10 @@ impl Index {
         fits: Option<Fits<'_>>,
     ) -> Result<usize, usize> {
         let measure = |bytes: usize, visit: &dyn Fn(&mut Count<'_>) -> Option<()>| match fits {
-            Some(fits) => Count::within(self, fits, visit),
+            Some(fits) => Count::within(self, fits, |count| {
+                count.has_moves = true;
+                visit(count)
+            }),
             None => Ok(bytes.saturating_mul(BYTES_PER_BYTE_MAX)),
         };
         match contents {
@@ -168,6 +171,8 @@ struct Count<'a> {
     fits: Fits<'a>,
     bytes: usize,
     checked_bytes: usize,
+    /// Postings that move count too. That may refuse a write, but never a stored document.
+    has_moves: bool,
     /// The hashes of the terms so far, and whether each has a stem.
     seen: BTreeMap<u64, bool>,
 }
@@ -179,7 +184,14 @@ impl<'a> Count<'a> {
         fits: Fits<'a>,
         visit: impl FnOnce(&mut Self) -> Option<()>,
     ) -> Result<usize, usize> {
-        let mut count = Self { index, fits, bytes: 0, checked_bytes: 0, seen: BTreeMap::new() };
+        let mut count = Self {
+            index,
+            fits,
+            bytes: 0,
+            checked_bytes: 0,
+            has_moves: false,
+            seen: BTreeMap::new(),
+        };
         let is_whole = visit(&mut count).is_some();
         drop(count.seen);
         if is_whole && fits(count.bytes) { Ok(count.bytes) } else { Err(count.bytes) }
@@ -220,13 +232,12 @@ impl<'a> Count<'a> {
     }
 
     fn text(&mut self, at: usize, field: &Field, text: &[u8]) -> Option<()> {
-        let (index, schema) = (self.index, &self.index.schema);
-        let new = |dictionary: Option<&Dictionary>, term: &[u8]| {
-            if dictionary.and_then(|it| it.id(term)).is_some() {
-                0
-            } else {
-                TERM_BYTES + term.len()
-            }
+        let (index, schema, has_moves) = (self.index, &self.index.schema, self.has_moves);
+        let new = |dictionary: Option<&Dictionary>, term: &[u8]| match dictionary
+            .and_then(|it| it.postings(it.id(term)?))
+        {
+            Some(postings) => usize::from(has_moves) * postings.moved_bytes(),
+            None => TERM_BYTES + term.len(),
         };
         match field.kind {
             FieldKind::Text { is_stemmed, .. } => {

@@ -85,6 +85,12 @@ impl Postings {
         }
     }
 
+    /// The new block that one more id needs, if the old one is of another size class.
+    pub(super) fn moved_bytes(&self) -> usize {
+        let next = heap::array::<Id>(self.few().len() + 1);
+        if matches!(self, Self::Many(_)) || next == self.heap_bytes() { 0 } else { next }
+    }
+
     fn of(ids: Vec<Id>) -> Self {
         match *ids {
             [id] => Self::One(id),

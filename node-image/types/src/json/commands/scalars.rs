@@ -155,7 +155,9 @@ pub(super) fn append(
     targets.make_room(keys, text_len, suffix.text_len() - 2)?;
     let longest = targets.list.iter().map(|target| target.plan).max().unwrap_or(0);
     let growth = targets.list.len() * suffix.scalar().len();
-    keys.afford(longest + growth + growth / 2, "copying the string")?;
+    // Many strings of one length reach the allocator's next size class together.
+    let rounding = (targets.list.iter().map(|target| target.plan).sum::<usize>() - longest) / 4;
+    keys.afford(longest + growth + growth / 2 + rounding, "copying the string")?;
     targets.compute(|len| {
         budget.spend(len / COPIED_BYTES_PER_STEP)?;
         Ok(len + suffix.scalar().len())
