@@ -248,6 +248,21 @@ impl Indexes {
         self.measure();
     }
 
+    /// Empties the largest index, which a backfill then builds again. Returns the bytes that
+    /// [`Indexes::take_dropped`] gains.
+    pub fn restart_largest(&mut self) -> usize {
+        let all = self.built.iter_mut().filter(|(_, built)| !built.has_skipped);
+        let Some((key, built)) = all.max_by_key(|(_, it)| it.index.heap_bytes()) else { return 0 };
+        let empty = Index::new(built.index.schema().clone(), xxh3_64(&key.name)).within(&self.room);
+        let freed = built.index.heap_bytes().saturating_sub(empty.heap_bytes());
+        self.dropped.push(std::mem::replace(&mut built.index, empty));
+        self.generation += 1;
+        (built.generation, built.inherited_backlog) = (self.generation, 0);
+        built.backfill = Some(Backfill::default());
+        self.measure();
+        freed
+    }
+
     /// Whether an index has been started, so that the store's change feed is on.
     pub fn has_index(&self) -> bool {
         !self.built.is_empty()

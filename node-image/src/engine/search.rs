@@ -62,6 +62,8 @@ pub(crate) struct Search {
     holds_writers: bool,
     /// When a query last ran that was not answered at once.
     queried_ms: i64,
+    /// The least data since a replica last discarded indexes.
+    shed_at_bytes: usize,
 }
 
 impl Search {
@@ -145,6 +147,7 @@ pub(crate) fn on_turn(core: &mut Core, watch: &Stopwatch) {
         return;
     }
     follow(core);
+    shed(core);
     check_memory(core);
     if core.search.has_work() {
         let (began, served) = (Instant::now(), time_budget::served(core, watch.elapsed()));
@@ -175,9 +178,32 @@ fn check_memory(core: &mut Core) {
     core.search.indexes.set_paused(relief::is_compacting(core));
 }
 
+/// A replica's backfill can be ahead of its primary's, which then accepts writes that do not fit
+/// here. So indexes make way for keys. Only more data causes that again, and not the new backfill.
+fn shed(core: &mut Core) {
+    let data_bytes = core.store.used_bytes();
+    core.search.shed_at_bytes = core.search.shed_at_bytes.min(data_bytes);
+    if !core.replication.is_replica()
+        || !account::is_overfull(core)
+        || data_bytes < core.search.shed_at_bytes + account::margin_bytes(core) / 8
+    {
+        return;
+    }
+    core.search.shed_at_bytes = data_bytes;
+    while core.counted_bytes() > core.memory.tolerated_bytes()
+        && let bytes @ 1.. = core.search.indexes.restart_largest()
+    {
+        tracing::warn!(
+            "A search index of {bytes} bytes is built again, because this replica's keys need its \
+             memory. Add memory, or drop an index."
+        );
+    }
+}
+
 /// Returns false if nothing is left to do.
 fn step(core: &mut Core) -> bool {
     let has_run = jobs::step(core);
+    check_memory(core);
     !boot::is_loading(core) && core.search.indexes.backfill(&core.store, core.now_ms) || has_run
 }
 

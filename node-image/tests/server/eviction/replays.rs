@@ -82,6 +82,29 @@ fn a_load_waits_with_the_next_part_of_a_string_that_is_being_saved() {
     assert_within_limit(&node, "the load");
 }
 
+/// The primary has no limit, and so accepts what it would before its own backfill.
+#[test]
+fn an_index_of_a_replica_makes_way_for_keys_and_is_built_again() {
+    let (node, replica) = (Node::start(&[]), limited_with("noeviction", &[]));
+    let (mut client, mut reader) = (node.client(), replica.client());
+    replicate(&replica, &node);
+    let vector = "v VECTOR FLAT 6 TYPE FLOAT32 DIM 2500 DISTANCE_METRIC L2";
+    for name in ["a", "b"] {
+        assert_eq!(client.ask(&format!("FT.CREATE {name} PREFIX 1 d SCHEMA {vector}")), "OK");
+    }
+    for (count, call) in [(12, "'HSET','d#:'..i,'v',ARGV[1]"), (30, "'RPUSH','list',m")] {
+        for part in 0..count {
+            repeat(&mut client, 100, &call.replace('#', &part.to_string()));
+            assert_converges(&replica, &node);
+        }
+    }
+    assert_within_limit(&replica, "the replica");
+    assert_eq!(client.ask("DEL list"), "1");
+    for line in ["FT.SEARCH a * LIMIT 0 0", "FT.SEARCH b * LIMIT 0 0"] {
+        eventually("it is complete", || reader.ask(line) == "[1200]");
+    }
+}
+
 #[test]
 fn a_large_filter_is_in_memory_once_during_a_full_sync() {
     let [node, replica] = [(); 2].map(|()| limited_with("noeviction", &[]));

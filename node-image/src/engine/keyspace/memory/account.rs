@@ -114,6 +114,14 @@ pub(crate) fn is_exhausted(core: &Core) -> bool {
     core.memory.is_short && Ceiling::of(core).is_some_and(is_above)
 }
 
+/// Whether the resident set is above the hard mark, with more counted than a primary keeps.
+pub(crate) fn is_overfull(core: &Core) -> bool {
+    let memory = &core.memory;
+    Ceiling::of(core).is_some_and(|it| memory.resident.sampled > it.hard)
+        && memory.limit > 0
+        && core.counted_bytes() > memory.tolerated_bytes()
+}
+
 /// What indexes could take for good, and also at once.
 pub(crate) fn index_room_bytes(core: &Core) -> usize {
     let left =
