@@ -36,6 +36,8 @@ const CONGESTED_BYTES: usize = 1024;
 const STILL_MS_MAX: i64 = 5000;
 /// The same after a standstill, until memory is free again. Many in line may not read either.
 const STALLED_MS_MAX: i64 = 100;
+/// Of a longer time between two checks, the rest is the node's own delay.
+const CHECK_MS_MAX: i64 = 200;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Turn {
@@ -53,11 +55,22 @@ pub(super) struct Turns {
     holders: Vec<(ClientId, usize)>,
     /// When the line began, or last moved.
     moved_ms: i64,
+    /// When it was last found to stand still.
+    checked_ms: i64,
     is_stalled: bool,
     /// What large clients kept through the last standstill. Nobody waits for that again.
     standing_bytes: usize,
     /// The latest large reply, for commands whose keys do not show the size of theirs.
     precedent: Option<Precedent>,
+}
+
+impl Turns {
+    /// Whether the line has stood still for too long, while the node would have served it.
+    fn is_overdue(&mut self, now_ms: i64) -> bool {
+        let before_ms = std::mem::replace(&mut self.checked_ms, now_ms).max(self.moved_ms);
+        self.moved_ms += (now_ms - before_ms - CHECK_MS_MAX).max(0);
+        now_ms - self.moved_ms >= if self.is_stalled { STALLED_MS_MAX } else { STILL_MS_MAX }
+    }
 }
 
 /// Whether the next large reply might not fit.
@@ -142,8 +155,7 @@ pub(crate) fn pass(core: &mut Core) {
         if core.clients.get(id).is_some_and(|client| waits(core, id) && !client.close_now) {
             if !has_room(core, id, bytes, max) {
                 core.clients.turns.is_stalled &= is_half_full(core);
-                let Turns { is_stalled, moved_ms, .. } = core.clients.turns;
-                if core.now_ms - moved_ms < if is_stalled { STALLED_MS_MAX } else { STILL_MS_MAX } {
+                if !core.clients.turns.is_overdue(core.now_ms) {
                     return;
                 }
                 core.clients.turns.is_stalled = true;
@@ -206,8 +218,11 @@ fn review_input(core: &mut Core, id: ClientId, max: usize) {
     let bytes =
         expected_request_bytes(client, is_congested || is_crowded && turn != Turn::Unneeded);
     let kept_bytes = if is_congested { CONGESTED_BYTES } else { READ_BYTES };
-    if is_crowded && client.input.is_empty() && client.input.capacity() > kept_bytes {
-        client.input = Vec::new();
+    // A large reply ends a batch, and the short requests behind it must not keep a large buffer.
+    let is_spent =
+        client.parser.is_fresh() && client.input.len() - client.input_start <= kept_bytes;
+    if is_crowded && is_spent && client.input.capacity() > kept_bytes {
+        client.input = client.input.split_off(std::mem::take(&mut client.input_start));
         client.parser.give_back();
     }
     // Transactions that waited half way could take all of the memory.

@@ -102,12 +102,13 @@ fn nothing_is_removed_for_a_reply_that_would_close_its_client() {
         client.ask(line);
     }
     assert!(client.ask("EXEC").starts_with("-EXECABORT"));
-    let pop = "LMPOP 1 list LEFT COUNT 90";
-    for line in ["MULTI", pop, pop, pop] {
+    // EXEC cannot foresee these.
+    let pop = "LMPOP 1 new LEFT COUNT 90";
+    for line in ["MULTI", "RENAME list new", pop, pop, pop] {
         client.ask(line);
     }
     assert_eq!(client.ask("EXEC").matches("OOM ").count(), 2);
-    assert_eq!(client.ask("LLEN list"), "210");
+    assert_eq!([client.ask("RENAME new list"), client.ask("LLEN list")], ["OK", "210"]);
     assert!((10..300).contains(&(client.ask("HSCAN hash 0 COUNT 1000").len() / 10_000)));
     assert_eq!(client.ask("RPOP list 50").matches(' ').count(), 49);
     assert_eq!(client.ask("XGROUP CREATE log g 0"), "OK");

@@ -65,6 +65,16 @@ fn a_replica_frees_replaced_values_as_early_as_its_primary() {
 }
 
 #[test]
+fn a_short_reply_does_not_double_the_buffer_of_a_long_one() {
+    let node = Node::start(&["--maxmemory-clients", "400kb"]);
+    let mut client = node.client();
+    client.send_raw(
+        b"MULTI\r\nEVAL \"return string.rep('x', 250000)\" 0\r\nTIME\r\nTIME\r\nEXEC\r\n",
+    );
+    assert!([(); 5].map(|()| text(&client.receive()))[4].len() > 250_000);
+}
+
+#[test]
 fn no_client_is_closed_for_an_estimate() {
     let node = limited_with("noeviction", &["--maxmemory-clients", "10%"]);
     let (mut subscriber, mut client, value) = (node.client(), node.client(), "v".repeat(100_000));
@@ -96,6 +106,23 @@ fn clients_that_stop_within_a_request_make_way_for_those_that_wait() {
     }
     assert_eq!(text(&client.call(&["SET", "a", &value])), "OK");
     assert_eq!(number(&mut client, "evicted_clients"), 4);
+}
+
+#[test]
+fn a_slow_command_closes_no_client_that_is_within_a_request() {
+    let node = Node::start(&["--maxmemory-clients", "3mb", "--enable-debug-command", "yes"]);
+    let request = encode(&["SET", "a", &"v".repeat(600_000)]);
+    let (mut client, mut writers) = (node.client(), [(); 6].map(|()| node.client()));
+    for one in &mut writers {
+        one.send_raw(&request[..1000]);
+        assert_eq!(client.ask("PING"), "PONG");
+    }
+    assert_eq!(client.ask("DEBUG SLEEP 5"), "OK");
+    assert_eq!(number(&mut client, "evicted_clients"), 0);
+    for one in &mut writers {
+        one.send_raw(&request[1000..]);
+        assert_eq!(text(&one.receive()), "OK");
+    }
 }
 
 #[test]

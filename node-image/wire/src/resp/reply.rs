@@ -21,6 +21,8 @@ const FRAME_BYTES: usize = 32;
 
 /// Up to this size, available memory is not checked: the check would take longer than the copy.
 const FREE_BYTES: usize = 1024 * 1024;
+/// The most room that is left behind a long reply.
+const SPARE_BYTES_MAX: usize = 4096;
 
 /// How far a [`ReplyBuf`] may grow.
 #[derive(Debug, Clone, Copy)]
@@ -110,7 +112,9 @@ impl ReplyBuf {
         };
         let held = self.bytes.len();
         let needed = held.saturating_add(more);
-        let room = (2 * self.bytes.capacity()).min(bytes_max).max(needed);
+        // Otherwise a short reply after a long one would double the buffer.
+        let ample = needed.saturating_add((more / 64).min(SPARE_BYTES_MAX));
+        let room = (2 * self.bytes.capacity()).max(ample).min(bytes_max).max(needed);
         let fits = !self.is_over()
             && needed.saturating_add(self.shared_bytes) <= bytes_max
             && (room <= FREE_BYTES || has_memory(room - held))
