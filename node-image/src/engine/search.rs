@@ -197,6 +197,8 @@ fn shed(core: &mut Core) {
             "A search index of {bytes} bytes is built again, because this replica's keys need its \
              memory. Add memory, or drop an index."
         );
+        // Not in the background, or the backfill would refuse documents for that memory.
+        drop(core.search.indexes.take_dropped());
     }
 }
 

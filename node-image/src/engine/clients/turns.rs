@@ -17,6 +17,7 @@ mod estimates;
 use std::collections::VecDeque;
 
 use super::{Client, ClientId, ClientKind};
+use crate::config::Name;
 use crate::engine::core::Core;
 use crate::engine::dispatch;
 use crate::engine::keyspace::memory::account;
@@ -36,8 +37,6 @@ const CONGESTED_BYTES: usize = 1024;
 const STILL_MS_MAX: i64 = 5000;
 /// The same after a standstill, until memory is free again. Many in line may not read either.
 const STALLED_MS_MAX: i64 = 100;
-/// Of a longer time between two checks, the rest is the node's own delay.
-const CHECK_MS_MAX: i64 = 200;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Turn {
@@ -66,9 +65,10 @@ pub(super) struct Turns {
 
 impl Turns {
     /// Whether the line has stood still for too long, while the node would have served it.
-    fn is_overdue(&mut self, now_ms: i64) -> bool {
+    fn is_overdue(&mut self, now_ms: i64, hz: i64) -> bool {
         let before_ms = std::mem::replace(&mut self.checked_ms, now_ms).max(self.moved_ms);
-        self.moved_ms += (now_ms - before_ms - CHECK_MS_MAX).max(0);
+        // What exceeds two ticks is the node's own delay.
+        self.moved_ms += (now_ms - before_ms - 2000 / hz.clamp(1, 10)).max(0);
         now_ms - self.moved_ms >= if self.is_stalled { STALLED_MS_MAX } else { STILL_MS_MAX }
     }
 }
@@ -155,7 +155,7 @@ pub(crate) fn pass(core: &mut Core) {
         if core.clients.get(id).is_some_and(|client| waits(core, id) && !client.close_now) {
             if !has_room(core, id, bytes, max) {
                 core.clients.turns.is_stalled &= is_half_full(core);
-                if !core.clients.turns.is_overdue(core.now_ms) {
+                if !core.clients.turns.is_overdue(core.now_ms, core.config.int(Name::Hz)) {
                     return;
                 }
                 core.clients.turns.is_stalled = true;

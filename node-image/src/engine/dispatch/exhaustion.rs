@@ -31,8 +31,8 @@ pub(super) fn needs_memory(core: &Core, db: usize, command: &Command, args: &[&[
 
 /// Whether an exhausted node refuses this write of the running script.
 ///
-/// A script must not stop half-way, so its source decides at its first write. Only a call that the
-/// source hides can fail later.
+/// A script must not stop half-way, so its source decides at its first write. Only a new TTL, or a
+/// call that the source hides, can fail later.
 #[cold]
 pub(super) fn refuses_call(
     core: &Core,
@@ -41,11 +41,8 @@ pub(super) fn refuses_call(
     args: &[&[u8]],
     has_written: bool,
 ) -> bool {
-    if has_written {
-        may_grow(command) && only_frees(core)
-    } else {
-        needs_memory(core, db, command, args) || !only_frees(core)
-    }
+    let grows = needs_memory(core, db, command, args);
+    if has_written { grows && only_frees(core) } else { grows || !only_frees(core) }
 }
 
 /// Whether each call in the running script, or in its library, plainly names a command that adds

@@ -43,6 +43,7 @@ fn an_exhausted_node_renews_and_releases_locks() {
     for (line, expected) in [
         ("EXPIRE a 900", "-OOM"),
         ("EXPIRE lock 900", "1"),
+        ("EVAL redis.call('EXPIRE','lock',900)redis.call('EXPIRE','a',900) 0", "-OOM"),
         ("EVAL return(redis.call('PEXPIRE','lock',900000)) 0", "1"),
         ("EVAL redis.call('DEL','a')redis.call('SET','c',1) 0", "-OOM"),
         ("EVAL redis.call('DEL','a')redis.call('GET'..ARGV[1],'c',1) 0 SET", "-OOM"),
