@@ -1,5 +1,5 @@
 //! What an [exhausted](account::is_exhausted) node refuses, although Redis allows it above
-//! `maxmemory`. Whatever only frees memory or renews a TTL still runs, also in a script.
+//! `maxmemory`. Deletions and renewals of a TTL still run, also in a plain script.
 
 use super::spec::{Command, Flags};
 use crate::engine::core::Core;
@@ -52,11 +52,17 @@ fn only_frees(core: &Core) -> bool {
         let name = running.name.as_bytes();
         if running.is_function { core.functions.source_of(name) } else { core.scripts.text(name) }
     });
-    let frees = |call: &str| {
-        let command = literal_name(call).and_then(|name| core.commands.find(name.as_bytes()));
-        call.starts_with(char::is_alphabetic) || command.is_some_and(|it| !may_grow(it))
-    };
-    source.is_some_and(|source| String::from_utf8_lossy(source).split("call").skip(1).all(frees))
+    let Some(source) = source.map(String::from_utf8_lossy) else { return false };
+    let (mut sets_ttl, mut removes) = (false, false);
+    for call in source.split("call").skip(1).filter(|it| !it.starts_with(char::is_alphabetic)) {
+        match literal_name(call).and_then(|name| core.commands.find(name.as_bytes())) {
+            Some(command) if SETS_TTL.contains(&command.name) => sets_ttl = true,
+            Some(command) if !may_grow(command) => removes |= command.is_write(),
+            _ => return false,
+        }
+    }
+    // A refused TTL would lose what the script has popped.
+    !(sets_ttl && removes)
 }
 
 /// The first of the arguments with which the text begins, if it is a string literal.
