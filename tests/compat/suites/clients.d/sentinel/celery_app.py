@@ -8,20 +8,28 @@ import os
 import sys
 import time
 
-from celery import Celery
+from celery import Celery, exceptions
+from celery.result import AsyncResult
 
-URL = ";".join(
-    f"sentinel://:{os.environ['PASSWORD']}@{address}"
-    for address in os.environ["SENTINELS"].split(",")
-)
-app = Celery("sentinel", broker=URL, backend=URL)
+addresses, password = os.environ["SENTINELS"], os.environ["PASSWORD"]
+url = ";".join(f"sentinel://:{password}@{address}" for address in addresses.split(","))
+sentinel = {
+    "master_name": "mymaster",
+    "sentinel_kwargs": {"socket_timeout": 0.25, "socket_connect_timeout": 0.25, "retry": None},
+}
+timeouts = {"socket_timeout": 1, "socket_connect_timeout": 1, "health_check_interval": 1}
+app = Celery(broker=url, backend=url)
 app.conf.update(
-    broker_transport_options={"master_name": "mymaster"},
-    result_backend_transport_options={"master_name": "mymaster"},
+    broker_transport_options=sentinel | timeouts,
+    result_backend_transport_options=sentinel,
+    redis_socket_timeout=1,
+    redis_socket_connect_timeout=1,
     result_backend_always_retry=True,
-    task_default_queue="tasks",
+    task_acks_late=True,
     worker_enable_remote_control=False,
 )
+# The default queue has the name of the list that the task writes.
+app.conf.task_default_queue = "tasks"
 
 
 @app.task(name="write")
@@ -29,12 +37,20 @@ def write(number: int) -> None:
     app.backend.client.rpush("celery", number)
 
 
+def wait_for(result: AsyncResult) -> object:
+    try:
+        return result.get(timeout=3)
+    except exceptions.TimeoutError:
+        app.backend.result_consumer.stop()
+        raise
+
+
 if sys.argv[1] == "worker":
-    app.worker_main(["worker", "--pool=solo", "--without-gossip", "--without-mingle"])
+    app.worker_main(["worker", "--concurrency=1", "--without-gossip"])
 else:
     for number in itertools.count():
         try:
-            write.delay(number).get(timeout=5)
+            wait_for(write.delay(number))
             print(number, flush=True)
         except Exception as error:
             print(repr(error), file=sys.stderr)
