@@ -74,6 +74,13 @@ class Application:
         for process in self._processes:
             os.killpg(process.pid, number)
 
+    def pause(self) -> None:
+        """Stops a Python producer before its next job."""
+        (self._directory / "paused").touch()
+
+    def resume(self) -> None:
+        (self._directory / "paused").unlink()
+
     def alive(self) -> bool:
         return not any(map(has_exited, self._processes))
 
@@ -98,6 +105,9 @@ class Application:
     def status(self, progressed: bool) -> dict[str, object]:
         counts = {name: len(self.numbers(name)) for name in ("acknowledged", "done", "errors")}
         return {**counts, "alive": self.alive(), "progressed": progressed}
+
+    def logs(self) -> str:
+        return "".join(log.read_text(errors="replace") for log in self._directory.glob("*.log"))
 
     def print_logs(self) -> None:
         for log in sorted(self._directory.glob("*.log")):
@@ -166,9 +176,9 @@ def versions() -> dict[str, str]:
     found = {}
     for info in CACHE.glob("venv/lib/python*/site-packages/*.dist-info"):
         name, _, version = info.stem.lower().partition("-")
-        if name in ("celery", "kombu", "rq", "django", "redis"):
+        if name in ("celery", "kombu", "rq", "dramatiq", "django", "django_redis", "redis"):
             found["redis-py" if name == "redis" else name] = version
-    for name in ("bullmq", "ioredis"):
+    for name in json.loads((HERE / "package.json").read_text())["dependencies"]:
         manifest = CACHE / "node/node_modules" / name / "package.json"
         found[name] = json.loads(manifest.read_text())["version"]
     ruby = [*RUBY, "-rsidekiq/version", "-rredis/version", "-e"]

@@ -4,7 +4,7 @@ const { appendFileSync } = require("node:fs");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { Queue, Worker } = require("bullmq");
 
-const { REDIS_URL, APPS_QUEUE, APPS_SETTINGS } = process.env;
+const { REDIS_URL, APPS_QUEUE, APPS_SETTINGS, APPS_PREFIX } = process.env;
 const INTERVAL_MS = 100;
 
 const connection = { url: REDIS_URL };
@@ -12,6 +12,7 @@ if (APPS_SETTINGS === "timeouts") {
   // The socket timeout must exceed the worker's longest blocking command, which is 10 seconds.
   Object.assign(connection, { socketTimeout: 12000, connectTimeout: 2000 });
 }
+const options = APPS_PREFIX ? { connection, prefix: APPS_PREFIX } : { connection };
 
 // Appends a job number to a file in the working directory, where `run` reads it.
 function record(name, number) {
@@ -23,7 +24,7 @@ function log(error) {
 }
 
 async function produce() {
-  const queue = new Queue(APPS_QUEUE, { connection }).on("error", log);
+  const queue = new Queue(APPS_QUEUE, options).on("error", log);
   for (let number = 0; ; number++) {
     try {
       await queue.add("job", { number });
@@ -38,7 +39,7 @@ async function produce() {
 
 if (process.argv[2] === "worker") {
   const job = async ({ data }) => record("done", data.number);
-  new Worker(APPS_QUEUE, job, { connection }).on("error", log);
+  new Worker(APPS_QUEUE, job, options).on("error", log);
 } else {
   produce();
 }

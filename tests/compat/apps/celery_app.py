@@ -4,7 +4,7 @@ import sys
 
 from celery import Celery
 
-from workload import QUEUE, SETTINGS, URL, produce, record
+from workload import PREFIX, QUEUE, SETTINGS, URL, produce, record
 
 app = Celery("apps", broker=URL, backend=URL)
 app.conf.task_default_queue = QUEUE
@@ -29,6 +29,9 @@ if SETTINGS == "timeouts":
     }
     app.conf.redis_socket_timeout = 5
     app.conf.redis_socket_connect_timeout = 2
+if PREFIX:
+    app.conf.broker_transport_options |= {"global_keyprefix": PREFIX}
+    app.conf.result_backend_transport_options = {"global_keyprefix": PREFIX}
 
 
 @app.task(name="job")
