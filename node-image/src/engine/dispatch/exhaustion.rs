@@ -53,6 +53,9 @@ fn only_frees(core: &Core) -> bool {
         if running.is_function { core.functions.source_of(name) } else { core.scripts.text(name) }
     });
     let Some(source) = source.map(String::from_utf8_lossy) else { return false };
+    if source.contains("redis[") || source.contains("server[") {
+        return false;
+    }
     let (mut sets_ttl, mut removes) = (false, false);
     for call in source.split("call").skip(1).filter(|it| !it.starts_with(char::is_alphabetic)) {
         match literal_name(call).and_then(|name| core.commands.find(name.as_bytes())) {

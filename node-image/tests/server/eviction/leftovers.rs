@@ -49,8 +49,9 @@ fn an_exhausted_node_renews_and_releases_locks() {
         ("EVAL redis.call('DEL','a')redis.call('GET'..ARGV[1],'c',1) 0 SET", "-OOM"),
         ("EVAL redis.call('DEL','a')pcall(redis.call,'SET','c',1) 0", "-OOM"),
         ("EVAL redis.call('GETDEL','a')redis.call('EXPIRE','b',900) 0", "-OOM"),
-        ("EVAL return(redis.call('DEL','a')+redis.call('DEL','b')) 0", "2"),
         ("EVAL redis.call('DEL','a')redis[ARGV[1]]('SET','c',1) 0 call", "-OOM"),
+        ("EVAL return(redis.call('DEL','a')+redis.call('DEL','b')) 0", "2"),
+        ("EVAL redis.call('DEL','a');(redis)[ARGV[1]]('SET','c',1) 0 call", "-OOM"),
         ("FCALL free 0", "1"),
     ] {
         let reply = client.ask(line);
