@@ -6,9 +6,10 @@
 use holdfast_node::net::key_commands;
 use holdfast_store::value::Value;
 
-use super::{BATCH_BYTES, Target};
+use super::{BATCH_BYTES, Target, shown};
 use crate::error::Result;
 use crate::follower::Destination;
+use crate::memory;
 use crate::scratch::limits;
 
 const WHOLE_BYTES_MAX: usize = 2 << 20;
@@ -25,7 +26,11 @@ impl Target {
         if value.heap_bytes() <= WHOLE_BYTES_MAX {
             return Ok(false);
         }
+        // The groups of a stream are copied, and then encoded in one request.
+        let copied = if let Value::Stream(stream) = value { 2 * stream.groups.bytes() } else { 0 };
+        let mut room = Some(memory::reserve(copied, || format!("key {}", shown(&[key])))?);
         let mut send = |args: &[&[u8]]| {
+            room.take_if(|_| args.first().is_some_and(|name| *name == b"RESTORE"));
             self.write(db, key, args)?;
             if self.queued_bytes() < BATCH_BYTES { Ok(()) } else { self.flush() }
         };

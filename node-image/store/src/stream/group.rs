@@ -264,7 +264,8 @@ impl Groups {
         self.groups.is_empty()
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    /// Their memory, with the consumers and the pending entries.
+    pub fn bytes(&self) -> usize {
         self.bytes.0 + heap::tree::<Box<[u8]>, Box<Group>>(self.groups.len())
     }
 
