@@ -135,6 +135,12 @@ pub(crate) fn on_request(core: &mut Core, message: KeyRequest) {
             keys::on_delivered(core, lock, &arrived, token, result, connection);
         }
     }
+    suspend_expiry(core);
+}
+
+/// The target may own a closed slot already. It would announce the expiry of a key a second time.
+fn suspend_expiry(core: &mut Core) {
+    core.store.suspend_expiry(core.migrations.exports.closed_slots());
 }
 
 /// When the event loop must next wake up: to retry clients that may be waiting for a silent target,
@@ -188,6 +194,7 @@ pub(crate) fn on_routing(core: &mut Core) {
     let settled = core.routing.transit.strays.union(&core.routing.slots_of(core.routing.my_id));
     core.migrations.inherited = core.migrations.inherited.difference(&settled);
     core.migrations.exports.keep_held(&core.routing.slots_of(core.routing.my_id));
+    suspend_expiry(core);
     hide(core);
     announcements::announce(core);
 }
@@ -197,6 +204,7 @@ pub(crate) fn forget_all(core: &mut Core) {
     core.migrations.locks.forget_suspects();
     core.migrations.imports.forget_all();
     export::forget_all(core);
+    suspend_expiry(core);
     lost_slots::forget(core);
     core.migrations.reported = announcements::Announcement::default();
     core.migrations.inherited = SlotSet::new();

@@ -109,6 +109,8 @@ pub struct Store {
     known: LocationCache,
     /// Slots whose keys are hidden, because they are being imported or removed.
     hidden: SlotSet,
+    /// Slots whose expired keys and fields are not removed.
+    unexpiring: SlotSet,
     copies: incremental_copy::Copies,
     feed: change_feed::ChangeFeed,
 }
@@ -136,6 +138,7 @@ impl Store {
             pool: evict::Pool::default(),
             known: LocationCache::new(config),
             hidden: SlotSet::new(),
+            unexpiring: SlotSet::new(),
             copies: incremental_copy::Copies::default(),
             feed: change_feed::ChangeFeed::default(),
         }
@@ -240,6 +243,7 @@ impl Store {
         match self.rule {
             ExpiryRule::Ignore => Some(at),
             ExpiryRule::Hide => None,
+            ExpiryRule::Delete if self.keeps_expired(location.slot) => None,
             ExpiryRule::Delete => {
                 self.expire(db, location, key);
                 None

@@ -5,6 +5,8 @@
 //! due, and tightens the bounds where it has looked. It stops when its budget is spent, and resumes
 //! there next time. A hash keeps such bounds for its fields, and reports the earliest.
 
+use holdfast_wire::slot::{Slot, SlotSet};
+
 use super::{ExpiryRule, KeyLocation, Store, db::Db};
 use crate::{entry::Entry, hash::Hash, random::Random, value::Value};
 
@@ -135,6 +137,20 @@ impl Store {
         }
     }
 
+    /// Sets the slots in which what has expired is only hidden, whatever the rule. Nothing may be
+    /// written to them: a replica would still have the expired key.
+    pub fn suspend_expiry(&mut self, slots: SlotSet) {
+        self.unexpiring = slots;
+    }
+
+    pub(super) fn keeps_expired(&self, slot: usize) -> bool {
+        self.unexpiring.contains(Slot(slot as u16))
+    }
+
+    fn is_exempt(&self, slot: usize) -> bool {
+        self.is_hidden(slot) || self.keeps_expired(slot)
+    }
+
     /// The hash of a key, if it has deadlines that this store may act on.
     fn expirable_hash(&self, db: usize, key: &[u8]) -> Option<(KeyLocation, &Hash)> {
         if self.rule != ExpiryRule::Delete || self.with_expiring_fields(db) == 0 {
@@ -142,7 +158,7 @@ impl Store {
         }
         let location = self.locate(key);
         let hash = self.entry(db, location, key)?.hash()?;
-        (hash.expiring() > 0 && !self.is_hidden(location.slot)).then_some((location, hash))
+        (hash.expiring() > 0 && !self.is_exempt(location.slot)).then_some((location, hash))
     }
 
     /// Queues the fields that `take` removes from a hash to be reported, and returns how many.
@@ -193,7 +209,7 @@ impl Store {
 
     fn expire_table(&mut self, now_ms: i64, left: &mut usize, progress: &mut ExpireProgress) {
         let Cursor { db, slot, .. } = self.expire_cursor;
-        let is_hidden = self.is_hidden(slot);
+        let is_exempt = self.is_exempt(slot);
         let mut due: Vec<(KeyLocation, Box<[u8]>)> = Vec::new();
         let mut due_fields: Vec<(KeyLocation, Box<[u8]>)> = Vec::new();
         while *left > 0 {
@@ -201,7 +217,7 @@ impl Store {
             let Some(table) = self.dbs.get_mut(db).and_then(|db| db.table_mut(slot)) else {
                 return;
             };
-            if table.earliest_ms >= now_ms || is_hidden {
+            if table.earliest_ms >= now_ms || is_exempt {
                 return;
             }
             if segment >= table.table.segment_count() {

@@ -222,8 +222,8 @@ impl Store {
             if !expired {
                 return Some(key);
             }
-            if self.rule == ExpiryRule::Delete {
-                let location = self.locate(&key);
+            let location = self.locate(&key);
+            if self.rule == ExpiryRule::Delete && !self.keeps_expired(location.slot) {
                 self.expire(db, location, &key);
             }
             drawn = Some(key);
