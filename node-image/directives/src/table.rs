@@ -83,7 +83,7 @@ directives! {
     HoldfastMode "holdfast-mode" "" K::Word(&["cluster", "transition", "standalone"]), "cluster", Live,
         "How a cluster of one shard appears to clients. With `standalone` it is one plain server, and replicas relay connections to the primary. `transition` is the same, but clients can use only the databases of cluster mode.";
     ReadPort "read-port" "" PORT, "0", Live,
-        "With `holdfast-mode standalone`, a port that serves reads locally and refuses writes. It is open only while `port` is; 0 disables it.";
+        "With `holdfast-mode standalone`, a port that is never relayed: a replica serves reads there, and refuses writes. It is open only while `port` is; 0 disables it.";
     TlsReadPort "tls-read-port" "" PORT, "0", Live,
         "The same as `read-port` with TLS. It is open only while `tls-port` is; 0 disables it.";
     HoldfastLogMarks "holdfast-log-marks" "" K::YesNo, "no", Live,

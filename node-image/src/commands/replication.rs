@@ -293,7 +293,7 @@ fn role(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     for replica in online {
         ctx.reply.array(3);
         ctx.reply.bulk(feed::ip(core, replica.client).as_bytes());
-        ctx.reply.bulk(replica.port.to_string().as_bytes());
+        ctx.reply.bulk(replication::info::shown_port(ctx.core, replica).to_string().as_bytes());
         ctx.reply.bulk(replica.acked.to_string().as_bytes());
     }
     Ok(Outcome::Done)

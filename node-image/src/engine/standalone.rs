@@ -10,7 +10,8 @@
 //! ```
 //!
 //! When the primary changes, it and the replicas close these connections, and clients reconnect.
-//! Connections to `read-port` are always served locally, and survive a change of role.
+//! Connections to `read-port` are always served locally, and survive a change of role. On a
+//! primary they can write, because some clients send writes to every address with that role.
 //!
 //! Slots never move in this mode: an effect carries only its first key's slot.
 
@@ -138,10 +139,10 @@ fn primary_address(core: &Core, secured: bool) -> Option<SocketAddr> {
 /// The error for a client's request that uses data, if this node must not run it.
 pub(crate) fn refusal(core: &mut Core, id: ClientId, writes: bool) -> Option<CommandError> {
     let is_reader = core.clients.get(id)?.is_reader;
-    if is_reader && writes {
+    if is_reader && writes && core.replication.is_replica() {
         return Some(READ_PORT);
     }
-    if !is_unavailable_to(core, id) {
+    if !(is_unavailable_to(core, id) || writes && core.standalone.is_unavailable()) {
         return None;
     }
     // The next connection may reach a node that can serve.
@@ -250,7 +251,9 @@ pub(crate) fn on_routing(core: &mut Core) {
         core.standalone.reports.on_drain();
     }
     if std::mem::replace(&mut core.standalone.serves, serves) && !serves {
-        dismiss(core, |client| !client.is_reader);
+        let pops =
+            |client: &Client| client.blocked.as_ref().is_some_and(|it| it.command.is_write());
+        dismiss(core, |client| !client.is_reader || pops(client));
     }
 }
 

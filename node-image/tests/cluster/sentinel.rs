@@ -126,6 +126,9 @@ fn every_node_names_the_primary_the_read_ports_and_the_other_sentinels() {
         assert!(matches!(client.request(&["SENTINEL", "master", "mymaster"]), Ok(Value::Map(_))));
         assert!(matches!(client.request(&["SUBSCRIBE", "+sdown"]), Ok(Value::Push(_))));
     }
+    let port = replica.port + READ;
+    assert!(field(&primary.ask("INFO replication"), "slave0").contains(&format!("port={port},")));
+    assert!(primary.ask("ROLE").contains(&format!("[127.0.0.1, {port}, ")));
     // The fields of Redis 7.0's Sentinel, without those that all instances have.
     for (subcommand, own) in [
         (

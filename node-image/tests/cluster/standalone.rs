@@ -68,16 +68,16 @@ fn both_nodes_serve_several_slots_and_databases_as_a_plain_server() {
 }
 
 #[test]
-fn the_read_port_serves_the_node_s_own_data_and_refuses_writes() {
+fn the_read_port_serves_the_node_s_own_data_and_writes_only_on_a_primary() {
     let (cluster, ports) = shard(&[]);
     let script = [("SELECT 3", "OK"), ("MSET a 1 b 2", "OK"), ("WAIT 1 0", "1")];
     run(&mut cluster.nodes[1].open(), &script);
-    for (port, role) in ports.into_iter().zip(["master", "slave"]) {
+    for (port, role) in ports.into_iter().zip(["master", "slave"]).rev() {
         let mut reader = connect(port).unwrap();
         run(&mut reader, &[("SELECT 3", "OK"), ("EXISTS a b", "2")]);
         assert_eq!(field(&reader.text("INFO replication"), "role"), role);
         for write in ["SET a 2", "FLUSHALL", "EVAL return(redis.call('del','a')) 0"] {
-            assert!(reader.text(write).contains("READONLY"), "{write}");
+            assert_eq!(reader.text(write).contains("READONLY"), role == "slave", "{write}");
         }
     }
 }

@@ -5,7 +5,9 @@ use std::fmt::Write;
 use super::failover;
 use super::feed::{self, Stage};
 use crate::config::Name;
+use crate::engine::clients::Client;
 use crate::engine::core::Core;
+use crate::net::listen::read_port;
 
 /// INFO's section "replication".
 pub fn append_info(core: &Core, out: &mut String) {
@@ -59,9 +61,22 @@ pub(crate) fn append_replicas<'a>(
         let _ = write!(
             out,
             "slave{index}:ip={ip},port={},state={state},offset={},lag={lag}\r\n",
-            replica.port, replica.acked
+            shown_port(core, replica),
+            replica.acked
         );
     }
+}
+
+/// The port at which the running request's client can read from a replica. In standalone mode, its
+/// client port relays. Its ports are as far apart as this node's, as Sentinel assumes too.
+pub(crate) fn shown_port(core: &Core, replica: &feed::Replica) -> u16 {
+    let client = core.executing.and_then(|id| core.clients.get(id));
+    let own = read_port(&core.config, client.is_some_and(Client::is_secured));
+    let is_member = replica.node_id.is_some() && core.config.int(Name::ReplicaAnnouncePort) == 0;
+    if !core.standalone.is_on() || !is_member || own == 0 {
+        return replica.port;
+    }
+    replica.port.wrapping_sub(core.config.int(Name::Port) as u16).wrapping_add(own)
 }
 
 fn append_primary(core: &Core, out: &mut String) {
