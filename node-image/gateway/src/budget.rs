@@ -21,18 +21,25 @@ pub(crate) struct Budget {
     pub(crate) bytes_max: usize,
     /// What each buffer of a client may hold without the turn. Unlimited while memory is ample.
     pub(crate) share_bytes: usize,
+    /// The buffers of all clients now.
+    pub(crate) used_bytes: usize,
     /// The clients that wait for the turn. Some may have gone.
     pub(crate) line: VecDeque<usize>,
 }
 
 impl Budget {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, share_bytes: usize::MAX, line: VecDeque::new() }
+        Self { bytes_max, share_bytes: usize::MAX, used_bytes: 0, line: VecDeque::new() }
     }
 
     #[inline]
     pub(crate) fn is_tight(&self) -> bool {
         self.share_bytes != usize::MAX
+    }
+
+    /// Whether output that slow clients have on an exiting node may move into the gateway.
+    pub(crate) fn can_take_backlog(&self) -> bool {
+        self.used_bytes < self.bytes_max / 4
     }
 
     /// The share among so many clients. It is a power of two, so that it seldom changes.

@@ -17,6 +17,8 @@ mod expand;
 mod failure;
 mod input;
 mod memory;
+mod messages;
+mod permissions;
 mod replies;
 mod request;
 mod streams;
@@ -31,6 +33,7 @@ use holdfast_wire::resp::request::Parser;
 use crate::buffer::Buffer;
 use crate::mutant::Mutant;
 use crate::shared::Shared;
+use messages::Fences;
 use request::{Body, Request, State};
 use streams::Stream;
 use subscriptions::Subscriptions;
@@ -94,6 +97,8 @@ pub(crate) struct Client {
     trusted_ms: u64,
     /// Unknown until the first stream has reported it.
     session: Option<Session>,
+    /// One of its users could use only some keys.
+    is_restricted: bool,
     streams: Vec<Stream>,
     /// When to open the streams that it should have without a request.
     reopen_ms: Option<u64>,
@@ -106,6 +111,8 @@ pub(crate) struct Client {
     needs_input: bool,
     /// That request is exclusive.
     needs_empty_queue: bool,
+    /// Subscription commands before this offset are sent one by one.
+    unbatched_end: u64,
     /// No request from this offset on is started, except in a transaction.
     last_offset: Option<u64>,
 
@@ -126,6 +133,8 @@ pub(crate) struct Client {
     output: Buffer,
     /// When it last read some output, or had none.
     written_ms: u64,
+    /// When its output was last full. Until then, it has delayed its requests itself.
+    behind_ms: u64,
     /// What its connection buffers.
     socket_bytes: usize,
     turn: Turn,
@@ -136,6 +145,9 @@ pub(crate) struct Client {
     transaction: Option<Box<Queued>>,
     watch: Option<Watch>,
     subscriptions: Option<Box<Subscriptions>>,
+    fences: Option<Box<Fences>>,
+    /// The links' count of outages, as last seen.
+    outages: u64,
     /// The links' count of terms at the first write that no WAIT has covered.
     write_term: Option<u64>,
 
@@ -144,7 +156,7 @@ pub(crate) struct Client {
     is_waiting: bool,
     /// It will send nothing more.
     has_ended: bool,
-    /// A node has disconnected it. Requests that are under way still get their replies.
+    /// A node has disconnected it, or it has missed messages. Requests under way still get replies.
     is_dismissed: bool,
     closing: Option<Closing>,
 }
@@ -215,10 +227,14 @@ impl Client {
         }
         if self.output.is_empty() {
             self.written_ms = cx.now_ms;
+        } else if self.is_output_full(&cx.budget) {
+            self.behind_ms = cx.now_ms;
         }
         if self.version != cx.links.version() {
             (self.version, self.cursor) = (cx.links.version(), self.first);
             self.reopen_ms = self.is_started.then_some(cx.now_ms);
+            self.notice_outage(cx);
+            self.abandon_silent_streams(cx);
         }
         if self.reopen_ms.is_some_and(|at_ms| at_ms <= cx.now_ms) {
             self.open_standing_streams(cx);
@@ -301,6 +317,7 @@ impl Client {
         if is_late {
             return self.close(cx, Closing::Now);
         }
+        self.abandon_silent_streams(cx);
         if idle_ms < 1000 {
             return;
         }

@@ -159,6 +159,21 @@ pub(crate) fn is_keyword(arg: &[u8], keyword: &str) -> bool {
     arg.eq_ignore_ascii_case(keyword.as_bytes())
 }
 
+/// The timeout of a blocking command. `None` if it has none, or a malformed one.
+pub(crate) fn timeout_ms(args: &[&[u8]]) -> Option<u64> {
+    let after_block =
+        |skipped| args.iter().skip(skipped).skip_while(|it| !is_keyword(it, "block")).nth(1);
+    let (text, unit_ms) = match args.first()?.to_ascii_lowercase().as_slice() {
+        b"xread" => (after_block(1), 1.0),
+        b"xreadgroup" => (after_block(4), 1.0),
+        b"blmpop" | b"bzmpop" => (args.get(1), 1000.0),
+        b"blmovem" => (args.get(5), 1000.0),
+        _ => (args.last(), 1000.0),
+    };
+    let count: f64 = str::from_utf8(text?).ok()?.parse().ok()?;
+    (count > 0.0).then(|| (count * unit_ms).ceil() as u64)
+}
+
 fn of_command(name: &str) -> Option<Handling> {
     let split = |step, merge| Handling::Split(Split { step, is_counted: false, merge });
     let primaries = |merge| Handling::Everywhere(Scope::Primaries, merge);

@@ -33,7 +33,7 @@ pub enum LinkError {
 
 struct Entry {
     client: Client,
-    /// Its share of [`Gateway::buffer_bytes`].
+    /// Its share of [`Budget::used_bytes`].
     bytes: usize,
     is_changed: bool,
     is_waiting: bool,
@@ -49,7 +49,6 @@ pub struct Gateway {
     waiting: Vec<usize>,
     /// Links whose node has closed them for a newer one.
     replaced: Vec<usize>,
-    buffer_bytes: usize,
     /// The client that has the turn, and since when.
     turn: Option<(usize, u64)>,
     /// The next client to drain.
@@ -71,7 +70,6 @@ impl Gateway {
             changed: Vec::new(),
             waiting: Vec::new(),
             replaced: Vec::new(),
-            buffer_bytes: 0,
             turn: None,
             draining: None,
             tick_ms: now_ms,
@@ -133,7 +131,7 @@ impl Gateway {
             clients: (self.clients.len() - self.free.len()) as u64,
             links: links.established().filter(|(link, _)| links.answers(*link)).count() as u64,
             slots_unserved: if links.serves_every_slot() { 0 } else { unserved() as u64 },
-            buffer_bytes: self.buffer_bytes as u64,
+            buffer_bytes: self.cx.budget.used_bytes as u64,
             ..self.cx.stats
         }
     }
@@ -201,7 +199,7 @@ impl Gateway {
     pub fn remove_client(&mut self, client: usize) {
         if let Some(mut entry) = self.clients.get_mut(client).and_then(Option::take) {
             entry.client.close(&mut self.cx, Closing::Now);
-            self.buffer_bytes -= entry.bytes;
+            self.cx.budget.used_bytes -= entry.bytes;
             self.free.push(client);
             self.pass_turn();
         }
@@ -288,19 +286,17 @@ impl Gateway {
     /// its bytes have been passed in.
     ///
     /// Otherwise a blocked pop may have run in the moment in which the node was cut off. It is then
-    /// continued all the same, as a worker would, except in durable mode, which loses nothing
-    /// without an error.
+    /// continued all the same, as a worker would, except in durable mode, which closes the client.
     pub fn remove_link(&mut self, link: usize, is_complete: bool) {
         let Some(removed) = self.cx.links.remove(link, self.cx.now_ms) else { return };
         self.replaced.retain(|other| *other != link);
         if removed.node_id().is_none() {
             return;
         }
-        let trusts_blocked = is_complete || !removed.is_durable();
         let ending = if removed.is_refused {
             Ending::ByNode(End::Retry, "")
         } else {
-            Ending::LinkLost { written: removed.output.start(), trusts_blocked }
+            Ending::loss_of(&removed, removed.output.start(), is_complete)
         };
         for index in 0..self.clients.len() {
             self.update(index, |client, cx| client.on_link_lost(cx, link, ending));
@@ -337,6 +333,8 @@ impl Gateway {
                     self.replaced.extend(self.cx.links.of_node(&view.node_id).filter(|_| is_new));
                     self.cx.links.on_view(link, view, self.cx.now_ms);
                 }
+                Frame::Restricted(id) => self.update(client_of(id), |one, _| one.on_restricted(id)),
+                Frame::Leaving => self.cx.links.on_leaving(link),
                 Frame::Peers(peers) => self.cx.links.on_peers(link, peers),
                 Frame::Refused(reason) => {
                     self.cx.links.get_mut(link).into_iter().for_each(|link| link.is_refused = true);
@@ -369,7 +367,7 @@ impl Gateway {
         let Some(Some(entry)) = self.clients.get_mut(index) else { return };
         event(&mut entry.client, &mut self.cx);
         self.advance(index);
-        if self.buffer_bytes > self.cx.budget.bytes_max / 8 || self.is_scarce() {
+        if self.cx.budget.used_bytes > self.cx.budget.bytes_max / 8 || self.is_scarce() {
             self.limit_memory();
         }
     }
@@ -378,7 +376,8 @@ impl Gateway {
         let Some(Some(entry)) = self.clients.get_mut(index) else { return };
         entry.client.advance(&mut self.cx);
         let bytes = entry.client.bytes();
-        self.buffer_bytes = self.buffer_bytes + bytes - std::mem::replace(&mut entry.bytes, bytes);
+        self.cx.budget.used_bytes =
+            self.cx.budget.used_bytes + bytes - std::mem::replace(&mut entry.bytes, bytes);
         if !std::mem::replace(&mut entry.is_changed, true) {
             self.changed.push(index);
         }

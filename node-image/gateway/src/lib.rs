@@ -15,6 +15,7 @@
 //!   blocked pop whose link is cut off: see [`Gateway::remove_link`].
 //! - G3: A client that has gone takes no more jobs.
 //! - G4: A client's memory is bounded, and one that does not read delays no other.
+//! - G5: A subscriber gets each message once, and those of a slot in sequence, or it is closed.
 
 #![deny(clippy::indexing_slicing)]
 

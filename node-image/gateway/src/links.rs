@@ -13,11 +13,14 @@ use crate::scripts::Sha;
 
 /// After this long without a frame, new requests wait instead of being sent. If the node is lost,
 /// they can then go to its successor, and do not fail.
-const SILENCE_MS: u64 = 1000;
+pub(crate) const SILENCE_MS: u64 = 1000;
 
 /// After this long, a link to a node that owns no slot is closed. A primary may just be slow, and
 /// gets the request timeout or keeps its link until it is replaced.
 const EXPIRY_MS: u64 = 3000;
+
+/// The same for a node that is about to exit, and may be saving its data.
+const LEAVING_MS: u64 = 20_000;
 
 /// Above this, streams queue their own requests, and take turns.
 const OUTPUT_BYTES_MAX: usize = 256 * 1024;
@@ -40,6 +43,10 @@ pub(crate) struct Link {
     pub(crate) scripts: BTreeSet<Sha>,
     /// The node has said that nothing more will run.
     pub(crate) is_refused: bool,
+    /// The node is ending all streams.
+    pub(crate) is_leaving: bool,
+    /// It has been silent for [`EXPIRY_MS`].
+    pub(crate) is_stalled: bool,
     view: Option<View>,
     peers: Vec<Peer>,
     heard_ms: u64,
@@ -73,6 +80,22 @@ impl Link {
     pub(crate) fn is_durable(&self) -> bool {
         self.view.as_ref().is_some_and(|view| view.is_durable)
     }
+
+    pub(crate) fn has_marks(&self) -> bool {
+        self.view.as_ref().is_some_and(|view| view.has_published.is_some())
+    }
+
+    /// Whether messages may be under way on it. A replica has some only as a former primary, or if
+    /// clients publish on it directly.
+    pub(crate) fn may_have_messages(&self) -> bool {
+        let publishes = |view: &View| !view.slots.is_empty() || view.has_published != Some(false);
+        self.view.as_ref().is_some_and(publishes)
+    }
+
+    /// Whether a new stream on it can expect an answer.
+    pub(crate) fn takes_streams(&self) -> bool {
+        self.view.is_some() && !self.is_leaving && !self.is_stalled
+    }
 }
 
 pub(crate) struct Links {
@@ -82,9 +105,15 @@ pub(crate) struct Links {
     version: u64,
     /// Increases whenever a primary stops serving, and so may have lost its latest writes.
     terms: u64,
+    /// Increases whenever a primary gains or loses some of its slots.
+    moves: u64,
+    /// Slots have long had no owner, while some node had no link. That node may have served them.
+    is_in_outage: bool,
+    /// Increases whenever such a time ends.
+    outages: u64,
     home: Option<usize>,
     is_sharded: bool,
-    streams: u64,
+    last_number: u64,
 }
 
 impl Links {
@@ -94,9 +123,12 @@ impl Links {
             routing: Routing::new(now_ms),
             version: 1,
             terms: 0,
+            moves: 0,
+            is_in_outage: false,
+            outages: 0,
             home: None,
             is_sharded: false,
-            streams: 0,
+            last_number: 0,
         }
     }
 
@@ -144,24 +176,40 @@ impl Links {
         self.links.iter_mut().flatten().for_each(|link| link.scripts.clear());
     }
 
-    /// A number that no stream has had.
-    pub(crate) fn next_stream(&mut self) -> u64 {
-        self.streams += 1;
-        self.streams
+    /// A number that no stream or fence has had.
+    pub(crate) fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
     }
 
     pub(crate) fn on_heard(&mut self, index: usize, now_ms: u64) {
         let Some(link) = self.get_mut(index) else { return };
-        link.heard_ms = now_ms;
+        (link.heard_ms, link.is_stalled) = (now_ms, false);
         if std::mem::take(&mut link.is_silent) {
             self.on_change();
         }
     }
 
     pub(crate) fn on_view(&mut self, index: usize, view: View, now_ms: u64) {
+        let unserved = self.routing.unserved();
+        self.is_in_outage |= unserved > 0
+            && self.routing.unserved_since_ms(None).is_some_and(|ms| now_ms >= ms + SILENCE_MS)
+            && !self.missing_peers().is_empty();
         let Some(link) = self.get_mut(index) else { return };
+        let former = link.view.take().map(|view| view.slots).unwrap_or_default();
+        let has_moved = !former.is_empty() && !view.slots.is_empty() && former != view.slots;
         link.view = Some(view);
+        self.moves += u64::from(has_moved);
         self.rebuild(now_ms);
+        if self.routing.unserved() < unserved {
+            self.outages += u64::from(self.is_in_outage);
+            self.is_in_outage &= self.routing.unserved() > 0;
+        }
+    }
+
+    pub(crate) fn on_leaving(&mut self, index: usize) {
+        self.get_mut(index).into_iter().for_each(|link| link.is_leaving = true);
+        self.on_change();
     }
 
     pub(crate) fn on_peers(&mut self, index: usize, peers: Vec<Peer>) {
@@ -191,8 +239,10 @@ impl Links {
                 continue;
             }
             has_changed |= !std::mem::replace(&mut link.is_silent, true);
+            has_changed |= silent_ms >= EXPIRY_MS && !std::mem::replace(&mut link.is_stalled, true);
+            let expiry_ms = if link.is_leaving { LEAVING_MS } else { EXPIRY_MS };
             let is_owner = self.routing.primaries().iter().any(|(owner, _)| *owner == index);
-            if silent_ms >= if is_owner { request_timeout_ms.max(EXPIRY_MS) } else { EXPIRY_MS } {
+            if silent_ms >= if is_owner { request_timeout_ms.max(EXPIRY_MS) } else { expiry_ms } {
                 expired.push(index);
             }
         }
@@ -224,6 +274,15 @@ impl Links {
 
     pub(crate) fn terms(&self) -> u64 {
         self.terms
+    }
+
+    pub(crate) fn outages(&self) -> u64 {
+        self.outages
+    }
+
+    /// Changes when slots move, even if they come back. It is the same after a failover.
+    pub(crate) fn layout(&self) -> u64 {
+        self.routing.layout().wrapping_add(self.moves)
     }
 
     pub(crate) fn is_sharded(&self) -> bool {

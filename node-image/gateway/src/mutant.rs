@@ -20,6 +20,12 @@ pub enum Mutant {
     PopsAfterEnd,
     /// Takes replies from the nodes for a client that does not read.
     GrantsEndlessCredit,
+    /// Keeps a subscriber although the messages that it had not read are lost.
+    DropsUnreadOutput,
+    /// Delivers the messages of a slot's new owner before the backlog on its former one.
+    OvertakesBacklog,
+    /// Leaves the output of a slow client on a node that is about to exit.
+    AbandonsBacklog,
 }
 
 impl Settings {

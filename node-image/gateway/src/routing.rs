@@ -20,25 +20,42 @@ pub(crate) struct Routing {
     primaries: Vec<(usize, Slot)>,
     unserved: usize,
     layout: u64,
+    /// A primary still claims slots that another has taken over.
+    pub(crate) is_contested: bool,
 }
 
 impl Routing {
     pub(crate) fn new(now_ms: u64) -> Self {
         let slots = usize::from(SLOTS);
         let (owners, served_ms) = (vec![NOBODY; slots], vec![now_ms; slots]);
-        Self { owners, served_ms, primaries: Vec::new(), unserved: slots, layout: 0 }
+        Self {
+            owners,
+            served_ms,
+            primaries: Vec::new(),
+            unserved: slots,
+            layout: 0,
+            is_contested: false,
+        }
     }
 
     /// `served_ms` is the time until which the slots that now lose their owner were served.
     pub(crate) fn rebuild(&mut self, mut views: Vec<(usize, &View)>, served_ms: u64) {
         let mut owners = vec![NOBODY; usize::from(SLOTS)];
         views.sort_by_key(|(_, view)| Reverse(view.config_epoch));
+        self.is_contested = false;
         for (link, view) in views {
+            let (mut wins, mut loses) = (false, false);
             for (first, last) in &view.slots {
                 let range = owners.get_mut(usize::from(*first)..=usize::from(*last));
-                let free = range.into_iter().flatten().filter(|owner| **owner == NOBODY);
-                free.for_each(|owner| *owner = link as u16);
+                for owner in range.into_iter().flatten() {
+                    if *owner == NOBODY {
+                        (*owner, wins) = (link as u16, true);
+                    } else {
+                        loses = true;
+                    }
+                }
             }
+            self.is_contested |= wins && loses;
         }
         for ((old, new), at_ms) in self.owners.iter().zip(&owners).zip(&mut self.served_ms) {
             if *old != NOBODY && *new == NOBODY {

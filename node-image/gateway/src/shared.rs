@@ -22,6 +22,10 @@ pub struct Settings {
     pub input_bytes_max: usize,
     /// The memory of all clients. They wait for it, and above it the largest one is closed.
     pub memory_bytes_max: usize,
+    /// A transaction without WATCH is divided by slot, instead of being refused.
+    pub splits_transactions: bool,
+    /// A client is closed instead of getting the error `UNKNOWN` or `CLUSTERDOWN`.
+    pub closes_on_failure: bool,
     /// A deliberate bug, for the simulator.
     #[cfg(feature = "mutants")]
     pub mutant: Option<crate::Mutant>,
@@ -36,6 +40,8 @@ impl Default for Settings {
             bulk_bytes_max: 512 << 20,
             input_bytes_max: 1 << 30,
             memory_bytes_max: usize::MAX,
+            splits_transactions: false,
+            closes_on_failure: false,
             #[cfg(feature = "mutants")]
             mutant: None,
         }
@@ -62,6 +68,8 @@ pub struct Stats {
     pub unsupported: u64,
     /// Clients that were closed for their memory.
     pub evicted: u64,
+    /// Subscribers that were closed because they may have missed a message.
+    pub gaps: u64,
     /// Clients now.
     pub clients: u64,
     /// Nodes that answer now.

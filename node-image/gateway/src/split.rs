@@ -1,11 +1,14 @@
 //! Divides a request with keys in several slots into one request for each slot.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use holdfast_wire::resp::request::{Limits, Parser, Step, encode, encode_into};
+use holdfast_wire::resp::request::{Limits, Parser, Step, encode};
 use holdfast_wire::slot::{Slot, key_slot};
 
-use crate::command::{Split, is_keyword};
+use crate::command::{Describe, Handling, Split, is_keyword};
+use crate::merge::{Merge, Replies};
+use crate::reply;
 
 /// The slots that one or more requests use.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -45,6 +48,15 @@ pub(crate) struct Division {
     pub(crate) parts: Vec<Part>,
     /// For each element of the whole reply, its part and its position in that part's reply.
     pub(crate) positions: Vec<(u32, u32)>,
+    pub(crate) nested: Vec<Nested>,
+}
+
+/// A command of a divided transaction that is divided itself.
+pub(crate) struct Nested {
+    /// The elements of the whole reply that become its one reply.
+    elements: Range<usize>,
+    merge: Merge,
+    positions: Vec<(u32, u32)>,
 }
 
 /// The arguments of each request in bytes that have been parsed before.
@@ -70,8 +82,7 @@ impl<T> Groups<T> {
     }
 
     /// Returns the item's group, and its position there.
-    fn add(&mut self, key: &[u8], item: T) -> Option<(u32, u32)> {
-        let slot = key_slot(key);
+    fn add(&mut self, slot: Slot, item: T) -> Option<(u32, u32)> {
         let index = *self.by_slot.entry(slot.0).or_insert_with(|| {
             self.groups.push((slot, Vec::new()));
             self.groups.len() - 1
@@ -88,7 +99,9 @@ pub(crate) fn command(split: Split, args: &[&[u8]], keys: &[usize]) -> Option<Di
     let after = args.get(keys.last()? + split.step..).filter(|_| split.allows(args, keys))?;
     let (mut groups, mut division) = (Groups::new(), Division::default());
     for at in keys {
-        division.positions.push(groups.add(args.get(*at)?, args.get(*at..at + split.step)?)?);
+        division
+            .positions
+            .push(groups.add(key_slot(args.get(*at)?), args.get(*at..at + split.step)?)?);
     }
     for (slot, items) in groups.groups {
         let count = split.is_counted.then(|| items.len().to_string());
@@ -116,40 +129,70 @@ pub fn splits_transaction(commands: &[Vec<&[u8]>]) -> bool {
     })
 }
 
-/// Divides a transaction for which [`splits_transaction`] holds. Each key gets its value and its
-/// expiry time atomically.
-pub(crate) fn transaction(bytes: &[u8]) -> Option<Division> {
+/// Makes a transaction for each slot. Without `splits_any`, [`splits_transaction`] must hold.
+pub(crate) fn transaction(bytes: &[u8], describe: &Describe, splits_any: bool) -> Option<Division> {
     let all = requests(bytes);
     let [multi, commands @ .., exec] = all.as_slice() else { return None };
-    let (mset, expiries) = commands.split_first().filter(|_| splits_transaction(commands))?;
-    let (name, pairs) = mset.split_first()?;
-    let (pairs, _) = pairs.as_chunks::<2>();
-    let mut values = Groups::new();
-    for pair @ [key, _] in pairs {
-        values.add(key, pair)?;
+    if !splits_any && !splits_transaction(commands) {
+        return None;
     }
-    let mut division = Division { parts: Vec::new(), positions: vec![(0, 0)] };
-    for (slot, items) in &values.groups {
-        let part: Vec<&[u8]> =
-            [name].into_iter().chain(items.iter().copied().flatten()).copied().collect();
-        let requests = [encode(multi), encode(&part)].concat();
-        division.parts.push(Part { slot: *slot, requests, skipped: 2 });
+    let (mut groups, mut division, mut keys) = (Groups::new(), Division::default(), Vec::new());
+    // A command without keys goes with the one before it, or else with the first key.
+    let mut slot = commands.iter().find_map(|args| {
+        describe(args, &mut keys).ok()?;
+        Some(key_slot(args.get(*keys.first()?)?))
+    })?;
+    for args in commands {
+        keys.clear();
+        let found = describe(args, &mut keys).ok().filter(|found| !found.needs_all_shards())?;
+        match (Spread::of(args, &keys), found.handling) {
+            (Spread::Many, Handling::Split(split)) => {
+                let Division { parts, positions, .. } = command(split, args, &keys)?;
+                let elements = division.positions.len()..division.positions.len() + parts.len();
+                division.nested.push(Nested { elements, merge: split.merge, positions });
+                for part in parts {
+                    division.positions.push(groups.add(part.slot, part.requests)?);
+                }
+                continue;
+            }
+            (Spread::Many, _) | (_, Handling::Session | Handling::Tracking) => return None,
+            (Spread::One(own), _) => slot = own,
+            (Spread::None, _) => {}
+        }
+        division.positions.push(groups.add(slot, encode(args))?);
     }
-    for expiry in expiries {
-        let index = *values.by_slot.get(&key_slot(expiry.get(1)?).0)?;
-        let part = division.parts.get_mut(index)?;
-        division.positions.push((index as u32, part.skipped - 1));
-        encode_into(&mut part.requests, expiry);
-        part.skipped += 1;
+    for (slot, mut queued) in groups.groups {
+        queued.insert(0, encode(multi));
+        let skipped = queued.len() as u32;
+        queued.push(encode(exec));
+        division.parts.push(Part { slot, requests: queued.concat(), skipped });
     }
-    division.parts.iter_mut().for_each(|part| encode_into(&mut part.requests, exec));
     Some(division)
+}
+
+/// Gives each command one element in the reply of a divided transaction.
+pub(crate) fn join_nested(whole: Vec<u8>, nested: &[Nested]) -> Vec<u8> {
+    if nested.is_empty() || !reply::is_aggregate(&whole) {
+        return whole;
+    }
+    let mut elements: Vec<Vec<u8>> = reply::elements(&whole).map(Vec::from).collect();
+    drop(whole);
+    for Nested { elements: range, merge, positions } in nested {
+        let Some(parts) = elements.get_mut(range.clone()) else { continue };
+        let (args, is_complete, is_write, salt) = (&[], true, true, 0);
+        let mut merged =
+            merge.apply(&Replies { parts, positions, args, is_complete, is_write, salt });
+        // The first gets it, and the others become empty.
+        parts.fill_with(|| std::mem::take(&mut merged));
+    }
+    let elements = elements.iter().map(Vec::as_slice).filter(|element| !element.is_empty());
+    reply::array(&elements.collect::<Vec<_>>())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::merge::Merge;
+    use crate::command::{Command, Effect};
 
     fn encoded(lines: &str) -> Vec<u8> {
         lines.split("; ").flat_map(|line| encode(&line.split(' ').collect::<Vec<_>>())).collect()
@@ -172,11 +215,19 @@ mod tests {
 
     #[test]
     fn only_an_mset_with_expiry_times_for_its_keys_is_a_transaction_that_splits() {
-        let divide = |lines| transaction(&encoded(&format!("MULTI; {lines}; EXEC")));
+        let describe: Describe = Box::new(|args, keys| {
+            keys.extend((1..args.len()).step_by(2));
+            let name = String::from_utf8_lossy(args[0]).to_lowercase();
+            Ok(Command::new("", &name, Effect::Write, false))
+        });
+        let divide =
+            |lines| transaction(&encoded(&format!("MULTI; {lines}; EXEC")), &describe, false);
         let division = divide("MSET a 1 b 2; EXPIRE b 5; EXPIRE a 6").unwrap();
         let parts = ["MULTI; MSET a 1; EXPIRE a 6; EXEC", "MULTI; MSET b 2; EXPIRE b 5; EXEC"];
         assert_parts(&division, &parts);
-        assert_eq!(division.positions, [(0, 0), (1, 1), (0, 1)]);
+        assert_eq!(division.positions, [(0, 0), (1, 0), (1, 1), (0, 1)]);
+        let reply = join_nested(b"*4\r\n+OK\r\n+OK\r\n:1\r\n:0\r\n".to_vec(), &division.nested);
+        assert_eq!(reply, b"*3\r\n+OK\r\n:1\r\n:0\r\n");
         for other in ["SET a 1; SET b 2", "MSET a 1 b 2; INCR a", "MSET a 1; EXPIRE b 5"] {
             assert!(divide(other).is_none(), "{other}");
         }

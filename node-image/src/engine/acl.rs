@@ -36,6 +36,7 @@ use crate::config::{Config, Name, secrets};
 use crate::engine::clients::{ClientId, description};
 use crate::engine::core::Core;
 use crate::engine::dispatch::spec::Command;
+use crate::engine::gateway::permissions;
 use crate::messages::reply::CommandError;
 
 pub(crate) use denial::{explain, refusal_for};
@@ -145,9 +146,10 @@ pub fn put(core: &mut Core, user: User) {
         let since_ms = core.now_ms;
         core.clients.iter_mut().for_each(|client| client.stranger_since_ms = since_ms);
     }
-    let mut lost = Vec::new();
+    let (mut lost, mut streams) = (Vec::new(), Vec::new());
     for client in core.clients.iter_mut().filter(|client| client.user.name == user.name) {
         client.user = Arc::clone(&user);
+        streams.extend(client.is_stream().then_some(client.id));
         let heard = &client.subscriptions;
         let mut channels = heard.channels.iter().chain(&heard.shard);
         if channels.any(|channel| !user.allows_channel(channel, false))
@@ -156,6 +158,7 @@ pub fn put(core: &mut Core, user: User) {
             lost.push(client.id);
         }
     }
+    streams.into_iter().for_each(|id| permissions::report(core, id));
     end(core, &lost);
 }
 

@@ -33,6 +33,7 @@ pub mod write_lease;
 
 use std::time::{Duration, Instant};
 
+use holdfast_wire::gateway::CHECK_PERMISSIONS;
 use holdfast_wire::resp::{Mark, ReplyBuf};
 
 use crate::base::clock;
@@ -40,7 +41,7 @@ use crate::engine::clients::monitor::Source;
 use crate::engine::clients::{Blocked, ClientId, ClientKind, Multi, ReplyMode, tracking, watch};
 use crate::engine::core::Core;
 use crate::engine::durability::dependencies;
-use crate::engine::gateway::{blocking, ending};
+use crate::engine::gateway::{blocking, ending, permissions};
 use crate::engine::migration;
 use crate::engine::replication::feed;
 use crate::engine::standalone::traffic;
@@ -170,7 +171,7 @@ fn admit_and_run(core: &mut Core, id: ClientId, args: &[&[u8]], reply: &mut Repl
             reply.simple("QUEUED");
         }
         checks::Admitted::Refused { command, error } => {
-            refuse(core, id, command, &error, reply);
+            answer_refused(core, id, (command, args), &error, reply);
         }
         checks::Admitted::Paused => {
             if let Some(client) = core.clients.get_mut(id) {
@@ -219,6 +220,25 @@ fn queue(core: &mut Core, id: ClientId, command: &'static Command, flags: Flags,
     let owned = args.iter().map(|arg| arg.to_vec()).collect();
     if let Some(multi) = core.clients.get_mut(id).and_then(|client| client.multi.as_mut()) {
         multi.push(command, flags, owned);
+    }
+}
+
+/// The question of a gateway is not in the command table, so that users need no permission for it.
+fn answer_refused(
+    core: &mut Core,
+    id: ClientId,
+    (command, args): (Option<&'static Command>, &[&[u8]]),
+    error: &CommandError,
+    reply: &mut ReplyBuf,
+) {
+    match args {
+        [CHECK_PERMISSIONS, rest @ ..] if core.is_stream(id) => {
+            match permissions::check(core, id, rest) {
+                Ok(()) => reply.ok(),
+                Err(denial) => refuse(core, id, None, &denial, reply),
+            }
+        }
+        _ => refuse(core, id, command, error, reply),
     }
 }
 

@@ -20,7 +20,9 @@ pub(crate) mod blocking;
 pub(crate) mod ending;
 pub(crate) mod input;
 pub(crate) mod link;
+pub(crate) mod listeners;
 pub(crate) mod output;
+pub(crate) mod permissions;
 mod session;
 pub(crate) mod view;
 
@@ -40,6 +42,7 @@ pub(crate) struct Gateways {
     /// The streams of each client ID, oldest first.
     streams: HashMap<u64, Vec<ClientId>>,
     announced: view::Announced,
+    origin: listeners::Origin,
 }
 
 /// What a client of a gateway has instead of a socket.
@@ -50,6 +53,7 @@ pub(crate) struct Stream {
     id: u64,
     client_id: u64,
     is_listener: bool,
+    position: listeners::Position,
     credit_bytes: usize,
     /// It is in its link's queue for the next chunk.
     is_queued: bool,

@@ -25,7 +25,7 @@ use crate::disk::ToDisk;
 use crate::engine::clients::ClientKind;
 use crate::engine::core::Core;
 use crate::engine::replication::{marks, observers};
-use crate::engine::{migration, persistence, replication};
+use crate::engine::{gateway, migration, persistence, replication};
 use crate::messages::bus::ToBus;
 use crate::messages::reply::{AnswerToken, CommandError};
 
@@ -163,6 +163,10 @@ impl Shutdown {
     pub(crate) fn has_paused(&self) -> bool {
         use Phase::{AwaitingBase, AwaitingReplicas, SendingMark};
         matches!(self.phase, AwaitingReplicas { .. } | AwaitingBase | SendingMark { .. })
+    }
+
+    pub(crate) fn is_immediate(&self) -> bool {
+        self.how.now
     }
 
     /// Returns the number of clients waiting in SHUTDOWN.
@@ -412,7 +416,7 @@ fn flush(core: &mut Core) {
         return;
     }
     if wants_snapshot(core, how)
-        && let Err(error) = persistence::save::save_now(core)
+        && let Err(error) = save(core)
     {
         let switched_over = matches!(core.shutdown.phase, Phase::Redirecting { .. });
         if !how.force && !switched_over {
@@ -425,6 +429,11 @@ fn flush(core: &mut Core) {
     // Otherwise it could catch up, win a switchover, and restart as primary with a shorter file.
     replication::link::drop_link(core);
     core.shutdown.phase = Phase::Draining { turns: 1 };
+}
+
+fn save(core: &mut Core) -> Result<(), impl std::fmt::Display + use<>> {
+    gateway::link::before_last_save(core);
+    persistence::save::save_now(core)
 }
 
 fn wants_snapshot(core: &Core, how: ShutdownOptions) -> bool {

@@ -79,6 +79,7 @@ impl Collector for Status {
             ("requests", "Requests of clients", stats.requests),
             ("retries", "Requests that were queued again for a node", stats.retries),
             ("evicted_clients", "Clients that were closed for their memory", stats.evicted),
+            ("subscription_gaps", "Subscribers that were closed after a possible gap", stats.gaps),
         ] {
             text.counter(&name(metric), help, value)?;
         }

@@ -13,6 +13,9 @@ Options:
   --request-timeout SECONDS  How long a request waits for a node that can run it (default 15)
   --drain-delay SECONDS      How long to go on as usual after SIGTERM (default 5)
   --drain-timeout SECONDS    When to exit after SIGTERM, even with clients left (default 25)
+  --split-transactions yes   Divide a transaction without WATCH by slot, instead of refusing it.
+                             It is then atomic only within a slot.
+  --close-on-failure yes     Close a connection instead of answering UNKNOWN or CLUSTERDOWN
 
 The directives are those of the node. control-password-file is required, with the nodes' password.
 Also used: bind, port, tls-*, admin-port, protected-mode, maxclients, maxmemory, timeout,
@@ -30,6 +33,8 @@ pub(crate) struct Options {
     pub(super) request_timeout_ms: u64,
     pub(super) drain_delay_ms: u64,
     pub(super) drain_timeout_ms: u64,
+    pub(super) splits_transactions: bool,
+    pub(super) closes_on_failure: bool,
 }
 
 impl Options {
@@ -41,6 +46,8 @@ impl Options {
             request_timeout_ms: 15_000,
             drain_delay_ms: 5000,
             drain_timeout_ms: 25_000,
+            splits_transactions: false,
+            closes_on_failure: false,
         };
         let (mut args, mut rest) = (args.iter(), Vec::new());
         while let Some(name) = args.next() {
@@ -54,6 +61,8 @@ impl Options {
                 "--request-timeout" => options.request_timeout_ms = millis(name, value()?, 1)?,
                 "--drain-delay" => options.drain_delay_ms = millis(name, value()?, 0)?,
                 "--drain-timeout" => options.drain_timeout_ms = millis(name, value()?, 0)?,
+                "--split-transactions" => options.splits_transactions = is_yes(name, value()?)?,
+                "--close-on-failure" => options.closes_on_failure = is_yes(name, value()?)?,
                 _ => rest.push(name.clone()),
             }
         }
@@ -74,6 +83,11 @@ fn seed(text: &str) -> Result<(String, u16), String> {
             .filter(|(_, port)| !host.is_empty() && *port > 0)
     });
     parsed.ok_or_else(|| format!("--nodes: '{text}' is not HOST:PORT, such as 10.0.0.1:16379"))
+}
+
+fn is_yes(name: &str, text: &str) -> Result<bool, String> {
+    let wrong = || format!("{name}: '{text}' is neither yes nor no");
+    matches!(text, "yes" | "no").then_some(text == "yes").ok_or_else(wrong)
 }
 
 fn millis(name: &str, text: &str, least: u64) -> Result<u64, String> {
@@ -101,6 +115,7 @@ mod tests {
             ("--port 7", "--nodes"),
             ("--nodes a", "--nodes"),
             ("--nodes a:1 --request-timeout 0", "--request-timeout"),
+            ("--nodes a:1 --split-transactions on", "--split-transactions"),
             ("--nodes a:1 --hosts-file", "--hosts-file"),
         ] {
             assert!(parse(line).unwrap_err().starts_with(name), "{line}");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{EventLoop, postponed, socket};
 use crate::engine::clients::output_limit::check_output_size;
-use crate::engine::clients::{ClientId, turns};
+use crate::engine::clients::{ClientId, ClientKind, turns};
 use crate::engine::core::Core;
 use crate::engine::gateway::{input, link, output, view};
 
@@ -61,8 +61,13 @@ pub(super) fn run(core: &mut Core, id: ClientId) {
 
 /// Ends all streams and links before the process exits, so that gateways know what has not run.
 pub(super) fn finish(core: &mut Core) {
-    for index in 0..core.gateways.link_count() {
-        link::retire(core, index, "CLUSTERDOWN The node is shutting down");
+    link::retire_all(core);
+    if core.gateways.has_links() {
+        // They would get no reply while this takes.
+        let direct =
+            core.clients.iter().filter(|it| it.kind == ClientKind::Normal && !it.is_stream());
+        let direct: Vec<_> = direct.map(|client| client.id).collect();
+        direct.into_iter().for_each(|id| core.close(id));
     }
     while core.gateways.has_links() {
         read_all(core);

@@ -3,11 +3,14 @@
 mod commands;
 mod continuity;
 mod crowd;
+mod division;
 mod isolation;
+mod outages;
 mod overload;
+mod slow_clients;
 mod tls;
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
 use holdfast_testkit::{Connection, Process, eventually, programs};
@@ -92,6 +95,14 @@ fn run(client: &mut Connection, script: &[(&str, &str)]) {
         let is_prefix = expected.strip_suffix('*').is_some_and(|prefix| reply.starts_with(prefix));
         assert!(is_prefix || reply == *expected, "{command}: {reply}, and not {expected}");
     }
+}
+
+/// `None` if the gateway has closed the connection.
+#[track_caller]
+fn read_unless_closed(client: &mut Connection) -> Option<String> {
+    let reply = client.read().map_err(|error| error.kind());
+    assert!(!matches!(reply, Err(ErrorKind::WouldBlock | ErrorKind::TimedOut)), "it stays open");
+    reply.ok()
 }
 
 /// Sends a blocking command, and waits until it is blocked on `node`.

@@ -15,7 +15,7 @@
 //! Invariants:
 //!
 //! - Every request on a stream gets exactly one reply, until the stream ends. Anything else on a
-//!   stream is a RESP3 push, or a line of MONITOR.
+//!   stream is a RESP3 push, a line of MONITOR or a [`Mark`].
 //! - A node runs nothing on a stream after a request that it has refused for its own state, such as
 //!   a moved slot. It ends the stream instead, so a retry is never overtaken.
 //! - A view is sent before any reply or [`Frame::Ended`] that depends on it.
@@ -23,6 +23,7 @@
 //!   ID is used once.
 
 mod frame;
+mod mark;
 
 use std::net::SocketAddr;
 
@@ -31,6 +32,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::NodeId;
 
 pub use frame::{Frame, FrameError};
+pub use mark::Mark;
 
 /// The first bytes of a link. Those of a bus packet are `RCmb`.
 pub const MAGIC: [u8; 4] = *b"HFgw";
@@ -46,6 +48,10 @@ pub const WINDOW_BYTES: u32 = 256 * 1024;
 
 /// Each side sends some frame at least this often.
 pub const HEARTBEAT_MS: u64 = 200;
+
+/// A request that only streams have. Its arguments are commands, each after its number of
+/// arguments. It runs none, and answers `+OK` or the first `NOPERM`.
+pub const CHECK_PERMISSIONS: &[u8] = b"_permissions";
 
 /// How a gateway introduces itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,6 +81,9 @@ pub struct View {
     pub is_sharded: bool,
     /// Whether it is in durable mode.
     pub is_durable: bool,
+    /// Whether its process has been the origin of a message. `None` from release 0.3.0, which also
+    /// sends no [`Mark`].
+    pub has_published: Option<bool>,
 }
 
 /// Another node with data, to which the gateway should have a link.
@@ -112,6 +121,11 @@ pub struct Opening {
     /// published on this node, and keyspace events only from a primary. So each arrives once, and
     /// a failover interrupts nothing.
     pub is_listener: bool,
+    /// The listener gets a [`Mark`] where one is due.
+    pub has_marks: bool,
+    /// That many requests of the listener repeat subscriptions that the client has already. If the
+    /// node publishes anything before they have run, the stream ends with [`End::Lost`].
+    pub resubscriptions: u8,
 }
 
 /// The state of a client's connection, as the connection commands have set it.
@@ -138,7 +152,7 @@ pub enum End {
     Retry,
     /// The same, and the first should be sent to this node after ASKING.
     Ask(NodeId),
-    /// Requests without a reply may have run.
+    /// Requests without a reply may have run, and messages may be missing.
     Lost,
     /// The node does not have the session's user or database. Nothing has run.
     Denied,

@@ -8,7 +8,7 @@ use super::request::{Body, Kind, Request, State, Target};
 use super::streams::Pending;
 use super::{Client, Exclusive};
 use crate::command::Effect;
-use crate::links::Links;
+use crate::links::{Link, Links, SILENCE_MS};
 use crate::mutant::Mutant;
 use crate::shared::Shared;
 
@@ -39,6 +39,12 @@ impl Route {
     }
 }
 
+/// Whether the first slot has been without an owner for no longer than a switchover takes.
+fn is_switching_home(cx: &Shared) -> bool {
+    let since_ms = cx.links.routing.unserved_since_ms(Some(Slot(0)));
+    since_ms.is_some_and(|ms| cx.now_ms < ms + SILENCE_MS.min(cx.settings.request_timeout_ms / 2))
+}
+
 impl Client {
     pub(super) fn dispatch(&mut self, cx: &mut Shared) {
         self.is_waiting = false;
@@ -49,7 +55,7 @@ impl Client {
         while let Some(state) = self.request_mut(self.cursor).map(|request| request.state) {
             match state {
                 State::Unsent if self.try_to_send(cx) => {}
-                State::Unsent | State::Last => return,
+                State::Unsent | State::Checking | State::Last => return,
                 State::Sent(_) if cx.settings.is(Mutant::OvertakesRetry) => self.cursor += 1,
                 // It may come back, and must then not find that a later request has overtaken it.
                 State::Sent(version) if version != self.version => return,
@@ -62,8 +68,8 @@ impl Client {
     fn wait_for_session(&mut self, cx: &mut Shared) {
         self.is_waiting = !self.input.is_empty() && self.streams.is_empty();
         if self.is_waiting && cx.now_ms >= self.active_ms + cx.settings.request_timeout_ms {
-            let error = cx.unavailable_error("");
-            self.enqueue(Request { state: State::Last, ..Request::unsolicited(error) });
+            let (error, is_silent) = (cx.unavailable_error(""), cx.settings.closes_on_failure);
+            self.enqueue(Request { state: State::Last, is_silent, ..Request::unsolicited(error) });
         }
     }
 
@@ -71,6 +77,7 @@ impl Client {
     fn try_to_send(&mut self, cx: &mut Shared) -> bool {
         let (sequence, version, is_dismissed) = (self.cursor, self.version, self.is_dismissed);
         let is_leaving = self.has_ended || self.exclusive == Some(Exclusive::Stopping);
+        let behind_ms = self.behind_ms;
         let Some(request) = self.request_mut(sequence) else { return false };
         if is_dismissed || is_leaving && request.kind == Kind::Blocking {
             request.state = State::Last;
@@ -78,15 +85,18 @@ impl Client {
         }
         let (target, timeout_ms) = (request.target, cx.settings.request_timeout_ms);
         let extras = request.extras.as_deref();
-        let is_late =
-            |since_ms: Option<u64>| since_ms.is_some_and(|ms| cx.now_ms >= ms + timeout_ms);
-        let is_overdue = is_late(extras.and_then(|extras| extras.delayed_ms));
+        let delayed_ms = extras.and_then(|extras| extras.delayed_ms);
+        let is_overdue = delayed_ms.is_some_and(|ms| cx.now_ms >= ms.max(behind_ms) + timeout_ms);
         let refusal = extras.and_then(|extras| extras.refusal.as_ref());
         let is_resting = refusal.is_some_and(|r| r.version == version && cx.now_ms < r.retry_ms);
         let asked = extras.and_then(|extras| cx.links.of_node(&extras.ask?.to_string()));
         let route = match (target, asked) {
             (Target::Stream(_), _) => self.route(cx, target),
             _ if is_resting || is_overdue && refusal.is_some() => Route::Wait { since_ms: None },
+            // Messages keep their sequence only while they follow one slot.
+            (Target::Home, _) if request.effect == Effect::Write && is_switching_home(cx) => {
+                Route::Wait { since_ms: None }
+            }
             (_, Some(link)) => Route::Link { link, is_listener: false },
             _ => self.route(cx, target),
         };
@@ -99,25 +109,48 @@ impl Client {
             Route::Deferred => return false,
             Route::Answer(reply) => self.answer(sequence, reply),
             Route::Wait { since_ms } => {
-                let Some(request) = self.request_mut(sequence) else { return false };
-                let extras = request.extras();
-                if !is_overdue && since_ms.is_none_or(|ms| cx.now_ms < ms + timeout_ms) {
-                    extras.delayed_ms.get_or_insert(cx.now_ms);
-                    self.is_waiting = true;
-                    return false;
-                }
-                let refusal = extras.refusal.take().map(|refusal| refusal.text);
-                let error = cx.unavailable_error(&refusal.unwrap_or_default());
-                self.give_up(sequence, error);
+                let is_down = since_ms.is_some_and(|ms| cx.now_ms >= ms + timeout_ms);
+                self.is_waiting = self.keeps_waiting(cx, is_overdue, is_down);
+                return !self.is_waiting;
             }
         }
         true
     }
 
-    fn give_up(&mut self, sequence: u64, error: Vec<u8>) {
+    /// No node can take the request at the cursor. Returns false if it has got an answer instead.
+    fn keeps_waiting(&mut self, cx: &mut Shared, is_overdue: bool, is_down: bool) -> bool {
+        let Some(request) = self.request_mut(self.cursor) else { return true };
+        // A worker that is closed at once would reconnect in a tight loop.
+        let fails = is_overdue || is_down && request.kind != Kind::Blocking;
+        let extras = request.extras();
+        let delayed_ms = *extras.delayed_ms.get_or_insert(cx.now_ms);
+        // A switchover must not make a list seem empty.
+        let may_time_out = extras.is_blocked || cx.now_ms >= delayed_ms + SILENCE_MS;
+        if may_time_out && extras.timeout_at_ms.is_some_and(|at_ms| at_ms <= cx.now_ms) {
+            self.answer(self.cursor, self.null_array());
+            return false;
+        } else if fails {
+            let refusal = extras.refusal.take().map(|refusal| refusal.text).unwrap_or_default();
+            let refusal = (!extras.has_run).then_some(refusal.as_str());
+            self.give_up(cx, self.cursor, refusal);
+        }
+        !fails
+    }
+
+    /// Fails a request that no node has answered. `refusal` is `None` if it may have run.
+    pub(super) fn give_up(&mut self, cx: &mut Shared, sequence: u64, refusal: Option<&str>) {
+        let error = match refusal {
+            Some(refusal) => cx.unavailable_error(refusal),
+            None => cx.unknown_outcome_error(),
+        };
         self.answer(sequence, error);
         let Some(request) = self.request_mut(sequence) else { return };
-        if request.kind == Kind::Session {
+        // Workers and subscribers reconnect, but exit on an error that they do not know.
+        let waits =
+            matches!(request.kind, Kind::Blocking | Kind::Subscribe(_) | Kind::Unsubscribe(_));
+        if waits || cx.settings.closes_on_failure {
+            (request.state, request.is_silent) = (State::Last, true);
+        } else if request.kind == Kind::Session {
             // Later requests would run in the former database, or as the former user.
             request.state = State::Last;
         }
@@ -136,10 +169,11 @@ impl Client {
                 Some(_) => Route::Wait { since_ms: None },
                 None => Route::Answer(self.null_array()),
             },
-            (Target::Link { link, is_listener }, _) => match cx.links.get(link) {
-                Some(found) if found.node_id().is_some() => Route::Link { link, is_listener },
-                _ => Route::Answer(Vec::new()),
-            },
+            (Target::Link { link, is_listener }, _) => {
+                let is_open = cx.links.get(link).is_some_and(Link::takes_streams)
+                    || self.stream_on(link, is_listener).is_some();
+                if is_open { Route::Link { link, is_listener } } else { Route::Answer(Vec::new()) }
+            }
             (_, None) => Route::wait_for(&cx.links, Some(Slot(0))),
             (Target::Slots, _) if cx.links.is_sharded() => self.divide_by_slot(cx),
             (Target::Everywhere(scope, merge), _) => self.divide_by_node(cx, scope, merge),
@@ -158,7 +192,7 @@ impl Client {
         let mut pending = Pending { sequence, skipped: request.skipped, offset: link.output.end() };
         if let Some(extras) = &mut request.extras {
             (extras.ask, extras.is_blocked) = (None, false);
-            if let Some(at_ms) = extras.timeout_at_ms {
+            if let Some(at_ms) = extras.timeout_at_ms.filter(|_| extras.delayed_ms.is_some()) {
                 link.send(&Frame::Timeout(stream.id, at_ms.saturating_sub(cx.now_ms).max(1)));
             }
             let missing = extras.scripts.iter().filter(|sha| !link.scripts.contains(*sha));

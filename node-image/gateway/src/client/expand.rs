@@ -4,18 +4,15 @@
 //! request is divided only when its turn comes, so that a change of mode or of the shards between
 //! two attempts does no harm.
 
+use super::Client;
 use super::dispatch::Route;
 use super::memory::REPLY_TOO_LARGE;
 use super::request::{Body, Join, Kind, Request, State, Target};
-use super::{Client, input};
 use crate::command::{Effect, Handling, Scope};
 use crate::merge::{Merge, Replies};
 use crate::reply;
 use crate::shared::Shared;
 use crate::split::{self, Division};
-
-const MOVED_MEANWHILE: &str = "TRYAGAIN Slots moved while the command ran, so keys may be left. \
-                               Send it again.";
 
 impl Client {
     /// Acts on the request at the cursor.
@@ -27,15 +24,19 @@ impl Client {
         let Some(request) = self.queue.get(index) else { return Route::Divided };
         let bytes = request.body.bytes(&self.input);
         let divided = match request.kind {
-            Kind::Exec => split::transaction(bytes).map(|division| (division, Merge::Positions)),
+            Kind::Exec => split::transaction(bytes, &cx.describe, cx.settings.splits_transactions)
+                .map(|division| (division, Merge::Positions)),
             _ => divide_command(cx, bytes),
         };
-        let Some((Division { parts, positions }, merge)) = divided else {
+        let Some((Division { parts, positions, nested }, merge)) = divided else {
             return Route::Answer(refusal(cx, bytes));
         };
         // A write should not be applied in part, if that can be foreseen.
         if let Some(part) = parts.iter().find(|part| cx.links.route(part.slot).is_none()) {
             return Route::wait_for(&cx.links, Some(part.slot));
+        }
+        if let Some(check) = parts.first().and_then(|part| self.check_for(cx, request, part.slot)) {
+            return self.insert_parts(vec![check], None);
         }
         let parts = parts.into_iter().map(|part| Request {
             skipped: part.skipped,
@@ -45,14 +46,15 @@ impl Client {
                 request.effect,
             )
         });
-        let join = Join { merge, positions, layout: 0, is_complete: true };
-        self.insert_parts(parts.collect(), join)
+        let join = Join { merge, positions, nested, layout: 0, is_complete: true };
+        self.insert_parts(parts.collect(), Some(join))
     }
 
     /// Acts on the request at the cursor.
     pub(super) fn divide_by_node(&mut self, cx: &Shared, scope: Scope, merge: Merge) -> Route {
         let (links, is_complete) = (&cx.links, cx.links.serves_every_slot());
-        if !is_complete && matches!(scope, Scope::Primaries | Scope::Nodes) {
+        let is_moving = links.routing.is_contested && merge.needs_stable_slots();
+        if (!is_complete || is_moving) && matches!(scope, Scope::Primaries | Scope::Nodes) {
             return Route::wait_for(links, None);
         }
         let on = |link| Target::Link { link, is_listener: scope == Scope::Listeners };
@@ -68,24 +70,26 @@ impl Client {
         let Some(request) = self.request_mut(self.cursor) else { return Route::Divided };
         let part = |target| Request::new(request.body.clone(), target, request.effect);
         let parts = targets.into_iter().map(part).collect();
-        let join =
-            Join { merge, positions: Vec::new(), layout: links.routing.layout(), is_complete };
-        self.insert_parts(parts, join)
+        let (positions, nested, layout) = (Vec::new(), Vec::new(), links.layout());
+        self.insert_parts(parts, Some(Join { merge, positions, nested, layout, is_complete }))
     }
 
-    /// Streams know their requests by position, so none that is under way may move.
-    fn insert_parts(&mut self, parts: Vec<Request>, join: Join) -> Route {
+    /// Streams know their requests by position, so none that is under way may move. Without a
+    /// join, the part is the check of permissions.
+    fn insert_parts(&mut self, parts: Vec<Request>, join: Option<Join>) -> Route {
         let index = (self.cursor - self.first) as usize;
         if self.queue.iter().skip(index).any(|later| matches!(later.state, State::Sent(_))) {
             return Route::Wait { since_ms: None };
         }
         let Some(request) = self.queue.get_mut(index) else { return Route::Divided };
-        request.state = State::Joining;
-        request.extras().join = Some(join);
-        let caching = request.extras().caching.clone();
+        request.state = if join.is_some() { State::Joining } else { State::Checking };
+        request.extras().join = join;
+        let (caching, scripts) =
+            (request.extras().caching.clone(), request.extras().scripts.clone());
         let count = parts.len();
         for mut part in parts {
-            if caching.is_some() {
+            if caching.is_some() || !scripts.is_empty() {
+                part.extras().scripts.clone_from(&scripts);
                 part.extras().caching.clone_from(&caching);
             }
             self.enqueue(Request { kind: Kind::Part, ..part });
@@ -106,8 +110,8 @@ impl Client {
         }
     }
 
-    /// Makes the reply of the first request in the queue, whose parts have all been answered. A
-    /// read is queued again instead, if their replies do not fit together.
+    /// Makes the reply of the first request in the queue, whose parts have all been answered. It
+    /// is queued again instead, if their replies do not fit together.
     pub(super) fn join(&mut self, cx: &mut Shared) {
         let mut parts = std::mem::take(&mut self.parts);
         let held_bytes = parts.iter().map(Vec::capacity).sum::<usize>();
@@ -128,15 +132,14 @@ impl Client {
         let by_slot = request.target == Target::Slots;
         let has_moved = matches!(request.target, Target::Everywhere(Scope::Primaries, _))
             && join.merge.needs_stable_slots()
-            && join.layout != cx.links.routing.layout()
+            && join.layout != cx.links.layout()
             && !parts.iter().any(|part| reply::is_error(part));
         let (kind, effect) = (request.kind, request.effect);
         if parts.is_empty() && effect != Effect::Read && kind == Kind::Plain {
-            return self.answer(self.first, cx.unknown_outcome_error());
-        } else if parts.is_empty() || has_moved && effect == Effect::Read {
+            return self.give_up(cx, self.first, None);
+        } else if parts.is_empty() || has_moved {
+            request.extras().has_run |= has_moved && effect != Effect::Read;
             return self.queue_again(cx, self.first, "");
-        } else if has_moved {
-            return self.answer(self.first, reply::error(MOVED_MEANWHILE));
         } else if join.merge.decodes() && held_bytes > cx.budget.reply_bytes_max() / 4 {
             return self.answer(self.first, reply::error(REPLY_TOO_LARGE));
         }
@@ -154,40 +157,14 @@ impl Client {
             Kind::Subscribe(_) | Kind::Unsubscribe(_) | Kind::Monitor => {
                 self.on_listeners_answered(cx, &args, merged, &parts)
             }
+            Kind::Exec => {
+                drop(parts);
+                split::join_nested(merged, &join.nested)
+            }
             _ if join.merge == Merge::Wait => self.on_waited(cx, &args, merged),
             _ => merged,
         };
         self.answer(self.first, reply);
-    }
-
-    fn on_listeners_answered(
-        &mut self,
-        cx: &mut Shared,
-        args: &[&[u8]],
-        merged: Vec<u8>,
-        parts: &[Vec<u8>],
-    ) -> Vec<u8> {
-        // A node may have joined meanwhile.
-        self.reopen_ms = Some(cx.now_ms);
-        let Some(request) = self.queue.front_mut() else { return merged };
-        if merged != input::OK {
-            // The nodes that have accepted it must forget it.
-            if self.subscriptions.is_none() || parts.iter().any(|part| part == input::OK) {
-                self.close_streams(cx, |stream| stream.is_listener);
-                self.queue.iter_mut().skip(1).for_each(|push| push.is_silent = true);
-            }
-            return merged;
-        }
-        // Acknowledgements are pushes, which CLIENT REPLY does not turn off.
-        request.is_silent &= request.kind == Kind::Monitor;
-        match request.kind {
-            Kind::Subscribe(channels) => self.subscribe(channels, args),
-            Kind::Unsubscribe(channels) => self.unsubscribe(cx, channels, args),
-            _ => {
-                self.monitor();
-                merged
-            }
-        }
     }
 
     /// A new primary would count its replicas without knowing of a write that its predecessor lost.
@@ -233,7 +210,12 @@ fn refusal(cx: &mut Shared, bytes: &[u8]) -> Vec<u8> {
             return reply::error(&format!("ERR wrong number of arguments for '{name}' command"));
         }
     }
-    cx.cross_slot_error()
+    let error = cx.cross_slot_error();
+    if requests.len() == 1 || cx.settings.splits_transactions {
+        return error;
+    }
+    let text = String::from_utf8_lossy(reply::text(&error).unwrap_or_default());
+    reply::error(&format!("{text} If it need not be atomic, set gateway.splitTransactions."))
 }
 
 fn divide_command(cx: &mut Shared, bytes: &[u8]) -> Option<(Division, Merge)> {

@@ -6,15 +6,17 @@
 //! | It had not left the gateway | Sent again |
 //! | It was blocked, and not woken | Sent again, with the rest of its timeout |
 //! | It changes nothing, and no later write to its slot may have run | Sent again |
+//! | Any other blocking command | The connection closes: a worker would exit on an error |
 //! | Any other | The error `UNKNOWN` (G2) |
 
-use holdfast_wire::gateway::End;
+use holdfast_wire::gateway::{End, Frame};
 use holdfast_wire::slot::Slot;
 
 use super::request::{Kind, Refusal, Request, State, Target};
-use super::streams::Pending;
+use super::streams::{Pending, Stream};
 use super::{Client, Closing, memory};
 use crate::command::Effect;
+use crate::links::Link;
 use crate::mutant::Mutant;
 use crate::reply;
 use crate::shared::Shared;
@@ -33,7 +35,25 @@ pub(crate) enum Ending<'a> {
         written: u64,
         /// A blocked command may be taken to have had no effect, unless it was reported as woken.
         trusts_blocked: bool,
+        may_have_messages: bool,
     },
+}
+
+impl Ending<'_> {
+    /// `is_complete` says that everything that the node has sent has arrived.
+    pub(crate) fn loss_of(link: &Link, written: u64, is_complete: bool) -> Self {
+        let trusts_blocked = is_complete || !link.is_durable();
+        Self::LinkLost { written, trusts_blocked, may_have_messages: link.may_have_messages() }
+    }
+
+    fn loses_messages(self, link: Option<&Link>) -> bool {
+        match self {
+            Self::ByNode(End::Retry, _) => false,
+            Self::ByNode(End::Denied, _) => link.is_some_and(Link::may_have_messages),
+            Self::ByNode(..) => true,
+            Self::LinkLost { may_have_messages, .. } => may_have_messages,
+        }
+    }
 }
 
 /// The slots of writes that may have run. A read that came before one of them could see its effect
@@ -72,6 +92,45 @@ impl Client {
         }
     }
 
+    /// Ends the streams whose requests need not wait for their silent node.
+    pub(super) fn abandon_silent_streams(&mut self, cx: &mut Shared) {
+        while let Some(stream) = self.streams.iter().find(|stream| self.may_abandon(cx, stream))
+            && let Some(link) = cx.links.get_mut(stream.link)
+        {
+            link.send(&Frame::Close(stream.id));
+            let ending = Ending::loss_of(link, u64::MAX, false);
+            self.on_stream_end(cx, stream.id, ending);
+        }
+    }
+
+    fn may_abandon(&self, cx: &Shared, stream: &Stream) -> bool {
+        if stream.pending.is_empty() || stream.is_forwarding || cx.links.answers(stream.link) {
+            return false;
+        }
+        let is_stalled =
+            cx.links.get(stream.link).is_some_and(|it| it.is_stalled && !it.is_leaving);
+        let has_other_node = cx.links.home().is_some();
+        if stream.is_listener {
+            return is_stalled && has_other_node;
+        }
+        stream.pending.iter().all(|pending| {
+            let request = self.queue.get(pending.sequence.wrapping_sub(self.first) as usize);
+            request.is_some_and(|request| match request.extras.as_deref() {
+                // Unless it is known to wait, a slow node could still pop for it.
+                Some(extras) if extras.is_blocked => {
+                    is_stalled && extras.timeout_at_ms.is_some_and(|at_ms| at_ms <= cx.now_ms)
+                }
+                // Only once, since the request itself may be what keeps a node silent.
+                Some(extras) if extras.refusal.is_some() => false,
+                _ => {
+                    let needs_no_data =
+                        matches!(request.target, Target::Home | Target::Link { .. });
+                    has_other_node && needs_no_data && request.effect == Effect::Read
+                }
+            })
+        })
+    }
+
     pub(crate) fn on_stream_end(&mut self, cx: &mut Shared, id: u64, mut ending: Ending<'_>) {
         let Some(index) = self.find_stream(id) else { return };
         let stream = self.streams.swap_remove(index);
@@ -79,13 +138,19 @@ impl Client {
             // Nothing can follow half a reply.
             return self.close(cx, Closing::Now);
         }
+        if stream.is_listener && ending.loses_messages(cx.links.get(stream.link)) {
+            self.on_gap(cx);
+        }
+        self.release_messages();
         match ending {
             // A replica may get a new user later than its primary. It is tried again when its role
             // or any other route changes.
             Ending::ByNode(End::Denied, text) if !cx.links.is_primary(stream.link) => {
                 ending = Ending::ByNode(End::Retry, text);
             }
-            Ending::ByNode(End::Denied | End::Closed, _) => self.is_dismissed = true,
+            Ending::ByNode(End::Denied | End::Closed, _) => {
+                (self.is_dismissed, self.fences) = (true, None);
+            }
             _ => _ = self.reopen_ms.get_or_insert(cx.now_ms + REOPEN_MS),
         }
         // From the last to the first, so that a read knows of the writes that follow it.
@@ -140,7 +205,7 @@ impl Client {
                 (true, text)
             }
             Ending::ByNode(..) => (is_blocked, ""),
-            Ending::LinkLost { written, trusts_blocked } => {
+            Ending::LinkLost { written, trusts_blocked, .. } => {
                 (pending.offset >= written || is_blocked && trusts_blocked, "")
             }
         };
@@ -151,7 +216,7 @@ impl Client {
             if request.effect != Effect::Read {
                 unknown.add(request.target);
             }
-            self.answer(pending.sequence, cx.unknown_outcome_error());
+            self.give_up(cx, pending.sequence, None);
         }
     }
 

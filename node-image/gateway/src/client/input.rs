@@ -9,7 +9,7 @@ use super::request::{Body, Kind, Request, State, Target};
 use super::{Client, Closing, Exclusive, QUEUE_BYTES_MAX, QUEUE_REQUESTS_MAX, ReplyMode};
 use crate::budget::Budget;
 use crate::buffer::Buffer;
-use crate::command::{Command, Effect, Handling, Scope, Transaction, is_keyword};
+use crate::command::{Command, Effect, Handling, Scope, Transaction, is_keyword, timeout_ms};
 use crate::merge::Merge;
 use crate::reply;
 use crate::scripts::{Scripts, Sha, parse_sha};
@@ -66,7 +66,11 @@ impl Client {
                 let args = self.parser.args().iter().filter_map(|arg| bytes.get(arg.clone()));
                 let args: SmallVec<[&[u8]; 8]> = args.collect();
                 let end = start + end as u64;
-                self.take(cx, &args, Body::Input(start..end), end)
+                let is_taken = self.take(cx, &args, Body::Input(start..end), end);
+                if is_taken && self.exclusive.is_some() {
+                    self.batch_subscriptions(cx, input, start, &args);
+                }
+                is_taken
             }
             Ok(Step::Inline { words: args, end }) => {
                 let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
@@ -208,7 +212,11 @@ impl Client {
         let listeners = Target::Everywhere(Scope::Listeners, Merge::First);
         let (target, kind) = match command.handling {
             Handling::Plain | Handling::Split(_) => (by_keys, Kind::Plain),
-            _ if self.exclusive == Some(Exclusive::Blocking) => (by_keys, Kind::Blocking),
+            _ if self.exclusive == Some(Exclusive::Blocking) => {
+                request.extras().timeout_at_ms =
+                    timeout_ms(args).map(|ms| cx.now_ms.saturating_add(ms));
+                (by_keys, Kind::Blocking)
+            }
             Handling::Everywhere(scope, merge) => (Target::Everywhere(scope, merge), Kind::Plain),
             Handling::Unsharded => (Target::Slots, Kind::Plain),
             Handling::Scan => (Target::Slot(slot_of_cursor(args)), Kind::Plain),

@@ -41,6 +41,7 @@ impl Client {
             + self.streams.iter().map(Stream::bytes).sum::<usize>()
             + self.session.as_ref().map_or(0, |session| session.state.len())
             + self.transaction.as_ref().map_or(0, |queued| queued.bytes())
+            + self.fences.as_ref().map_or(0, |fences| fences.bytes())
             + self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.bytes())
     }
 

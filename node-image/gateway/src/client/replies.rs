@@ -73,8 +73,10 @@ impl Client {
     #[inline]
     fn on_reply(&mut self, cx: &mut Shared, index: usize, reply: Cow<'_, [u8]>) {
         let Some(stream) = self.streams.get_mut(index) else { return };
-        let is_monitored = stream.is_listener && *reply != *OK && !reply::is_error(&reply);
-        if reply.first() == Some(&b'>') || is_monitored {
+        if stream.is_listener && *reply != *OK && !reply::is_error(&reply) {
+            let id = stream.id;
+            return self.on_message(cx, id, reply.into_owned());
+        } else if reply.first() == Some(&b'>') {
             return self.on_push(reply.into_owned());
         }
         let Some(pending) = stream.pending.front_mut() else { return };
@@ -127,7 +129,7 @@ impl Client {
 
     /// A push follows the replies to the requests so far. So an invalidation never overtakes the
     /// value that it concerns, and a message never the acknowledgement of its subscription.
-    fn on_push(&mut self, mut push: Vec<u8>) {
+    pub(super) fn on_push(&mut self, mut push: Vec<u8>) {
         if !self.is_resp3()
             && let Some(kind @ b'>') = push.first_mut()
         {
@@ -180,15 +182,24 @@ impl Client {
     }
 
     pub(super) fn can_deliver(&self) -> bool {
-        let state = self.queue.front().map(|request| request.state);
-        matches!(state, Some(State::Done | State::Joining | State::Last))
+        match self.queue.front().map(|request| request.state) {
+            // No message may follow the end of its subscription.
+            Some(State::Joining) => {
+                self.fences.is_none() || self.exclusive != Some(Exclusive::Unsubscribe)
+            }
+            state => matches!(state, Some(State::Done | State::Checking | State::Last)),
+        }
     }
 
     /// Moves the replies at the front of the queue to the output.
     pub(super) fn deliver(&mut self, cx: &mut Shared) {
         while self.can_deliver() {
-            if self.queue.front().is_some_and(|request| request.state == State::Joining) {
+            let state = self.queue.front().map(|request| request.state);
+            if state == Some(State::Joining) {
                 self.join(cx);
+                continue;
+            } else if state == Some(State::Checking) {
+                self.on_checked();
                 continue;
             }
             let Some(request) = self.pop() else { return };

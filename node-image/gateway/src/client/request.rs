@@ -10,7 +10,7 @@ use crate::buffer::Buffer;
 use crate::command::{Channels, Effect, Scope};
 use crate::merge::Merge;
 use crate::scripts::Sha;
-use crate::split::Spread;
+use crate::split::{Nested, Spread};
 
 /// The bytes of one or more requests.
 #[derive(Debug, Clone)]
@@ -89,6 +89,8 @@ pub(super) enum State {
     Sent(u64),
     /// Its parts are before it in the queue.
     Joining,
+    /// The check of its permissions is before it in the queue.
+    Checking,
     Done,
     /// The connection ends here, after the reply if there is one.
     Last,
@@ -123,8 +125,14 @@ pub(super) struct Extras {
     pub(super) refusal: Option<Refusal>,
     /// The node has said that it waits, and has had no effect.
     pub(super) is_blocked: bool,
-    /// When the wait that began with its first attempt times out.
+    /// When its wait times out.
     pub(super) timeout_at_ms: Option<u64>,
+    /// A node has said that the user may run all of it.
+    pub(super) is_permitted: bool,
+    /// It has run, but slots moved meanwhile.
+    pub(super) has_run: bool,
+    /// It stands for several subscription commands, which begin at this offset of the input.
+    pub(super) batch_start: Option<u64>,
     pub(super) join: Option<Join>,
 }
 
@@ -140,6 +148,7 @@ pub(super) struct Refusal {
 pub(super) struct Join {
     pub(super) merge: Merge,
     pub(super) positions: Vec<(u32, u32)>,
+    pub(super) nested: Vec<Nested>,
     /// The division of the slots when the parts were made.
     pub(super) layout: u64,
     /// There was a part for every shard.

@@ -104,7 +104,7 @@ impl Client {
     }
 
     #[inline]
-    fn stream_on(&self, link: usize, is_listener: bool) -> Option<usize> {
+    pub(super) fn stream_on(&self, link: usize, is_listener: bool) -> Option<usize> {
         self.streams.iter().position(|one| (one.link, one.is_listener) == (link, is_listener))
     }
 
@@ -115,18 +115,20 @@ impl Client {
     }
 
     fn open(&mut self, cx: &mut Shared, index: usize, is_listener: bool) -> usize {
-        let id = cx.links.next_stream() << INDEX_BITS | self.index as u64;
+        let id = cx.links.next_number() << INDEX_BITS | self.index as u64;
         let window = WINDOW_BYTES as usize;
         let mut stream = Stream { id, link: index, is_listener, window, ..Stream::default() };
         if let Some(link) = cx.links.get_mut(index) {
             let mut opening = self.opening.clone();
             (opening.is_first, opening.is_listener) = (self.session.is_none(), is_listener);
+            let subscriptions = self.subscriptions.as_ref().filter(|_| is_listener);
+            let requests = subscriptions.map(|all| all.requests()).unwrap_or_default();
+            (opening.has_marks, opening.resubscriptions) = (is_listener, requests.len() as u8);
             link.send(&Frame::Open(id, opening));
             if let Some(session) = &self.session {
                 link.send(&Frame::Session(id, session.clone()));
             }
-            let subscriptions = self.subscriptions.as_ref().filter(|_| is_listener);
-            for request in subscriptions.map(|all| all.requests()).unwrap_or_default() {
+            for request in requests {
                 stream.pending.push_back(Pending {
                     sequence: RESUBSCRIPTION,
                     skipped: 0,
@@ -158,8 +160,9 @@ impl Client {
         if self.open_broadcast_streams(cx) {
             self.invalidate_all();
         }
-        if self.subscriptions.is_some() && !self.is_subscribing() {
-            let links: Vec<usize> = cx.links.established().map(|(index, _)| index).collect();
+        if self.subscriptions.is_some() && !self.is_subscribing() && !self.is_dismissed {
+            let links = cx.links.established().filter(|(_, link)| link.takes_streams());
+            let links: Vec<usize> = links.map(|(index, _)| index).collect();
             links.into_iter().for_each(|link| _ = self.stream(cx, link, true));
         }
     }
@@ -201,6 +204,7 @@ impl Client {
     pub(super) fn close_streams(&mut self, cx: &mut Shared, goes: impl Fn(&Stream) -> bool) {
         for stream in self.streams.extract_if(.., |stream| goes(stream)) {
             cx.links.send(stream.link, &Frame::Close(stream.id));
+            self.fences.take_if(|_| stream.is_listener);
         }
     }
 
@@ -233,7 +237,7 @@ impl Client {
 
     /// Lets the nodes send more, unless the client is behind. Replies that it does not read then
     /// stay on the node, whose output limits apply. The streams of the first request must go on, or
-    /// the later replies would never leave the queue.
+    /// the later replies would never leave the queue. So must those whose node is about to exit.
     ///
     /// A credit of 0 takes back what a stream has left. A node that does not know that sends more
     /// than was asked for, but never less.
@@ -249,7 +253,14 @@ impl Client {
                 cx.links.send(stream.link, &Frame::Credit(stream.id, 0));
                 cx.links.send(stream.link, &Frame::Credit(stream.id, window as u32));
             }
-            if stream.received < stream.window / 4 || is_behind {
+            if stream.received < stream.window / 4 {
+                continue;
+            }
+            let is_urgent = cx.links.get(stream.link).is_some_and(|link| link.is_leaving)
+                && cx.budget.can_take_backlog()
+                && !cx.settings.is(Mutant::AbandonsBacklog);
+            let fences = self.fences.as_deref();
+            if !is_urgent && (is_behind || fences.is_some_and(|all| all.holds(stream.id))) {
                 continue;
             }
             // A push is taken whole, since it never becomes the first request.
@@ -259,9 +270,11 @@ impl Client {
                 let end = self.first + parts.max(1) as u64;
                 is_push && self.reply_bytes < QUEUE_BYTES_MAX
                     || stream.pending.iter().any(|one| one.sequence < end)
+                    || fences.is_some_and(|all| all.awaits(stream.id))
             };
             let passes = || !is_push && self.queue.front().is_some_and(Request::is_forwarded);
-            if self.reply_bytes + stream.partial.len() < QUEUE_BYTES_MAX.min(share)
+            if is_urgent
+                || self.reply_bytes + stream.partial.len() < QUEUE_BYTES_MAX.min(share)
                 || is_needed()
                     && (!cx.budget.is_tight() || passes() || self.turn.ask(self.index, cx))
             {

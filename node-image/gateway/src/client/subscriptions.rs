@@ -6,15 +6,21 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_wire::resp::request::encode;
+use holdfast_wire::resp::request::{Limits, Parser, Step, encode};
 use holdfast_wire::resp::{Protocol, ReplyBuf};
 
 use super::Client;
+use super::input::OK;
+use super::request::{Body, Kind};
+use crate::buffer::Buffer;
 use crate::command::Channels;
 use crate::shared::Shared;
 
 /// The memory of one subscription besides its name.
 const ENTRY_BYTES: usize = 48;
+
+/// The input that one request to the nodes may stand for.
+const BATCH_BYTES_MAX: usize = 32 * 1024;
 
 #[derive(Default)]
 pub(super) struct Subscriptions {
@@ -83,8 +89,91 @@ impl Client {
         ReplyBuf::new(if self.is_resp3() { Protocol::Resp3 } else { Protocol::Resp2 })
     }
 
+    /// If the exclusive request that began at `start` changes subscriptions, adds the channels of
+    /// the same commands after it. The acknowledgements are the same, and each node is asked once.
+    pub(super) fn batch_subscriptions(
+        &mut self,
+        cx: &mut Shared,
+        input: &Buffer,
+        start: u64,
+        args: &[&[u8]],
+    ) {
+        let ([name, _, ..], Some(request)) = (args, self.queue.back_mut()) else { return };
+        let is_batched = matches!(request.kind, Kind::Subscribe(_) | Kind::Unsubscribe(_));
+        if !is_batched || start < self.unbatched_end || request.is_silent {
+            return;
+        }
+        let end = start + BATCH_BYTES_MAX.min(cx.budget.share_bytes) as u64;
+        let bytes = input.get(self.parsed..end.min(input.end()));
+        let limits = Limits::authenticated(cx.settings.bulk_bytes_max);
+        let (mut parser, mut used, mut more) = (Parser::new(), 0, Vec::new());
+        while let Ok(Step::Request { end }) = parser.next(bytes, used, &limits)
+            && let [next, names @ ..] = parser.args()
+            && bytes.get(next.clone()).is_some_and(|next| next.eq_ignore_ascii_case(name))
+            && !names.is_empty()
+        {
+            more.extend(names.iter().filter_map(|range| bytes.get(range.clone())));
+            used = end;
+            cx.stats.requests += 1;
+        }
+        if used > 0 {
+            self.parsed += used as u64;
+            request.body = Body::owned(&encode(&[args, &more].concat()));
+            (request.input_end, request.extras().batch_start) = (self.parsed, Some(start));
+            self.owned_bytes += request.body.owned_bytes();
+        }
+    }
+
+    /// Returns the reply to the first request in the queue, given those of the nodes.
+    pub(super) fn on_listeners_answered(
+        &mut self,
+        cx: &mut Shared,
+        args: &[&[u8]],
+        merged: Vec<u8>,
+        parts: &[Vec<u8>],
+    ) -> Vec<u8> {
+        // A node may have joined meanwhile.
+        self.reopen_ms = Some(cx.now_ms);
+        let Some(request) = self.queue.front_mut() else { return merged };
+        if merged != OK {
+            return self.on_listeners_refused(cx, merged, parts);
+        }
+        // Acknowledgements are pushes, which CLIENT REPLY does not turn off.
+        request.is_silent &= request.kind == Kind::Monitor;
+        match request.kind {
+            Kind::Subscribe(channels) => self.subscribe(channels, args),
+            Kind::Unsubscribe(channels) => self.unsubscribe(cx, channels, args),
+            _ => {
+                self.monitor();
+                merged
+            }
+        }
+    }
+
+    fn on_listeners_refused(
+        &mut self,
+        cx: &mut Shared,
+        error: Vec<u8>,
+        parts: &[Vec<u8>],
+    ) -> Vec<u8> {
+        // The nodes that have accepted it must forget it.
+        if self.subscriptions.is_none() || parts.iter().any(|part| part == OK) {
+            self.close_streams(cx, |stream| stream.is_listener);
+            self.queue.iter_mut().skip(1).for_each(|push| push.is_silent = true);
+            self.on_gap(cx);
+        }
+        let Some(request) = self.queue.front_mut().filter(|_| !self.is_dismissed) else {
+            return error;
+        };
+        let Some(start) = request.extras().batch_start else { return error };
+        // The error may concern only some commands of the batch, so they are read again.
+        request.input_end = start;
+        self.unbatched_end = std::mem::replace(&mut self.parsed, start);
+        Vec::new()
+    }
+
     /// Records what the nodes have accepted, and returns the acknowledgements.
-    pub(super) fn subscribe(&mut self, channels: Channels, args: &[&[u8]]) -> Vec<u8> {
+    fn subscribe(&mut self, channels: Channels, args: &[&[u8]]) -> Vec<u8> {
         let mut out = self.reply_buffer();
         let all = self.subscriptions.get_or_insert_default();
         for name in args.iter().skip(1) {
@@ -125,7 +214,7 @@ impl Client {
         out.into_bytes()
     }
 
-    pub(super) fn monitor(&mut self) {
+    fn monitor(&mut self) {
         self.subscriptions.get_or_insert_default().is_monitor = true;
     }
 }

@@ -42,7 +42,7 @@ impl Gateway {
     /// Runs after each change of a client, unless memory is ample.
     #[cold]
     pub(super) fn limit_memory(&mut self) {
-        while self.buffer_bytes > self.cx.budget.bytes_max
+        while self.cx.budget.used_bytes > self.cx.budget.bytes_max
             && let Some(largest) = (0..self.clients.len()).max_by_key(|at| self.bytes_of(*at))
         {
             self.evict(largest);
@@ -77,7 +77,7 @@ impl Gateway {
             }
             let (holder, held_ms) = (*holder, now_ms - *since_ms);
             let is_used = self.client(holder).is_some_and(|it| it.has_used_turn(&self.cx.budget));
-            if held_ms >= TURN_MS && (is_used || self.buffer_bytes < bytes_max / 8 * 3) {
+            if held_ms >= TURN_MS && (is_used || self.cx.budget.used_bytes < bytes_max / 8 * 3) {
                 self.entry(holder).into_iter().for_each(|entry| entry.client.set_turn(false));
                 self.advance(holder);
             } else if held_ms >= timeout_ms {
@@ -124,7 +124,7 @@ impl Gateway {
 
     /// The buffers of all clients but the one that has the turn.
     fn pooled_bytes(&self) -> usize {
-        self.buffer_bytes - self.turn.map_or(0, |(holder, _)| self.bytes_of(holder))
+        self.cx.budget.used_bytes - self.turn.map_or(0, |(holder, _)| self.bytes_of(holder))
     }
 
     fn bytes_of(&self, index: usize) -> usize {

@@ -39,7 +39,7 @@ pub struct Selector {
     /// `None` allows all.
     databases: Option<Databases>,
     commands: CommandSet,
-    all_keys: bool,
+    pub(super) all_keys: bool,
     keys: Vec<KeyPattern>,
     all_channels: bool,
     channels: Vec<Vec<u8>>,

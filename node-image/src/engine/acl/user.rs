@@ -141,6 +141,11 @@ impl User {
         self.enabled && (self.no_password || right)
     }
 
+    /// Whether a command may be allowed for one key and denied for another.
+    pub(crate) fn depends_on_keys(&self) -> bool {
+        !self.selectors().all(|selector| selector.all_keys)
+    }
+
     /// Whether a request may run in database 0.
     pub fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), Denied> {
         self.check_in(0, command, args)

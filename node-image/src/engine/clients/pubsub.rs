@@ -22,6 +22,7 @@ use holdfast_wire::slot::{Slot, key_slot};
 
 use super::{ClientId, output_limit};
 use crate::engine::core::Core;
+use crate::engine::gateway::listeners;
 use crate::messages::pubsub::Batches;
 
 type Listeners = BTreeSet<ClientId>;
@@ -295,6 +296,9 @@ impl Core {
         channel: &[u8],
         message: &[u8],
     ) -> usize {
+        if from == Publisher::ThisNode {
+            listeners::on_publish(self);
+        }
         if is_sharded {
             let slot = self.channel_slot(channel);
             let listeners = self.pubsub.shard.get(&slot).and_then(|of_slot| of_slot.get(channel));
@@ -329,6 +333,7 @@ impl Core {
             let client = self.clients.get(*id);
             let client = client.filter(|one| from == Publisher::ThisNode || !one.is_listener());
             if let Some(protocol) = client.map(|client| client.protocol) {
+                listeners::mark_gain(self, *id);
                 self.push(*id, encoded.bytes(protocol));
                 output_limit::check_output_size(self, *id);
             }

@@ -17,6 +17,7 @@ impl Stream {
     /// A request has run on the slow path.
     pub(crate) fn on_ran(&mut self, command: &Command) {
         self.session.is_stale |= command.group == Group::Connection || command.name == "exec";
+        self.position.resubscriptions = self.position.resubscriptions.saturating_sub(1);
         if command.flags.has(Flags::BLOCKING) {
             self.wait.forget_timeout();
         }

@@ -6,7 +6,7 @@
 use holdfast_wire::gateway::{End, Frame, Opening, WINDOW_BYTES};
 use holdfast_wire::resp::Protocol;
 
-use super::{Stream, blocking, ending, session};
+use super::{Stream, blocking, ending, listeners, session};
 use crate::config::Name;
 use crate::engine::acl::certificate;
 use crate::engine::clients::{Client, ClientId, ClientKind, connection_memory};
@@ -53,6 +53,9 @@ pub(crate) fn next_client(core: &mut Core, index: usize) -> Option<ClientId> {
             }
             Frame::Timeout(stream, ms) => {
                 find(stream).into_iter().for_each(|id| blocking::set_timeout(core, id, ms));
+            }
+            Frame::Fence(stream, number) => {
+                find(stream).into_iter().for_each(|id| listeners::mark_fence(core, id, number));
             }
             Frame::Stop(stream) => {
                 find(stream).into_iter().for_each(|id| ending::retry(core, id, ending::STOPPED));
@@ -122,10 +125,14 @@ fn add_credit(core: &mut Core, id: ClientId, bytes: u32) {
 
 fn open(core: &mut Core, index: usize, stream: u64, opening: Opening) {
     let is_full = connection_memory::is_full(core, 0);
+    let position = core.gateways.origin.position_of(&opening);
     let Some(link) = core.gateways.link(Some(index)) else { return };
     if let Some(reason) = link.retirement.as_ref().map(|retirement| retirement.reason) {
         return link.put(&Frame::Ended(stream, End::Retry, reason.into()));
     }
+    let Some(position) = position else {
+        return link.put(&Frame::Ended(stream, End::Lost, listeners::MISSED.into()));
+    };
     if is_full {
         core.shared.stats.rejected_connections.add(1);
         return link.put(&Frame::Ended(stream, End::Denied, connection_memory::FULL.into()));
@@ -145,6 +152,7 @@ fn open(core: &mut Core, index: usize, stream: u64, opening: Opening) {
         id: stream,
         client_id: opening.client_id,
         is_listener: opening.is_listener,
+        position,
         credit_bytes: WINDOW_BYTES as usize,
         is_queued: false,
         deferred: Vec::new(),

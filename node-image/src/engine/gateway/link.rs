@@ -10,7 +10,7 @@ use std::io::{ErrorKind, Read};
 use holdfast_wire::gateway::{CHUNK_BYTES_MAX, Frame, HEARTBEAT_MS};
 use mio::{Interest, Token};
 
-use super::{ending, view};
+use super::{ending, output, view};
 use crate::config::Name;
 use crate::engine::clients::{Client, ClientId};
 use crate::engine::core::Core;
@@ -24,8 +24,10 @@ const PERIOD_MS: u64 = HEARTBEAT_MS / 2;
 const DOUBT_MS: u64 = 700;
 /// The silence after which it is closed.
 const SILENCE_MS_MAX: u64 = 10_000;
-/// How long a retired link may take to deliver its last replies.
+/// How long a retired link may take to deliver its last replies, and then again to close.
 const RETIREMENT_MS_MAX: u64 = 1000;
+/// How long slow clients get for their output instead, if the exit can wait.
+const SLOW_RETIREMENT_MS_MAX: u64 = 20_000;
 /// Unsent bytes above which replies stay with their clients.
 const OUTBOX_BYTES: usize = 4 * CHUNK_BYTES_MAX;
 /// Unsent bytes above which the link is closed. Only frames other than replies can add up to that.
@@ -56,7 +58,8 @@ pub(super) struct Link {
 /// An orderly end of a link.
 pub(super) struct Retirement {
     pub(super) reason: &'static str,
-    since_ms: u64,
+    /// When the output that is left is dropped.
+    until_ms: u64,
     is_announced: bool,
 }
 
@@ -126,6 +129,10 @@ impl Link {
 /// Takes over the links that the bus thread has authenticated.
 pub(crate) fn adopt_new(core: &mut Core) {
     for new in core.shared.bus.gateways.take() {
+        // A gateway dials again after a retirement. Its subscribers would seem to have a gap.
+        if core.shutdown.has_closed() {
+            continue;
+        }
         let is_former = |link: &Option<Link>| {
             link.as_ref().is_some_and(|link| link.gateway_id == new.gateway_id)
         };
@@ -197,11 +204,42 @@ pub(crate) fn close_if_failed(core: &mut Core, index: usize) {
     }
 }
 
+/// Begins to end all links, because the process is about to exit. Slots wait for that exit, so only
+/// a node without any waits for slow clients.
+pub(crate) fn retire_all(core: &mut Core) {
+    let is_urgent = core.gateways.announced.owns_any || core.shutdown.is_immediate();
+    let wait_ms = if is_urgent { RETIREMENT_MS_MAX } else { SLOW_RETIREMENT_MS_MAX };
+    let until_ms = core.shared.clock.now_ms() + wait_ms;
+    for index in 0..core.gateways.link_count() {
+        retire(core, index, "CLUSTERDOWN The node is shutting down", until_ms);
+    }
+}
+
+/// The last snapshot blocks this thread. A gateway would take that silence for a failure.
+pub(crate) fn before_last_save(core: &mut Core) {
+    if core.gateways.announced.owns_any {
+        return;
+    }
+    retire_all(core);
+    let listeners = core.clients.iter().filter(|client| client.is_listener());
+    for id in listeners.map(|client| client.id).collect::<Vec<_>>() {
+        output::flush(core, id);
+    }
+    output::send(core);
+}
+
 /// Begins an orderly end of a link: its streams end first, so that the gateway can retry.
-pub(crate) fn retire(core: &mut Core, index: usize, reason: &'static str) {
-    let since_ms = core.shared.clock.now_ms();
+fn retire(core: &mut Core, index: usize, reason: &'static str, until_ms: u64) {
     let Some(link) = core.gateways.link(Some(index)) else { return };
-    link.retirement.get_or_insert(Retirement { reason, since_ms, is_announced: false });
+    if link.retirement.as_ref().is_some_and(|retirement| retirement.is_announced) {
+        return;
+    } else if link
+        .retirement
+        .replace(Retirement { reason, until_ms, is_announced: false })
+        .is_none()
+    {
+        link.put(&Frame::Leaving);
+    }
     for id in link.streams.values().copied().collect::<Vec<_>>() {
         ending::retry(core, id, reason);
     }
@@ -211,15 +249,16 @@ pub(crate) fn retire(core: &mut Core, index: usize, reason: &'static str) {
 fn continue_retirement(core: &mut Core, index: usize, now_ms: u64) {
     let Some(link) = core.gateways.link(Some(index)) else { return };
     let Some(retirement) = &mut link.retirement else { return };
-    let (reason, age_ms) = (retirement.reason, now_ms - retirement.since_ms);
-    if age_ms >= 2 * RETIREMENT_MS_MAX {
+    let (reason, until_ms) = (retirement.reason, retirement.until_ms);
+    if now_ms >= until_ms + RETIREMENT_MS_MAX {
         link.failure = Some(reason.into());
     } else if !link.streams.is_empty() {
-        if age_ms >= RETIREMENT_MS_MAX {
+        if now_ms >= until_ms {
             let ids: Vec<_> = link.streams.values().copied().collect();
             ids.into_iter().for_each(|id| core.close_as_lost(id));
         }
     } else if !std::mem::replace(&mut retirement.is_announced, true) {
+        retirement.until_ms = until_ms.min(now_ms + RETIREMENT_MS_MAX);
         link.put(&Frame::Refused(reason.into()));
     }
 }
@@ -240,7 +279,9 @@ pub(super) fn check(core: &mut Core, index: usize, now_ms: u64) {
     }
     let is_secured = link.socket.is_secured();
     if is_secured != core.config.yes(Name::TlsCluster) && !core.config.yes(Name::TlsTransition) {
-        retire(core, index, "CLUSTERDOWN The node's tls-cluster has changed");
+        let until_ms =
+            link.retirement.as_ref().map_or(now_ms + RETIREMENT_MS_MAX, |it| it.until_ms);
+        retire(core, index, "CLUSTERDOWN The node's tls-cluster has changed", until_ms);
     }
 }
 

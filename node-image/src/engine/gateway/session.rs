@@ -9,7 +9,7 @@ use holdfast_wire::gateway::{End, Frame, PAYLOAD_BYTES_MAX, Session};
 use holdfast_wire::resp::Protocol;
 use serde_json::{Value, json};
 
-use super::ending;
+use super::{ending, permissions};
 use crate::engine::clients::tracking::Tracking;
 use crate::engine::clients::{Client, ClientId};
 use crate::engine::core::Core;
@@ -152,6 +152,7 @@ pub(super) fn take_as_known(core: &mut Core, id: ClientId) {
     if let Some(stream) = &mut client.stream {
         stream.session = Reported { state, is_stale: false };
     }
+    permissions::report(core, id);
 }
 
 /// Sends a stream's session.

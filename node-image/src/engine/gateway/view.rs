@@ -13,17 +13,20 @@ use crate::engine::core::Core;
 pub(super) struct Announced {
     view: View,
     peers: Vec<Peer>,
-    /// Whether the node served and was sharded. `None` after a change of the routing.
-    state: Option<(bool, bool, bool)>,
+    /// What the view depends on besides the routing. `None` after a change of that.
+    state: Option<[bool; 4]>,
     /// The slots that the routing gives to this node.
     owned: SlotSet,
-    owns_any: bool,
+    pub(super) owns_any: bool,
 }
 
 /// The routing has just changed from `before`.
 pub(crate) fn on_routing(core: &mut Core, before: &SlotMap) {
     let announced = &mut core.gateways.announced;
-    announced.owned = core.routing.slots_of(core.routing.my_id);
+    let former = std::mem::replace(&mut announced.owned, core.routing.slots_of(core.routing.my_id));
+    if !announced.owned.difference(&former).is_empty() {
+        core.gateways.origin.on_gained(core.routing.config_epoch());
+    }
     (announced.owns_any, announced.state) = (!announced.owned.is_empty(), None);
     ending::on_routing(core, before);
 }
@@ -69,8 +72,9 @@ pub(super) fn first_frames(core: &mut Core) -> Vec<u8> {
 }
 
 fn refresh(core: &mut Core) {
-    let state @ (serves, is_sharded, is_durable) =
-        (serves(core), core.is_sharded(), core.config.is_durable());
+    let has_published = core.gateways.origin.has_published;
+    let state @ [serves, is_sharded, is_durable, _] =
+        [serves(core), core.is_sharded(), core.config.is_durable(), has_published];
     let (announced, mut frames) = (&mut core.gateways.announced, Vec::new());
     if announced.state.replace(state) == Some(state) {
         return;
@@ -78,7 +82,7 @@ fn refresh(core: &mut Core) {
     let mut view = View::default();
     view.node_id = core.routing.my_id.to_string();
     (view.config_epoch, view.is_sharded) = (core.routing.config_epoch(), is_sharded);
-    view.is_durable = is_durable;
+    (view.is_durable, view.has_published) = (is_durable, Some(has_published));
     if serves {
         view.slots = announced.owned.ranges();
     }

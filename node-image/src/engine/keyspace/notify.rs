@@ -108,9 +108,10 @@ impl Core {
     }
 
     fn publish_event(&mut self, db: usize, event: &str, key: &[u8]) {
-        // A replica, and the target of a migration, repeat the changes of another node.
-        let is_repeated = self.gateways.has_links()
-            && (self.replication.is_replica() || self.store.hidden_slots().contains(key_slot(key)));
+        // A replica, a node that loads and the target of a migration repeat earlier changes.
+        let is_repeated = self.replication.is_replica()
+            || self.shared.stats.loading.get() != 0
+            || self.store.hidden_slots().contains(key_slot(key));
         let from = if is_repeated { Publisher::OtherNode } else { Publisher::ThisNode };
         if self.events.0 & KEYSPACE != 0 {
             let channel = [format!("__keyspace@{db}__:").as_bytes(), key].concat();

@@ -193,6 +193,7 @@ impl State {
                 self.view_at_end = self.view.clone().unwrap();
                 self.note(stream, format!("{end:?}: {message}"));
             }
+            Frame::Leaving | Frame::Restricted(_) => {}
             other => panic!("a node sent {other:?}"),
         }
     }

@@ -68,6 +68,14 @@ pub enum Frame<'a> {
 
     /// A kind of a later release.
     Unknown,
+
+    /// From the gateway: add a [`Mark::Fence`](super::Mark) with this number to a listener.
+    Fence(u64, u64),
+    /// From the node: every stream is ending, and output that gets no credit soon will be lost.
+    /// The node may then be silent while it saves its data.
+    Leaving,
+    /// From the node: the stream's user may use only some keys.
+    Restricted(u64),
 }
 
 /// A link carries something that is no frame, and must be closed.
@@ -143,6 +151,9 @@ impl<'a> Frame<'a> {
                 };
                 Frame::Ended(stream, end, text(message))
             }
+            15 => Frame::Fence(stream, u64::from_le_bytes(*payload.first_chunk()?)),
+            16 => Frame::Leaving,
+            17 => Frame::Restricted(stream),
             _ => Frame::Unknown,
         })
     }
@@ -183,6 +194,9 @@ impl<'a> Frame<'a> {
                 };
                 put(14, stream, &[&[reason], node, message.as_bytes()]);
             }
+            Frame::Fence(stream, number) => put(15, stream, &[&number.to_le_bytes()]),
+            Frame::Leaving => put(16, &0, &[]),
+            Frame::Restricted(stream) => put(17, stream, &[]),
         }
     }
 
@@ -255,6 +269,9 @@ mod tests {
             Frame::Peers(vec![peer]),
             Frame::Blocked { stream: 10, timeout_ms: 11, request: b"*0\r\n" },
             Frame::Woken(12),
+            Frame::Fence(14, 15),
+            Frame::Leaving,
+            Frame::Restricted(16),
         ];
         for frame in frames.into_iter().chain(ends.map(|end| Frame::Ended(13, end, "why".into()))) {
             let bytes = encoded(&frame);

@@ -1,0 +1,33 @@
+//! Lets a gateway check a user's permissions for a whole request, before it divides that.
+
+use holdfast_wire::gateway::Frame;
+
+use crate::engine::clients::ClientId;
+use crate::engine::core::Core;
+use crate::engine::{acl, dispatch};
+use crate::messages::reply::CommandError;
+
+/// A client has another user, or its user other rules.
+pub(crate) fn report(core: &mut Core, id: ClientId) {
+    if let Some(client) = core.clients.get(id)
+        && client.authenticated
+        && client.user.depends_on_keys()
+        && let Some(stream) = &client.stream
+        && let Some(link) = core.gateways.link(stream.link)
+    {
+        link.put(&Frame::Restricted(stream.id));
+    }
+}
+
+/// Answers [`holdfast_wire::gateway::CHECK_PERMISSIONS`], given its arguments.
+#[cold]
+pub(crate) fn check(core: &mut Core, id: ClientId, mut args: &[&[u8]]) -> Result<(), CommandError> {
+    while let Some((count, rest)) = args.split_first() {
+        let count = str::from_utf8(count).ok().and_then(|text| text.parse().ok());
+        let request;
+        (request, args) =
+            count.and_then(|count| rest.split_at_checked(count)).ok_or(CommandError::SYNTAX)?;
+        acl::check_carried(core, id, dispatch::find(core.commands, request)?, request)?;
+    }
+    Ok(())
+}

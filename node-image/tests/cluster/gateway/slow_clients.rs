@@ -1,0 +1,150 @@
+//! Clients that lag get everything once and in order, or their connection closes.
+
+use std::time::Duration;
+
+use holdfast_testkit::{Connection, eventually};
+use holdfast_wire::resp::request::encode;
+
+use super::continuity::move_slots;
+use super::{Gateway, run, three_shards};
+use crate::standalone::shard;
+
+/// A subscriber that reads only at the end, and its publisher.
+struct Channel {
+    subscriber: Connection,
+    publisher: Connection,
+    count: usize,
+}
+
+impl Channel {
+    fn open(gateway: &Gateway) -> Self {
+        let mut subscriber = gateway.open();
+        assert_eq!(subscriber.text("SUBSCRIBE news"), "[subscribe, news, 1]");
+        Self { subscriber, publisher: gateway.open(), count: 0 }
+    }
+
+    /// Each has 100 kB. The sockets hold fewer than 50.
+    fn publish(&mut self, messages: usize) {
+        for _ in 0..messages {
+            let line = format!("PUBLISH news {}{}", self.count, "x".repeat(100_000));
+            assert!(self.publisher.text(&line).parse::<u8>().is_ok());
+            self.count += 1;
+        }
+    }
+
+    /// True if all messages came, and false if the connection closed at the first that is missing.
+    fn is_whole(&mut self) -> bool {
+        (0..self.count).all(|number| {
+            let Some(message) = super::read_unless_closed(&mut self.subscriber) else {
+                return false;
+            };
+            assert_eq!(message.trim_end_matches(['x', ']']), format!("[message, news, {number}"));
+            true
+        })
+    }
+}
+
+#[test]
+fn a_backlog_outlives_the_restart_of_its_node_with_and_without_a_last_snapshot() {
+    for save in ["", "3600 1"] {
+        let (mut cluster, _) = shard(&["--save", save]);
+        let gateway = Gateway::start(&cluster, &[]);
+        let (mut channel, mut reader) = (Channel::open(&gateway), gateway.open());
+        assert_eq!(reader.text("SETRANGE large 6999999 x"), "7000000");
+        reader.write(b"GET large\r\nINCR n\r\n").unwrap();
+        for primary in 0..2 {
+            channel.publish(70);
+            assert_eq!(channel.publisher.text("CONFIG SET rdb-key-save-delay 2000000"), "OK");
+            eventually("it is in sync", || cluster.nodes[primary].ask("WAIT 1 100") == "1");
+            assert_eq!(cluster.nodes[primary].terminate().0, Some(0));
+            assert_eq!(channel.publisher.text("CONFIG SET rdb-key-save-delay 0"), "OK");
+            cluster.nodes[primary].restart();
+            eventually("it follows", || cluster.nodes[primary].state().link_up);
+            gateway.wait_for_links(2);
+        }
+        channel.publish(1);
+        assert!(channel.is_whole());
+        assert!(reader.read().unwrap().ends_with('x'));
+        assert_eq!(reader.read().unwrap(), "1");
+    }
+}
+
+#[test]
+fn a_backlog_keeps_its_order_when_its_slots_leave_and_come_back() {
+    let (cluster, gateway) = three_shards(1, &[]);
+    let mut channel = Channel::open(&gateway);
+    channel.publish(60);
+    for primary in [3, 0] {
+        cluster.switch_over(primary);
+        channel.publish(8);
+    }
+    move_slots(&cluster, (0, 1), "0 9");
+    channel.publish(8);
+    channel.subscriber.send(&["UNSUBSCRIBE"]).unwrap();
+    assert!(channel.is_whole());
+    assert_eq!(channel.subscriber.read().unwrap(), "[unsubscribe, news, 0]");
+}
+
+#[test]
+fn a_node_waits_for_a_reader_whose_backlog_does_not_fit_into_the_gateway() {
+    let (cluster, _) = shard(&[]);
+    let gateway = Gateway::start(&cluster, &["--maxmemory", "4mb"]);
+    let mut channel = Channel::open(&gateway);
+    channel.publish(100);
+    cluster.nodes[0].signal("TERM");
+    eventually("it has flushed", || cluster.nodes[0].log().contains("ready to exit"));
+    let is_linked = || gateway.metric("links") == Some(2);
+    cluster.nodes[1].assert_for(Duration::from_secs(3), "it waits", is_linked);
+    channel.publish(1);
+    assert!(channel.is_whole());
+    gateway.wait_for_links(1);
+}
+
+#[test]
+fn the_crash_of_a_primary_closes_a_subscriber_and_that_of_a_replica_does_not() {
+    let (mut cluster, gateway) = three_shards(1, &[]);
+    let mut channel = Channel::open(&gateway);
+    channel.publish(70);
+    cluster.nodes[4].kill();
+    gateway.wait_for_links(5);
+    assert_eq!(gateway.metric("subscription_gaps_total"), Some(0));
+    cluster.nodes[0].kill();
+    eventually("the gateway notices", || gateway.metric("links") == Some(4));
+    assert!(!channel.is_whole());
+    assert_eq!(gateway.metric("subscription_gaps_total"), Some(1));
+}
+
+#[test]
+fn a_node_that_has_published_before_it_had_the_subscription_closes_the_subscriber() {
+    let (mut cluster, gateway) = three_shards(1, &[]);
+    let mut channel = Channel::open(&gateway);
+    assert_eq!(cluster.nodes[4].terminate().0, Some(0));
+    gateway.process.signal("STOP");
+    cluster.nodes[4].restart();
+    assert_eq!(cluster.nodes[4].ask("PUBLISH news missed"), "0");
+    gateway.process.signal("CONT");
+    assert_eq!(super::read_unless_closed(&mut channel.subscriber), None);
+}
+
+#[test]
+fn pipelined_subscriptions_reach_a_node_together_and_fail_one_by_one() {
+    let (cluster, gateway) = three_shards(0, &[]);
+    let mut client = gateway.open();
+    run(&mut client, &[("ACL SETUSER u on nopass +@all &c*", "OK"), ("AUTH u x", "OK")]);
+    for (verb, counts) in
+        [("subscribe", Vec::from_iter(1..=500)), ("unsubscribe", (0..500).rev().collect())]
+    {
+        let requests: Vec<u8> = (0..500).flat_map(|n| encode(&[verb, &format!("c{n}")])).collect();
+        let expected =
+            counts.iter().enumerate().map(|(n, count)| format!("[{verb}, c{n}, {count}]"));
+        assert_eq!(client.pipeline(&requests, 500), expected.collect::<Vec<_>>());
+        let calls = format!("cmdstat_{verb}:calls=1,");
+        assert!(cluster.nodes[1].ask("INFO commandstats").contains(&calls));
+    }
+    let requests = ["c1", "denied", "c2"].map(|name| encode(&["SUBSCRIBE", name])).concat();
+    let replies = client.pipeline(&requests, 3);
+    assert_eq!(
+        [&replies[0], &replies[1][..7], &replies[2]],
+        ["[subscribe, c1, 1]", "-NOPERM", "[subscribe, c2, 2]"]
+    );
+}
