@@ -26,13 +26,16 @@ use link::Link;
 use workload::{GROUPS, Workload};
 
 /// The mutants of the gateway.
-pub const GATEWAY_MUTANTS: [Mutant; 6] = [
+pub const GATEWAY_MUTANTS: [Mutant; 9] = [
     Mutant::RetriesSentWrite,
     Mutant::OvertakesRetry,
     Mutant::IgnoresWoken,
     Mutant::IgnoresLostWatch,
     Mutant::PopsAfterEnd,
     Mutant::GrantsEndlessCredit,
+    Mutant::DropsUnreadOutput,
+    Mutant::OvertakesBacklog,
+    Mutant::AbandonsBacklog,
 ];
 
 const FAULTS_MS: u64 = 4000;
@@ -74,6 +77,9 @@ struct Context {
     /// Clients start no request and read all replies, and every list has an element.
     is_settling: bool,
     is_draining: bool,
+    closes_on_failure: bool,
+    /// What exiting nodes have sent. The gateway takes it even for clients that do not read.
+    backlog_bytes: usize,
     latency_ms_max: u64,
     verbose: bool,
 }
@@ -103,9 +109,10 @@ impl World {
     fn new(seed: u64, mutant: Option<Mutant>, verbose: bool) -> Self {
         let mut rng = SimRng::new(seed);
         let (is_planned, mut settings) = (rng.percent(50), Settings::default());
-        settings.mutant = mutant;
+        (settings.mutant, settings.splits_transactions) = (mutant, true);
         if !is_planned {
             settings.request_timeout_ms = rng.between(500, 4000);
+            settings.closes_on_failure = rng.percent(20);
             if rng.percent(15) {
                 settings.memory_bytes_max = SMALL_MEMORY_BYTES;
             }
@@ -118,6 +125,8 @@ impl World {
             is_planned,
             is_settling: false,
             is_draining: false,
+            closes_on_failure: settings.closes_on_failure,
+            backlog_bytes: 0,
             latency_ms_max: [1, 10, 40][rng.index(3)],
             rng,
             verbose,
@@ -201,6 +210,11 @@ impl World {
             let workload = Workload::probe(group, reply_ms_max, is_down);
             self.clients.push(Client::connect(&mut self.gateway, &mut self.cx, workload));
         }
+        if (0..GROUPS).any(|group| self.cx.cluster.owner(group) != shard) {
+            let mut workload = Workload::probe(0, 2 * SLACK_MS, false);
+            workload.commands = &["select"];
+            self.clients.push(Client::connect(&mut self.gateway, &mut self.cx, workload));
+        }
         self.run_for(400)?;
         self.cx.ledger.refusals_from_ms = self.cx.now_ms + timeout_ms - 400;
         cluster::lose_shard(&mut self.cx, shard);
@@ -254,7 +268,7 @@ impl World {
         link::dial(links, gateway, cx);
         let bytes = gateway.stats().buffer_bytes as usize;
         let allowed = clients.iter().map(Client::buffer_bytes_max).sum::<usize>();
-        let allowed = allowed.min(self.settings.memory_bytes_max);
+        let allowed = (allowed + 2 * cx.backlog_bytes).min(self.settings.memory_bytes_max);
         if bytes > allowed {
             return Err(format!("G4: the buffers take {bytes} bytes, of {allowed} allowed"));
         }

@@ -69,7 +69,12 @@ fn add_sentinel(spec: &mut Value) {
 }
 
 fn gateway_spec(random: &mut Random) -> Value {
-    json!({"replicas": random.pick(&[1, 1, 2]), "requestTimeoutSeconds": random.pick(&[3, 6])})
+    let (replicas, seconds) = (random.pick(&[1, 1, 2]), random.pick(&[3, 6]));
+    json!({
+        "replicas": replicas, "requestTimeoutSeconds": seconds, "drainSeconds": seconds - 2,
+        "idleTimeoutSeconds": 900, "maxClients": 1000, "splitTransactions": true,
+        "closeOnFailure": seconds == 6,
+    })
 }
 
 fn add_gateway_steps(random: &mut Random, episode: &mut Episode, gateway: &mut Value) {

@@ -6,6 +6,7 @@ pub(crate) mod recovery;
 pub(crate) mod resources;
 pub(crate) mod restore;
 pub(crate) mod search;
+pub(crate) mod slow_clients;
 pub(crate) mod standby;
 pub(crate) mod status;
 pub(crate) mod writes;

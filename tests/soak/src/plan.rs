@@ -86,6 +86,11 @@ impl Episode {
         self.edits().any(|edit| edit.name == "users")
     }
 
+    /// Whether the clients of a gateway that keeps running must notice nothing.
+    pub(crate) fn is_invisible(&self) -> bool {
+        self.faults().next().is_none() && self.fewest_replicas() > 0 && !self.edits_users()
+    }
+
     pub(crate) fn faults(&self) -> impl Iterator<Item = &Fault> {
         self.steps.iter().filter_map(|it| if let Step::Fault(it) = &it.1 { Some(it) } else { None })
     }

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::access::Access;
 use crate::checks::recovery::{self, Action};
+use crate::checks::slow_clients::SlowClients;
 use crate::checks::standby::Standby;
 use crate::checks::{
     Check, Verdict, access, content, eventually, resources, restore, search, status, writes,
@@ -162,7 +163,9 @@ impl Run<'_> {
     fn episode(&mut self, episode: &Episode) -> Verdict {
         let (cluster, mut rules) = (self.cluster, Guarantee::of(episode));
         let (began_ms, is_over, losses) = (now_ms(), AtomicBool::new(false), losses(cluster));
-        let (step_ms, actions) = scope(|scope| {
+        let slow = SlowClients::start(cluster, episode);
+        let (step_ms, actions, served) = scope(|scope| {
+            let slow = scope.spawn(|| slow.map_or(Ok(0), |it| it.run(cluster, &is_over)));
             self.workloads.iter().for_each(|it| it.start(scope, cluster, &is_over));
             let monitor = scope.spawn(|| monitor(cluster, &is_over));
             if let Some(standby) = self.standby {
@@ -171,8 +174,9 @@ impl Run<'_> {
             let step_ms = self.steps(episode);
             let actions = recovery::wait(cluster, episode.last_spec(), rules);
             is_over.store(true, Relaxed);
-            monitor.join().unwrap().and(actions).map(|actions| (step_ms, actions))
+            Ok((step_ms, monitor.join().unwrap().and(actions)?, slow.join().unwrap()?))
         })?;
+        self.count("slow clients that got everything", served);
         self.count("actions of the user", actions.len());
         if actions.iter().any(|action| !matches!(action, Action::ReplaceVolume(_))) {
             (rules.loss, rules.is_linearizable) = (Loss::Anything, false);

@@ -6,9 +6,9 @@ use holdfast_gateway::{Closing, Gateway};
 use holdfast_wire::gateway::CHUNK_BYTES_MAX;
 use holdfast_wire::resp::value::{Parser, Value};
 
-use super::ledger::Request;
-use super::workload::{self, GROUPS, Workload, is_write};
-use super::{Context, SLACK_MS, SMALL_MEMORY_BYTES, Verdict};
+use super::ledger::{Message, Request};
+use super::workload::{self, GROUPS, Key, Workload, is_write};
+use super::{Context, SMALL_MEMORY_BYTES, Verdict};
 
 /// The replies that the gateway may hold for a client: its own two limits, a window for each
 /// stream, and the largest reply.
@@ -72,9 +72,13 @@ impl Client {
     }
 
     fn missed_message(&self, cx: &Context) -> Option<usize> {
-        let since = self.subscribed_at.filter(|_| cx.is_planned)?;
-        let mut published = cx.ledger.messages[since..].iter().map(|(id, _)| *id);
-        published.find(|id| !self.messages.contains(id))
+        self.awaited_messages(cx).next().map(|message| message.key.request)
+    }
+
+    fn awaited_messages<'a>(&self, cx: &'a Context) -> impl Iterator<Item = &'a Message> {
+        let published =
+            self.subscribed_at.into_iter().flat_map(|since| &cx.ledger.messages[since..]);
+        published.filter(|message| !self.messages.contains(&message.key.request))
     }
 
     pub(super) fn state(&self, cx: &Context) -> String {
@@ -104,7 +108,7 @@ impl Client {
         }
         self.write(gateway, cx);
         let waiting_bytes = gateway.client_output(self.index).len();
-        if waiting_bytes > REPLY_BYTES_MAX {
+        if waiting_bytes > REPLY_BYTES_MAX + cx.backlog_bytes {
             return Err(format!("G4: client {} has {waiting_bytes} bytes of output", self.id));
         }
         let must_read = cx.is_settling || cx.is_draining || gateway.closing(self.index).is_some();
@@ -231,7 +235,7 @@ impl Client {
                     on_error(cx, id, error)
                 }
             }
-            None if self.subscribed_at.is_some() => self.on_message(reply),
+            None if self.subscribed_at.is_some() => self.on_message(cx, reply),
             _ => Err(format!("G1: client {} did not await {:.200}", self.id, Shown(reply))),
         }
     }
@@ -244,12 +248,6 @@ impl Client {
             }
             ("blpop", Value::Null) => return cx.ledger.on_void(id),
             ("exec", Value::Null) if watch.is_some() => return cx.ledger.on_void(id),
-            // The gateway cannot notice that a slot has moved away and back between two replies.
-            ("dbsize", Value::Integer(_))
-                if cx.cluster.moves_ms[0] > sent_ms.saturating_sub(SLACK_MS) =>
-            {
-                return Ok(());
-            }
             ("watch", _) => self.watch = Some(id),
             ("subscribe", _) => self.subscribed_at = Some(cx.ledger.messages.len()),
             _ => {}
@@ -258,14 +256,20 @@ impl Client {
         cx.ledger.on_success(id, reply)
     }
 
-    fn on_message(&mut self, message: &Value) -> Verdict {
-        let text = message.as_array().and_then(|parts| parts.get(2)?.as_bytes());
-        match text.and_then(|text| str::from_utf8(text).ok()?.parse().ok()) {
-            Some(id) if self.messages.insert(id) => Ok(()),
-            _ => {
-                Err(format!("G1: client {} got {:.200} again or damaged", self.id, Shown(message)))
-            }
+    fn on_message(&mut self, cx: &Context, message: &Value) -> Verdict {
+        let text =
+            message.as_array().and_then(|parts| parts.get(2)?.as_bytes()).unwrap_or_default();
+        let key = text.split(|byte| *byte == b'\r').next().and_then(Key::parse);
+        let Some(id) = key.filter(|key| key.value() == text).map(|key| key.request) else {
+            return Err(format!("G5: client {} got {:.200}", self.id, Shown(message)));
+        };
+        let publisher = |id: usize| cx.ledger.requests[id].client;
+        let awaited = self.awaited_messages(cx).filter(|it| it.is_ordered).map(|it| it.key.request);
+        let position = awaited.filter(|it| publisher(*it) == publisher(id)).position(|it| it == id);
+        if position > Some(0) || !self.messages.insert(id) {
+            return Err(format!("G5: client {} got message {id} again, or too early", self.id));
         }
+        Ok(())
     }
 
     fn check_closing(&self, cx: &mut Context, how: Closing) -> Verdict {
@@ -278,6 +282,13 @@ impl Client {
             cx.coverage.fault("evictions");
         } else if how == Closing::Now && !cx.is_planned && self.unanswered().any(is_large) {
             cx.coverage.fault("replies lost midway");
+        } else if cx.closes_on_failure && first.is_some() && !self.workload.is_unaffected {
+            cx.coverage.fault("closed instead of an error");
+        } else if !cx.is_planned && self.workload.commands == ["subscribe"] {
+            cx.coverage.fault("subscribers closed");
+        } else if !cx.is_planned && first == Some("blpop") {
+            cx.coverage.fault("blocked clients closed");
+            self.unanswered().skip(1).try_for_each(|id| cx.ledger.on_void(id))?;
         } else if how == Closing::AfterOutput && is_orderly && self.input.is_empty() {
             self.unanswered().try_for_each(|id| cx.ledger.on_void(id))?;
         } else {
@@ -290,7 +301,9 @@ impl Client {
 fn on_error(cx: &mut Context, id: usize, error: &[u8]) -> Verdict {
     let text = String::from_utf8_lossy(error);
     let value_bytes: usize = cx.ledger.requests[id].keys.iter().map(|key| key.value_bytes).sum();
-    if text.starts_with("UNKNOWN") {
+    if cx.ledger.requests[id].name == "blpop" || cx.closes_on_failure && !text.starts_with("OOM") {
+        return Err(format!("L2: request {id} got {text}"));
+    } else if text.starts_with("UNKNOWN") {
         cx.coverage.fault("replies UNKNOWN");
         return Ok(());
     } else if text.starts_with("OOM The request") && value_bytes > SMALL_MEMORY_BYTES / 4 {

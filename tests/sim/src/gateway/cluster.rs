@@ -3,7 +3,7 @@
 //! Replication loses nothing, and a node that runs knows its role at once, as a lease ensures. The
 //! gateway learns of it late, and by each link at another time.
 
-use holdfast_wire::gateway::{End, View};
+use holdfast_wire::gateway::{End, Peer, View};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SLOTS;
 
@@ -38,6 +38,17 @@ pub(super) struct Node {
     pub(super) refuses_until_ms: u64,
     /// Each time that it has ended all its command streams.
     pub(super) dismissals: Vec<End>,
+    /// Its epoch when it last gained slots.
+    pub(super) gained_epoch: u64,
+    /// Since its start.
+    pub(super) has_published: bool,
+}
+
+impl Node {
+    /// An exiting node waits for its links.
+    pub(super) fn delay_exit(&mut self, now_ms: u64) {
+        self.up_ms = self.up_ms.max(now_ms + 200);
+    }
 }
 
 struct Shard {
@@ -70,8 +81,6 @@ pub(super) struct Cluster {
     is_sharded: bool,
     pub(super) is_durable: bool,
     pub(super) entries: [[Entry; KEYS_PER_GROUP]; GROUPS],
-    /// When the last two groups changed their owner, the earlier first.
-    pub(super) moves_ms: [u64; 2],
 }
 
 impl Cluster {
@@ -85,7 +94,6 @@ impl Cluster {
             is_sharded,
             is_durable,
             entries: Default::default(),
-            moves_ms: [0; 2],
         }
     }
 
@@ -109,9 +117,9 @@ impl Cluster {
     }
 
     /// Changes whenever the node's view does.
-    pub(super) fn view_version(&self, node: usize, now_ms: u64) -> (u64, usize, bool) {
+    pub(super) fn view_version(&self, node: usize, now_ms: u64) -> (u64, usize, [bool; 2]) {
         let groups = self.groups_of(node, now_ms).map(|group| 1 << group).sum();
-        (self.shards[node / 2].epoch, groups, self.is_sharded)
+        (self.shards[node / 2].epoch, groups, [self.is_sharded, self.nodes[node].has_published])
     }
 
     pub(super) fn view(&self, node: usize, now_ms: u64) -> View {
@@ -121,6 +129,7 @@ impl Cluster {
         view.config_epoch = self.shards[node / 2].epoch;
         view.slots = self.groups_of(node, now_ms).map(range).collect();
         (view.is_sharded, view.is_durable) = (self.is_sharded, self.is_durable);
+        view.has_published = Some(self.nodes[node].has_published);
         view
     }
 
@@ -151,6 +160,7 @@ impl Cluster {
 
     fn raise_epoch(&mut self, shard: usize) {
         self.shards[shard].epoch = self.shards.iter().map(|one| one.epoch).max().unwrap_or(0) + 1;
+        self.nodes[self.shards[shard].primary].gained_epoch = self.shards[shard].epoch;
     }
 
     fn promote(&mut self, node: usize, serves_from_ms: u64, end: End) {
@@ -171,11 +181,16 @@ impl Cluster {
         self.owners[group] != target && is_ready(self.owners[group]) && is_ready(target)
     }
 
-    fn assign(&mut self, group: usize, target: usize, now_ms: u64) {
+    fn assign(&mut self, group: usize, target: usize) {
         (self.owners[group], self.migration) = (target, None);
-        self.moves_ms = [self.moves_ms[1], now_ms];
         self.raise_epoch(target);
     }
+}
+
+pub(super) fn peers() -> Vec<Peer> {
+    let mut all = vec![Peer::default(); NODES];
+    all.iter_mut().enumerate().for_each(|(node, peer)| peer.node_id = id_of(node).to_string());
+    all
 }
 
 fn id_of(node: usize) -> NodeId {
@@ -188,6 +203,7 @@ pub(super) fn step(cx: &mut Context) {
     for index in 0..NODES {
         let node = &mut cx.cluster.nodes[index];
         if node.up_ms <= now_ms {
+            node.has_published &= matches!(node.health, Health::Up | Health::Frozen);
             node.health = Health::Up;
         } else if node.failover_ms <= now_ms
             && cx.cluster.shards[index / 2].primary == index
@@ -206,7 +222,7 @@ pub(super) fn step(cx: &mut Context) {
         let next_ms = now_ms + cx.rng.between(1, 300);
         cx.cluster.migration = Some(Migration { group, target, moved: moved + 1, next_ms });
         if moved == KEYS_PER_GROUP {
-            cx.cluster.assign(group, target, now_ms);
+            cx.cluster.assign(group, target);
         }
     }
     if cx.is_settling || cx.rng.percent(15) {
@@ -242,7 +258,7 @@ pub(super) fn change(cx: &mut Context) {
             cx.fault("change to sharded mode", 0);
         }
         5 | 6 if can_move => {
-            cluster.assign(group, shard, now_ms);
+            cluster.assign(group, shard);
             cx.fault("atomic move", group * 10 + shard);
         }
         7 if can_move => {

@@ -30,6 +30,16 @@ pub(super) struct Run {
     is_overtaken: bool,
 }
 
+/// A PUBLISH that has run.
+pub(super) struct Message {
+    pub(super) key: Key,
+    pub(super) node: usize,
+    /// That node's latest gain of slots.
+    pub(super) epoch: u64,
+    /// False if another shard took it, while the first was down.
+    pub(super) is_ordered: bool,
+}
+
 /// What is known of a client.
 #[derive(Default)]
 struct Progress {
@@ -42,8 +52,7 @@ struct Progress {
 pub(super) struct Ledger {
     pub(super) requests: Vec<Request>,
     clients: Vec<Progress>,
-    /// The PUBLISH requests that have run, in that sequence, each with its node.
-    pub(super) messages: Vec<(usize, usize)>,
+    pub(super) messages: Vec<Message>,
     /// The addresses of the clients that were closed for their memory.
     pub(super) evicted: Vec<String>,
     /// A link was cut off outside durable mode. The gateway then continues blocked pops.
@@ -68,7 +77,7 @@ impl Ledger {
     }
 
     /// A node has run a request for one of its keys.
-    pub(super) fn on_run(&mut self, key: Key, (node, stream): (usize, u64), db: u8) -> Verdict {
+    pub(super) fn on_run(&mut self, key: Key, stream: u64, db: u8) -> Verdict {
         let (id, request) = (key.request, &mut self.requests[key.request]);
         let (name, writes) = (request.name, is_write(request.name));
         let (latest, latest_write) = &mut self.clients[request.client].latest[key.group];
@@ -83,7 +92,6 @@ impl Ledger {
         } else if request.db != db {
             return Err(format!("G1: {name} {key} has run in the database {db}"));
         } else if name == "publish" {
-            self.messages.push((id, node));
             return Ok(());
         } else if writes && *latest > id {
             return Err(format!("G1: {name} {key} has run after the later request {latest}"));

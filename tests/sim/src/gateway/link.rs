@@ -5,12 +5,15 @@ use std::collections::{BTreeMap, VecDeque};
 use holdfast_gateway::{Gateway, LinkError};
 use holdfast_wire::gateway::{End, Frame, HEARTBEAT_MS, MAGIC, PAYLOAD_BYTES_MAX, Session};
 
-use super::cluster::{Health, NODES};
+use super::cluster::{Health, NODES, peers};
 use super::stream::{Outbox, Stream};
 use super::{Context, Verdict};
 
 /// What the sockets of one direction hold.
 pub(super) const PIPE_BYTES: usize = 512 * 1024;
+
+/// How long an exiting node waits for credit.
+const EXIT_MS: u64 = 1000;
 
 /// One direction of a connection.
 #[derive(Default)]
@@ -65,7 +68,9 @@ pub(super) struct Link {
     handled: u64,
     is_greeted: bool,
     is_refused: bool,
-    view_version: Option<(u64, usize, bool)>,
+    view_version: Option<(u64, usize, [bool; 2])>,
+    /// When its exit began, or last got credit.
+    leaving_ms: Option<u64>,
     dismissals: usize,
     sent_ms: u64,
     streams: BTreeMap<u64, Stream>,
@@ -204,19 +209,26 @@ impl Link {
     }
 
     /// Sends the view, and then ends the streams that the node's state no longer allows.
-    fn announce(&mut self, cx: &Context, frames: &mut Vec<u8>) {
+    fn announce(&mut self, cx: &mut Context, frames: &mut Vec<u8>) {
         let version = cx.cluster.view_version(self.node, cx.now_ms);
         if self.view_version.replace(version) != Some(version) && !self.is_refused {
             Frame::View(cx.cluster.view(self.node, cx.now_ms)).encode(frames);
+            Frame::Peers(peers()).encode(frames);
         }
-        let node = &cx.cluster.nodes[self.node];
+        let node = &mut cx.cluster.nodes[self.node];
         let seen = std::mem::replace(&mut self.dismissals, node.dismissals.len());
         for end in &node.dismissals[seen..] {
             let streams = self.streams.values_mut().filter(|stream| !stream.is_listener);
             streams.for_each(|stream| stream.end(*end));
         }
         if node.health == Health::Exiting {
-            self.streams.values_mut().for_each(|stream| stream.end(End::Retry));
+            node.delay_exit(cx.now_ms);
+            if self.leaving_ms.is_none() {
+                Frame::Leaving.encode(frames);
+            }
+            let is_late = cx.now_ms > *self.leaving_ms.get_or_insert(cx.now_ms) + EXIT_MS;
+            let end = if is_late { End::Lost } else { End::Retry };
+            self.streams.values_mut().for_each(|stream| stream.end(end));
             if self.streams.is_empty() && !std::mem::replace(&mut self.is_refused, true) {
                 Frame::Refused("The node exits".into()).encode(frames);
             }
@@ -227,22 +239,33 @@ impl Link {
         cx.coverage.frames += 1;
         let id = match frame {
             _ if self.is_refused => return Ok(()),
+            Frame::Open(id, _) if self.leaving_ms.is_some() => {
+                Frame::Ended(id, End::Retry, String::new()).encode(frames);
+                return Ok(());
+            }
             Frame::Open(id, opening) => {
+                if opening.client_id % 3 == 0 {
+                    Frame::Restricted(id).encode(frames);
+                }
                 if opening.is_first {
                     Frame::Session(id, session(0)).encode(frames);
                 }
-                self.streams.insert(id, Stream::new(id, self.node, &opening));
+                self.streams.insert(id, Stream::new(cx, id, self.node, &opening));
                 return Ok(());
             }
             Frame::Close(id) => {
                 self.streams.remove(&id);
                 return Ok(());
             }
-            Frame::Bytes(id, _) | Frame::Session(id, _) | Frame::Credit(id, _) => id,
+            Frame::Credit(id, _) => {
+                self.leaving_ms = self.leaving_ms.and(Some(cx.now_ms));
+                id
+            }
+            Frame::Bytes(id, _) | Frame::Session(id, _) | Frame::Fence(id, _) => id,
             Frame::Timeout(id, _) | Frame::Stop(id) => id,
             _ => return Ok(()),
         };
-        self.streams.get_mut(&id).into_iter().for_each(|stream| stream.on_frame(&frame));
+        self.streams.get_mut(&id).into_iter().for_each(|stream| stream.on_frame(cx, &frame));
         if matches!(frame, Frame::Bytes(..)) {
             self.run_streams(cx, Some(id), frames)
         } else {
@@ -277,6 +300,7 @@ impl Link {
             self.node_closes_ms = Some(cx.now_ms);
         }
         self.sent_ms = cx.now_ms;
+        cx.backlog_bytes += self.leaving_ms.map_or(0, |_| frames.len());
         self.to_gateway.send(cx, &frames);
     }
 }

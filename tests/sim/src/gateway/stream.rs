@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 
-use holdfast_wire::gateway::{CHUNK_BYTES_MAX, End, Frame, Opening, WINDOW_BYTES};
+use holdfast_wire::gateway::{CHUNK_BYTES_MAX, End, Frame, Mark, Opening, WINDOW_BYTES};
 use holdfast_wire::resp::request::{Limits, Parser, Step};
 use holdfast_wire::resp::value::Value;
 use holdfast_wire::resp::{Protocol, ReplyBuf};
 
-use super::ledger::{expected_reply, size_of_group};
+use super::ledger::{Message, expected_reply, size_of_group};
 use super::link::{PIPE_BYTES, session};
 use super::workload::{Key, is_write, key_positions};
 use super::{Context, Verdict};
@@ -53,25 +53,38 @@ pub(super) struct Stream {
     wait: Option<Wait>,
     /// How many of the ledger's messages it has seen, once it has subscribed.
     messages: Option<usize>,
+    /// The gain of slots that its marks have covered.
+    marked_epoch: u64,
+    is_resubscribing: bool,
     /// How it ends once its output is sent.
     ending: Option<End>,
     pub(super) is_over: bool,
 }
 
 impl Stream {
-    pub(super) fn new(id: u64, node: usize, opening: &Opening) -> Self {
+    pub(super) fn new(cx: &Context, id: u64, node: usize, opening: &Opening) -> Self {
         let (is_listener, is_authenticated) = (opening.is_listener, opening.is_first);
         let credit = WINDOW_BYTES as usize;
-        Self { id, node, is_listener, is_authenticated, credit, ..Self::default() }
+        let mut stream =
+            Self { id, node, is_listener, is_authenticated, credit, ..Self::default() };
+        stream.is_resubscribing = opening.resubscriptions > 0;
+        if !stream.is_resubscribing {
+            stream.marked_epoch = cx.cluster.nodes[node].gained_epoch;
+        }
+        stream
     }
 
-    pub(super) fn on_frame(&mut self, frame: &Frame<'_>) {
+    pub(super) fn on_frame(&mut self, cx: &Context, frame: &Frame<'_>) {
         match frame {
             Frame::Bytes(_, bytes) if self.ending.is_none() => self.input.extend_from_slice(bytes),
             Frame::Session(_, given) => (self.db, self.is_authenticated) = (given.state[0], true),
             Frame::Credit(_, 0) => self.credit = 0,
             Frame::Credit(_, bytes) => self.credit += *bytes as usize,
             Frame::Timeout(_, timeout_ms) => self.timeout_ms = Some(*timeout_ms),
+            Frame::Fence(_, number) if self.ending != Some(End::Lost) => {
+                self.take_messages(cx);
+                self.output.extend(Mark::Fence(*number).encode());
+            }
             Frame::Stop(_) => self.end(End::Retry),
             _ => {}
         }
@@ -80,12 +93,15 @@ impl Stream {
     pub(super) fn end(&mut self, end: End) {
         if end == End::Lost {
             self.output.clear();
-            (self.ending, self.wait) = (Some(end), None);
+            (self.ending, self.wait, self.messages) = (Some(end), None, None);
         }
         self.ending.get_or_insert(end);
     }
 
     pub(super) fn run(&mut self, cx: &mut Context, outbox: &mut Outbox<'_>) -> Verdict {
+        if self.is_resubscribing && cx.cluster.nodes[self.node].has_published {
+            self.end(End::Lost);
+        }
         self.take_messages(cx);
         let (input, mut start) = (std::mem::take(&mut self.input), 0);
         while self.ending.is_none() {
@@ -152,6 +168,7 @@ impl Stream {
                 Frame::Session(self.id, session(self.db)).encode(outbox.frames);
             }
             ("subscribe", _) => {
+                self.is_resubscribing = false;
                 self.messages.get_or_insert(cx.ledger.messages.len());
                 reply = Value::Simple("OK".into());
             }
@@ -200,9 +217,16 @@ impl Stream {
             "rpush" => entry.elements += 1,
             "blpop" => entry.elements -= 1,
             "del" => entry.elements = 0,
+            "publish" => {
+                let is_ordered = cx.is_planned || cx.cluster.owner(0) == self.node / 2;
+                let node = &mut cx.cluster.nodes[self.node];
+                node.has_published = true;
+                let epoch = node.gained_epoch;
+                cx.ledger.messages.push(Message { key, node: self.node, epoch, is_ordered });
+            }
             _ => {}
         }
-        cx.ledger.on_run(key, (self.node, self.id), self.db)
+        cx.ledger.on_run(key, self.id, self.db)
     }
 
     fn try_to_pop(&mut self, cx: &mut Context, outbox: &mut Outbox<'_>) -> Verdict {
@@ -231,10 +255,13 @@ impl Stream {
     /// A listener gets what was published on its own node.
     fn take_messages(&mut self, cx: &Context) {
         let Some(seen) = self.messages.filter(|_| !self.is_over) else { return };
-        for (id, _) in cx.ledger.messages[seen..].iter().filter(|(_, node)| *node == self.node) {
+        for message in cx.ledger.messages[seen..].iter().filter(|it| it.node == self.node) {
+            if std::mem::replace(&mut self.marked_epoch, message.epoch) != message.epoch {
+                self.output.extend(Mark::Gained(message.epoch).encode());
+            }
             let mut out = ReplyBuf::new(Protocol::Resp3);
             out.push(3);
-            ["message", "news", &id.to_string()].iter().for_each(|text| out.bulk_str(text));
+            [&b"message"[..], b"news", &message.key.value()].iter().for_each(|text| out.bulk(text));
             self.output.extend(out.into_bytes());
         }
         self.messages = Some(cx.ledger.messages.len());

@@ -98,13 +98,13 @@ impl Workload {
             0..10 => (MIXED, rng.between(1, 20), 600, 0),
             10..18 => (EXCLUSIVE, rng.between(1, 6), 400, 0),
             18..25 => (&["blpop", "blpop", "rpush"], rng.between(1, 2), 200, 0),
-            25..28 => (&["publish", "incr"], rng.between(1, 8), 400, 0),
-            28..33 => (&["subscribe"], 1, 1, 0),
+            25..29 => (&["publish", "incr"], rng.between(1, 8), 400, 5),
+            29..33 => (&["subscribe"], 1, 1, 0),
             33..37 => (MIXED, rng.between(1, 12), 60, 15),
             37..39 => (MIXED, 1500, 2000, 0),
             _ => (&["get"], 70, 70, 100),
         };
-        let never_reads = large_percent == 100 || rng.percent(8);
+        let never_reads = large_percent == 100 || rng.percent(if count == 1 { 50 } else { 8 });
         Self {
             commands,
             depth: depth as usize,
@@ -130,7 +130,7 @@ impl Workload {
         }
     }
 
-    /// The keys of a request. Those of a transaction are in `group`.
+    /// The keys of a request. Those of a transaction with WATCH are in `group`.
     pub(super) fn keys(
         &self,
         rng: &mut SimRng,
@@ -142,10 +142,11 @@ impl Workload {
             "mget" | "mset" | "del" | "exec" => rng.between(1, 4) as usize,
             _ => 1,
         };
-        let may_spread = matches!(name, "mget" | "mset" | "del");
+        let may_spread = matches!(name, "mget" | "mset" | "del")
+            || name == "exec" && !self.commands.contains(&"watch") && rng.percent(30);
         let key = |position| {
-            let is_large =
-                matches!(name, "get" | "mget" | "mset") && rng.percent(self.large_percent);
+            let is_large = matches!(name, "get" | "mget" | "mset" | "publish")
+                && rng.percent(self.large_percent);
             let (low, high) = if is_large { LARGE_BYTES } else { (0, 40) };
             Key {
                 group: self.group.unwrap_or(if may_spread { rng.index(GROUPS) } else { group }),

@@ -7,7 +7,7 @@ use crate::client::{Connection, command};
 use crate::cluster::{Cluster, Pod, Role};
 use crate::plan::Episode;
 use crate::time;
-use crate::workload::{Workload, leaves};
+use crate::workload::{Kind, Workload, leaves};
 
 /// As many gateways run as the spec asks for, and each reaches every shard.
 pub(crate) fn gateways_serve(cluster: &Cluster<'_>, spec: &Value) -> Verdict {
@@ -17,7 +17,11 @@ pub(crate) fn gateways_serve(cluster: &Cluster<'_>, spec: &Value) -> Verdict {
     Check::Status
         .require(pods.len() == desired, || format!("Ready with {} gateways", pods.len()))?;
     pods.iter().try_for_each(|pod| {
-        let connection = Connection::as_application(cluster.platform, pod);
+        let mut connection = Connection::as_application(cluster.platform, pod);
+        let divided = ["INCR {a}split", "INCRBY {b}split 2", "DEL {a}split {b}split"].map(command);
+        let reply = connection.as_mut().and_then(|it| it.call(&divided).ok()).map(|it| leaves(&it));
+        let wrong = || format!("Ready, but {} answers a transaction with {reply:?}", pod.name);
+        Check::Status.require(reply.as_ref().is_some_and(|it| *it == ["1", "2", "2"]), wrong)?;
         let keys = connection.map(|mut it| it.text("DBSIZE")).unwrap_or_default();
         let wrong = || format!("Ready, but {} answers DBSIZE with {keys:?}", pod.name);
         Check::Status.require(keys.parse::<u64>().is_ok(), wrong)
@@ -42,15 +46,17 @@ pub(crate) fn sentinels_name(cluster: &Cluster<'_>, spec: &Value, primary: &Pod)
 }
 
 /// A gateway whose process has outlived the episode has closed no connection. As on a node, the
-/// removal of a user disconnects its clients.
+/// removal of a user disconnects its clients, and a failure those that are blocked.
 pub(crate) fn connections_stay(
     cluster: &Cluster<'_>,
     episode: &Episode,
     workloads: &[Workload],
 ) -> Verdict {
-    let is_excused = episode.edits_users();
     let pods = cluster.refresh();
+    let closes_all = episode.last_spec()["gateway"]["closeOnFailure"] == true;
     for workload in workloads {
+        let is_excused = episode.edits_users()
+            || (closes_all || workload.kind == Kind::MoveQueue) && !episode.is_invisible();
         for (gateway, at_ms) in std::mem::take(&mut workload.history.lock().unwrap().closes) {
             let runs = gateway.pid.is_some() && pods.iter().any(|pod| pod.pid == gateway.pid);
             Check::Writes.require(is_excused || !runs, || {
