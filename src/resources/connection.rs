@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{
     CLIENT_PORT, Kind, Object, PasswordDigest, SENTINEL_PORT, TLS_PORT, common_labels,
-    gateway_name, metadata, sentinel_name,
+    gateway_name, metadata, nodes_name, pod_name, sentinel_name,
 };
 use crate::api::SecretKey;
 use crate::validate::ValidatedCluster;
@@ -61,6 +61,11 @@ pub fn connection(
         entries["sentinel-host"] = json!(host_of(&sentinel_name(&cluster.name)));
         entries["sentinel-port"] = json!(SENTINEL_PORT.to_string());
         entries["sentinel-master-name"] = json!(master_name);
+        // A client that listens only through the Service may be listening to the pod that dies.
+        let domain = host_of(&nodes_name(&cluster.name));
+        let pods = (0..=cluster.replicas_per_shard).map(|n| pod_name(&cluster.name, 0, n));
+        let addresses: Vec<_> = pods.map(|pod| format!("{pod}.{domain}:{SENTINEL_PORT}")).collect();
+        entries["sentinel-addresses"] = json!(addresses.join(","));
     }
     let mut sources = BTreeMap::new();
     let password = cluster.password_sources.in_pods.secret(&cluster.name);

@@ -21,8 +21,12 @@ pub(super) const APP_NAME: &str = "holdfast-gateway";
 /// The name of the container, and the first argument of its program.
 pub(crate) const GATEWAY: &str = "gateway";
 
-/// A gateway exits at most 25 s after SIGTERM.
-const GRACE_SECONDS: u32 = 35;
+/// The default of the gateway's `--drain-delay`.
+const DRAIN_SECONDS: u32 = 5;
+
+/// How long its clients then have to finish, and how much later the pod is killed.
+const FINISH_SECONDS: u32 = 20;
+const SPARE_SECONDS: u32 = 10;
 
 const DEFAULT_LIMIT_BYTES: u64 = 512 << 20;
 
@@ -49,7 +53,12 @@ pub fn gateway_deployment(cluster: &ValidatedCluster) -> Option<Object> {
     }
     let mut annotations = pod::annotations(cluster);
     annotations.remove(ANNOTATION_OPTIONS);
-    let manifest = json!({
+    if gateway.drain_seconds.is_some() {
+        // Istio's classic sidecar would end 5 s after SIGTERM.
+        let config = || format!("terminationDrainDuration: {}s", exit_seconds(gateway));
+        annotations.entry("proxy.istio.io/config").or_insert_with(config);
+    }
+    let mut manifest = json!({
         "metadata": metadata(cluster, &name, &labels(cluster)),
         "spec": {
             "replicas": gateway.replicas,
@@ -65,7 +74,15 @@ pub fn gateway_deployment(cluster: &ValidatedCluster) -> Option<Object> {
             },
         },
     });
+    if let Some(seconds @ 1..) = gateway.drain_seconds {
+        manifest["spec"]["minReadySeconds"] = json!(seconds);
+    }
     Some(Object::new(Kind::DEPLOYMENT, name, manifest))
+}
+
+/// The longest time from SIGTERM to the exit.
+fn exit_seconds(gateway: &Gateway) -> u32 {
+    gateway.drain_seconds.unwrap_or(DRAIN_SECONDS).saturating_add(FINISH_SECONDS)
 }
 
 /// The other objects.
@@ -116,7 +133,8 @@ fn pod_spec(cluster: &ValidatedCluster, gateway: &Gateway) -> Value {
     [bare.requests, bare.limits] = resources(gateway);
     let mut spec = pod::spec(&bare, None);
     spec["affinity"] = pod::apart(&bare, &selector(cluster));
-    spec["terminationGracePeriodSeconds"] = json!(GRACE_SECONDS);
+    spec["terminationGracePeriodSeconds"] =
+        json!(exit_seconds(gateway).saturating_add(SPARE_SECONDS));
     let used = ["internal", "tls", "client", "client-tls", "metrics"];
     for list in ["/volumes", "/containers/0/volumeMounts", "/containers/0/ports"] {
         if let Some(Value::Array(items)) = spec.pointer_mut(list) {
@@ -149,6 +167,20 @@ fn arguments(cluster: &ValidatedCluster, gateway: &Gateway) -> Vec<String> {
     let mut add = |name: &str, value: &str| args.extend([format!("--{name}"), value.to_owned()]);
     add("nodes", &format!("{}.{}.svc:{BUS_PORT}", nodes_name(&cluster.name), cluster.namespace));
     add("request-timeout", &gateway.request_timeout_seconds.to_string());
+    for (name, value) in [
+        ("timeout", gateway.idle_timeout_seconds),
+        ("maxclients", gateway.max_clients),
+        ("drain-delay", gateway.drain_seconds),
+        ("drain-timeout", gateway.drain_seconds.map(|_| exit_seconds(gateway))),
+    ] {
+        value.into_iter().for_each(|value| add(name, &value.to_string()));
+    }
+    if gateway.split_transactions == Some(true) {
+        add("split-transactions", "yes");
+    }
+    if gateway.close_on_failure == Some(true) {
+        add("close-on-failure", "yes");
+    }
     config_map::client_directives(cluster, &mut add);
     if let Some(tls) = &cluster.tls {
         add("tls-cluster", if tls.bus { "yes" } else { "no" });

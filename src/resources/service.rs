@@ -23,13 +23,24 @@ pub(super) fn port(name: &str, port: u16) -> Value {
     json!({"name": name, "port": port, "targetPort": name, "protocol": "TCP"})
 }
 
+/// A port that the pods do not declare, because that would replace them.
+fn undeclared_port(name: &str, port: u16) -> Value {
+    json!({"name": name, "port": port, "targetPort": port, "protocol": "TCP"})
+}
+
 /// The headless Service, which gives each pod a DNS name. Unready pods are published too, because a
 /// node becomes ready only after its peers have found it.
 pub(super) fn nodes(cluster: &ValidatedCluster) -> Object {
     let name = nodes_name(&cluster.name);
     let mut ports = client_ports(cluster);
     ports.extend([("bus", BUS_PORT), ("control", CONTROL_PORT), ("metrics", ADMIN_PORT)]);
-    let ports: Vec<Value> = ports.into_iter().map(|(name, number)| port(name, number)).collect();
+    let mut ports: Vec<_> = ports.into_iter().map(|(name, number)| port(name, number)).collect();
+    // Istio encrypts traffic to a pod's own address only on the ports that are listed here.
+    if cluster.mode != ClientMode::Cluster {
+        let for_reads = |(name, port)| undeclared_port(&format!("read-{name}"), read_port(port));
+        ports.extend(client_ports(cluster).into_iter().map(for_reads));
+    }
+    ports.extend(cluster.sentinel().map(|_| undeclared_port("sentinel", SENTINEL_PORT)));
     let metadata = metadata(cluster, &name, &common_labels(cluster));
     let manifest = json!({
         "metadata": with_extra(metadata, &cluster.objects.headless_service),
@@ -70,13 +81,12 @@ pub(crate) fn sentinel_name(cluster: &str) -> String {
     format!("{cluster}-sentinel")
 }
 
-/// The Service for Sentinel clients. The pods do not declare its port, which would replace them.
+/// The Service for Sentinel clients.
 pub(super) fn sentinel(cluster: &ValidatedCluster) -> Option<Object> {
     cluster.sentinel()?;
     let (name, mut labels) = (sentinel_name(&cluster.name), common_labels(cluster));
     labels.insert("app.kubernetes.io/component", "sentinel".to_owned());
-    let mut port = port("sentinel", SENTINEL_PORT);
-    port["targetPort"] = json!(SENTINEL_PORT);
+    let port = undeclared_port("sentinel", SENTINEL_PORT);
     let manifest = json!({
         "metadata": metadata(cluster, &name, &labels),
         "spec": {"selector": serving_pods(cluster), "ports": [port]},

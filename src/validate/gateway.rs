@@ -21,8 +21,16 @@ pub(super) fn check(spec: &RedisClusterSpec, faults: &mut Faults) -> Option<Gate
         let why = "must be from 1 to 100; to stop the gateway, remove spec.gateway";
         faults.add("spec.gateway.replicas", why);
     }
-    if !(1..=300).contains(&gateway.request_timeout_seconds) {
-        faults.add("spec.gateway.requestTimeoutSeconds", "must be from 1 to 300");
+    for (field, value, (least, most)) in [
+        ("requestTimeoutSeconds", Some(gateway.request_timeout_seconds.into()), (1, 300)),
+        ("idleTimeoutSeconds", gateway.idle_timeout_seconds, (0, 604_800)),
+        ("maxClients", gateway.max_clients, (1, 1_000_000)),
+        // A Deployment's minReadySeconds must be below its progress deadline of 600.
+        ("drainSeconds", gateway.drain_seconds, (0, 500)),
+    ] {
+        if value.is_some_and(|value| !(least..=most).contains(&value)) {
+            faults.add(format!("spec.gateway.{field}"), format!("must be from {least} to {most}"));
+        }
     }
     if let Some(set) = &gateway.resources {
         resources("spec.gateway.resources", set, faults);
@@ -52,6 +60,8 @@ mod tests {
             "gateway": {
                 "replicas": 0,
                 "requestTimeoutSeconds": 301,
+                "maxClients": 0,
+                "drainSeconds": 600,
                 "resources": {"requests": {"cpu": 2}, "limits": {"cpu": 1}},
                 "service": {"labels": {"app.kubernetes.io/name": "other"}},
             },
@@ -64,6 +74,8 @@ mod tests {
             [
                 "spec.gateway.replicas",
                 "spec.gateway.requestTimeoutSeconds",
+                "spec.gateway.maxClients",
+                "spec.gateway.drainSeconds",
                 "spec.gateway.resources.requests.cpu",
                 "spec.sentinel.masterName",
                 "spec.gateway.service.labels.app.kubernetes.io/name",

@@ -27,6 +27,31 @@ pub struct Gateway {
     #[serde(default = "request_timeout_seconds")]
     #[schemars(range(min = 1, max = 300))]
     pub request_timeout_seconds: u16,
+    /// Seconds after which an idle client is closed, unless it is blocked or subscribed. A change
+    /// replaces the gateway's pods. Defaults to 0, which is never.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 604_800))]
+    pub idle_timeout_seconds: Option<u32>,
+    /// Connections that each pod accepts, if its memory allows. A change replaces the gateway's
+    /// pods. Defaults to 20000.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1_000_000))]
+    pub max_clients: Option<u32>,
+    /// Seconds that a load balancer needs to add or remove a pod. A stopping pod serves that long,
+    /// and an update waits that long for each new one. A change replaces the gateway's pods. By
+    /// default, a stopping pod serves for 5 seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 500))]
+    pub drain_seconds: Option<u32>,
+    /// Divides a transaction without WATCH by slot, instead of refusing it. It is then atomic only
+    /// within a slot. A change replaces the gateway's pods. Defaults to false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub split_transactions: Option<bool>,
+    /// Closes a connection instead of answering UNKNOWN or CLUSTERDOWN, on which the workers of job
+    /// queues exit. A client that retries may then repeat a write. A change replaces the gateway's
+    /// pods. Defaults to false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub close_on_failure: Option<bool>,
 }
 
 /// The Service of the gateway.
@@ -65,6 +90,11 @@ impl Default for Gateway {
             resources: None,
             service: GatewayService::default(),
             request_timeout_seconds: request_timeout_seconds(),
+            idle_timeout_seconds: None,
+            max_clients: None,
+            drain_seconds: None,
+            split_transactions: None,
+            close_on_failure: None,
         }
     }
 }

@@ -127,4 +127,28 @@ fn the_certificate_the_secret_and_the_configuration_name_both() {
     assert!(text.contains("\n#holdfast-if-known sentinel-port 26379\n"), "{text}");
     let service = object(&cluster, Kind::Service, "cache-sentinel");
     assert_eq!(service["spec"]["ports"][0]["targetPort"], 26379);
+    let pods = "cache-0-0.cache-nodes.shop.svc:26379,cache-0-1.cache-nodes.shop.svc:26379";
+    assert_eq!(secret["stringData"]["sentinel-addresses"], pods);
+    let headless = object(&cluster, Kind::Service, "cache-nodes");
+    let ports = headless["spec"]["ports"].as_array().unwrap().iter();
+    assert_eq!(ports.filter_map(|it| it["targetPort"].as_u64()).collect::<Vec<_>>(), [6383, 26379]);
+}
+
+#[test]
+fn the_settings_reach_the_process_and_a_long_drain_reaches_kubernetes_and_istio() {
+    let gateway = json!({
+        "idleTimeoutSeconds": 60, "maxClients": 500, "drainSeconds": 180, "splitTransactions": true,
+        "closeOnFailure": true,
+    });
+    let object = gateway_deployment(&cluster(json!({"shards": 1, "gateway": gateway}))).unwrap();
+    let (spec, pod) = (&object.manifest["spec"], &object.manifest["spec"]["template"]);
+    let args: Vec<String> =
+        serde_json::from_value(pod["spec"]["containers"][0]["args"].clone()).unwrap();
+    let expected = "--timeout 60 --maxclients 500 --drain-delay 180 --drain-timeout 200 \
+                    --split-transactions yes --close-on-failure yes";
+    assert!(args.join(" ").contains(expected), "{args:?}");
+    assert_eq!(spec["minReadySeconds"], 180);
+    assert_eq!(pod["spec"]["terminationGracePeriodSeconds"], 210);
+    let proxy = &pod["metadata"]["annotations"]["proxy.istio.io/config"];
+    assert_eq!(proxy, "terminationDrainDuration: 200s");
 }
