@@ -298,8 +298,15 @@ impl Gateway {
         } else {
             Ending::loss_of(&removed, removed.output.start(), is_complete)
         };
+        // Also for a subscriber that has no stream there, because the node was silent.
+        let is_gap = !removed.is_refused && !removed.is_leaving && removed.may_have_messages();
         for index in 0..self.clients.len() {
-            self.update(index, |client, cx| client.on_link_lost(cx, link, ending));
+            self.update(index, |client, cx| {
+                if is_gap {
+                    client.on_gap(cx);
+                }
+                client.on_link_lost(cx, link, ending);
+            });
         }
     }
 

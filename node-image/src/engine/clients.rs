@@ -141,7 +141,7 @@ pub struct Client {
     pub local_address: String,
     /// It connected to `external-port`.
     pub is_external: bool,
-    /// It connected to `read-port` or `tls-read-port`.
+    /// It connected to `read-port` or `tls-read-port`, and has not written.
     pub(crate) is_reader: bool,
     /// A replica relays it.
     pub(super) hop: Option<Hop>,

@@ -138,11 +138,13 @@ fn primary_address(core: &Core, secured: bool) -> Option<SocketAddr> {
 
 /// The error for a client's request that uses data, if this node must not run it.
 pub(crate) fn refusal(core: &mut Core, id: ClientId, writes: bool) -> Option<CommandError> {
-    let is_reader = core.clients.get(id)?.is_reader;
-    if is_reader && writes && core.replication.is_replica() {
+    let client = core.clients.get_mut(id)?;
+    if client.is_reader && writes && core.replication.is_replica() {
         return Some(READ_PORT);
     }
-    if !(is_unavailable_to(core, id) || writes && core.standalone.is_unavailable()) {
+    // A client that writes must notice a demotion like any other.
+    client.is_reader &= !writes;
+    if !is_unavailable_to(core, id) {
         return None;
     }
     // The next connection may reach a node that can serve.
@@ -251,9 +253,7 @@ pub(crate) fn on_routing(core: &mut Core) {
         core.standalone.reports.on_drain();
     }
     if std::mem::replace(&mut core.standalone.serves, serves) && !serves {
-        let pops =
-            |client: &Client| client.blocked.as_ref().is_some_and(|it| it.command.is_write());
-        dismiss(core, |client| !client.is_reader || pops(client));
+        dismiss(core, |client| !client.is_reader);
     }
 }
 

@@ -87,6 +87,7 @@ fn a_switchover_closes_connections_and_keeps_every_acknowledged_write() {
     let (cluster, ports) = shard(&[]);
     let mut reader = connect(ports[1]).unwrap();
     let mut blocked: Vec<_> = cluster.nodes.iter().map(Server::open).collect();
+    blocked.push(connect(ports[0]).unwrap());
     blocked.iter_mut().for_each(|client| client.send(&["BLPOP", "none", "0"]).unwrap());
     let write_until_closed = |node: &Server, key: &str| {
         let mut client = node.open();

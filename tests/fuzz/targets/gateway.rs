@@ -19,7 +19,9 @@ const REQUESTS: &str = "get a; incr b; mget a b c; mset a 1 b 2; del a b; msetex
     client list; client kill id 1; client reply off; client reply skip; client reply on; \
     client tracking on; client caching yes; slowlog get 1; function stats; cluster slots; nothing";
 
-const REPLIES: [&str; 14] = [
+const REPLIES: [&str; 16] = [
+    "(1\r\n",
+    "(2\r\n",
     "+OK\r\n",
     "+OK\r\n",
     "+QUEUED\r\n",
@@ -70,6 +72,7 @@ fn view(node: u8, slots: (u16, u16), bits: u8) -> Frame<'static> {
     view.node_id = NodeId([node; 20]).to_string();
     (view.slots, view.config_epoch) = (vec![slots], u64::from(bits >> 2));
     (view.is_sharded, view.is_durable) = (bits & 1 == 0, bits & 2 != 0);
+    view.has_published = (bits & 12 != 12).then_some(bits & 4 != 0);
     Frame::View(view)
 }
 
@@ -146,6 +149,7 @@ fn node_bytes(input: &mut Unstructured<'_>, link: &Link) -> Result<Vec<u8>> {
             large = vec![b'a'; 70_002];
             Frame::Bytes(id, &large)
         }
+        13 => input.choose(&[Frame::Leaving, Frame::Restricted(id)])?.clone(),
         _ => Frame::Bytes(id, input.choose(&REPLIES)?.as_bytes()),
     }))
 }
@@ -167,7 +171,8 @@ fn step(
     match input.int_in_range(0..=63)? {
         0..=19 => {
             let request = input.choose_iter(REQUESTS.split("; ").collect::<Vec<_>>())?;
-            gateway.on_client_bytes(*client, &encode(&request.split(' ').collect::<Vec<_>>()));
+            let request = encode(&request.split(' ').collect::<Vec<_>>());
+            gateway.on_client_bytes(*client, &request.repeat(1 + node / 2));
         }
         20 => gateway.on_client_bytes(*client, short(input)?),
         21 => gateway.on_client_end(*client),
@@ -199,6 +204,7 @@ fuzz_target!(|bytes: &[u8]| {
     (settings.request_timeout_ms, settings.idle_timeout_ms) = (500, u64::from(bits & 1) * 2000);
     (settings.bulk_bytes_max, settings.input_bytes_max) = (1 << 20, 1 << 20);
     settings.memory_bytes_max = if bits & 2 == 0 { 16 << 20 } else { 8192 };
+    (settings.splits_transactions, settings.closes_on_failure) = (bits & 4 == 0, bits & 8 != 0);
     let mut gateway = Gateway::new(settings, Box::new(describe), 0);
     let mut links = [0, 1, 2].map(|node| add_link(&mut gateway, node));
     let mut clients = [false; 2].map(|needs_password| add_client(&mut gateway, needs_password));

@@ -22,7 +22,7 @@ fuzz_target!(|bytes: &[u8]| {
     // A valid header is hard to guess, and the payload is what matters.
     if let Some((kind, payload)) = bytes.split_first() {
         check(
-            &[&[kind % 16][..], &[0; 8], &(payload.len() as u32).to_le_bytes(), payload].concat(),
+            &[&[kind % 19][..], &[0; 8], &(payload.len() as u32).to_le_bytes(), payload].concat(),
         );
     }
 });

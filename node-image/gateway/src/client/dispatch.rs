@@ -39,10 +39,16 @@ impl Route {
     }
 }
 
-/// Whether the first slot has been without an owner for no longer than a switchover takes.
-fn is_switching_home(cx: &Shared) -> bool {
-    let since_ms = cx.links.routing.unserved_since_ms(Some(Slot(0)));
-    since_ms.is_some_and(|ms| cx.now_ms < ms + SILENCE_MS.min(cx.settings.request_timeout_ms / 2))
+/// Whether the first slot is unavailable, but no longer than in a switchover or a slow command.
+fn is_home_pausing(cx: &Shared) -> bool {
+    let (links, slot) = (&cx.links, Slot(0));
+    match links.routing.owner(slot) {
+        Some(owner) => !links.answers(owner) && links.get(owner).is_some_and(|it| !it.is_stalled),
+        None => links
+            .routing
+            .unserved_since_ms(Some(slot))
+            .is_some_and(|ms| cx.now_ms < ms + SILENCE_MS),
+    }
 }
 
 impl Client {
@@ -94,7 +100,9 @@ impl Client {
             (Target::Stream(_), _) => self.route(cx, target),
             _ if is_resting || is_overdue && refusal.is_some() => Route::Wait { since_ms: None },
             // Messages keep their sequence only while they follow one slot.
-            (Target::Home, _) if request.effect == Effect::Write && is_switching_home(cx) => {
+            (Target::Home, _)
+                if request.effect == Effect::Write && !is_overdue && is_home_pausing(cx) =>
+            {
                 Route::Wait { since_ms: None }
             }
             (_, Some(link)) => Route::Link { link, is_listener: false },

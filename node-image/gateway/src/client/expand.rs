@@ -46,7 +46,8 @@ impl Client {
                 request.effect,
             )
         });
-        let join = Join { merge, positions, nested, layout: 0, is_complete: true };
+        let join =
+            Join { merge, positions, nested, layout: 0, is_outdated: false, is_complete: true };
         self.insert_parts(parts.collect(), Some(join))
     }
 
@@ -71,7 +72,8 @@ impl Client {
         let part = |target| Request::new(request.body.clone(), target, request.effect);
         let parts = targets.into_iter().map(part).collect();
         let (positions, nested, layout) = (Vec::new(), Vec::new(), links.layout());
-        self.insert_parts(parts, Some(Join { merge, positions, nested, layout, is_complete }))
+        let join = Join { merge, positions, nested, layout, is_outdated: false, is_complete };
+        self.insert_parts(parts, Some(join))
     }
 
     /// Streams know their requests by position, so none that is under way may move. Without a
@@ -137,7 +139,7 @@ impl Client {
         let (kind, effect) = (request.kind, request.effect);
         if parts.is_empty() && effect != Effect::Read && kind == Kind::Plain {
             return self.give_up(cx, self.first, None);
-        } else if parts.is_empty() || has_moved {
+        } else if parts.is_empty() || has_moved || join.is_outdated {
             request.extras().has_run |= has_moved && effect != Effect::Read;
             return self.queue_again(cx, self.first, "");
         } else if join.merge.decodes() && held_bytes > cx.budget.reply_bytes_max() / 4 {

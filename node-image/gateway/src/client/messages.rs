@@ -137,7 +137,7 @@ impl Client {
     }
 
     /// A subscriber may have missed a message. It gets no later one, and its connection closes.
-    pub(super) fn on_gap(&mut self, cx: &mut Shared) {
+    pub(crate) fn on_gap(&mut self, cx: &mut Shared) {
         if self.subscriptions.is_some() && !cx.settings.is(Mutant::DropsUnreadOutput) {
             cx.stats.gaps += u64::from(!self.is_dismissed);
             (self.is_dismissed, self.fences) = (true, None);

@@ -151,6 +151,8 @@ pub(super) struct Join {
     pub(super) nested: Vec<Nested>,
     /// The division of the slots when the parts were made.
     pub(super) layout: u64,
+    /// Another node needs a part by now.
+    pub(super) is_outdated: bool,
     /// There was a part for every shard.
     pub(super) is_complete: bool,
 }

@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 
 use holdfast_wire::gateway::{CHUNK_BYTES_MAX, Frame, Session, WINDOW_BYTES};
 
-use super::request::{Body, Kind, Request};
+use super::request::{Body, Kind, Request, Target};
 use super::{Client, Closing, QUEUE_BYTES_MAX, Turn};
 use crate::buffer::Buffer;
+use crate::command::Scope;
 use crate::links::Link;
 use crate::mutant::Mutant;
 use crate::reply::{self, Scanner};
@@ -160,10 +161,14 @@ impl Client {
         if self.open_broadcast_streams(cx) {
             self.invalidate_all();
         }
-        if self.subscriptions.is_some() && !self.is_subscribing() && !self.is_dismissed {
+        if self.subscriptions.is_some() && !self.is_dismissed {
             let links = cx.links.established().filter(|(_, link)| link.takes_streams());
             let links: Vec<usize> = links.map(|(index, _)| index).collect();
+            let before = self.streams.len();
             links.into_iter().for_each(|link| _ = self.stream(cx, link, true));
+            if self.streams.len() > before {
+                self.repeat_subscription();
+            }
         }
     }
 
@@ -177,11 +182,13 @@ impl Client {
         self.streams.len() > before
     }
 
-    /// Whether the subscriptions are about to change. A new listener would get the former ones.
-    fn is_subscribing(&self) -> bool {
-        use super::request::Kind::{Monitor, Subscribe, Unsubscribe};
-        let changes = |one: &Request| matches!(one.kind, Subscribe(_) | Unsubscribe(_) | Monitor);
-        self.queue.iter().any(changes)
+    /// A new listener has missed the change of subscriptions that is under way, if there is one.
+    fn repeat_subscription(&mut self) {
+        for request in &mut self.queue {
+            if matches!(request.target, Target::Everywhere(Scope::Listeners, _)) {
+                request.extras().join.iter_mut().for_each(|join| join.is_outdated = true);
+            }
+        }
     }
 
     /// The request that has changed the session is exclusive, so the other streams are idle.

@@ -81,12 +81,12 @@ pub(crate) fn wake(core: &mut Core, id: ClientId) -> bool {
     let Some(client) = core.clients.get_mut(id) else { return true };
     let Some(stream) = &mut client.stream else { return true };
     let Some(link) = core.gateways.link(stream.link) else { return false };
-    // After a long silence of this node, the gateway has reported the timeout itself.
-    if matches!(stream.wait.current, Some((Some(at_ms), _)) if at_ms < unix_ms() as i64) {
-        return false;
-    }
     // A read can be repeated, so it needs no system call.
     let pops = client.blocked.as_ref().is_some_and(|blocked| blocked.command.is_write());
+    // After a long silence of this node, the gateway has reported the timeout itself.
+    if pops && matches!(stream.wait.current, Some((Some(at_ms), _)) if at_ms < unix_ms() as i64) {
+        return false;
+    }
     let now_ms = core.shared.clock.now_ms();
     if pops && !link.has_room() && !link.write(now_ms) {
         return false;

@@ -6,14 +6,16 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::io::{ErrorKind, Read};
+use std::time::Duration;
 
 use holdfast_wire::gateway::{CHUNK_BYTES_MAX, Frame, HEARTBEAT_MS};
 use mio::{Interest, Token};
 
-use super::{ending, output, view};
+use super::{ending, input, output, view};
 use crate::config::Name;
 use crate::engine::clients::{Client, ClientId};
 use crate::engine::core::Core;
+use crate::engine::dispatch::write_lease;
 use crate::messages::gateway::NewLink;
 use crate::net::tokens::GATEWAY_TOKENS;
 use crate::net::transport::{Socket, write_some};
@@ -28,6 +30,8 @@ const SILENCE_MS_MAX: u64 = 10_000;
 const RETIREMENT_MS_MAX: u64 = 1000;
 /// How long slow clients get for their output instead, if the exit can wait.
 const SLOW_RETIREMENT_MS_MAX: u64 = 20_000;
+/// How long they may delay the last snapshot, which must fit into the grace period too.
+const SAVE_DELAY_MS_MAX: u64 = 5000;
 /// Unsent bytes above which replies stay with their clients.
 const OUTBOX_BYTES: usize = 4 * CHUNK_BYTES_MAX;
 /// Unsent bytes above which the link is closed. Only frames other than replies can add up to that.
@@ -215,17 +219,30 @@ pub(crate) fn retire_all(core: &mut Core) {
     }
 }
 
-/// The last snapshot blocks this thread. A gateway would take that silence for a failure.
+/// The last snapshot blocks this thread, so the streams end before it.
 pub(crate) fn before_last_save(core: &mut Core) {
     if core.gateways.announced.owns_any {
         return;
     }
     retire_all(core);
-    let listeners = core.clients.iter().filter(|client| client.is_listener());
-    for id in listeners.map(|client| client.id).collect::<Vec<_>>() {
-        output::flush(core, id);
+    let wait_ms = if core.shutdown.is_immediate() { 0 } else { SAVE_DELAY_MS_MAX };
+    let until_ms = core.shared.clock.now_ms() + wait_ms;
+    loop {
+        for index in 0..core.gateways.link_count() {
+            input::read(core, index, false);
+            // This takes credit. No stream runs a request any more.
+            while input::next_client(core, index).is_some() {}
+        }
+        let links = core.gateways.links.iter().flatten();
+        let mut left: Vec<_> = links.flat_map(|link| link.streams.values().copied()).collect();
+        left.retain(|id| write_lease::lets_out(core, *id));
+        left.iter().for_each(|id| output::flush(core, *id));
+        output::send(core);
+        if left.is_empty() || core.shared.clock.now_ms() >= until_ms {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(1));
     }
-    output::send(core);
 }
 
 /// Begins an orderly end of a link: its streams end first, so that the gateway can retry.

@@ -30,6 +30,13 @@ pub(super) struct Position {
     pub(super) resubscriptions: u8,
 }
 
+impl Position {
+    /// A gateway of release 0.3.0 keeps a subscriber after [`End::Lost`].
+    pub(super) fn ignores_loss(&self) -> bool {
+        self.gains.is_none()
+    }
+}
+
 impl Origin {
     pub(super) fn on_gained(&mut self, epoch: u64) {
         (self.gains, self.epoch) = (self.gains.wrapping_add(1), epoch);
@@ -67,9 +74,10 @@ pub(crate) fn mark_gain(core: &mut Core, id: ClientId) {
     }
 }
 
-/// The end of a stream stands for the mark. New output could wait for a disk that has stopped.
+/// The mark confirms no write, so it must not wait for the disk, which may hang or have stopped.
 pub(super) fn mark_fence(core: &mut Core, id: ClientId, number: u64) {
-    if core.clients.get(id).is_some_and(|client| !client.close_after_reply) {
-        core.push(id, &Mark::Fence(number).encode());
+    if let Some(client) = core.clients.get_mut(id) {
+        client.output.push_owned(Mark::Fence(number).encode(), 0);
+        core.want_flush(id);
     }
 }

@@ -16,6 +16,8 @@ fn a_frozen_shard_delays_neither_a_command_without_data_nor_a_timeout() {
         ("SUBSCRIBE news", "[subscribe, news, 1]"),
     ];
     let mut clients = script.map(|_| gateway.open());
+    // A pop that waits for the first write lease counts as blocked too.
+    assert_eq!(cluster.nodes[0].ask("DEL b"), "0");
     let mut worker = block(&gateway, &cluster.nodes[0], "BLPOP b 2");
     // These replies follow the node's report of the wait.
     clients.iter_mut().for_each(|client| run(client, &[("PING", "PONG")]));

@@ -224,6 +224,10 @@ impl Client {
             return Ok(());
         }
         self.has_replies = true;
+        let kind = reply.as_array().and_then(|parts| parts.first()?.as_bytes());
+        if kind == Some(b"message") && self.subscribed_at.is_some() {
+            return self.on_message(cx, reply);
+        }
         match self.awaited.pop_front() {
             Some(Awaited::Status(text)) if *reply == Value::Simple(text.into()) => Ok(()),
             Some(Awaited::Reply(id)) => {
@@ -235,7 +239,6 @@ impl Client {
                     on_error(cx, id, error)
                 }
             }
-            None if self.subscribed_at.is_some() => self.on_message(cx, reply),
             _ => Err(format!("G1: client {} did not await {:.200}", self.id, Shown(reply))),
         }
     }
@@ -249,7 +252,7 @@ impl Client {
             ("blpop", Value::Null) => return cx.ledger.on_void(id),
             ("exec", Value::Null) if watch.is_some() => return cx.ledger.on_void(id),
             ("watch", _) => self.watch = Some(id),
-            ("subscribe", _) => self.subscribed_at = Some(cx.ledger.messages.len()),
+            ("subscribe", _) => _ = self.subscribed_at.get_or_insert(cx.ledger.messages.len()),
             _ => {}
         }
         cx.coverage.accepted_writes += u64::from(is_write(name));

@@ -99,12 +99,13 @@ impl Workload {
             10..18 => (EXCLUSIVE, rng.between(1, 6), 400, 0),
             18..25 => (&["blpop", "blpop", "rpush"], rng.between(1, 2), 200, 0),
             25..29 => (&["publish", "incr"], rng.between(1, 8), 400, 5),
-            29..33 => (&["subscribe"], 1, 1, 0),
+            29..33 => (&["subscribe"], 1, [1, 400][rng.index(2)], 0),
             33..37 => (MIXED, rng.between(1, 12), 60, 15),
             37..39 => (MIXED, 1500, 2000, 0),
             _ => (&["get"], 70, 70, 100),
         };
-        let never_reads = large_percent == 100 || rng.percent(if count == 1 { 50 } else { 8 });
+        let never_reads =
+            large_percent == 100 || rng.percent(if commands == ["subscribe"] { 50 } else { 8 });
         Self {
             commands,
             depth: depth as usize,
