@@ -154,10 +154,11 @@ impl World {
 
     fn inject_faults(&mut self) -> Verdict {
         let (until_ms, count) = (self.cx.now_ms + FAULTS_MS, self.cx.rng.between(2, 8) as usize);
+        let draw = if self.cx.rng.percent(25) { Workload::draw_messaging } else { Workload::draw };
         let pause_ms_max = [60, 300, 900][self.cx.rng.index(3)];
         while self.cx.now_ms < until_ms {
             while self.clients.len() < count {
-                let workload = Workload::draw(&mut self.cx.rng);
+                let workload = draw(&mut self.cx.rng);
                 self.clients.push(Client::connect(&mut self.gateway, &mut self.cx, workload));
             }
             let pause_ms = self.cx.rng.between(1, pause_ms_max);

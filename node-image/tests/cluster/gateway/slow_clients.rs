@@ -132,7 +132,7 @@ fn pipelined_subscriptions_reach_a_node_together_and_fail_one_by_one() {
     let mut client = gateway.open();
     run(&mut client, &[("ACL SETUSER u on nopass +@all &c*", "OK"), ("AUTH u x", "OK")]);
     for (verb, counts) in
-        [("subscribe", Vec::from_iter(1..=500)), ("unsubscribe", (0..500).rev().collect())]
+        [("subscribe", (1..=500).collect::<Vec<_>>()), ("unsubscribe", (0..500).rev().collect())]
     {
         let requests: Vec<u8> = (0..500).flat_map(|n| encode(&[verb, &format!("c{n}")])).collect();
         let expected =

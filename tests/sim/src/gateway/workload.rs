@@ -117,6 +117,25 @@ impl Workload {
         }
     }
 
+    /// A subscriber that lags, or a publisher that goes on through all faults.
+    pub(super) fn draw_messaging(rng: &mut SimRng) -> Self {
+        let (commands, count, read_percent): (&[&str], _, _) = match rng.index(4) {
+            0 | 1 => (&["publish"], 100, 100),
+            2 => (&["subscribe"], 1, rng.between(0, 2)),
+            _ => (&["subscribe"], 100, rng.between(0, 2)),
+        };
+        let (depth, send_percent, large_percent) = (1, 10, 25);
+        Self {
+            commands,
+            depth,
+            count,
+            send_percent,
+            read_percent,
+            large_percent,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn probe(group: usize, reply_ms_max: u64, is_down: bool) -> Self {
         Self {
             commands: &["incr", "get"],
