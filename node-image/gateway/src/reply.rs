@@ -84,7 +84,7 @@ fn first_line(reply: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((reply.get(1..end.checked_sub(1)?)?, reply.get(end + 1..)?))
 }
 
-/// The elements of an array or a set, or the keys and values of a map. Nothing for other replies.
+/// The elements of an array, a set or a push, or the keys and values of a map. Otherwise nothing.
 pub(crate) fn elements(reply: &[u8]) -> impl Iterator<Item = &[u8]> {
     let body = first_line(reply).filter(|_| is_aggregate(reply));
     let mut rest = body.map(|(_, rest)| rest).unwrap_or_default();
@@ -96,7 +96,7 @@ pub(crate) fn elements(reply: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 pub(crate) fn is_aggregate(reply: &[u8]) -> bool {
-    matches!(reply.first(), Some(b'*' | b'~' | b'%'))
+    matches!(reply.first(), Some(b'*' | b'~' | b'%' | b'>'))
 }
 
 pub(crate) fn is_error(reply: &[u8]) -> bool {

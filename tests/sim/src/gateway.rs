@@ -117,6 +117,8 @@ impl World {
                 settings.memory_bytes_max = SMALL_MEMORY_BYTES;
             }
         }
+        // Small windows at 40 ms carry less than the workloads can ask for during a recovery.
+        let latency_ms_max = if settings.memory_bytes_max == SMALL_MEMORY_BYTES { 10 } else { 40 };
         let cx = Context {
             now_ms: 0,
             cluster: Cluster::new(rng.percent(70), rng.percent(70)),
@@ -127,7 +129,7 @@ impl World {
             is_draining: false,
             closes_on_failure: settings.closes_on_failure,
             backlog_bytes: 0,
-            latency_ms_max: [1, 10, 40][rng.index(3)],
+            latency_ms_max: [1, 10, latency_ms_max][rng.index(3)],
             rng,
             verbose,
         };

@@ -144,7 +144,7 @@ impl Client {
                     | Exclusive::Unsubscribe
             )
         );
-        if goes_first || self.queue.is_empty() {
+        if goes_first || self.queue.is_empty() || self.precedes_subscription(&push) {
             self.output.push_owned(push);
         } else {
             self.enqueue(Request::unsolicited(push));

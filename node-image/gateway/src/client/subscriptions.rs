@@ -14,6 +14,7 @@ use super::input::OK;
 use super::request::{Body, Kind};
 use crate::buffer::Buffer;
 use crate::command::Channels;
+use crate::reply;
 use crate::shared::Shared;
 
 /// The memory of one subscription besides its name.
@@ -83,6 +84,20 @@ impl Subscriptions {
 impl Client {
     pub(super) fn is_resp2_subscriber(&self) -> bool {
         self.subscriptions.as_ref().is_some_and(|all| all.has_channels()) && !self.is_resp3()
+    }
+
+    /// Whether a message need not wait for the subscription that is under way. That is answered
+    /// only after the whole backlog, which would otherwise pile up in the queue.
+    pub(super) fn precedes_subscription(&self, message: &[u8]) -> bool {
+        let is_next = self.queue.back().is_some_and(|last| matches!(last.kind, Kind::Subscribe(_)));
+        let Some(all) = self.subscriptions.as_ref().filter(|_| is_next) else { return false };
+        let mut texts = reply::elements(message).filter_map(reply::text);
+        match (texts.next(), texts.next()) {
+            (Some(b"message"), Some(name)) => all.named.contains(name),
+            (Some(b"pmessage"), Some(name)) => all.patterns.contains(name),
+            (Some(b"smessage"), Some(name)) => all.sharded.contains(name),
+            _ => false,
+        }
     }
 
     fn reply_buffer(&self) -> ReplyBuf {

@@ -308,6 +308,7 @@ fn on_error(cx: &mut Context, id: usize, error: &[u8]) -> Verdict {
         return Err(format!("L2: request {id} got {text}"));
     } else if text.starts_with("UNKNOWN") {
         cx.coverage.fault("replies UNKNOWN");
+        cx.ledger.requests[id].got_unknown = true;
         return Ok(());
     } else if text.starts_with("OOM The request") && value_bytes > SMALL_MEMORY_BYTES / 4 {
         cx.coverage.fault("requests too large");

@@ -21,6 +21,7 @@ pub(super) struct Request {
     pub(super) runs: Vec<Option<Run>>,
     /// The client knows that it has had no effect, so it must never have one.
     pub(super) is_void: bool,
+    pub(super) got_unknown: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -77,7 +78,7 @@ impl Ledger {
     }
 
     /// A node has run a request for one of its keys.
-    pub(super) fn on_run(&mut self, key: Key, stream: u64, db: u8) -> Verdict {
+    pub(super) fn on_run(&mut self, key: Key, stream: u64, db: u8, is_imported: bool) -> Verdict {
         let (id, request) = (key.request, &mut self.requests[key.request]);
         let (name, writes) = (request.name, is_write(request.name));
         let (latest, latest_write) = &mut self.clients[request.client].latest[key.group];
@@ -91,7 +92,7 @@ impl Ledger {
             return Err(format!("G2: {name} {key} has run after the client heard that it had not"));
         } else if request.db != db {
             return Err(format!("G1: {name} {key} has run in the database {db}"));
-        } else if name == "publish" {
+        } else if name == "publish" || is_imported && request.got_unknown {
             return Ok(());
         } else if writes && *latest > id {
             return Err(format!("G1: {name} {key} has run after the later request {latest}"));

@@ -226,7 +226,7 @@ impl Stream {
             }
             _ => {}
         }
-        cx.ledger.on_run(key, self.id, self.db)
+        cx.ledger.on_run(key, self.id, self.db, cx.cluster.owner(key.group) != self.node / 2)
     }
 
     fn try_to_pop(&mut self, cx: &mut Context, outbox: &mut Outbox<'_>) -> Verdict {
