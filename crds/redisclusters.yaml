@@ -1877,6 +1877,37 @@ spec:
                   keep connections open through failovers, updates and scaling. Adding, changing or removing
                   it restarts no node. Off by default.
                 properties:
+                  closeOnFailure:
+                    description: |-
+                      Closes a connection instead of answering UNKNOWN or CLUSTERDOWN, on which the workers of job
+                      queues exit. A client that retries may then repeat a write. A change replaces the gateway's
+                      pods. Defaults to false.
+                    type: boolean
+                  drainSeconds:
+                    description: |-
+                      Seconds that a load balancer needs to add or remove a pod. A stopping pod serves that long,
+                      and an update waits that long for each new one. A change replaces the gateway's pods. By
+                      default, a stopping pod serves for 5 seconds.
+                    format: int32
+                    maximum: 500.0
+                    minimum: 0.0
+                    type: integer
+                  idleTimeoutSeconds:
+                    description: |-
+                      Seconds after which an idle client is closed, unless it is blocked or subscribed. A change
+                      replaces the gateway's pods. Defaults to 0, which is never.
+                    format: int32
+                    maximum: 604800.0
+                    minimum: 0.0
+                    type: integer
+                  maxClients:
+                    description: |-
+                      Connections that each pod accepts, if its memory allows. A change replaces the gateway's
+                      pods. Defaults to 20000.
+                    format: int32
+                    maximum: 1000000.0
+                    minimum: 1.0
+                    type: integer
                   replicas:
                     default: 2
                     description: Number of gateway pods, from 1 to 100. Defaults to 2.
@@ -1950,6 +1981,11 @@ spec:
                         - LoadBalancer
                         type: string
                     type: object
+                  splitTransactions:
+                    description: |-
+                      Divides a transaction without WATCH by slot, instead of refusing it. It is then atomic only
+                      within a slot. A change replaces the gateway's pods. Defaults to false.
+                    type: boolean
                 type: object
               hibernate:
                 default: false
