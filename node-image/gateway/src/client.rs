@@ -297,6 +297,7 @@ impl Client {
             opening: std::mem::take(&mut self.opening),
             output: if is_now { Buffer::default() } else { std::mem::take(&mut self.output) },
             closing: Some(if is_now { Closing::Now } else { how }),
+            last_offset: self.last_offset,
             active_ms: cx.now_ms,
             ..Self::default()
         };
@@ -310,7 +311,8 @@ impl Client {
         }
         let is_leaving = self.closing.is_some() || self.is_dismissed;
         let is_late = if is_leaving {
-            idle_ms > UNREAD_MS_MAX
+            // A drain has its own timeout.
+            idle_ms > UNREAD_MS_MAX && self.last_offset.is_none()
         } else {
             cx.now_ms > self.trusted_ms + UNAUTHENTICATED_MS_MAX && self.queue.is_empty()
         };

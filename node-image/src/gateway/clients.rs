@@ -23,6 +23,10 @@ const ACCEPTS_MAX: usize = 256;
 /// the connection, which could destroy the last replies.
 const LINGER_MS: u64 = 1000;
 
+/// In a drain, that lasts until the client has been quiet for this long. It may be reading earlier
+/// replies from the sockets' buffers, and send a request for each.
+const QUIET_MS: u64 = 10_000;
+
 struct Connection {
     socket: Socket,
     /// The peer is not on this host, and `protected-mode` is on.
@@ -38,6 +42,8 @@ struct Connection {
     is_writable: bool,
     /// What the gateway knows of the socket's buffers.
     socket_bytes: usize,
+    /// When it last sent or took some bytes.
+    active_ms: u64,
 }
 
 #[derive(Default)]
@@ -103,6 +109,7 @@ impl Clients {
             has_ended: false,
             is_writable: true,
             socket_bytes: 0,
+            active_ms: 0,
         };
         cx.gateway.set_connection_bytes(cx.memory.add_connection(is_secured));
         connection.start(cx, index);
@@ -177,9 +184,14 @@ impl Clients {
         }
     }
 
-    pub(super) fn end_lingering(&mut self, cx: &mut Context) {
+    pub(super) fn end_lingering(&mut self, cx: &mut Context, is_draining: bool) {
+        let may_be_reading = |index: &usize| {
+            let connection = self.connections.get(*index).and_then(Option::as_ref);
+            is_draining && connection.is_some_and(|it| cx.now_ms < it.active_ms + QUIET_MS)
+        };
         let over = self.lingering.iter().filter(|(_, until_ms)| **until_ms <= cx.now_ms);
-        let over: Vec<usize> = over.map(|(index, _)| *index).collect();
+        let over: Vec<usize> =
+            over.map(|(index, _)| *index).filter(|it| !may_be_reading(it)).collect();
         over.into_iter().for_each(|index| self.remove(cx, index));
     }
 
@@ -226,6 +238,7 @@ impl Connection {
             }
             Ok(count) => {
                 self.is_readable = self.has_ended || !self.socket.is_drained_by(count, room);
+                self.active_ms = cx.now_ms;
                 cx.gateway.on_client_bytes(index, cx.scratch.get(..count).unwrap_or_default());
                 cx.memory.on_moved(count);
             }
@@ -242,7 +255,7 @@ impl Connection {
         while self.is_writable && left > 0 {
             match self.socket.write(cx.gateway.client_output(index)) {
                 Ok(count) => {
-                    left = left.saturating_sub(count);
+                    (left, self.active_ms) = (left.saturating_sub(count), cx.now_ms);
                     cx.gateway.on_client_written(index, count);
                     cx.memory.on_moved(count);
                     left = left.min(cx.gateway.client_output(index).len());

@@ -131,7 +131,7 @@ impl EventLoop {
     }
 
     fn do_chores(&mut self) {
-        self.clients.end_lingering(&mut self.cx);
+        self.clients.end_lingering(&mut self.cx, self.status.is_draining);
         self.cx.memory.sample();
         // An accept may have failed for lack of descriptors.
         self.has_backlog = true;

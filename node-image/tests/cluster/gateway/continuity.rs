@@ -204,6 +204,7 @@ fn a_draining_gateway_lets_a_transaction_finish_and_then_exits() {
     assert!(idle.read().is_err() && worker.read().is_err());
     until("it is unready", || gateway.get("/readyz").starts_with("HTTP/1.1 503").then_some(()));
     assert_eq!(busy.text("EXEC"), "[1]");
+    drop((idle, busy, worker));
     let status = gateway.process.wait_for(Duration::from_secs(20));
     assert_eq!(status.unwrap().code(), Some(0));
 }

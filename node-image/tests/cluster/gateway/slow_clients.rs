@@ -148,3 +148,20 @@ fn pipelined_subscriptions_reach_a_node_together_and_fail_one_by_one() {
         ["[subscribe, c1, 1]", "-NOPERM", "[subscribe, c2, 2]"]
     );
 }
+
+#[test]
+fn a_draining_gateway_answers_every_write_of_a_client_that_lags_and_keeps_sending() {
+    let (cluster, gateway) = three_shards(0, &["--drain-delay", "0"]);
+    let (mut client, node) = (gateway.open(), &cluster.nodes[2]);
+    assert_eq!(client.text("SETRANGE {a}large 9999 x"), "10000");
+    client.write(&b"GET {a}large\r\nINCR a\r\n".repeat(100)).unwrap();
+    eventually("they have run", || node.ask("GET a") == "100");
+    gateway.process.signal("TERM");
+    node.assert_for(Duration::from_secs(2), "it stays", || gateway.metric("clients") == Some(1));
+    for number in 1..=100 {
+        client.write(b"INCR a\r\n").unwrap();
+        assert!(client.read().unwrap().ends_with('x'));
+        assert_eq!(client.read().unwrap(), number.to_string());
+    }
+    assert_eq!((super::read_unless_closed(&mut client), node.ask("GET a")), (None, "100".into()));
+}
