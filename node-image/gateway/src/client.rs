@@ -133,7 +133,7 @@ pub(crate) struct Client {
     output: Buffer,
     /// When it last read some output, or had none.
     written_ms: u64,
-    /// When its output was last full. Until then, it has delayed its requests itself.
+    /// When its output was last full, or its first request answered. No later request was due.
     behind_ms: u64,
     /// What its connection buffers.
     socket_bytes: usize,
@@ -326,7 +326,11 @@ impl Client {
         self.input.shrink();
         self.output.shrink();
         self.shrink_lists();
-        let is_idle = self.queue.is_empty() && !self.is_waiting && self.subscriptions.is_none();
+        let awaits_node =
+            !self.is_stuck_for(1000, cx.now_ms) && (!self.queue.is_empty() || self.is_waiting);
+        let is_idle = !awaits_node
+            && self.subscriptions.is_none()
+            && self.exclusive != Some(Exclusive::Blocking);
         if is_idle && self.closing.is_none() && (1..=idle_ms).contains(&cx.settings.idle_timeout_ms)
         {
             self.close(cx, Closing::Now);

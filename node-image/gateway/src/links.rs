@@ -39,6 +39,8 @@ pub(crate) struct Link {
     pub(crate) sender: Option<u64>,
     /// The streams that wait to become the sender.
     pub(crate) next_senders: VecDeque<u64>,
+    /// The size of the requests on its streams that have no reply yet.
+    pub(crate) unanswered_bytes: usize,
     /// The scripts that the node is known to have.
     pub(crate) scripts: BTreeSet<Sha>,
     /// The node has said that nothing more will run.
@@ -79,6 +81,13 @@ impl Link {
 
     pub(crate) fn is_durable(&self) -> bool {
         self.view.as_ref().is_some_and(|view| view.is_durable)
+    }
+
+    /// Whether the node may be holding as many requests as it should.
+    #[inline]
+    pub(crate) fn is_congested(&self) -> bool {
+        let most = self.view.as_ref().and_then(|view| view.pipelined_bytes_max);
+        most.is_some_and(|most| self.unanswered_bytes > most)
     }
 
     pub(crate) fn has_marks(&self) -> bool {
@@ -164,6 +173,12 @@ impl Links {
 
     pub(crate) fn send(&mut self, index: usize, frame: &Frame<'_>) {
         self.get_mut(index).into_iter().for_each(|link| link.send(frame));
+    }
+
+    /// Requests of this size have their reply, or will get none.
+    #[inline]
+    pub(crate) fn on_settled(&mut self, index: usize, bytes: usize) {
+        self.get_mut(index).into_iter().for_each(|link| link.unanswered_bytes -= bytes);
     }
 
     /// The links whose node has introduced itself.

@@ -162,7 +162,9 @@ impl Clients {
             let is_open = connection.write(cx, index);
             let is_sent = cx.gateway.client_output(index).is_empty();
             match cx.gateway.closing(index) {
-                None if is_open => {
+                closing @ (None | Some(Closing::AfterOutput))
+                    if is_open && (closing.is_none() || !(connection.is_writable && is_sent)) =>
+                {
                     if connection.is_readable
                         && !connection.is_queued
                         && (connection.has_ended || cx.gateway.wants_input(index))
@@ -171,7 +173,6 @@ impl Clients {
                         self.to_read.push(index);
                     }
                 }
-                Some(Closing::AfterOutput) if is_open && !(connection.is_writable && is_sent) => {}
                 Some(Closing::AfterOutput) if is_open && !connection.has_ended => {
                     self.lingering.entry(index).or_insert_with(|| {
                         connection.socket.end_output();

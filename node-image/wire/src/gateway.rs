@@ -84,6 +84,8 @@ pub struct View {
     /// Whether its process has been the origin of a message. `None` from release 0.3.0, which also
     /// sends no [`Mark`].
     pub has_published: Option<bool>,
+    /// Above this size of the link's unanswered requests, streams should wait for their replies.
+    pub pipelined_bytes_max: Option<usize>,
 }
 
 /// Another node with data, to which the gateway should have a link.

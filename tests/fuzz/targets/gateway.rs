@@ -72,6 +72,7 @@ fn view(node: u8, slots: (u16, u16), bits: u8) -> Frame<'static> {
     view.node_id = NodeId([node; 20]).to_string();
     (view.slots, view.config_epoch) = (vec![slots], u64::from(bits >> 2));
     (view.is_sharded, view.is_durable) = (bits & 1 == 0, bits & 2 != 0);
+    view.pipelined_bytes_max = (node == 1).then_some(0);
     view.has_published = (bits & 12 != 12).then_some(bits & 4 != 0);
     Frame::View(view)
 }

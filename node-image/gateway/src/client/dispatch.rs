@@ -15,6 +15,9 @@ use crate::shared::Shared;
 /// The version of no route. Nothing follows a request that was sent by it, until that is answered.
 const DETOUR: u64 = 0;
 
+/// The pipeline that each stream may still have on a congested link.
+const CONGESTED_BYTES: usize = 1024;
+
 /// What can be done with an unsent request now.
 pub(super) enum Route {
     Link {
@@ -111,6 +114,9 @@ impl Client {
         match route {
             Route::Link { link, is_listener } => {
                 let stream = self.stream(cx, link, is_listener);
+                if cx.links.get(link).is_some_and(Link::is_congested) && self.is_ahead(stream) {
+                    return false;
+                }
                 self.send(cx, stream, asked == Some(link));
             }
             Route::Divided => {}
@@ -123,6 +129,17 @@ impl Client {
             }
         }
         true
+    }
+
+    /// Whether a stream has enough earlier requests to wait for. No client waits for another, since
+    /// that one may be blocked or not read.
+    fn is_ahead(&self, stream: usize) -> bool {
+        let pending = self.streams.get(stream).into_iter().flat_map(|stream| &stream.pending);
+        let mut bytes = 0;
+        pending.take_while(|one| one.sequence < self.cursor).any(|one| {
+            bytes += one.bytes as usize;
+            bytes >= CONGESTED_BYTES
+        })
     }
 
     /// No node can take the request at the cursor. Returns false if it has got an answer instead.
@@ -197,7 +214,9 @@ impl Client {
         let (Some(request), Some(stream)) = (request, self.streams.get_mut(stream)) else { return };
         request.state = State::Sent(if is_asking { DETOUR } else { self.version });
         let Some(link) = cx.links.get_mut(stream.link) else { return };
-        let mut pending = Pending { sequence, skipped: request.skipped, offset: link.output.end() };
+        let (bytes, offset) = (request.body.bytes(&self.input).len() as u32, link.output.end());
+        link.unanswered_bytes += bytes as usize;
+        let mut pending = Pending { sequence, skipped: request.skipped, bytes, offset };
         if let Some(extras) = &mut request.extras {
             (extras.ask, extras.is_blocked) = (None, false);
             if let Some(at_ms) = extras.timeout_at_ms.filter(|_| extras.delayed_ms.is_some()) {

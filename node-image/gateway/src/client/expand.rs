@@ -166,6 +166,9 @@ impl Client {
             _ if join.merge == Merge::Wait => self.on_waited(cx, &args, merged),
             _ => merged,
         };
+        if !reply::is_error(&reply) {
+            self.behind_ms = cx.now_ms;
+        }
         self.answer(self.first, reply);
     }
 

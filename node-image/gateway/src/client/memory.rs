@@ -86,12 +86,12 @@ impl Client {
     }
 
     /// A client that sends a whole pipeline before it reads would wait for ever, if input were not
-    /// read while output is stuck.
+    /// read while output is stuck. So a drain still reads from a closing client, and discards that.
     pub(crate) fn wants_input(&self, budget: &Budget) -> bool {
         let has_room = self.needs_input
             || self.input.end() - self.parsed < READ_AHEAD_BYTES
             || self.is_output_full(budget);
-        has_room && !self.has_ended && self.closing.is_none()
+        has_room && !self.has_ended && (self.closing.is_none() || self.last_offset.is_some())
     }
 
     #[inline]

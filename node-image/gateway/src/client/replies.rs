@@ -88,7 +88,12 @@ impl Client {
             return;
         }
         let (sequence, id, link) = (pending.sequence, stream.id, stream.link);
+        cx.links.on_settled(link, pending.bytes as usize);
         stream.pending.pop_front();
+        // A request that is divided again and again must still time out.
+        if sequence == self.first && self.queue.front().is_some_and(|it| it.kind != Kind::Part) {
+            self.behind_ms = cx.now_ms;
+        }
         let cause = std::mem::take(&mut stream.skipped_error);
         if sequence == self.first && self.queue.front().is_some_and(Request::is_forwarded) {
             self.output.push(&reply);

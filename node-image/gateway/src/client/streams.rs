@@ -44,6 +44,8 @@ pub(super) struct Pending {
     pub(super) sequence: u64,
     /// The replies that come before the one that counts.
     pub(super) skipped: u32,
+    /// Its part of [`Link::unanswered_bytes`].
+    pub(super) bytes: u32,
     /// None of it is in the link's output before this offset.
     pub(super) offset: u64,
 }
@@ -84,6 +86,10 @@ impl Stream {
             link.backlogged.push_back(self.id);
         }
         self.backlog.push_back((body.clone(), 0));
+    }
+
+    pub(super) fn unanswered_bytes(&self) -> usize {
+        self.pending.iter().map(|pending| pending.bytes as usize).sum()
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -133,6 +139,7 @@ impl Client {
                 stream.pending.push_back(Pending {
                     sequence: RESUBSCRIPTION,
                     skipped: 0,
+                    bytes: 0,
                     offset: 0,
                 });
                 stream.write(link, &self.input, &Body::Owned(request.into()));
@@ -211,6 +218,7 @@ impl Client {
     pub(super) fn close_streams(&mut self, cx: &mut Shared, goes: impl Fn(&Stream) -> bool) {
         for stream in self.streams.extract_if(.., |stream| goes(stream)) {
             cx.links.send(stream.link, &Frame::Close(stream.id));
+            cx.links.on_settled(stream.link, stream.unanswered_bytes());
             self.fences.take_if(|_| stream.is_listener);
         }
     }

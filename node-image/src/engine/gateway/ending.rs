@@ -123,7 +123,7 @@ pub(super) fn on_drained(core: &mut Core, id: ClientId) {
 }
 
 /// Sends a closed stream's last frame.
-fn announce(core: &mut Core, id: ClientId) {
+pub(super) fn announce(core: &mut Core, id: ClientId) {
     if let Some(stream) = core.clients.get_mut(id).and_then(|client| client.stream.as_mut())
         && let Some(link) = core.gateways.link(stream.link)
     {

@@ -234,11 +234,19 @@ pub(crate) fn before_last_save(core: &mut Core) {
             while input::next_client(core, index).is_some() {}
         }
         let links = core.gateways.links.iter().flatten();
-        let mut left: Vec<_> = links.flat_map(|link| link.streams.values().copied()).collect();
-        left.retain(|id| write_lease::lets_out(core, *id));
-        left.iter().for_each(|id| output::flush(core, *id));
+        for id in links.flat_map(|link| link.streams.values().copied()).collect::<Vec<_>>() {
+            if core.clients.get(id).is_some_and(|client| client.close_now) {
+                ending::announce(core, id);
+            } else if write_lease::lets_out(core, id) {
+                output::flush(core, id);
+            }
+        }
         output::send(core);
-        if left.is_empty() || core.shared.clock.now_ms() >= until_ms {
+        let is_sent =
+            |it: &Link| it.streams.is_empty() && it.outbox.is_empty() && !it.socket.holds_back();
+        if core.gateways.links.iter().flatten().all(is_sent)
+            || core.shared.clock.now_ms() >= until_ms
+        {
             return;
         }
         std::thread::sleep(Duration::from_millis(1));

@@ -14,7 +14,7 @@ pub(super) struct Announced {
     view: View,
     peers: Vec<Peer>,
     /// What the view depends on besides the routing. `None` after a change of that.
-    state: Option<[bool; 4]>,
+    state: Option<([bool; 4], Option<usize>)>,
     /// The slots that the routing gives to this node.
     owned: SlotSet,
     pub(super) owns_any: bool,
@@ -72,17 +72,20 @@ pub(super) fn first_frames(core: &mut Core) -> Vec<u8> {
 }
 
 fn refresh(core: &mut Core) {
+    // There are several gateways, and a buffer can have twice the size of its content.
+    let pipelined = core.memory.client_bytes_max.map(|bytes| bytes / 16);
     let has_published = core.gateways.origin.has_published;
     let state @ [serves, is_sharded, is_durable, _] =
         [serves(core), core.is_sharded(), core.config.is_durable(), has_published];
     let (announced, mut frames) = (&mut core.gateways.announced, Vec::new());
-    if announced.state.replace(state) == Some(state) {
+    if announced.state.replace((state, pipelined)) == Some((state, pipelined)) {
         return;
     }
     let mut view = View::default();
     view.node_id = core.routing.my_id.to_string();
     (view.config_epoch, view.is_sharded) = (core.routing.config_epoch(), is_sharded);
     (view.is_durable, view.has_published) = (is_durable, Some(has_published));
+    view.pipelined_bytes_max = pipelined;
     if serves {
         view.slots = announced.owned.ranges();
     }

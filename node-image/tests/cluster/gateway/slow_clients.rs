@@ -165,3 +165,26 @@ fn a_draining_gateway_answers_every_write_of_a_client_that_lags_and_keeps_sendin
     }
     assert_eq!((super::read_unless_closed(&mut client), node.ask("GET a")), (None, "100".into()));
 }
+
+#[test]
+fn pipelines_wait_in_the_gateway_while_their_node_pauses() {
+    let (cluster, gateway) = three_shards(0, &[]);
+    let mut admin = gateway.open();
+    assert_eq!(admin.text("CONFIG SET maxmemory-clients 4mb"), "OK");
+    assert_eq!(cluster.nodes[2].ask("CLIENT PAUSE 60000 WRITE"), "OK");
+    let pipeline = encode(&["SET", "a", &"x".repeat(1000)]).repeat(50);
+    let mut clients: Vec<_> = (0..200).map(|_| gateway.open()).collect();
+    clients.iter_mut().for_each(|client| client.write(&pipeline).unwrap());
+    eventually("all are read", || gateway.metric("requests_total") > Some(10_000));
+    assert_eq!(admin.text("CLIENT UNPAUSE"), "OK");
+    clients.iter_mut().for_each(|client| assert_eq!(client.pipeline(b"", 50), ["OK"; 50]));
+}
+
+#[test]
+fn the_idle_timeout_closes_a_client_that_has_stopped_reading() {
+    let (_cluster, gateway) = three_shards(0, &["--timeout", "2"]);
+    let mut client = gateway.open();
+    client.write(b"SETRANGE a 9999999 x\r\nGET a\r\n").unwrap();
+    eventually("it is read", || gateway.metric("requests_total") == Some(2));
+    eventually("it is closed", || gateway.metric("clients") == Some(0));
+}

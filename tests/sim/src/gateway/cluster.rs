@@ -129,6 +129,7 @@ impl Cluster {
         view.config_epoch = self.shards[node / 2].epoch;
         view.slots = self.groups_of(node, now_ms).map(range).collect();
         (view.is_sharded, view.is_durable) = (self.is_sharded, self.is_durable);
+        view.pipelined_bytes_max = node.is_multiple_of(3).then_some(20_000);
         view.has_published = Some(self.nodes[node].has_published);
         view
     }

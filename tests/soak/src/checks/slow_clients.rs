@@ -3,7 +3,7 @@
 //! Each gets every message or reply once and in order, or its connection closes. A planned change
 //! closes neither.
 
-use std::io::ErrorKind::{TimedOut, WouldBlock};
+use std::io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::sleep;
 use std::time::Duration;
@@ -104,6 +104,7 @@ impl Reader {
             Ok(Value::Error(_)) if !is_planned => due.to_string(),
             Ok(value) => leaves(&value).pop().unwrap_or_default(),
             Err(error) if matches!(error.kind(), TimedOut | WouldBlock) => "nothing".to_owned(),
+            Err(error) if error.kind() == Interrupted => return Ok(true),
             Err(_) => {
                 self.connection = None;
                 return Ok(false);

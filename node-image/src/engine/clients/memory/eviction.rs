@@ -80,7 +80,8 @@ impl Core {
     /// Short replies of a client that is evicted for something else are just dropped, as in Redis.
     fn explain_eviction(&mut self, id: ClientId, bytes: usize) {
         let Some(client) = self.clients.get_mut(id) else { return };
-        let has_run = !client.output.is_empty() || client.running_bytes > 0;
+        let has_run =
+            !client.output.is_empty() && !client.is_listener() || client.running_bytes > 0;
         let error = format!(
             "{} The node closed this connection, because its buffers of {bytes} bytes did not \
              fit. Send smaller requests, read replies sooner, or raise maxmemory-clients and the \
