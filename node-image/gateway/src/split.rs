@@ -155,7 +155,9 @@ pub(crate) fn transaction(bytes: &[u8], describe: &Describe, splits_any: bool) -
                 }
                 continue;
             }
-            (Spread::Many, _) | (_, Handling::Session | Handling::Tracking) => return None,
+            // For EVALSHA, each part would have to bring a copy of the script.
+            (Spread::Many, _)
+            | (_, Handling::Session | Handling::Tracking | Handling::ScriptBySha) => return None,
             (Spread::One(own), _) => slot = own,
             (Spread::None, _) => {}
         }

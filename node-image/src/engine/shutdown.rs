@@ -5,7 +5,7 @@
 //!           │   MOVED; 2 s, less without clients) ───────────────────────────┐
 //!           └─> wait for replicas (outside cluster mode; `shutdown-timeout`) ┴─> flush (log,
 //!               data files and nodes.conf reach the disk) ──> wait for the backup agent
-//!               ──> exit code 0
+//!               ──> deliver the output of gateways' clients ──> exit code 0
 //! ```
 //!
 //! A replica, a node without slots and a primary without a suitable replica go straight to the

@@ -86,12 +86,10 @@ impl Client {
         let Some(request) = self.queue.get_mut(index) else { return Route::Divided };
         request.state = if join.is_some() { State::Joining } else { State::Checking };
         request.extras().join = join;
-        let (caching, scripts) =
-            (request.extras().caching.clone(), request.extras().scripts.clone());
+        let caching = request.extras().caching.clone();
         let count = parts.len();
         for mut part in parts {
-            if caching.is_some() || !scripts.is_empty() {
-                part.extras().scripts.clone_from(&scripts);
+            if caching.is_some() {
                 part.extras().caching.clone_from(&caching);
             }
             self.enqueue(Request { kind: Kind::Part, ..part });

@@ -40,7 +40,7 @@ fn on_request_a_transaction_without_watch_is_divided_by_slot() {
     let commands = "PING; SET a 1 EX 99; MSET b 2 c 3; INCR a; MGET c x a; DEL b c x; LLEN a";
     let reply = exec(client, commands);
     assert!(reply.starts_with("[PONG, OK, OK, 2, [3, (nil), 2], 2, -WRONGTYPE"), "{reply}");
-    for whole in ["RENAME a b", "SELECT 0", "FLUSHALL"] {
+    for whole in ["RENAME a b", "SELECT 0", "FLUSHALL", "EVALSHA 0 1 a"] {
         assert!(exec(client, &format!("INCR a; INCR b; {whole}")).starts_with("-CROSSSLOT"));
     }
     assert_eq!(client.text("WATCH a"), "OK");
