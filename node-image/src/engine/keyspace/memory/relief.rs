@@ -11,6 +11,9 @@
 //!   above `hard` after that        a replica takes a full sync, which rebuilds the heap
 //! ```
 //!
+//! A rebuild is slow, and gains nothing with many small collections. After such a one, the next
+//! waits for `hard`.
+//!
 //! A backfill on a full cache makes such gaps, since an index seldom fits where evicted keys were.
 //! Its runs begin below `soft`, and it waits for each.
 
@@ -40,10 +43,27 @@ pub(super) struct Relief {
     floor: Option<(usize, usize)>,
     /// Set while a run is in progress.
     run: Option<Thresholds>,
-    is_second_run: bool,
+    /// The resident set before the second run, while that is in progress.
+    rebuilt_from: Option<usize>,
+    /// The last rebuild has freed next to nothing, and memory has been tight ever since.
+    is_rebuild_futile: bool,
     /// A sample of this turn has found the run in progress.
     is_behind: bool,
     holds_stream: bool,
+}
+
+impl Relief {
+    /// A run has ended. Returns true if a rebuild follows it.
+    fn on_run_end(&mut self, marks: Thresholds, resident: usize, may_rebuild: bool) -> bool {
+        if let Some(before) = self.rebuilt_from.take() {
+            self.is_rebuild_futile &= resident + (marks.hard - marks.soft) / 8 > before;
+        } else if may_rebuild && (!self.is_rebuild_futile || resident > marks.hard) {
+            (self.rebuilt_from, self.is_rebuild_futile) = (Some(resident), true);
+            return true;
+        }
+        (self.run, self.holds_stream) = (None, false);
+        false
+    }
 }
 
 fn is_streaming(core: &Core) -> bool {
@@ -76,8 +96,9 @@ pub(super) fn on_sample(core: &mut Core, marks: Thresholds, resident: usize, ste
         core.memory.relief.run = Some(marks);
     }
     // Neither a primary's run nor a rebuild is worth its time once the excess has passed.
-    let is_costly = !replays && !is_backfill || core.memory.relief.is_second_run;
-    if is_costly && resident < marks.soft - (marks.hard - marks.soft) / 2 {
+    let is_costly = !replays && !is_backfill || core.memory.relief.rebuilt_from.is_some();
+    let has_passed = resident < marks.soft - (marks.hard - marks.soft) / 2;
+    if is_costly && has_passed {
         core.memory.defrag.cancel();
     }
     let state = &mut core.memory.relief;
@@ -85,6 +106,9 @@ pub(super) fn on_sample(core: &mut Core, marks: Thresholds, resident: usize, ste
     state.floor = Some((floor.0.min(resident), floor.1.min(gaps)));
     state.holds_stream =
         replays && state.run.is_some() && resident > marks.soft.midpoint(marks.hard);
+    // Once a rebuild has let the stream go on, new writes hide what it frees.
+    let has_helped = state.rebuilt_from.is_some() && !state.holds_stream;
+    state.is_rebuild_futile &= !has_passed && !has_helped;
 }
 
 pub(super) fn on_turn(core: &mut Core) {
@@ -96,13 +120,15 @@ pub(super) fn on_turn(core: &mut Core) {
     allocator::give_back_now();
     let resident = resident_bytes();
     let is_high = resident > marks.soft.midpoint(marks.hard) && is_fragmented(core, marks);
-    if is_high && replays(core) && !std::mem::replace(&mut core.memory.relief.is_second_run, true) {
+    let may_rebuild = is_high && replays(core);
+    if core.memory.relief.on_run_end(marks, resident, may_rebuild) {
         // A value and its payload fit the margin above the hard mark.
-        let bytes_max = ((marks.hard - marks.soft) / 2).min(REBUILT_BYTES_MAX);
+        let margin = marks.hard - marks.soft;
+        let used = resident.saturating_sub(marks.hard).min(margin / 2);
+        let bytes_max = ((margin - used) / 2).min(REBUILT_BYTES_MAX);
         return core.memory.defrag.force(Defrag::rebuilding(bytes_max));
     }
-    let floor = Some((resident, resident.saturating_sub(core.counted_bytes())));
-    core.memory.relief = Relief { floor, ..Relief::default() };
+    core.memory.relief.floor = Some((resident, resident.saturating_sub(core.counted_bytes())));
     if resident > marks.hard && is_high && is_streaming(core) {
         memory_limit::rebuild(core);
     }
@@ -116,4 +142,17 @@ pub(crate) fn holds_stream(core: &Core) -> bool {
 /// Whether a run is in progress. Backfills wait for it.
 pub(crate) fn is_compacting(core: &Core) -> bool {
     core.memory.relief.run.is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rebuild_that_frees_nothing_is_not_repeated_below_the_hard_mark() {
+        let (marks, mut relief) = (Thresholds { soft: 560, hard: 600 }, Relief::default());
+        let mut rebuilds = |resident| relief.on_run_end(marks, resident, true);
+        assert_eq!([595, 585, 590, 589].map(&mut rebuilds), [true, false, true, false]);
+        assert_eq!([593, 597, 601, 601].map(&mut rebuilds), [false, false, true, false]);
+    }
 }
