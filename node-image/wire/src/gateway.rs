@@ -53,6 +53,12 @@ pub const HEARTBEAT_MS: u64 = 200;
 /// arguments. It runs none, and answers `+OK` or the first `NOPERM`.
 pub const CHECK_PERMISSIONS: &[u8] = b"_permissions";
 
+/// Takes the first command from the arguments of [`CHECK_PERMISSIONS`]. `None` if it is malformed.
+pub fn take_command<'a>(args: &mut &'a [&'a [u8]]) -> Option<&'a [&'a [u8]]> {
+    let count: usize = str::from_utf8(args.split_off_first()?).ok()?.parse().ok()?;
+    args.split_off(..count).filter(|command| !command.is_empty())
+}
+
 /// How a gateway introduces itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

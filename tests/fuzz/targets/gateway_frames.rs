@@ -2,7 +2,7 @@
 //! round of encoding.
 #![no_main]
 
-use holdfast_wire::gateway::{Frame, PAYLOAD_BYTES_MAX};
+use holdfast_wire::gateway::{Frame, PAYLOAD_BYTES_MAX, take_command};
 use libfuzzer_sys::fuzz_target;
 
 fn check(mut bytes: &[u8]) {
@@ -17,7 +17,18 @@ fn check(mut bytes: &[u8]) {
     }
 }
 
+/// The arguments of a check of permissions, separated by spaces.
+fn check_commands(bytes: &[u8]) {
+    let args: Vec<&[u8]> = bytes.split(|byte| *byte == b' ').collect();
+    let (mut rest, mut taken) = (&args[..], 0);
+    while let Some(command) = take_command(&mut rest) {
+        taken += 1 + command.len();
+        assert!(!command.is_empty() && args[..taken].ends_with(command) && rest == &args[taken..]);
+    }
+}
+
 fuzz_target!(|bytes: &[u8]| {
+    check_commands(bytes);
     check(bytes);
     // A valid header is hard to guess, and the payload is what matters.
     if let Some((kind, payload)) = bytes.split_first() {

@@ -1,6 +1,6 @@
 //! Lets a gateway check a user's permissions for a whole request, before it divides that.
 
-use holdfast_wire::gateway::Frame;
+use holdfast_wire::gateway::{Frame, take_command};
 
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
@@ -21,12 +21,10 @@ pub(crate) fn report(core: &mut Core, id: ClientId) {
 
 /// Answers [`holdfast_wire::gateway::CHECK_PERMISSIONS`], given its arguments.
 #[cold]
-pub(crate) fn check(core: &mut Core, id: ClientId, mut args: &[&[u8]]) -> Result<(), CommandError> {
-    while let Some((count, rest)) = args.split_first() {
-        let count = str::from_utf8(count).ok().and_then(|text| text.parse().ok());
-        let request;
-        (request, args) =
-            count.and_then(|count| rest.split_at_checked(count)).ok_or(CommandError::SYNTAX)?;
+pub(crate) fn check(core: &mut Core, id: ClientId, args: &[&[u8]]) -> Result<(), CommandError> {
+    let mut rest = args;
+    while !rest.is_empty() {
+        let request = take_command(&mut rest).ok_or(CommandError::SYNTAX)?;
         acl::check_carried(core, id, dispatch::find(core.commands, request)?, request)?;
     }
     Ok(())
