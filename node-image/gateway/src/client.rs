@@ -135,6 +135,9 @@ pub(crate) struct Client {
     written_ms: u64,
     /// When its output was last full, or its first request answered. No later request was due.
     behind_ms: u64,
+    /// When a part was last answered. It counts only for later parts, because a request that is
+    /// divided again and again must still time out.
+    part_answered_ms: u64,
     /// What its connection buffers.
     socket_bytes: usize,
     turn: Turn,
@@ -320,14 +323,18 @@ impl Client {
             return self.close(cx, Closing::Now);
         }
         self.abandon_silent_streams(cx);
+        let is_stuck = self.is_stuck_for(1000, cx.now_ms);
+        // Its requests wait for the client itself, so they must not slow down others (G4).
+        for stream in self.streams.iter_mut().filter(|_| is_stuck) {
+            cx.links.on_settled(stream.link, stream.take_unanswered_bytes());
+        }
         if idle_ms < 1000 {
             return;
         }
         self.input.shrink();
         self.output.shrink();
         self.shrink_lists();
-        let awaits_node =
-            !self.is_stuck_for(1000, cx.now_ms) && (!self.queue.is_empty() || self.is_waiting);
+        let awaits_node = !is_stuck && (!self.queue.is_empty() || self.is_waiting);
         let is_idle = !awaits_node
             && self.subscriptions.is_none()
             && self.exclusive != Some(Exclusive::Blocking);

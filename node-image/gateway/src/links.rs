@@ -39,7 +39,7 @@ pub(crate) struct Link {
     pub(crate) sender: Option<u64>,
     /// The streams that wait to become the sender.
     pub(crate) next_senders: VecDeque<u64>,
-    /// The size of the requests on its streams that have no reply yet.
+    /// The size of the requests that have no reply yet, unless their client is blocked or stuck.
     pub(crate) unanswered_bytes: usize,
     /// The scripts that the node is known to have.
     pub(crate) scripts: BTreeSet<Sha>,

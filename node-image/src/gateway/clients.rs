@@ -27,6 +27,10 @@ const LINGER_MS: u64 = 1000;
 /// replies from the sockets' buffers, and send a request for each.
 const QUIET_MS: u64 = 10_000;
 
+/// A client that was sent more than this may have replies in this host's send buffer, however long
+/// it has been quiet. Its socket stays until it closes, or the drain ends.
+const SURELY_RECEIVED_BYTES: u64 = 16 * 1024;
+
 struct Connection {
     socket: Socket,
     /// The peer is not on this host, and `protected-mode` is on.
@@ -44,6 +48,7 @@ struct Connection {
     socket_bytes: usize,
     /// When it last sent or took some bytes.
     active_ms: u64,
+    sent_bytes: u64,
 }
 
 #[derive(Default)]
@@ -109,6 +114,7 @@ impl Clients {
             has_ended: false,
             is_writable: true,
             socket_bytes: 0,
+            sent_bytes: 0,
             active_ms: 0,
         };
         cx.gateway.set_connection_bytes(cx.memory.add_connection(is_secured));
@@ -188,7 +194,10 @@ impl Clients {
     pub(super) fn end_lingering(&mut self, cx: &mut Context, is_draining: bool) {
         let may_be_reading = |index: &usize| {
             let connection = self.connections.get(*index).and_then(Option::as_ref);
-            is_draining && connection.is_some_and(|it| cx.now_ms < it.active_ms + QUIET_MS)
+            is_draining
+                && connection.is_some_and(|it| {
+                    cx.now_ms < it.active_ms + QUIET_MS || it.sent_bytes > SURELY_RECEIVED_BYTES
+                })
         };
         let over = self.lingering.iter().filter(|(_, until_ms)| **until_ms <= cx.now_ms);
         let over: Vec<usize> =
@@ -257,6 +266,7 @@ impl Connection {
             match self.socket.write(cx.gateway.client_output(index)) {
                 Ok(count) => {
                     (left, self.active_ms) = (left.saturating_sub(count), cx.now_ms);
+                    self.sent_bytes += count as u64;
                     cx.gateway.on_client_written(index, count);
                     cx.memory.on_moved(count);
                     left = left.min(cx.gateway.client_output(index).len());

@@ -86,7 +86,7 @@ impl Client {
     fn try_to_send(&mut self, cx: &mut Shared) -> bool {
         let (sequence, version, is_dismissed) = (self.cursor, self.version, self.is_dismissed);
         let is_leaving = self.has_ended || self.exclusive == Some(Exclusive::Stopping);
-        let behind_ms = self.behind_ms;
+        let (behind_ms, part_ms) = (self.behind_ms, self.part_answered_ms);
         let Some(request) = self.request_mut(sequence) else { return false };
         if is_dismissed || is_leaving && request.kind == Kind::Blocking {
             request.state = State::Last;
@@ -95,7 +95,8 @@ impl Client {
         let (target, timeout_ms) = (request.target, cx.settings.request_timeout_ms);
         let extras = request.extras.as_deref();
         let delayed_ms = extras.and_then(|extras| extras.delayed_ms);
-        let is_overdue = delayed_ms.is_some_and(|ms| cx.now_ms >= ms.max(behind_ms) + timeout_ms);
+        let due_ms = if request.kind == Kind::Part { behind_ms.max(part_ms) } else { behind_ms };
+        let is_overdue = delayed_ms.is_some_and(|ms| cx.now_ms >= ms.max(due_ms) + timeout_ms);
         let refusal = extras.and_then(|extras| extras.refusal.as_ref());
         let is_resting = refusal.is_some_and(|r| r.version == version && cx.now_ms < r.retry_ms);
         let asked = extras.and_then(|extras| cx.links.of_node(&extras.ask?.to_string()));
@@ -145,12 +146,13 @@ impl Client {
     /// No node can take the request at the cursor. Returns false if it has got an answer instead.
     fn keeps_waiting(&mut self, cx: &mut Shared, is_overdue: bool, is_down: bool) -> bool {
         let Some(request) = self.request_mut(self.cursor) else { return true };
-        // A worker that is closed at once would reconnect in a tight loop.
-        let fails = is_overdue || is_down && request.kind != Kind::Blocking;
-        let extras = request.extras();
-        let delayed_ms = *extras.delayed_ms.get_or_insert(cx.now_ms);
+        let (kind, extras) = (request.kind, request.extras());
+        let has_waited = cx.now_ms >= *extras.delayed_ms.get_or_insert(cx.now_ms) + SILENCE_MS;
+        // A client that is closed at once would reconnect in a tight loop.
+        let fails_early = kind != Kind::Blocking && (has_waited || !cx.settings.closes_on_failure);
+        let fails = is_overdue || is_down && fails_early;
         // A switchover must not make a list seem empty.
-        let may_time_out = extras.is_blocked || cx.now_ms >= delayed_ms + SILENCE_MS;
+        let may_time_out = extras.is_blocked || has_waited;
         if may_time_out && extras.timeout_at_ms.is_some_and(|at_ms| at_ms <= cx.now_ms) {
             self.answer(self.cursor, self.null_array());
             return false;
@@ -214,7 +216,10 @@ impl Client {
         let (Some(request), Some(stream)) = (request, self.streams.get_mut(stream)) else { return };
         request.state = State::Sent(if is_asking { DETOUR } else { self.version });
         let Some(link) = cx.links.get_mut(stream.link) else { return };
-        let (bytes, offset) = (request.body.bytes(&self.input).len() as u32, link.output.end());
+        // Waiting workers must not keep the link congested.
+        let is_counted = request.kind != Kind::Blocking;
+        let bytes = if is_counted { request.body.bytes(&self.input).len() as u32 } else { 0 };
+        let offset = link.output.end();
         link.unanswered_bytes += bytes as usize;
         let mut pending = Pending { sequence, skipped: request.skipped, bytes, offset };
         if let Some(extras) = &mut request.extras {

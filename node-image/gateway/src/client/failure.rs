@@ -133,8 +133,8 @@ impl Client {
 
     pub(crate) fn on_stream_end(&mut self, cx: &mut Shared, id: u64, mut ending: Ending<'_>) {
         let Some(index) = self.find_stream(id) else { return };
-        let stream = self.streams.swap_remove(index);
-        cx.links.on_settled(stream.link, stream.unanswered_bytes());
+        let mut stream = self.streams.swap_remove(index);
+        cx.links.on_settled(stream.link, stream.take_unanswered_bytes());
         if stream.is_forwarding {
             // Nothing can follow half a reply.
             return self.close(cx, Closing::Now);

@@ -90,9 +90,10 @@ impl Client {
         let (sequence, id, link) = (pending.sequence, stream.id, stream.link);
         cx.links.on_settled(link, pending.bytes as usize);
         stream.pending.pop_front();
-        // A request that is divided again and again must still time out.
-        if sequence == self.first && self.queue.front().is_some_and(|it| it.kind != Kind::Part) {
-            self.behind_ms = cx.now_ms;
+        match self.queue.front().filter(|_| sequence == self.first).map(|request| request.kind) {
+            Some(Kind::Part) => self.part_answered_ms = cx.now_ms,
+            Some(_) => self.behind_ms = cx.now_ms,
+            None => {}
         }
         let cause = std::mem::take(&mut stream.skipped_error);
         if sequence == self.first && self.queue.front().is_some_and(Request::is_forwarded) {

@@ -88,8 +88,9 @@ impl Stream {
         self.backlog.push_back((body.clone(), 0));
     }
 
-    pub(super) fn unanswered_bytes(&self) -> usize {
-        self.pending.iter().map(|pending| pending.bytes as usize).sum()
+    /// Takes its part of [`Link::unanswered_bytes`].
+    pub(super) fn take_unanswered_bytes(&mut self) -> usize {
+        self.pending.iter_mut().map(|pending| std::mem::take(&mut pending.bytes) as usize).sum()
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -216,9 +217,9 @@ impl Client {
 
     /// Their pending requests are forgotten.
     pub(super) fn close_streams(&mut self, cx: &mut Shared, goes: impl Fn(&Stream) -> bool) {
-        for stream in self.streams.extract_if(.., |stream| goes(stream)) {
+        for mut stream in self.streams.extract_if(.., |stream| goes(stream)) {
             cx.links.send(stream.link, &Frame::Close(stream.id));
-            cx.links.on_settled(stream.link, stream.unanswered_bytes());
+            cx.links.on_settled(stream.link, stream.take_unanswered_bytes());
             self.fences.take_if(|_| stream.is_listener);
         }
     }

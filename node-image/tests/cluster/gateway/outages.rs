@@ -61,3 +61,16 @@ fn an_unknown_outcome_closes_a_blocked_client_and_on_request_any_other() {
         assert_eq!(read_unless_closed(&mut worker), None);
     }
 }
+
+#[test]
+fn a_long_outage_does_not_make_a_client_reconnect_in_a_tight_loop() {
+    let options = ["--close-on-failure", "yes", "--request-timeout", "2"];
+    let (mut cluster, gateway) = three_shards(0, &options);
+    cluster.nodes[2].kill();
+    for attempt in 0..3 {
+        let (mut client, start) = (gateway.open(), Instant::now());
+        client.send(&["GET", "a"]).unwrap();
+        assert_eq!(read_unless_closed(&mut client), None);
+        assert!(start.elapsed() > Duration::from_millis(900), "attempt {attempt}");
+    }
+}

@@ -157,7 +157,7 @@ fn a_draining_gateway_answers_every_write_of_a_client_that_lags_and_keeps_sendin
     client.write(&b"GET {a}large\r\nINCR a\r\n".repeat(100)).unwrap();
     eventually("they have run", || node.ask("GET a") == "100");
     gateway.process.signal("TERM");
-    node.assert_for(Duration::from_secs(2), "it stays", || gateway.metric("clients") == Some(1));
+    node.assert_for(Duration::from_secs(12), "it stays", || gateway.metric("clients") == Some(1));
     for number in 1..=100 {
         client.write(b"INCR a\r\n").unwrap();
         assert!(client.read().unwrap().ends_with('x'));
@@ -178,6 +178,28 @@ fn pipelines_wait_in_the_gateway_while_their_node_pauses() {
     eventually("all are read", || gateway.metric("requests_total") > Some(10_000));
     assert_eq!(admin.text("CLIENT UNPAUSE"), "OK");
     clients.iter_mut().for_each(|client| assert_eq!(client.pipeline(b"", 50), ["OK"; 50]));
+}
+
+#[test]
+fn neither_a_blocked_client_nor_one_that_does_not_read_holds_back_the_pipelines_of_others() {
+    let (cluster, gateway) = three_shards(0, &[]);
+    let (node, mut stuck) = (&cluster.nodes[2], gateway.open());
+    assert_eq!(stuck.text("SETRANGE a 9999999 x"), "10000000");
+    assert_eq!(stuck.text("CONFIG SET maxmemory-clients 32mb"), "OK");
+    let key = format!("{{a}}{}", "x".repeat(2 << 20));
+    let _worker = super::block(&gateway, node, &format!("BLPOP {key} 0"));
+    stuck.send(&["MGET", "a", &key]).unwrap();
+    eventually("it has run", || node.ask("INFO commandstats").contains("cmdstat_mget"));
+    assert_eq!(node.ask("CLIENT PAUSE 60000 WRITE"), "OK");
+    let pipeline = encode(&["SET", "a", &"x".repeat(1000)]).repeat(20);
+    let mut writers = Vec::new();
+    eventually("a whole pipeline reaches the node", || {
+        stuck.send(&["PING"]).unwrap();
+        writers.push(gateway.open());
+        writers.last_mut().unwrap().write(&pipeline).unwrap();
+        std::thread::sleep(Duration::from_millis(200));
+        node.ask("CLIENT LIST").contains(&format!(" qbuf={} ", pipeline.len()))
+    });
 }
 
 #[test]
