@@ -163,7 +163,7 @@ impl Run<'_> {
     fn episode(&mut self, episode: &Episode) -> Verdict {
         let (cluster, mut rules) = (self.cluster, Guarantee::of(episode));
         let (began_ms, is_over, losses) = (now_ms(), AtomicBool::new(false), losses(cluster));
-        let slow = SlowClients::start(cluster, episode);
+        let slow = SlowClients::start(cluster, episode)?;
         let (step_ms, actions, served) = scope(|scope| {
             let slow = scope.spawn(|| slow.map_or(Ok(0), |it| it.run(cluster, &is_over)));
             self.workloads.iter().for_each(|it| it.start(scope, cluster, &is_over));

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use holdfast_wire::resp::Value;
 
-use super::{Check, Verdict};
+use super::{Check, Verdict, eventually};
 use crate::client::{Connection, command};
 use crate::cluster::{Cluster, Pod, Role};
 use crate::plan::Episode;
@@ -39,12 +39,23 @@ struct Reader {
 
 impl SlowClients {
     /// Builds up both backlogs. `None` without a gateway.
-    pub(crate) fn start(cluster: &Cluster<'_>, episode: &Episode) -> Option<Self> {
-        let gateway = cluster.refresh().into_iter().find(|pod| pod.role == Role::Gateway)?;
+    pub(crate) fn start(cluster: &Cluster<'_>, episode: &Episode) -> Verdict<Option<Self>> {
+        let serves = |pod: &Pod| pod.role == Role::Gateway && !pod.is_terminating;
+        let connect = |gateway| {
+            Self::connect(cluster, gateway, episode.is_invisible())
+                .ok_or_else(|| Check::Writes.violation("the slow clients cannot subscribe"))
+        };
+        let found = || cluster.refresh().into_iter().find(serves).map(connect).transpose();
+        let Some(mut clients) = eventually(found)? else { return Ok(None) };
+        (0..BACKLOG).try_for_each(|_| clients.publish(VALUE_BYTES))?;
+        Ok(Some(clients))
+    }
+
+    fn connect(cluster: &Cluster<'_>, gateway: Pod, is_planned: bool) -> Option<Self> {
         let open = || Connection::as_application(cluster.platform, &gateway);
-        let (mut subscriber, mut reader, publisher) = (open()?, open()?, open());
+        let (mut subscriber, mut reader, publisher) = (open()?, open()?, Some(open()?));
         for line in ["SUBSCRIBE slow", "SSUBSCRIBE slow"] {
-            subscriber.call(&[command(line)]).ok()?;
+            subscriber.call(&[command(line)]).ok().filter(|it| !matches!(it, Value::Error(_)))?;
         }
         let script = format!("return(ARGV[1]..string.rep('x',{VALUE_BYTES}))");
         let requests = (0..BACKLOG).map(|n| command(format!("EVAL_RO {script} 1 slow {n}")));
@@ -54,16 +65,13 @@ impl SlowClients {
             expected: vec![true; count],
             next: 0,
         });
-        let is_planned = episode.is_invisible();
-        let mut clients = Self { gateway, is_planned, publisher, subscriber, reader };
-        (0..BACKLOG).for_each(|_| clients.publish(VALUE_BYTES));
-        Some(clients)
+        Some(Self { gateway, is_planned, publisher, subscriber, reader })
     }
 
     /// Reads slowly until the episode is over, and then the rest. Returns how many are still open.
     pub(crate) fn run(mut self, cluster: &Cluster<'_>, is_over: &AtomicBool) -> Verdict<usize> {
         for round in (1..usize::MAX).take_while(|_| !is_over.load(Relaxed)) {
-            self.publish(0);
+            self.publish(0)?;
             sleep(Duration::from_millis(300));
             // These few are in the socket, whatever fails.
             if round % 10 == 0 && round < BACKLOG {
@@ -84,14 +92,16 @@ impl SlowClients {
         Ok(open)
     }
 
-    fn publish(&mut self, bytes: usize) {
-        let Some(publisher) = &mut self.publisher else { return };
+    fn publish(&mut self, bytes: usize) -> Verdict {
+        let Some(publisher) = &mut self.publisher else { return Ok(()) };
         // While the first shard is down, PUBLISH uses another, and they have no common order.
         let verb = if self.is_planned { "PUBLISH" } else { "SPUBLISH" };
         let line = format!("{verb} slow {}{}", self.subscriber.expected.len(), "x".repeat(bytes));
         let reply = publisher.call(&[command(line)]);
         self.subscriber.expected.push(matches!(reply, Ok(Value::Integer(_))));
         self.publisher.take_if(|_| reply.is_err());
+        let is_right = !(self.is_planned && matches!(reply, Ok(Value::Error(_))));
+        Check::Writes.require(is_right, || format!("PUBLISH in a planned change: {reply:?}"))
     }
 }
 

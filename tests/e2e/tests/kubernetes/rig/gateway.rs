@@ -66,6 +66,7 @@ fn plain_clients_stay_connected_through_an_update_scaling_and_a_killed_primary()
     });
     world.wait_whole("cache", &password);
     clients.finish(Some(&crash));
+    PlainClients::start(&url, "reconnected").finish(None);
     assert_eq!(processes(&world, &world.gateways("cache")), gateways);
     world.end();
 }

@@ -49,9 +49,15 @@ struct Library {
     /// The prefix of its keys.
     name: String,
     writer: JoinHandle<(Connection, Vec<Round>)>,
-    /// The jobs and the errors that it got.
-    worker: JoinHandle<Vec<Value>>,
-    subscriber: JoinHandle<Vec<Value>>,
+    worker: JoinHandle<Received>,
+    subscriber: JoinHandle<Received>,
+}
+
+/// The jobs of a worker, or the messages of a subscriber.
+struct Received {
+    /// How often it got that of each round.
+    counts: BTreeMap<usize, usize>,
+    is_closed: bool,
 }
 
 struct Connection {
@@ -92,24 +98,28 @@ impl PlainClients {
             let worker = spawn(move || {
                 let pop = [format!("BLPOP {}:jobs 0", worker.name)];
                 let jobs = until_end(|| {
-                    let reply = worker.call(&pop).remove(0);
-                    reply.get(1).unwrap_or(&reply).clone()
+                    worker.send(&pop);
+                    let reply = worker.receive()?.remove(0);
+                    Some(reply.get(1).unwrap_or(&reply).clone())
                 });
-                assert_eq!(worker.id(), worker_id, "the worker of {} has reconnected", worker.name);
+                let is_same = jobs.is_closed || worker.id() == worker_id;
+                assert!(is_same, "the worker of {} has reconnected", worker.name);
                 jobs
             });
-            let subscriber = spawn(move || until_end(|| subscriber.receive().remove(0)));
+            let subscriber = spawn(move || until_end(|| subscriber.receive()?.pop()));
             this.libraries.push(Library { name, writer, worker, subscriber });
         }
         this
     }
 
     /// Stops the load, and checks everything that the clients saw. Only the rounds that overlap
-    /// `crash` may have lost something, and only one of them may have failed.
+    /// `crash` may have lost something, and only one of them may have failed. A crash closes
+    /// the subscribers, and any worker whose pop has an unknown outcome.
     pub(super) fn finish(mut self, crash: Option<&Range<Instant>>) {
         // So that some rounds follow the last change.
         sleep(Duration::from_secs(1));
         self.stop.store(true, Relaxed);
+        let mut has_worker = false;
         for Library { name, writer, worker, subscriber } in self.libraries.drain(..) {
             let (mut connection, rounds) = join(writer);
             let (jobs, messages) = (join(worker), join(subscriber));
@@ -118,13 +128,14 @@ impl PlainClients {
             let stored = counts(lists.iter().flat_map(|list| list.as_array().unwrap()));
             assert!(stored.values().all(|count| *count == 1), "{name} has repeated a write");
 
-            for replies in [rounds.iter().map(Round::error).collect(), errors(&jobs)] {
-                let errors: Vec<&str> = replies.into_iter().flatten().collect();
-                let is_in_flight = |error: &&str| error.starts_with("UNKNOWN") && crash.is_some();
-                assert!(errors.len() <= 1 && errors.iter().all(is_in_flight), "{name}: {errors:?}");
-            }
-            let (jobs, messages) = (counts(jobs.iter()), counts(messages.iter()));
-            assert!(messages.values().all(|count| *count == 1), "{name} got a message twice");
+            let errors: Vec<&str> = rounds.iter().filter_map(Round::error).collect();
+            let is_in_flight = |error: &&str| error.starts_with("UNKNOWN") && crash.is_some();
+            assert!(errors.len() <= 1 && errors.iter().all(is_in_flight), "{name}: {errors:?}");
+            assert!(crash.is_some() || !jobs.is_closed, "the worker of {name} was closed");
+            has_worker |= !jobs.is_closed;
+            assert_eq!(messages.is_closed, crash.is_some(), "the subscriber of {name}");
+            let is_whole = messages.counts.iter().enumerate().all(|(at, got)| got == (&at, &1));
+            assert!(is_whole, "{name} has missed a message, or got one twice");
             for (number, round) in rounds.iter().enumerate() {
                 if crash.is_some_and(|it| round.time.start < it.end && it.start < round.time.end) {
                     continue;
@@ -132,8 +143,11 @@ impl PlainClients {
                 let about = format!("round {number} of {name}: {:?}", round.replies);
                 assert!(round.error().is_none(), "an error in {about}");
                 assert!(appends(number).all(|id| stored.contains_key(&id)), "a loss in {about}");
-                assert_eq!(jobs.get(&number), Some(&1), "the job of {about}");
-                assert_eq!(messages.get(&number), Some(&1), "the message of {about}");
+                let is_later = crash.is_some_and(|it| it.end <= round.time.start);
+                for (what, received) in [("job", &jobs), ("message", &messages)] {
+                    let count = (!(is_later && received.is_closed)).then_some(&1);
+                    assert_eq!(received.counts.get(&number), count, "the {what} of {about}");
+                }
                 let values: Vec<_> = (0..STRINGS).map(|key| format!("{number}/{key}")).collect();
                 assert_eq!(round.replies.last(), Some(&json!(values)), "MGET in {about}");
             }
@@ -141,6 +155,7 @@ impl PlainClients {
             println!("{name}: {} rounds, the longest took {:.1?}", rounds.len(), longest.unwrap());
             assert!(crash.is_none_or(|it| rounds.last().unwrap().time.start > it.end), "{name}");
         }
+        assert!(has_worker, "the workers of the other shards were closed too");
     }
 
     fn connect(&mut self, name: &str, program: &[String], url: &str) -> Connection {
@@ -164,16 +179,19 @@ impl Drop for PlainClients {
 
 impl Connection {
     fn call(&mut self, commands: &[String]) -> Vec<Value> {
+        self.send(commands);
+        self.receive().unwrap_or_else(|| panic!("a connection of {} has closed", self.name))
+    }
+
+    fn send(&mut self, commands: &[String]) {
         let commands: Vec<Vec<&str>> = commands.iter().map(|it| it.split(' ').collect()).collect();
         // If the process has exited, `receive` says so.
         let _ = self.input.write_all(format!("{}\n", json!(commands)).as_bytes());
-        self.receive()
     }
 
-    fn receive(&mut self) -> Vec<Value> {
-        let line = self.output.next();
-        let line = line.unwrap_or_else(|| panic!("a connection of {} has closed", self.name));
-        serde_json::from_str(&line.unwrap()).unwrap()
+    /// `None` if the connection has closed, which ends the process.
+    fn receive(&mut self) -> Option<Vec<Value>> {
+        Some(serde_json::from_str(&self.output.next()?.unwrap()).unwrap())
     }
 
     /// redis-py would replace a connection that was closed while it was idle.
@@ -201,16 +219,13 @@ impl Connection {
 impl Round {
     /// An error, and by preference one that is not `UNKNOWN`.
     fn error(&self) -> Option<&str> {
-        errors(&self.replies).into_iter().flatten().min_by_key(|it| it.starts_with("UNKNOWN"))
+        let errors = self.replies.iter().filter_map(|reply| reply["error"].as_str());
+        errors.min_by_key(|error| error.starts_with("UNKNOWN"))
     }
 }
 
 fn appends(round: usize) -> Range<usize> {
     round * APPENDS..(round + 1) * APPENDS
-}
-
-fn errors(replies: &[Value]) -> Vec<Option<&str>> {
-    replies.iter().map(|reply| reply["error"].as_str()).collect()
 }
 
 /// How often each number occurs.
@@ -222,8 +237,16 @@ fn counts<'a>(replies: impl Iterator<Item = &'a Value>) -> BTreeMap<usize, usize
     counts
 }
 
-fn until_end(next: impl FnMut() -> Value) -> Vec<Value> {
-    std::iter::repeat_with(next).take_while(|value| *value != END).collect()
+fn until_end(mut next: impl FnMut() -> Option<Value>) -> Received {
+    let mut values = Vec::new();
+    let is_closed = loop {
+        match next() {
+            Some(value) if value != END => values.push(value),
+            last => break last.is_none(),
+        }
+    };
+    assert_eq!(values.iter().find(|value| !value.is_string()), None);
+    Received { counts: counts(values.iter()), is_closed }
 }
 
 fn join<T>(client: JoinHandle<T>) -> T {
