@@ -89,6 +89,7 @@ enum ReplyMode {
 pub(crate) struct Client {
     index: usize,
     opening: Opening,
+    connected_ms: u64,
     /// Its TLS handshake is over.
     is_started: bool,
     /// Protected mode: it is not admitted by a default user without a password.
@@ -166,7 +167,14 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(index: usize, opening: Opening, now_ms: u64) -> Self {
-        Self { index, opening, active_ms: now_ms, trusted_ms: now_ms, ..Self::default() }
+        Self {
+            index,
+            opening,
+            connected_ms: now_ms,
+            active_ms: now_ms,
+            trusted_ms: now_ms,
+            ..Self::default()
+        }
     }
 
     pub(crate) fn start(&mut self, certificate: Vec<u8>, needs_password: bool) {

@@ -145,14 +145,14 @@ impl Client {
 
     /// No node can take the request at the cursor. Returns false if it has got an answer instead.
     fn keeps_waiting(&mut self, cx: &mut Shared, is_overdue: bool, is_down: bool) -> bool {
-        let Some(request) = self.request_mut(self.cursor) else { return true };
-        let (kind, extras) = (request.kind, request.extras());
-        let has_waited = cx.now_ms >= *extras.delayed_ms.get_or_insert(cx.now_ms) + SILENCE_MS;
         // A client that is closed at once would reconnect in a tight loop.
-        let fails_early = kind != Kind::Blocking && (has_waited || !cx.settings.closes_on_failure);
-        let fails = is_overdue || is_down && fails_early;
+        let is_new = cx.settings.closes_on_failure && cx.now_ms < self.connected_ms + SILENCE_MS;
+        let Some(request) = self.request_mut(self.cursor) else { return true };
+        let fails = is_overdue || is_down && !is_new && request.kind != Kind::Blocking;
+        let extras = request.extras();
+        let delayed_ms = *extras.delayed_ms.get_or_insert(cx.now_ms);
         // A switchover must not make a list seem empty.
-        let may_time_out = extras.is_blocked || has_waited;
+        let may_time_out = extras.is_blocked || cx.now_ms >= delayed_ms + SILENCE_MS;
         if may_time_out && extras.timeout_at_ms.is_some_and(|at_ms| at_ms <= cx.now_ms) {
             self.answer(self.cursor, self.null_array());
             return false;

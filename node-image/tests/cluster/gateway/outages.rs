@@ -68,7 +68,7 @@ fn a_long_outage_does_not_make_a_client_reconnect_in_a_tight_loop() {
     let (mut cluster, gateway) = three_shards(0, &options);
     cluster.nodes[2].kill();
     for attempt in 0..3 {
-        let (mut client, start) = (gateway.open(), Instant::now());
+        let (start, mut client) = (Instant::now(), gateway.open());
         client.send(&["GET", "a"]).unwrap();
         assert_eq!(read_unless_closed(&mut client), None);
         assert!(start.elapsed() > Duration::from_millis(900), "attempt {attempt}");
