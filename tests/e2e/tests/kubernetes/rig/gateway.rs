@@ -154,6 +154,7 @@ fn follow_a_switchover(world: &World, password: &str) {
         &format!("PASSWORD={password}"),
         &installed("venv/bin/python"),
         &in_repository("tests/compat/suites/clients.d/sentinel/redis_py.py"),
+        "writer",
     ]);
     let stored = || -> BTreeSet<String> {
         cmd("LRANGE").arg("redis-py").arg(&[0, -1]).query(&mut read(&new[0]).unwrap()).unwrap()
