@@ -60,10 +60,11 @@ impl Shutdown {
 }
 
 impl Node {
-    /// `CLUSTER FAILOVER`.
+    /// `CLUSTER FAILOVER`. A takeover needs no other node, so it is answered once it is durable.
     pub(crate) fn fail_over(&mut self, token: Token, kind: FailoverKind) {
         let result = self.start_failover(kind).map(|()| Reply::Ok);
-        self.answer(token, result);
+        let after = if result.is_ok() && self.is_primary() { self.durably() } else { None };
+        self.answer_after(token, result, after);
     }
 
     /// Starts a switchover on a replica that is in sync, or on its primary. Returns false if none

@@ -283,10 +283,13 @@ impl Bus {
         let next = self.record.written(ticket);
         self.events.push_back(Event::Persisted { ticket });
         self.links.release(self.record.durable(), &mut self.events);
-        self.release_answers();
+        self.release_answers(|asker| matches!(asker, Asker::Import(_) | Asker::Thread(_)));
         if let Some(next) = next {
             self.write_down(next);
         }
+        // A client may rely on its reply at once, so the new routing must precede it.
+        self.work_off();
+        self.release_answers(|_| true);
     }
 
     fn persist_failed(&mut self, ticket: Ticket) {

@@ -73,9 +73,14 @@ impl Bus {
         }
     }
 
-    pub(super) fn release_answers(&mut self) {
+    /// Sends the answers that have become durable, to the chosen requesters.
+    pub(super) fn release_answers(&mut self, is_chosen: fn(&Asker) -> bool) {
         for answer in std::mem::take(&mut self.held_answers) {
-            self.answer_when_durable(answer);
+            if self.askers.get(&answer.token.0).is_none_or(is_chosen) {
+                self.answer_when_durable(answer);
+            } else {
+                self.held_answers.push(answer);
+            }
         }
     }
 

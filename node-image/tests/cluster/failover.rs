@@ -153,6 +153,15 @@ fn a_primary_that_dies_before_its_file_holds_the_data_does_not_bring_older_data_
 }
 
 #[test]
+fn a_node_serves_the_first_request_after_its_takeover() {
+    let mut cluster = Cluster::create(1, 1, &[]);
+    wait_replicated(&cluster);
+    cluster.nodes[0].kill();
+    let requests = b"CLUSTER FAILOVER TAKEOVER\r\nSET key value\r\n";
+    assert_eq!(cluster.nodes[1].open().pipeline(requests, 2), ["OK", "OK"]);
+}
+
+#[test]
 fn the_log_calls_a_failed_node_by_its_human_name() {
     let mut cluster = Cluster::create(3, 0, &["--cluster-announce-human-nodename", "ada"]);
     let called = format!("{} (ada)", cluster.nodes[2].id());

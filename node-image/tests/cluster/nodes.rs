@@ -176,7 +176,9 @@ impl Cluster {
             can_take_over(&node.state(), &running.map(Server::state).collect::<Vec<_>>())
         });
         assert_eq!(node.command("CLUSTER FAILOVER"), "OK");
-        eventually("it is the primary", || node.state().role == NodeRole::Primary);
+        // An elected node calls itself a primary while it still saves its claim, before it serves.
+        let serves = || !node.ask("INFO replication").contains("role:slave");
+        eventually("it is the primary", || serves() && node.state().role == NodeRole::Primary);
     }
 
     /// Waits until every running node sees a healthy cluster and every replica is in sync.

@@ -270,6 +270,17 @@ fn force_and_takeover_need_less() {
 }
 
 #[test]
+fn a_takeover_that_was_acknowledged_survives_a_crash() {
+    let mut net = Net::cluster(1, 1);
+    net.kill(0);
+    net.hosts[1].disk_ms = 50;
+    net.ok(1, ClusterCommand::Failover(FailoverKind::Takeover));
+    net.kill(1);
+    net.start(1);
+    assert!(net.node(1).is_primary());
+}
+
+#[test]
 fn a_restarted_replica_that_takes_over_keeps_the_slots_when_its_primary_returns() {
     let mut net = Net::cluster(1, 1);
     // Twice, because the order of the ids would settle a tie.

@@ -172,7 +172,9 @@ impl Cluster {
     pub(crate) fn fail_over(&self, replica: usize, how: &[&str]) {
         let node = &self.nodes[replica];
         assert_eq!(node.control(&[&["CLUSTER", "FAILOVER"], how].concat()).unwrap(), "OK");
-        eventually("the replica is promoted", || node.is_primary());
+        // An elected node calls itself a primary while it still saves its claim, before it serves.
+        let serves = || node.ask("INFO replication").contains("role:master") && node.is_primary();
+        eventually("the replica is promoted", serves);
     }
 
     fn set_term(&mut self, term: Option<String>) {
