@@ -53,6 +53,11 @@ pub(super) struct Relief {
 }
 
 impl Relief {
+    /// A rebuild skips the values that a snapshot shares, so it says nothing about the next one.
+    fn on_snapshot(&mut self) {
+        self.is_rebuild_futile &= self.rebuilt_from.is_none();
+    }
+
     /// A run has ended. Returns true if a rebuild follows it.
     fn on_run_end(&mut self, marks: Thresholds, resident: usize, may_rebuild: bool) -> bool {
         if let Some(before) = self.rebuilt_from.take() {
@@ -115,6 +120,9 @@ pub(super) fn on_turn(core: &mut Core) {
     if std::mem::take(&mut core.memory.relief.is_behind) {
         defrag::run_for(core, SAMPLE_SLICE);
     }
+    if core.store.has_snapshots() {
+        core.memory.relief.on_snapshot();
+    }
     let has_ended = !core.memory.defrag.is_forced();
     let Some(marks) = core.memory.relief.run.filter(|_| has_ended) else { return };
     allocator::give_back_now();
@@ -154,5 +162,15 @@ mod tests {
         let mut rebuilds = |resident| relief.on_run_end(marks, resident, true);
         assert_eq!([595, 585, 590, 589].map(&mut rebuilds), [true, false, true, false]);
         assert_eq!([593, 597, 601, 601].map(&mut rebuilds), [false, false, true, false]);
+    }
+
+    #[test]
+    fn only_a_snapshot_during_a_rebuild_excuses_it() {
+        let (marks, mut relief) = (Thresholds { soft: 560, hard: 600 }, Relief::default());
+        assert!(relief.on_run_end(marks, 590, true));
+        relief.on_snapshot();
+        assert_eq!([590; 3].map(|it| relief.on_run_end(marks, it, true)), [false, true, false]);
+        relief.on_snapshot();
+        assert!(!relief.on_run_end(marks, 590, true));
     }
 }
