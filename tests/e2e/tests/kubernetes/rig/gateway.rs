@@ -40,7 +40,7 @@ fn processes(world: &World, pods: &[Pod]) -> Vec<(String, u64)> {
 
 #[test]
 #[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT) and tests/compat/apps/install"]
-fn plain_clients_stay_connected_through_an_update_scaling_and_a_killed_primary() {
+fn plain_clients_stay_connected_through_planned_changes_and_writers_through_a_crash() {
     let world = World::on_rig("plain-clients");
     world.create("cache", "shards: 3\ngateway: {}\nupdate: {maxParallelShards: 3}");
     let (url, password) = (gateway_url(&world), world.password("cache"));
