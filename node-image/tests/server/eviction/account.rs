@@ -143,7 +143,7 @@ fn a_long_text_is_indexed_everywhere_or_refused() {
     let mut client = node.client();
     assert_eq!(client.ask("FT.CREATE i PREFIX 1 log: SCHEMA body TEXT tags TAG"), "OK");
     assert_eq!(client.ask("FT.CREATE j ON JSON SCHEMA $.body AS body TEXT"), "OK");
-    fill(&mut client, 30);
+    fill(&mut client, 24);
     replicate(&replica, &node);
     let (fitting, long) = (log_file(40_000), log_file(300_000));
     assert_eq!(text(&client.call(&["HSET", "log:1", "body", &fitting])), "1");
