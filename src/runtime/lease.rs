@@ -16,6 +16,8 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
@@ -262,9 +264,9 @@ impl Leadership {
 
     /// Renews the Lease until it is lost, and returns the reason.
     pub async fn keep(&self) -> LeaseError {
-        let mut last_attempt = Instant::now();
+        let mut last_attempt = self.started;
         loop {
-            // An attempt that timed out has waited long enough: the next gets a new connection.
+            // A slow attempt has waited long enough.
             tokio::time::sleep_until(last_attempt + self.settings.retry_period).await;
             last_attempt = Instant::now();
             let Err(e) = self.renew().await else { continue };
@@ -299,12 +301,7 @@ impl Leadership {
     /// Rereads the Lease after a conflict. A manual edit, or our write with a lost reply, is fine.
     async fn adopt_foreign_edit(&self) -> Result<Lease, LeaseError> {
         let name = || self.settings.name.clone();
-        let get = self.api.get(&self.settings.name);
-        let lease = match tokio::time::timeout(self.settings.retry_period, get).await {
-            Err(_) => return Err(LeaseError::Deadline { name: name() }),
-            Ok(Err(e)) => return Err(LeaseError::Api { name: name(), source: Box::new(e) }),
-            Ok(Ok(lease)) => lease,
-        };
+        let lease = self.hedged(|| self.api.get(&self.settings.name)).await?;
         if holder_of(&lease) != self.settings.identity
             || token_of(&lease) != self.token.load(Ordering::Acquire)
         {
@@ -326,17 +323,43 @@ impl Leadership {
     }
 
     async fn write(&self, desired: Lease) -> Result<Lease, LeaseError> {
-        let name = || self.settings.name.clone();
         let params = PostParams::default();
-        let write = self.api.replace(&self.settings.name, &params, &desired);
-        match tokio::time::timeout(self.settings.retry_period, write).await {
-            Ok(Ok(lease)) => Ok(lease),
-            Ok(Err(kube::Error::Api(status))) if status.code == 409 => {
-                Err(LeaseError::Lost { name: name(), holder: "another operator".to_owned() })
+        self.hedged(|| self.api.replace(&self.settings.name, &params, &desired)).await
+    }
+
+    /// Sends a request again after each retry period, and keeps the earlier ones open. A dead
+    /// connection needs the former, and a slow server the latter. Only the first one's error
+    /// counts: a later write may meet the effect of an earlier one whose reply is still to come.
+    async fn hedged<F>(&self, send: impl Fn() -> F) -> Result<Lease, LeaseError>
+    where
+        F: Future<Output = kube::Result<Lease>>,
+    {
+        let (mut open, mut is_first) = (FuturesUnordered::new(), true);
+        let mut ticks = tokio::time::interval(self.settings.retry_period);
+        let deadline = Instant::now() + self.settings.renew_deadline / 2;
+        let failure = loop {
+            tokio::select! {
+                biased;
+                Some(answer) = open.next() => match answer {
+                    (_, Ok(lease)) => return Ok(lease),
+                    (true, Err(error)) => break Some(error),
+                    (false, Err(_)) => {}
+                },
+                () = tokio::time::sleep_until(deadline) => break None,
+                _ = ticks.tick() => {
+                    let is_first = std::mem::take(&mut is_first);
+                    open.push(send().map(move |result| (is_first, result)));
+                }
             }
-            Ok(Err(e)) => Err(LeaseError::Api { name: name(), source: Box::new(e) }),
-            Err(_) => Err(LeaseError::Deadline { name: name() }),
-        }
+        };
+        let name = self.settings.name.clone();
+        Err(match failure {
+            Some(kube::Error::Api(status)) if status.code == 409 => {
+                LeaseError::Lost { name, holder: "another operator".to_owned() }
+            }
+            Some(error) => LeaseError::Api { name, source: Box::new(error) },
+            None => LeaseError::Deadline { name },
+        })
     }
 }
 

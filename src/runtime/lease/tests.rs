@@ -81,6 +81,8 @@ mod api_server {
         pub(super) lease: Arc<Mutex<Option<Value>>>,
         pub(super) is_dumb: Arc<AtomicBool>,
         pub(super) requests: Arc<AtomicUsize>,
+        /// Each reply takes this long, after its request has had its effect.
+        pub(super) delay: std::time::Duration,
     }
 
     impl ApiServer {
@@ -112,6 +114,7 @@ mod api_server {
             let method = request.method().clone();
             let body = request.into_body().collect().await.unwrap().to_bytes();
             let (code, answer) = self.decide(&method, serde_json::from_slice(&body).ok());
+            tokio::time::sleep(self.delay).await;
             let mut response = Response::new(Full::new(Bytes::from(answer.to_string())));
             *response.status_mut() = hyper::StatusCode::from_u16(code).unwrap();
             response
@@ -232,4 +235,16 @@ async fn an_edit_by_hand_costs_nobody_the_lease() {
     assert_eq!(held["metadata"]["labels"]["by"], "hand");
     leader.renew().await.unwrap();
     assert!(leader.is_valid());
+}
+
+#[tokio::test]
+async fn replies_that_take_longer_than_the_retry_period_renew_the_lease() {
+    let server = ApiServer { delay: Duration::from_millis(300), ..ApiServer::default() };
+    let settings = LeaseSettings { renew_deadline: AGES, ..quick("a") };
+    let leader = acquire(&server.client().await, &settings).await;
+    leader.renew().await.unwrap();
+    server.lease.lock().unwrap().as_mut().unwrap()["metadata"]["resourceVersion"] = "77".into();
+    leader.renew().await.unwrap();
+    leader.raise_above(41).await.unwrap();
+    assert_eq!(leader.show_token(), 42);
 }
