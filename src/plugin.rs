@@ -30,12 +30,11 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::{Api, Client, Config, ResourceExt};
-use serde::Deserialize;
+use kube::{Api, Client, Config, Resource, ResourceExt};
 
 use crate::api::{LABEL_CLUSTER, RedisCluster, RedisClusterSpec};
-use crate::runtime::proxy;
 use crate::runtime::terminal::exit_code;
+use crate::runtime::{manifest, proxy};
 use figures::{Current, Scope};
 
 /// Manage Holdfast RedisClusters.
@@ -426,15 +425,23 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
 fn spec_in(path: &Path, name: &str) -> Result<RedisClusterSpec, PluginError> {
     let failed =
         |why: String| PluginError::Refused(format!("failed to read {}: {why}", path.display()));
-    let text = std::fs::read_to_string(path).map_err(|e| failed(e.to_string()))?;
-    for document in serde_norway::Deserializer::from_str(&text) {
-        let object = serde_json::Value::deserialize(document).map_err(|e| failed(e.to_string()))?;
-        if object["kind"] == "RedisCluster" && object["metadata"]["name"] == name {
-            let spec = serde_path_to_error::deserialize(&object["spec"]);
-            return spec.map_err(|e| failed(format!("in its spec, {e}")));
-        }
+    let objects = manifest::read(path).map_err(|e| failed(e.to_string()))?;
+    // kubectl applies them in order.
+    let object = objects
+        .iter()
+        .rfind(|object| object["kind"] == "RedisCluster" && object["metadata"]["name"] == name)
+        .ok_or_else(|| failed(format!("it contains no RedisCluster named {name}")))?;
+    let (version, unknown) = (RedisCluster::api_version(&()), manifest::unknown_fields(object));
+    if object["apiVersion"] != *version {
+        return Err(failed(format!("apiVersion must be {version}")));
+    } else if !unknown.is_empty() {
+        return Err(failed(format!(
+            "correct or remove the unknown fields: {}",
+            unknown.join(", ")
+        )));
     }
-    Err(failed(format!("it contains no RedisCluster named {name}")))
+    let spec = serde_path_to_error::deserialize(&object["spec"]);
+    spec.map_err(|e| failed(format!("in its spec, {e}")))
 }
 
 async fn show_status(

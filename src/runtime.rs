@@ -1,5 +1,5 @@
 //! What the stages with I/O share: the API client, the watch caches, connections to nodes, the
-//! leader's Lease, events and metrics. Logging and terminal output are here too.
+//! leader's Lease, events and metrics. Logging, terminal output and manifest files are here too.
 
 pub(crate) mod agent;
 pub mod cache;
@@ -7,6 +7,7 @@ pub mod events;
 pub mod lease;
 pub mod link;
 pub mod logging;
+pub(crate) mod manifest;
 pub mod metrics;
 pub mod proxy;
 pub mod terminal;

@@ -3,36 +3,30 @@
 //! They are applied like `kubectl apply --server-side`, with kubectl's field manager, so that a
 //! later apply by the user has no conflicts.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use holdfast_api_store::object::{self, text};
 use holdfast_api_store::patch::Patch;
 use holdfast_api_store::{Context, FieldValidation, Target};
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::LocalError;
 use super::api::Api;
+use crate::runtime::manifest::{ManifestError, read};
 
 /// Applies every document of every file; returns their names.
 pub fn apply(api: &Api, files: &[PathBuf]) -> Result<Vec<String>, LocalError> {
     let mut names = Vec::new();
     for file in files {
-        for document in read(file)? {
+        let fail = |error: ManifestError| LocalError::Manifest {
+            file: file.clone(),
+            what: error.to_string(),
+        };
+        for document in read(file).map_err(fail)? {
             names.push(apply_one(api, file, &document)?);
         }
     }
     Ok(names)
-}
-
-fn read(file: &Path) -> Result<Vec<Value>, LocalError> {
-    let fail = |what: String| LocalError::Manifest { file: file.to_owned(), what };
-    let content = fs::read_to_string(file).map_err(|e| fail(e.to_string()))?;
-    serde_norway::Deserializer::from_str(&content)
-        .map(|document| Value::deserialize(document).map_err(|e| fail(e.to_string())))
-        .filter(|document| !matches!(document, Ok(Value::Null)))
-        .collect()
 }
 
 fn apply_one(api: &Api, file: &Path, document: &Value) -> Result<String, LocalError> {

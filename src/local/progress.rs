@@ -89,8 +89,20 @@ fn one_line(cluster: &Value) -> String {
         message if !message.is_empty() && phase != "Creating" => {
             format!("{name} {phase}: {message}")
         }
-        _ => format!("{name} [{bar}] {ready_nodes}/{nodes} nodes, {slots}/16384 slots, {phase}"),
+        _ => {
+            let cause = obstacle(cluster).map(|cause| format!(": {cause}")).unwrap_or_default();
+            format!(
+                "{name} [{bar}] {ready_nodes}/{nodes} nodes, {slots}/16384 slots, {phase}{cause}"
+            )
+        }
     }
+}
+
+/// Why the cluster will not become Ready by itself.
+fn obstacle(cluster: &Value) -> Option<&str> {
+    let found = ["Stalled", "PodsBlocked"].into_iter().filter_map(|kind| condition(cluster, kind));
+    let mut holding = found.filter(|one| text(one, &["status"]) == "True");
+    holding.next().map(|one| text(one, &["message"]))
 }
 
 /// Instructions for using the running clusters.
@@ -154,4 +166,19 @@ fn login(api: &Api, cluster: &serde_json::Value) -> Option<String> {
     let secret = api.read(|store| store.get(&secret)).ok()?;
     let password = String::from_utf8(unbase64(text(&secret, &["data", "password"]))?).ok()?;
     Some(format!(" -a {password} --no-auth-warning"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn the_line_of_a_cluster_that_cannot_start_has_the_cause() {
+        let line = |status: &str| {
+            let stalled = json!({"type": "Stalled", "status": status, "message": "spec.a: is odd"});
+            super::one_line(&json!({"status": {"phase": "Invalid", "conditions": [stalled]}}))
+        };
+        assert!(line("True").ends_with("Invalid: spec.a: is odd"));
+        assert!(line("False").ends_with("Invalid"));
+    }
 }
