@@ -38,7 +38,8 @@ pub(super) const LASTING: [&str; 13] = [
 ];
 
 pub(super) fn failed(failure: &Failure) -> Judgement {
-    let mut known = LASTING.into_iter().chain(["SourceUnavailable", "StoreUnavailable"]);
+    let mut known =
+        LASTING.into_iter().chain(["AwaitingArchive", "SourceUnavailable", "StoreUnavailable"]);
     (
         false,
         known.find(|one| *one == failure.reason).unwrap_or("ClusterUnavailable"),

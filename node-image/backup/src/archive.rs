@@ -26,6 +26,7 @@ pub(crate) use publish::Urgency;
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
 
 use holdfast_wire::ledger::Lineage;
 use holdfast_wire::log_mark::{self, Position, StreamMark};
@@ -35,6 +36,9 @@ use crate::error::{Reason, Result, lock};
 use crate::format::Snapshot;
 use chain::next_second;
 use publish::Stored;
+
+/// Even an idle archive advances within this time. Otherwise its cluster may be gone.
+pub(crate) const SILENCE: Duration = Duration::from_secs(7 * 60);
 
 /// The mark that a request of the stream carries.
 pub(crate) fn mark_in(args: &[&[u8]]) -> Result<Option<StreamMark>> {

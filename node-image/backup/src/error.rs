@@ -12,6 +12,7 @@ pub(crate) type Result<T = ()> = std::result::Result<T, Error>;
 pub(crate) enum Reason {
     AccessDenied,
     AgentTooSmall,
+    AwaitingArchive,
     AwaitingPromotion,
     BackupNotFound,
     BucketNotFound,
@@ -38,6 +39,7 @@ impl Reason {
         match self {
             Self::AccessDenied => "AccessDenied",
             Self::AgentTooSmall => "AgentTooSmall",
+            Self::AwaitingArchive => "AwaitingArchive",
             Self::AwaitingPromotion => "AwaitingPromotion",
             Self::BackupNotFound => "BackupNotFound",
             Self::BucketNotFound => "BucketNotFound",

@@ -49,6 +49,10 @@ pub(crate) trait Source<T: Destination> {
     fn settle(&mut self, _: &View, _: &mut T) -> Result {
         Ok(())
     }
+    /// Why new writes may be going elsewhere. It is reported, and holds nothing back.
+    fn doubt(&mut self, _: &T) -> Option<Error> {
+        None
+    }
     /// Up to `bytes_max` of a shard's stream from the offset `from` on. Empty if no more have
     /// arrived, and `None` if they never will.
     fn read(&mut self, shard: &ShardView, from: u64, bytes_max: usize) -> Result<Option<Vec<u8>>>;
@@ -199,6 +203,7 @@ impl Follower {
             });
             stepped.hold = Some(why.into());
         }
+        stepped.hold = stepped.hold.or_else(|| round.source.doubt(round.target).map(Into::into));
         self.state.consent = stepped.hold.as_ref().and_then(|hold| hold.consent.clone());
         Ok(stepped)
     }

@@ -91,6 +91,7 @@ fn attempt(agent: &Agent, job: &Job, target: &mut Target) -> Result<String> {
         Job::Recovery(job) => {
             let store = restore::find_cluster(job)?;
             let selection = restore::select(&store, job.backup.as_deref(), job.target_ms)?;
+            selection.check_archived(now_ms())?;
             (restore::restore(&store, &selection, target, meter, now_ms())?, selection.to_string())
         }
         Job::Files(location, paths) => {

@@ -7,6 +7,7 @@
 mod backed;
 mod copy;
 mod ends;
+mod namesakes;
 mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,10 +20,12 @@ use super::{Destination, ShardView, Size, Source, View};
 use crate::archive::Chain;
 use crate::error::{Error, Reason, Result};
 use crate::meter::{date, now_ms};
+use crate::restore::clusters;
 use crate::target::Target;
 pub(crate) use backed::Backed;
 use ends::Scans;
 pub(crate) use ends::scan_anything;
+use namesakes::Namesakes;
 use streams::Streams;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -31,6 +34,7 @@ pub(crate) struct Archived {
     streams: Streams,
     delay_ms: i64,
     scans: Scans,
+    namesakes: Namesakes,
     /// The last view, and when it was made.
     view: Option<(Instant, Result<View>)>,
     /// By the name of a shard in that view, the index of its chain.
@@ -52,6 +56,7 @@ impl Archived {
             streams: Streams::new(job),
             delay_ms,
             scans: Scans::default(),
+            namesakes: Namesakes::default(),
             view: None,
             chains: BTreeMap::new(),
             early_ms: None,
@@ -129,6 +134,18 @@ impl Source<Target> for Archived {
             self.view = None;
         }
         Ok(())
+    }
+
+    fn doubt(&mut self, target: &Target) -> Option<Error> {
+        // This cluster's own backups may have the source's name too.
+        let own_id = &target.identity().cluster_id;
+        let is_own = |name: &str| name.rsplit_once('.').is_some_and(|it| own_id.starts_with(it.1));
+        let list = || {
+            let all = clusters(&self.streams.job.location).ok()?;
+            Some(all.into_iter().filter(|name| !is_own(name)).collect())
+        };
+        let last_ms = self.streams.found.history.catalog.last_ms();
+        self.namesakes.doubt((self.streams.directory()?, last_ms), now_ms(), list)
     }
 
     fn read(&mut self, shard: &ShardView, from: u64, bytes_max: usize) -> Result<Option<Vec<u8>>> {

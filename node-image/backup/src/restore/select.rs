@@ -5,10 +5,10 @@ use std::fmt;
 use holdfast_wire::backup_agent::{Location, RecoveryJob};
 use holdfast_wire::slot::{SLOTS, SlotSet};
 
-use crate::archive::{ChainRange, History};
+use crate::archive::{ChainRange, History, SILENCE};
 use crate::error::{Reason, Result};
 use crate::format::{Manifest, SNAPSHOTS, ShardBackup};
-use crate::meter::date;
+use crate::meter::{date, now_ms};
 use crate::store::{Bucket, Store};
 
 pub(crate) enum Selection {
@@ -26,6 +26,14 @@ impl fmt::Display for Selection {
 }
 
 impl Selection {
+    /// Fails if the time is not archived yet.
+    pub(crate) fn check_archived(&self, now_ms: i64) -> Result {
+        match self {
+            Self::Time(history, at_ms) => check_archived(history.catalog.end_ms(), *at_ms, now_ms),
+            Self::Backup(_) => Ok(()),
+        }
+    }
+
     pub(super) fn segments<'a>(&'a self) -> Result<Vec<ChainRange<'a>>> {
         match self {
             Self::Backup(Manifest { shards, .. }) => {
@@ -55,6 +63,21 @@ impl Selection {
             }),
         }
     }
+}
+
+/// Fails if an archive that ends at `end_ms` is still being written, and will reach `at_ms` soon.
+fn check_archived(end_ms: Option<i64>, at_ms: i64, now_ms: i64) -> Result {
+    let is_near = |ms: i64| ms.abs_diff(now_ms) <= SILENCE.as_millis() as u64;
+    let is_open = |end_ms: &i64| is_near(*end_ms) && is_near(at_ms);
+    let Some(end_ms) = end_ms.filter(is_open).filter(|end_ms| *end_ms < at_ms) else {
+        return Ok(());
+    };
+    Reason::AwaitingArchive.fail(format!(
+        "waiting for the archive to reach targetTime {}; it ends at {}, and an idle source uploads \
+         every 6 minutes. If the source is gone, choose that time or an earlier one",
+        date(at_ms),
+        date(end_ms)
+    ))
 }
 
 fn listed(items: impl IntoIterator<Item = String>) -> String {
@@ -108,7 +131,7 @@ pub(crate) fn find_cluster(job: &RecoveryJob) -> Result<Bucket> {
 /// A cluster that was created again has several histories. Returns the only one that has the time
 /// or the backup. The newest is never assumed, because it may be the empty one after an accident.
 fn choose<'a>(histories: Vec<(&'a String, &dyn Store)>, job: &RecoveryJob) -> Result<&'a String> {
-    let (mut fitting, mut summaries) = (Vec::new(), Vec::new());
+    let (mut fitting, mut summaries, mut end_ms) = (Vec::new(), Vec::new(), None);
     for (directory, store) in histories {
         let (catalog, ids) = (History::read(store)?.history.catalog, store.backup_ids()?);
         let windows = catalog.windows();
@@ -117,6 +140,7 @@ fn choose<'a>(histories: Vec<(&'a String, &dyn Store)>, job: &RecoveryJob) -> Re
             (None, None) if !windows.is_empty() => true,
             (None, backup) => ids.iter().any(|(id, _)| is_meant(id, backup)),
         };
+        end_ms = end_ms.max(catalog.end_ms());
         fitting.extend(fits.then_some(directory));
         let archive = windows.first().zip(windows.last()).map(|((from_ms, _), (_, to_ms))| {
             format!(", archive from {} to {}", date(*from_ms), date(*to_ms))
@@ -130,10 +154,13 @@ fn choose<'a>(histories: Vec<(&'a String, &dyn Store)>, job: &RecoveryJob) -> Re
     let summaries = listed(summaries);
     match (fitting.as_slice(), job.target_ms) {
         ([directory], _) => Ok(directory),
-        ([], Some(at_ms)) => Reason::OutsideWindow.fail(format!(
-            "no history of that cluster has targetTime {}; there are: {summaries}",
-            date(at_ms)
-        )),
+        ([], Some(at_ms)) => {
+            check_archived(end_ms, whole_second(at_ms), now_ms())?;
+            Reason::OutsideWindow.fail(format!(
+                "no history of that cluster has targetTime {}; there are: {summaries}",
+                date(at_ms)
+            ))
+        }
         ([], None) => Reason::BackupNotFound
             .fail(format!("no history of that cluster has such a backup; there are: {summaries}")),
         _ => Reason::BackupNotFound.fail(format!(
@@ -190,5 +217,18 @@ pub(crate) fn select(
             "no such backup; the complete backups are: {}",
             listed(all.into_iter().rev())
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_is_waited_for_only_after_the_end_of_an_archive_that_goes_on() {
+        let waits =
+            |at_s: i64, now_s: i64| check_archived(Some(0), at_s * 1000, now_s * 1000).is_err();
+        assert_eq!([waits(1, 400), waits(0, 400), waits(1, 500)], [true, false, false]);
+        assert!(!waits(3600, 1), "a mistake in the time zone");
     }
 }

@@ -54,6 +54,11 @@ impl Bucket {
         Self { prefix: format!("{directory}/"), ..self }
     }
 
+    /// The argument of [`Self::within`].
+    pub(crate) fn directory(&self) -> &str {
+        self.prefix.trim_end_matches('/')
+    }
+
     /// The directories at the top.
     pub(crate) fn directories(&self) -> Result<Vec<String>> {
         let listed = self.run("list", "", self.client()?.list_with_delimiter(None))?;

@@ -170,6 +170,10 @@ fn values_are_restored_from_a_backup_and_to_a_point_in_time() {
 
     let location = Location { url: store.path().display().to_string(), ..Location::default() };
     let job = RecoveryJob { location, ..RecoveryJob::default() };
+    let later = Job::Recovery(RecoveryJob { target_ms: Some(now_ms() + 2000), ..job.clone() });
+    Import::start_with(1, &[], later).until("a later time is waited for", |state| {
+        state.load.failure.as_ref().is_some_and(|it| it.reason == "AwaitingArchive")
+    });
     for (route, shards, job, content) in [
         ("backup", 2, RecoveryJob { backup: Some("first".to_owned()), ..job.clone() }, at_backup),
         ("point in time", 1, RecoveryJob { target_ms: Some(target_ms), ..job }, at_time),

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_wire::backup_agent::RecoveryJob;
 
-use crate::archive::Found;
+use crate::archive::{Found, SILENCE};
 use crate::error::{Error, Reason, Result};
 use crate::follower::ShardView;
 use crate::format::{CATALOG, LOG, OBJECT_BYTES_MAX, parse_segment_name, segment_name};
@@ -23,11 +23,9 @@ use crate::store::{Bucket, Store};
 const CACHE_BYTES: usize = 64 << 20;
 /// An object that is damaged, or whose key is missing, is not downloaded again for this long.
 const RETRY: Duration = Duration::from_secs(30);
-/// Even an idle archive advances within this time. Otherwise its cluster may have been replaced.
-const SILENCE: Duration = Duration::from_secs(7 * 60);
 
 pub(super) struct Streams {
-    job: RecoveryJob,
+    pub(super) job: RecoveryJob,
     bucket: Option<Bucket>,
     opened: Instant,
     pub(super) found: Found,
@@ -74,6 +72,10 @@ impl Streams {
     pub(super) fn store(&self) -> Result<&dyn Store> {
         let store = self.bucket.as_ref().map(|bucket| bucket as &dyn Store);
         store.ok_or_else(|| Reason::StoreUnavailable.error("the archive has not been found yet"))
+    }
+
+    pub(super) fn directory(&self) -> Option<&str> {
+        self.bucket.as_ref().map(Bucket::directory)
     }
 
     /// Reads what is new in the store, for a reader that stays this far behind.

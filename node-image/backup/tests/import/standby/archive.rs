@@ -307,3 +307,22 @@ fn a_standby_can_be_backed_up_and_its_idle_archive_gets_no_uploads() {
     assert_eq!(last.ask("DBSIZE"), "3");
     assert_eq!(agent.figures().source_term, standby.term);
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_new_history_of_the_same_name_is_reported_until_the_old_one_goes_on() {
+    let (source, standby) =
+        (Cluster::form('a', (1, 0), &MARKS), Cluster::standby('b', (1, 0), &[]));
+    fill(&source);
+    let (_archiver, agent) = (archiving(&source), following(&standby, &source, 0));
+    assert_equal("at first", &standby, &source);
+    agent.until("it follows", |state| {
+        state.load.step == "following the archive" && state.load.failure.is_none()
+    });
+    for other in ["cache.default.bbbbbbbb", "cache.default.c", "app.default.c"] {
+        std::fs::create_dir(directory(&source).with_file_name(other)).unwrap();
+    }
+    assert!(agent.until_failure("SourceChanged").contains("cache.default.c is new"));
+    assert_equal("beside the namesake", &standby, &source);
+    agent.until("it follows", |state| state.load.failure.is_none());
+}
