@@ -4,6 +4,8 @@
 //! previous status, so that a new operator continues with the same figures. An edit of the spec
 //! resets them.
 
+use std::collections::BTreeSet;
+
 use holdfast_wire::slot::{SLOTS, SlotSet};
 use k8s_openapi::jiff::Timestamp;
 
@@ -12,7 +14,7 @@ use super::conditions::{Facts, NEEDS_A_PERSON};
 use super::placement::STRANDED;
 use super::{Outcome, date};
 use crate::api::{Operation, RedisClusterStatus};
-use crate::plan::topology::Member;
+use crate::plan::topology::{Member, Topology};
 use crate::plan::{WaitingFor, balance, even_shares};
 
 /// The current operation, or `None` if there is none. `revision` is the desired pod revision.
@@ -39,6 +41,10 @@ pub(super) fn operation(
         .or_else(|| disk_fault(facts.topology, |_| true))
         .or_else(|| plan.waiting_on.first().map(ToString::to_string));
     let failure = outcome.failed.first().map(|(step, error)| format!("failed to {step}: {error}"));
+    let moves_slots = matches!(kind, "ScaleOut" | "ScaleIn" | "Rebalance");
+    // Slots also move during an import, which is a "Create".
+    let migrates = moves_slots || plan.moves_slots();
+    let failure = failure.or_else(|| migrates.then(|| failed_migration(facts.topology))?);
     let mut operation = Operation {
         kind: kind.to_owned(),
         step: waited.or_else(|| plan.steps.first().map(ToString::to_string)).unwrap_or_default(),
@@ -49,12 +55,10 @@ pub(super) fn operation(
         ..Operation::default()
     };
     match kind {
-        "ScaleOut" | "ScaleIn" | "Rebalance" if balance::applies(facts.cluster, facts.topology) => {
+        _ if moves_slots && balance::applies(facts.cluster, facts.topology) => {
             count_bytes(facts, now_ms - started_at_ms, &mut operation);
         }
-        "ScaleOut" | "ScaleIn" | "Rebalance" => {
-            count_slots(facts, now_ms - started_at_ms, &mut operation);
-        }
+        _ if moves_slots => count_slots(facts, now_ms - started_at_ms, &mut operation),
         "Update" => {
             let pods = facts.observed.pods.iter();
             let new = pods.filter(|pod| pod.revision == revision && pod.ready).count() as i32;
@@ -74,6 +78,22 @@ pub(super) fn operation(
         None => String::new(),
     };
     Some(operation)
+}
+
+/// A node accepts a migration at once, so only its list of jobs shows a failure.
+fn failed_migration(topology: &Topology<'_>) -> Option<String> {
+    topology.owners().find_map(|source| {
+        let mut peers = BTreeSet::new();
+        let jobs = source.state.migrations.iter().rev();
+        let ended = jobs.filter(|job| job.outgoing && job.state != "running");
+        let last = ended.filter(|job| peers.insert(&job.peer_id));
+        let is_undone = |slots| SlotSet::from_ranges(slots).is_subset(&source.slots);
+        last.filter(|job| job.state == "failed" && is_undone(&job.slots)).find_map(|job| {
+            let target = topology.members.values().find(|it| it.state.node_id == job.peer_id)?;
+            let (from, to) = (&source.pod.name, &target.pod.name);
+            Some(format!("failed to move slots from {from} to {to}: {}", job.error))
+        })
+    })
 }
 
 fn count_slots(facts: &Facts<'_, '_>, elapsed_ms: i64, operation: &mut Operation) {
