@@ -5319,8 +5319,14 @@ spec:
                   forcePromotion:
                     description: |-
                       Accepts writes at once, with the data that the cluster has. The source is not fenced. This
-                      also undoes a demotion. Requires `enabled: false`. Defaults to false.
+                      also undoes a demotion. Without `forcePromotionTerm`, it works only once in the life of a
+                      cluster. Requires `enabled: false`. Defaults to false.
                     type: boolean
+                  forcePromotionTerm:
+                    description: The value of `status.standby.term`. It limits `forcePromotion` to this period as a standby.
+                    maxLength: 128
+                    minLength: 1
+                    type: string
                   pod:
                     description: |-
                       Settings of the pod `NAME-standby-0`. With `archive`, it requests the memory of a full shard
@@ -6558,6 +6564,11 @@ spec:
                         description: The token that it reached. A token promotes a cluster only once.
                         type: string
                     type: object
+                  promotionRisk:
+                    description: |-
+                      What would be wrong after a promotion now: shards that are missing or lack data, or data
+                      above `maxmemory`. Absent if nothing would be.
+                    type: string
                   recopiedBytes:
                     default: 0
                     description: Bytes that it has copied into other slots.
@@ -6630,6 +6641,31 @@ spec:
                 description: Version of the operator's pod template that this cluster uses.
                 format: int32
                 type: integer
+              usedConsents:
+                description: |-
+                  The requests that could lose data and have had their effect, up to eight of each kind. A
+                  manifest that repeats one is not obeyed.
+                items:
+                  description: A consent that has had its effect.
+                  properties:
+                    generation:
+                      default: 0
+                      description: The `metadata.generation` at which it was recorded.
+                      format: int64
+                      type: integer
+                    name:
+                      default: ''
+                      description: The field or the annotation.
+                      maxLength: 64
+                      type: string
+                    value:
+                      default: ''
+                      description: Its value.
+                      maxLength: 128
+                      type: string
+                  type: object
+                maxItems: 40
+                type: array
               users:
                 description: Status of each user in `spec.auth.users`.
                 items:

@@ -150,7 +150,7 @@ pub struct PublishState {
 }
 
 impl PublishState {
-    /// Adds the incidents of a failed write to the status. They may never be observed again.
+    /// Adds the incidents and used consents of a failed write. They may never be observed again.
     pub(crate) fn restore_incidents(&self, object: &mut Arc<RedisCluster>) {
         if let Some((uid, unwritten)) = &self.unwritten
             && *uid == object.metadata.uid
@@ -159,6 +159,7 @@ impl PublishState {
             status.last_served.clone_from(&unwritten.last_served);
             status.data_losses.clone_from(&unwritten.data_losses);
             status.oom_kills.clone_from(&unwritten.oom_kills);
+            status.used_consents.clone_from(&unwritten.used_consents);
         }
     }
 }
@@ -332,6 +333,7 @@ fn needs_write(
         || stage(stands) != stage(status)
         || role(stands) != role(status)
         || stands.durability != status.durability
+        || stands.used_consents != status.used_consents
         || stands.selector != status.selector
         || (&stands.data_losses, &stands.oom_kills) != (&status.data_losses, &status.oom_kills)
         || Carried::from_status(Some(stands)) != Carried::from_status(Some(status))

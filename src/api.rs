@@ -3,6 +3,7 @@
 
 mod backup;
 pub mod conditions;
+pub(crate) mod consents;
 mod crd;
 #[deny(clippy::indexing_slicing)]
 pub mod directives;
@@ -17,6 +18,7 @@ mod status;
 mod storage_status;
 
 pub use backup::*;
+pub use consents::UsedConsent;
 pub use crd::{backup_crd, backup_crd_yaml, crd, crd_yaml};
 pub use durability::*;
 pub use rules::{RULES, Rule, Scope as RuleScope, violated_rules};

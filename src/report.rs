@@ -1,10 +1,10 @@
 //! The report stage: a pure function that computes the status, the conditions and the events.
 //!
-//! The same input gives the same report, so the status of an idle cluster is never rewritten. Eight
+//! The same input gives the same report, so the status of an idle cluster is never rewritten. Nine
 //! things come from the previous status: the transition times of conditions, the start of an
-//! operation, past incidents, a pause of autoscaling, an open TLS transition, the durability in
-//! force, whether a backfill began in a ready cluster, and figures that every client command
-//! changes. Small changes of those figures are written only together with another change.
+//! operation, past incidents, used consents, a pause of autoscaling, an open TLS transition, the
+//! durability in force, whether a backfill began in a ready cluster, and figures that every client
+//! command changes. Small changes of those figures are written only together with another change.
 
 mod agreement;
 mod autoscaling;
@@ -14,6 +14,7 @@ mod capacity;
 #[cfg(feature = "client")]
 mod closed_clients;
 mod conditions;
+mod consents;
 mod credentials;
 mod durability;
 mod events;
@@ -26,6 +27,7 @@ mod migration;
 mod operation;
 mod phase;
 mod placement;
+mod promotion_risk;
 mod role;
 mod standby;
 mod tls;
@@ -137,9 +139,9 @@ pub fn report(
     count_shards(cluster, observed, &topology, &mut status);
     describe_revisions(cluster, observed, &mut status);
     autoscaling::write(object, &facts, outcome, &mut status);
+    consents::write(object, &facts, &mut status);
     status.operation = operation::operation(&facts, outcome, &standing, &status.target_revision);
-    let is_new = |message: &String| standing.conditions.iter().all(|old| old.message != *message);
-    let conflicts = facts.name_conflicts().filter(is_new);
+    let conflicts = facts.name_conflicts().filter(|message| is_new(&standing, message));
     let of_role = facts.standby.as_ref().map(|new| standby::events(&standing, new));
     let incidents = history.write(&mut status);
     keep_volatile_figures(&standing, &mut status);
@@ -151,6 +153,10 @@ pub fn report(
     events.extend(placement::majority_event(&standing, &status));
     events::name_pods(&mut events, observed);
     Report { status, events }
+}
+
+fn is_new(standing: &RedisClusterStatus, message: &str) -> bool {
+    standing.conditions.iter().all(|old| old.message != message)
 }
 
 fn backup_events(

@@ -11,10 +11,10 @@ use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 
 use crate::api::quantity::{self, Amount, text_of};
 use crate::api::{
-    ANNOTATION_APPROVED, ANNOTATION_CHOSEN, ANNOTATION_EVICT, ANNOTATION_FAILOVER,
-    ANNOTATION_REBALANCE, ANNOTATION_RESTART, Carried, DataLossPolicy, DeletionPolicy, External,
-    Failback, Image, IpFamily, Persistence, PodMonitor, PodTemplate, PrimaryUpdate, PullPolicy,
-    QuorumLoss, RebalancePolicy, RedisCluster, RedisClusterSpec, Resources, Scheduling, SecretKey,
+    ANNOTATION_APPROVED, ANNOTATION_CHOSEN, ANNOTATION_FAILOVER, ANNOTATION_REBALANCE,
+    ANNOTATION_RESTART, Carried, DataLossPolicy, DeletionPolicy, External, Failback, Image,
+    IpFamily, Persistence, PodMonitor, PodTemplate, PrimaryUpdate, PullPolicy, QuorumLoss,
+    RebalancePolicy, RedisCluster, RedisClusterSpec, Resources, Scheduling, SecretKey,
     SecretPurpose, Storage, Tls, Update, User, violated_rules,
 };
 
@@ -32,6 +32,7 @@ mod users;
 
 pub use arbiters::ArbiterSizing;
 pub use backup::BackupSettings;
+pub(crate) use backup::cutover;
 #[cfg(feature = "client")]
 pub(crate) use backup::stage as bootstrap_stage;
 pub use durability::DurabilitySettings;
@@ -293,7 +294,7 @@ fn filled(object: &RedisCluster, defaults: &Defaults, faults: &mut Faults) -> Va
         max_memory_bytes: sizes::max_memory(spec, &limits, faults),
         requests,
         limits,
-        evict_down_to_bytes: quantity::size(annotation(object, ANNOTATION_EVICT).trim()),
+        evict_down_to_bytes: sizes::accepted_eviction(object),
         storage: sizes::storage(spec, faults),
         persistence: spec.persistence,
         former_mode: None,

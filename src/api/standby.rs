@@ -68,6 +68,10 @@ pub struct StandbyStatus {
     /// `spec.standby.acceptDataLoss` to allow that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_loss_id: Option<String>,
+    /// What would be wrong after a promotion now: shards that are missing or lack data, or data
+    /// above `maxmemory`. Absent if nothing would be.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub promotion_risk: Option<String>,
     /// The message of the condition `Standby`.
     pub message: String,
     /// The last promotion.

@@ -128,6 +128,11 @@ pub struct RedisClusterStatus {
     /// The cluster's role, and its lag as a standby. Absent if it never had `spec.standby`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<super::StandbyStatus>,
+    /// The requests that could lose data and have had their effect, up to eight of each kind. A
+    /// manifest that repeats one is not obeyed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 40))]
+    pub used_consents: Vec<super::UsedConsent>,
     /// Incidents in which a shard came back with fewer keys than it had. Absent if there were none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_losses: Option<Incidents>,

@@ -50,6 +50,8 @@ pub(crate) struct Settings {
     pub(crate) stops_rollout: bool,
     /// An updated replica would evict once it is primary.
     pub(crate) stops_switchovers: bool,
+    /// A check was skipped for `holdfast.dev/evict-down-to`, or that size is in force.
+    pub(crate) uses_consent: bool,
 }
 
 /// Decides the memory settings.
@@ -59,9 +61,10 @@ pub(crate) fn settings(cluster: &ValidatedCluster, observed: &Observed) -> Setti
     let desired_revision = revision(cluster, cluster_id);
     let (current, outdated): (Vec<&PodFact>, Vec<&PodFact>) =
         observed.pods.iter().partition(|pod| pod.revision == desired_revision);
-    // A LimitRange shows only in the pods.
-    let witnesses = if current.is_empty() { &outdated } else { &current };
-    let limit_bytes = cluster.memory_limit_bytes().or(smallest_limit(witnesses.iter().copied()));
+    // A LimitRange shows only in the pods, and so does a limit that an autoscaler has lowered.
+    let limits = [cluster.memory_limit_bytes(), smallest_limit(current.iter().copied())];
+    let of_outdated = smallest_limit(outdated.clone()).filter(|_| current.is_empty());
+    let limit_bytes = limits.into_iter().flatten().min().or(of_outdated);
     let standing = standing_max_memory(observed);
     let desired = cluster.max_memory_within(limit_bytes);
     let desired = desired.or(standing.filter(|_| observed.pods.is_empty()));
@@ -77,6 +80,7 @@ pub(crate) fn settings(cluster: &ValidatedCluster, observed: &Observed) -> Setti
         is_blocked: false,
         stops_rollout: false,
         stops_switchovers: false,
+        uses_consent: standing.is_some() && standing == cluster.evict_down_to_bytes,
     };
     if observed.carried.formed {
         let is_known = every_shard_answers(observed);
@@ -103,18 +107,16 @@ impl Settings {
     fn hold_max_memory(&mut self, observed: &Observed, in_spec: Option<u64>, is_known: bool) {
         let standing = standing_max_memory(observed);
         let Some(desired) = self.cluster.max_memory_bytes else { return };
-        if !is_below(Some(desired), standing) || self.accepts_eviction(desired) {
+        let fits = || is_known && first_above(observed, desired).is_none();
+        if !is_below(Some(desired), standing) || fits() || self.accepts_eviction(desired) {
             return;
         }
+        self.cluster.max_memory_bytes = standing;
         let held = format!("maxmemory is not lowered to {}", in_mebibytes(desired));
         let Some(pod) = first_above(observed, desired) else {
-            if !is_known {
-                self.cluster.max_memory_bytes = standing;
-                self.held_back = Some(until_known(&held, desired));
-            }
+            self.held_back = Some(self.until_known(&held, desired));
             return;
         };
-        self.cluster.max_memory_bytes = standing;
         let used = answers(observed).map(|(_, state)| state.used_bytes).max().unwrap_or_default();
         match smallest_limit(&observed.pods) {
             // A LimitRange has given a new pod less than the others hold.
@@ -126,7 +128,8 @@ impl Settings {
             _ => {}
         }
         self.is_blocked |= is_below(in_spec, self.cluster.max_memory_bytes);
-        self.held_back = Some(with_remedy(&format!("{held}, because {pod} uses more"), desired));
+        let what = format!("{held}, because {pod} uses more");
+        self.held_back = Some(self.with_remedy(&what, desired));
     }
 
     fn hold_backlog(&mut self, observed: &Observed, is_known: bool) {
@@ -135,14 +138,14 @@ impl Settings {
         let Some(max) = self.cluster.max_memory_bytes.filter(|_| growth > 0) else { return };
         let (room, held) = (max.saturating_sub(growth), "repl-backlog-size is not raised");
         match first_above(observed, room) {
+            None if is_known => return,
             _ if self.accepts_eviction(room) => return,
             Some(pod) => {
                 let why =
                     format!("it counts against maxmemory and the data of {pod} would not fit");
-                self.block(with_remedy(&format!("{held}, because {why} beside it"), room));
+                self.block(self.with_remedy(&format!("{held}, because {why} beside it"), room));
             }
-            None if is_known => return,
-            None => self.held_back = Some(until_known(held, room)),
+            None => self.held_back = Some(self.until_known(held, room)),
         }
         self.cluster.config.live.insert("repl-backlog-size".to_owned(), standing.to_string());
     }
@@ -160,7 +163,7 @@ impl Settings {
         let desired = self.cluster.max_memory_within(Some(limit)).unwrap_or(room);
         let is_unbounded = is_known && is_below(Some(room), self.cluster.max_memory_bytes);
         let held = format!("the memory limit is not lowered to {}", in_mebibytes(limit));
-        let obstacle = match (&self.held_back, first_above(observed, room)) {
+        let obstacle = match (self.held_back.clone(), first_above(observed, room)) {
             (Some(why), _) if is_unbounded => Some(format!("{held}: {why}")),
             (_, Some(pod)) => Some(format!(
                 "{held} until the data of {pod} is down to {}; delete keys, add shards, or keep \
@@ -174,7 +177,7 @@ impl Settings {
         match obstacle {
             Some(message) => self.block(message),
             None if self.is_blocked => {}
-            None => self.held_back = Some(until_known(&held, desired)),
+            None => self.held_back = Some(self.until_known(&held, desired)),
         }
         if let Some(MemoryResources { request, limit }) = larger {
             let ValidatedCluster { requests, limits, .. } = &mut self.cluster;
@@ -204,7 +207,7 @@ impl Settings {
         let heavier: Vec<_> = answers(observed).filter(is_heavier).collect();
         let above = |max: u64| heavier.iter().find(|(_, state)| exceeds(state.used_bytes, max));
         let max = self.cluster.max_memory_bytes.unwrap_or(u64::MAX);
-        if self.accepts_eviction(max) {
+        if heavier.is_empty() || self.accepts_eviction(max) {
             return;
         }
         let in_force = config_map(observed).map(revision_in).unwrap_or_default();
@@ -217,37 +220,43 @@ impl Settings {
                 pod.name,
                 in_mebibytes(max)
             );
-            self.block(with_remedy(&what, max));
+            self.block(self.with_remedy(&what, max));
         } else if above(max).is_some() && states().all(|state| state.primary_id.is_empty()) {
             // Every replica has the higher limit, so an OOM kill of a primary loses nothing.
             (self.cluster.max_memory_bytes, self.awaits_pods) = (Some(desired), false);
         }
     }
 
-    fn accepts_eviction(&self, down_to_bytes: u64) -> bool {
-        self.cluster.evict_down_to_bytes.is_some_and(|accepted| accepted <= down_to_bytes)
+    fn accepts_eviction(&mut self, down_to_bytes: u64) -> bool {
+        let accepts = self.cluster.evict_down_to_bytes.is_some_and(|it| it <= down_to_bytes);
+        self.uses_consent |= accepts;
+        accepts
     }
 
     fn block(&mut self, message: String) {
         (self.is_blocked, self.held_back) = (true, Some(message));
     }
-}
 
-fn with_remedy(what: &str, room_bytes: u64) -> String {
-    format!(
-        "{what}. Give the nodes more memory, add shards or delete keys; or, to let them evict or \
-         refuse writes, annotate the cluster with {ANNOTATION_EVICT}={}",
-        in_mebibytes(room_bytes)
-    )
-}
+    fn with_remedy(&self, what: &str, room_bytes: u64) -> String {
+        format!(
+            "{what}. Give the nodes more memory, add shards or delete keys; or, to let them evict or \
+             refuse writes, {}",
+            self.consent(room_bytes)
+        )
+    }
 
-/// A shard that does not answer may hold any amount of data.
-fn until_known(what: &str, room_bytes: u64) -> String {
-    format!(
-        "{what} until every primary responds. If its pods cannot start without the change, \
-         annotate the cluster with {ANNOTATION_EVICT}={}",
-        in_mebibytes(room_bytes)
-    )
+    /// A shard that does not answer may hold any amount of data.
+    fn until_known(&self, what: &str, room_bytes: u64) -> String {
+        format!(
+            "{what} until every primary responds. If its pods cannot start without the change, {}",
+            self.consent(room_bytes)
+        )
+    }
+
+    fn consent(&self, room_bytes: u64) -> String {
+        let (size, generation) = (in_mebibytes(room_bytes), self.cluster.generation);
+        format!("annotate the cluster with {ANNOTATION_EVICT}={size}@{generation}")
+    }
 }
 
 /// Compares two bounds, of which `None` is unbounded.
@@ -280,7 +289,7 @@ pub(super) fn config_map(observed: &Observed) -> Option<&serde_json::Value> {
     Some(&observed.objects.iter().find(|fact| fact.kind == Kind::ConfigMap)?.live)
 }
 
-fn standing_max_memory(observed: &Observed) -> Option<u64> {
+pub(crate) fn standing_max_memory(observed: &Observed) -> Option<u64> {
     max_memory_in(config_map(observed)?)
 }
 

@@ -87,7 +87,9 @@ fn shares_by_bytes(next: &RedisCluster, sizes: &[(usize, u16, u64)]) -> Vec<u16>
 
 /// Predicts the effect of changing the cluster to `spec`.
 pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Forecast {
-    let next = RedisCluster { spec, ..cluster.clone() };
+    let mut next = RedisCluster { spec, ..cluster.clone() };
+    let edits = i64::from(next.spec != cluster.spec);
+    next.metadata.generation = cluster.metadata.generation.map(|generation| generation + edits);
     let spec = &next.spec;
     let then = (spec.shards, spec.replicas_per_shard);
     let status = cluster.status.clone().unwrap_or_default();

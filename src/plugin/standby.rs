@@ -7,8 +7,9 @@ mod checks;
 
 use std::time::Duration;
 
-use kube::ResourceExt;
+use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Patch, PatchParams};
+use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -16,6 +17,7 @@ use super::operations::{edit, follow};
 use super::{GlobalOptions, PluginError, Session, Wait, api_error};
 use crate::api::{PromotionStatus, RedisCluster, RedisClusterSpec, StandbyStage, StandbyStatus};
 use crate::runtime::terminal::Printer;
+use crate::validate::StandbySettings;
 use checks::{is_current, standby_of};
 
 /// Short, because writers are waiting.
@@ -63,9 +65,13 @@ impl Promote {
             StandbyStage::Primary | StandbyStage::Promoting if !is_enabled => {}
             _ if self.force => {
                 checks::can_force(&cluster).map_err(PluginError::Refused)?;
-                eprintln!("Warning: {}.", risk_of_force(name, &standby_of(&cluster)));
-                let fields =
-                    json!({"enabled": false, "forcePromotion": true, "promotionToken": null});
+                let status = standby_of(&cluster);
+                eprintln!("Warning: {}.", risk_of_force(name, &status));
+                status.promotion_risk.iter().for_each(|risk| eprintln!("Warning: {risk}."));
+                let fields = json!({
+                    "enabled": false, "forcePromotion": true, "forcePromotionTerm": status.term,
+                    "promotionToken": null,
+                });
                 edit(session, name, of_spec(fields)).await?;
             }
             _ => return Box::pin(self.switch_over(session, global, &cluster, deadline)).await,
@@ -101,6 +107,7 @@ impl Promote {
         let primary = other.cluster(from).await?;
         checks::can_switch_over(standby, &primary, crate::runtime::now_ms())
             .map_err(|why| PluginError::Refused(format!("{why}. Nothing was changed")))?;
+        check_source_secret(&other, &primary).await?;
         // A missing permission must show before the writers are stopped.
         let (trial, patch) = (PatchParams::default().dry_run(), of_spec(json!({"enabled": false})));
         let tried = session.clusters().patch(name, &trial, &Patch::Merge(&patch)).await;
@@ -116,14 +123,12 @@ impl Promote {
         );
         eprintln!("Demoting {from}. If this is interrupted, it stays read-only. {advice}");
         let steps = async {
-            let fields = json!({"enabled": true, "promotionToken": null, "forcePromotion": null});
             let (mut patch, id) =
-                (of_spec(fields), standby.status.as_ref().map(|it| &it.cluster_id));
+                (without_force(None), standby.status.as_ref().map(|it| &it.cluster_id));
             patch["metadata"] = json!({"annotations": {checks::ANNOTATION_SUCCESSOR: id}});
             edit(&other, from, patch).await?;
             let token = until(&other, from, deadline, |status| status.demotion_token).await?;
-            let fields = json!({"enabled": false, "promotionToken": token, "forcePromotion": null});
-            edit(session, name, of_spec(fields)).await?;
+            edit(session, name, without_force(Some(token))).await?;
             until_primary(session, name, deadline).await
         };
         let promotion = Box::pin(steps).await;
@@ -138,6 +143,30 @@ impl Promote {
         session.say(format!("{} {from} is a standby. {rest}", promoted(name, promotion)));
         Ok(())
     }
+}
+
+/// Without it, the demoted cluster could not follow. A user who may not read Secrets is let pass.
+async fn check_source_secret(session: &Session, primary: &RedisCluster) -> Result<(), PluginError> {
+    let source = primary.spec.standby.as_ref().and_then(|spec| spec.source.as_ref());
+    let Some(key) = source.and_then(|it| it.password_secret_ref.as_ref()) else { return Ok(()) };
+    let secrets: Api<Secret> = Api::namespaced(session.client.clone(), &session.namespace);
+    if standby_of(primary).is_read_only() || !matches!(secrets.get_opt(&key.name).await, Ok(None)) {
+        return Ok(());
+    }
+    Err(PluginError::Refused(format!(
+        "{} could not follow afterwards: create the Secret {} that its \
+         spec.standby.source.passwordSecretRef names. Nothing was changed",
+        primary.name_any(),
+        key.name
+    )))
+}
+
+/// The edit that promotes with this token, or demotes without one.
+fn without_force(token: Option<String>) -> Value {
+    of_spec(json!({
+        "enabled": token.is_none(), "promotionToken": token, "forcePromotion": null,
+        "forcePromotionTerm": null,
+    }))
 }
 
 fn risk_of_force(name: &str, status: &StandbyStatus) -> String {
@@ -232,15 +261,17 @@ pub(super) async fn accept_loss(
 
 /// The note of `plan` for a spec that changes the role, or seems to.
 pub(super) fn forecast(cluster: &RedisCluster, next: &RedisClusterSpec) -> Option<String> {
+    let settings = StandbySettings::of(&RedisCluster { spec: next.clone(), ..cluster.clone() });
     let note = match (standby_of(cluster).is_read_only(), &next.standby) {
         (false, Some(next)) if next.enabled => "The cluster is demoted, and refuses all writes.",
         (false, _) => return None,
         (true, Some(next)) if next.enabled => return None,
-        (true, Some(next)) if next.force_promotion => {
-            "The standby is promoted by force. Its source is not fenced."
-        }
-        (true, Some(next)) if next.promotion_token.is_some() => {
+        _ if settings.is_forced() => "The standby is promoted by force. Its source is not fenced.",
+        _ if settings.token().is_some() && !settings.is_token_used => {
             "The standby is promoted once it has reached the token."
+        }
+        _ if settings.token().is_some() || settings.requests_force() => {
+            "The standby stays read-only, because this promotion was requested before."
         }
         (true, _) => "The standby stays read-only without promotionToken or forcePromotion.",
     };
@@ -271,6 +302,7 @@ pub(super) fn summary(cluster: &RedisCluster) -> String {
         ("Source", sources.map(|sources| sources + &id.unwrap_or_default())),
         ("Lag", lag.map(|(seconds, until)| format!("{seconds} s, complete until {until}"))),
         ("Incomplete slots", incomplete.map(|slots| slots.to_string())),
+        ("After a promotion", status.promotion_risk.clone()),
         ("Demotion token", status.demotion_token.clone()),
         ("Consent needed", consent),
     ] {

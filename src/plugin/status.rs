@@ -39,6 +39,11 @@ fn figure<'a>(
 pub(super) fn overview(clusters: &[Current], with_namespace: bool, colours: bool) -> String {
     let mut header =
         vec!["NAME", "STATUS", "SHARDS", "NODES", "SLOTS", "KEYS", "MEMORY", "OPERATION"];
+    let has_role = |current: &Current| current.cluster.status.iter().any(|it| it.standby.is_some());
+    let with_role = clusters.iter().any(has_role);
+    if with_role {
+        header.insert(2, "ROLE");
+    }
     if with_namespace {
         header.insert(0, "NAMESPACE");
     }
@@ -59,6 +64,9 @@ pub(super) fn overview(clusters: &[Current], with_namespace: bool, colours: bool
             figure(bytes(used.unsigned_abs()), primaries(), current),
             plain(now),
         ];
+        if with_role {
+            row.insert(2, plain(format!("{:?}", status.standby.unwrap_or_default().stage)));
+        }
         if with_namespace {
             row.insert(0, plain(cluster.namespace().unwrap_or_default()));
         }

@@ -56,9 +56,10 @@ impl Role<'_, '_> {
     /// The recorded stage, with the present figures.
     pub(super) fn measured(&self) -> Option<StandbyStatus> {
         let mut status = self.cluster.backups.standby.recorded.clone()?;
-        (status.message, status.data_loss_id) = (String::new(), None);
+        (status.message, status.data_loss_id, status.promotion_risk) = (String::new(), None, None);
         if status.is_read_only() {
             self.measure(&mut status);
+            status.promotion_risk = self.promotion_risk(&status);
         }
         Some(status)
     }
@@ -133,8 +134,9 @@ impl Role<'_, '_> {
     }
 
     fn await_token(&self, status: &mut StandbyStatus) {
-        let requested = self.cluster.backups.standby.token();
-        let is_due = |token| self.has_reached(token) && !is_spent(status, token);
+        let settings = &self.cluster.backups.standby;
+        let requested = settings.token();
+        let is_due = |token| self.has_reached(token) && !settings.is_token_used;
         if requested.is_some_and(is_due) && self.is_confirmed(status) {
             self.promote(status, requested);
         } else if status.awaited_token.as_deref() != requested {
@@ -216,19 +218,9 @@ impl Role<'_, '_> {
         serving.filter_map(|member| state_of(member.pod))
     }
 
-    /// A demoted node takes slots without a position for its own final data. Once the cluster has
-    /// followed, they are those of a lost shard instead.
     fn incomplete_slots(&self, old: &StandbyStatus) -> i32 {
-        let has_followed =
-            !old.has_first_term() && (old.complete_until.is_some() || old.incomplete_slots > 0);
         let serving = self.topology.owners().filter(|member| member.is_serving_primary());
-        let counts = serving.filter_map(|member| {
-            let state = state_of(member.pod)?;
-            let is_lost = has_followed && state.complete_ms.is_none();
-            let lost = member.slots.len().saturating_sub(state.following_slots);
-            Some(i32::from(state.incomplete_slots) + if is_lost { lost.into() } else { 0 })
-        });
-        counts.sum::<i32>().min(SLOTS.into())
+        serving.map(|member| incomplete_slots_of(member, old)).sum::<i32>().min(SLOTS.into())
     }
 
     /// While a shard has no primary, the figures stay, and so the lag grows.
@@ -263,9 +255,15 @@ impl Role<'_, '_> {
     }
 }
 
-/// Whether the token has promoted this cluster before. Its source may be the primary again.
-pub(super) fn is_spent(status: &StandbyStatus, token: &str) -> bool {
-    status.promotion.as_ref().is_some_and(|last| last.token.as_deref() == Some(token))
+/// A demoted node takes slots without a position for its own final data. Once the cluster has
+/// followed, they are those of a lost shard instead.
+pub(super) fn incomplete_slots_of(primary: &Member<'_>, status: &StandbyStatus) -> i32 {
+    let Some(state) = state_of(primary.pod) else { return 0 };
+    let has_followed = !status.has_first_term()
+        && (status.complete_until.is_some() || status.incomplete_slots > 0);
+    let is_lost = has_followed && state.complete_ms.is_none();
+    let lost = primary.slots.len().saturating_sub(state.following_slots);
+    i32::from(state.incomplete_slots) + if is_lost { lost.into() } else { 0 }
 }
 
 /// Puts the old figures back, unless they have moved far enough to be worth a write.

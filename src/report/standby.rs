@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use super::backup::{LASTING, failed};
 use super::conditions::{Facts, Judgement, no, yes};
 use super::events::{EventNote, note};
-use super::role::{Role, is_spent};
+use super::role::Role;
 use super::verdict::condition;
 use crate::api::conditions::STANDBY;
 use crate::api::{RedisClusterStatus, StandbyStage, StandbyStatus, ms_of};
@@ -108,8 +108,8 @@ impl Facts<'_, '_> {
 
 impl Role<'_, '_> {
     fn judge(&self, status: &StandbyStatus) -> Judgement {
-        let is_enabled = self.cluster.backups.standby.is_enabled();
-        let is_forced = self.cluster.backups.standby.is_forced();
+        let settings = &self.cluster.backups.standby;
+        let is_enabled = settings.is_enabled();
         if let Some(pod) = standby::too_old(self.observed)
             && (is_enabled || status.is_read_only())
         {
@@ -126,8 +126,17 @@ impl Role<'_, '_> {
             _ if is_down => no("Hibernated", "the cluster is hibernated"),
             StandbyStage::Primary => no("Demoting", "the demotion has not begun"),
             StandbyStage::Promoting => (false, "Promoting", or_next(self.what_delays_promotion())),
-            _ if is_forced => no("Promoting", "the promotion has not begun"),
-            _ if !is_enabled && self.cluster.backups.standby.token().is_none() => {
+            _ if settings.is_forced() => no("Promoting", "the promotion has not begun"),
+            _ if settings.requests_force() && settings.token().is_none() => {
+                let message = format!(
+                    "spec.standby.forcePromotion is from an earlier promotion, so the cluster stays \
+                     read-only; remove it and set enabled to true. Only if no other cluster \
+                     accepts writes, set forcePromotionTerm to {}",
+                    status.term.as_deref().unwrap_or_default()
+                );
+                (false, "PromotionRefused", message)
+            }
+            _ if !is_enabled && settings.token().is_none() => {
                 let message = "the cluster stays read-only: set spec.standby.enabled to true to \
                                follow the source; a promotion needs promotionToken, or \
                                forcePromotion if the source is gone";
@@ -165,7 +174,8 @@ impl Role<'_, '_> {
         }
         let cause = if following.0 { String::new() } else { format!(": {}", following.2) };
         let what = if status.source_token.as_deref() == Some(token) {
-            "the source to confirm that it is still demoted; if it is gone, use forcePromotion"
+            "the source to confirm that it is still demoted; if it is gone, run kubectl holdfast \
+             promote --force"
         } else {
             "the source's last writes"
         };
@@ -212,7 +222,7 @@ impl Role<'_, '_> {
         if issuer == self.cluster_id {
             return Some("is this cluster's own; only forcePromotion undoes a demotion".to_owned());
         }
-        if is_spent(status, token) {
+        if self.cluster.backups.standby.is_token_used {
             return Some("is old: it has promoted this cluster before".to_owned());
         }
         if let Some(source) = status.source_cluster.as_ref().filter(|source| *source != issuer) {

@@ -75,7 +75,7 @@ pub(super) fn rebalance_policy(object: &RedisCluster) -> RebalancePolicy {
     }
 }
 
-fn cutover(text: &str) -> Cutover {
+pub(crate) fn cutover(text: &str) -> Cutover {
     let pause =
         text.split_whitespace().find_map(|token| token.strip_prefix("pause=")?.parse().ok());
     let [full, force] =
@@ -86,7 +86,10 @@ fn cutover(text: &str) -> Cutover {
 pub(super) fn check(object: &RedisCluster, faults: &mut Faults) -> BackupSettings {
     let status = object.status.as_ref().and_then(|status| status.backup.as_ref());
     let load = object.status.as_ref().and_then(|status| status.bootstrap.as_ref());
-    let request = |name| Some(annotation(object, name)).filter(|text| !text.is_empty());
+    let request = |name| {
+        let text = annotation(object, name);
+        (!text.is_empty() && object.used_consent(name, &text).is_none()).then_some(text)
+    };
     let mut settings = BackupSettings {
         backup: object.spec.backup.clone(),
         bootstrap: object.spec.bootstrap.clone(),

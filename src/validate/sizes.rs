@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{Faults, ValidatedCluster};
+use super::{Faults, ValidatedCluster, annotation};
 use crate::api::quantity::{self, Amount, in_mebibytes, text_of};
-use crate::api::{RedisClusterSpec, Storage, Update};
+use crate::api::{ANNOTATION_EVICT, RedisCluster, RedisClusterSpec, Storage, Update};
 
 /// The share of the memory limit that `maxmemory` gets by default. The rest is for what
 /// `maxmemory` does not count: the program, fragmentation, snapshots and replica buffers.
@@ -18,6 +18,21 @@ const MEMORY_BYTES_MIN: u64 = 1 << 20;
 
 pub(crate) fn percent_of(bytes: u64, percent: u64) -> u64 {
     bytes / 100 * percent + bytes % 100 * percent / 100
+}
+
+/// The size in `holdfast.dev/evict-down-to`, which holds for one generation of the spec: the one
+/// after its `@`, or else the one that has used it first.
+pub(super) fn accepted_eviction(object: &RedisCluster) -> Option<u64> {
+    let text = annotation(object, ANNOTATION_EVICT);
+    let (size, generation) = match text.trim().split_once('@') {
+        Some((size, generation)) => (size, Some(generation.parse().ok()?)),
+        None => {
+            let used = object.used_consent(ANNOTATION_EVICT, text.trim());
+            (text.trim(), used.map(|used| used.generation))
+        }
+    };
+    quantity::size(size)
+        .filter(|_| generation.is_none() || generation == object.metadata.generation)
 }
 
 pub(super) fn max_memory(

@@ -2,6 +2,7 @@
 
 use super::Faults;
 use super::backup::{address, location, object_name, pod};
+use crate::api::consents::{FORCE_PROMOTION, PROMOTION_TOKEN};
 use crate::api::{Import, RedisCluster, Standby, StandbyStage, StandbyStatus};
 
 /// The lag beyond which a standby of a live source counts as lagging.
@@ -18,12 +19,25 @@ pub struct StandbySettings {
     pub spec: Option<Standby>,
     /// `status.standby`. The planner follows this stage, and not the spec.
     pub recorded: Option<StandbyStatus>,
+    is_force_used: bool,
+    /// The token has promoted this cluster before. Its source may be the primary again.
+    pub(crate) is_token_used: bool,
 }
 
 impl StandbySettings {
     pub(crate) fn of(object: &RedisCluster) -> Self {
         let recorded = object.status.as_ref().and_then(|status| status.standby.clone());
-        Self { spec: object.spec.standby.clone(), recorded }
+        // Release 0.3.0 has recorded only the last promotion.
+        let last =
+            recorded.as_ref().and_then(|status| status.promotion.clone()).unwrap_or_default();
+        let is_force_used = last.forced || object.used_consent(FORCE_PROMOTION, "true").is_some();
+        let spec = object.spec.standby.clone();
+        let settings = Self { spec, recorded, is_force_used, is_token_used: false };
+        let is_token_used = settings.token().is_some_and(|token| {
+            last.token.as_deref() == Some(token)
+                || object.used_consent(PROMOTION_TOKEN, token).is_some()
+        });
+        Self { is_token_used, ..settings }
     }
 
     pub(crate) fn stage(&self) -> StandbyStage {
@@ -43,8 +57,15 @@ impl StandbySettings {
         self.spec.as_ref().filter(|spec| !spec.enabled)?.promotion_token.as_deref().map(str::trim)
     }
 
-    pub(crate) fn is_forced(&self) -> bool {
+    pub(crate) fn requests_force(&self) -> bool {
         self.spec.as_ref().is_some_and(|spec| !spec.enabled && spec.force_promotion)
+    }
+
+    /// Whether force is requested for the present term, and not by a manifest of an earlier one.
+    pub(crate) fn is_forced(&self) -> bool {
+        let named = self.spec.as_ref().and_then(|spec| spec.force_promotion_term.as_deref());
+        self.requests_force()
+            && named.map_or(!self.is_force_used, |term| self.term() == Some(term.trim()))
     }
 
     /// The spec, if an agent is to follow its source now.

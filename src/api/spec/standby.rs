@@ -28,9 +28,14 @@ pub struct Standby {
     #[schemars(length(min = 1, max = 128))]
     pub promotion_token: Option<String>,
     /// Accepts writes at once, with the data that the cluster has. The source is not fenced. This
-    /// also undoes a demotion. Requires `enabled: false`. Defaults to false.
+    /// also undoes a demotion. Without `forcePromotionTerm`, it works only once in the life of a
+    /// cluster. Requires `enabled: false`. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force_promotion: bool,
+    /// The value of `status.standby.term`. It limits `forcePromotion` to this period as a standby.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 128))]
+    pub force_promotion_term: Option<String>,
     /// The value of `status.standby.dataLossId`. It allows the standby to give up the data that
     /// `status.standby.message` names, in that one case.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
 
 use crate::api::conditions::STANDBY;
-use crate::api::{RedisCluster, StandbyStatus, ms_of};
+use crate::api::{Mode, RedisCluster, StandbyStatus, ms_of};
 use crate::report::standby_needs_user;
 use crate::validate::StandbySettings;
 
@@ -129,13 +129,46 @@ pub(super) fn can_switch_over(
             status.nodes_ready
         ));
     }
-    let is_archiving =
-        condition(primary, "ContinuousArchiving").is_some_and(|it| it.status == "True");
     is_close_enough(standby, now_ms)?;
-    if !is_archiving && standby.spec.standby.as_ref().is_some_and(|spec| spec.source.is_none()) {
+    if lacks_archive(standby, primary) {
         return Err(format!(
             "{name} follows the archive, and that is behind; see the condition \
              ContinuousArchiving of {from}"
+        ));
+    }
+    can_replace(standby, primary)
+}
+
+/// Whether `follower` follows only the archive of `source`, and that is not current.
+fn lacks_archive(follower: &RedisCluster, source: &RedisCluster) -> bool {
+    let spec = follower.spec.standby.as_ref();
+    spec.is_some_and(|spec| spec.source.is_none() && spec.archive.is_some())
+        && condition(source, "ContinuousArchiving").is_none_or(|it| it.status != "True")
+}
+
+/// The error says why `standby` would not serve as `primary` does, or could not be followed by it.
+fn can_replace(standby: &RedisCluster, primary: &RedisCluster) -> Result<(), String> {
+    let (name, from) = (standby.name_any(), primary.name_any());
+    if let Some(outage) = condition(standby, "Available").filter(|it| it.status != "True") {
+        return Err(format!("{name} could not accept writes: {}", outage.message));
+    }
+    if let Some(risk) = standby_of(standby).promotion_risk {
+        return Err(format!(
+            "on {name}, {risk}; give it more memory or shards, or wait until it has healed"
+        ));
+    }
+    let follows = primary.spec.standby.as_ref().is_some_and(|spec| spec.has_source());
+    let is_standalone = |cluster: &RedisCluster| cluster.spec.mode == Mode::Standalone;
+    if follows && is_standalone(standby) && !is_standalone(primary) {
+        return Err(format!(
+            "{from} could not follow afterwards, because only {name} is in standalone mode; give \
+             both the same spec.mode, or remove the source and the archive of {from}"
+        ));
+    }
+    if lacks_archive(primary, standby) {
+        return Err(format!(
+            "{from} could not follow afterwards, because {name} has no current archive; set its \
+             spec.backup.continuous, and see its condition ContinuousArchiving"
         ));
     }
     Ok(())

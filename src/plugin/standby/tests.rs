@@ -56,10 +56,25 @@ fn a_switchover_that_would_keep_writers_waiting_is_refused_with_its_remedy() {
         ("/1/metadata/generation", json!(2), "latest spec of east"),
         ("/1/status/readyNodes", json!(1), "hold back the token"),
         ("/1/status/standby", json!({"stage": "Standby", "term": "new.a"}), "itself a standby"),
+        ("/0/status/standby/promotionRisk", json!("shard 1 would evict"), "shard 1 would evict"),
+        ("/1/spec/standby/archive", json!({"source": {"url": "s3://a"}}), "no current archive"),
     ] {
         let why = verdict(&[(path, value)]).unwrap_err();
         assert!(why.contains(expected), "{path}: {why}");
     }
+}
+
+#[test]
+fn a_switchover_is_refused_if_its_target_cannot_be_written_to_or_followed() {
+    let (following, mut outage) = (&west()["status"]["conditions"][0], json!({}));
+    outage.clone_from(following);
+    (outage["type"], outage["status"]) = (json!("Available"), json!("False"));
+    let why = verdict(&[("/0/status/conditions", json!([following, outage]))]).unwrap_err();
+    assert!(why.contains("west could not accept writes"), "{why}");
+    let mut changes = vec![("/0/spec/mode", json!("Standalone"))];
+    assert_eq!(verdict(&changes), Ok(()));
+    changes.push(("/1/spec/standby/source", json!({"address": "west:6379"})));
+    assert!(verdict(&changes).unwrap_err().contains("only west is in standalone mode"));
 }
 
 #[test]
@@ -112,6 +127,8 @@ fn a_preview_names_a_change_of_roles() {
     assert!(note(east(), json!({})).contains("demoted"));
     assert!(note(west(), Value::Null).contains("stays read-only"));
     assert!(note(west(), json!({"enabled": false, "forcePromotion": true})).contains("not fenced"));
+    let earlier = json!({"enabled": false, "forcePromotion": true, "forcePromotionTerm": "new.a"});
+    assert!(note(west(), earlier).contains("requested before"));
     assert_eq!([note(west(), json!({})), note(east(), Value::Null)], ["", ""]);
 }
 

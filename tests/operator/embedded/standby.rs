@@ -11,7 +11,7 @@ use holdfast_api_store::object::{items, text};
 use holdfast_api_store::patch::Patch;
 use holdfast_api_store::{Context, Target, TypeId};
 use holdfast_testkit::{Connection, TIMEOUT, poll};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::backup::{get, plugin};
 use crate::operator::Operator;
@@ -37,6 +37,12 @@ fn ask(api: &Api, name: &str, command: &str, arguments: &str) -> [String; 3] {
             None => reply,
         }
     })
+}
+
+fn edit(api: &Api, name: &str, standby: Value) {
+    let patch = Patch::Merge(json!({"spec": {"standby": standby}}));
+    let target = Target::new(&clusters(), "default", name);
+    api.write(|store, now_ms| store.patch(&target, &patch, &Context::new(now_ms, "test"))).unwrap();
 }
 
 fn until_reason(api: &Api, name: &str, reason: &str) {
@@ -75,6 +81,9 @@ async fn the_sample_follows_switches_over_and_back_and_fails_back_after_a_forced
     assert_roles(api, "east", "west", 1);
     assert!(plugin("promote west").unwrap_err().contains("--from"));
     assert!(plugin("status west --cached").unwrap().contains("Role: Standby"));
+    let overview = plugin("status --cached").unwrap();
+    let roles: Vec<_> = overview.lines().filter_map(|row| row.split_whitespace().nth(2)).collect();
+    assert_eq!(roles[..3], ["ROLE", "Primary", "Standby"]);
 
     for (new, old, count) in [("west", "east", 2), ("east", "west", 3)] {
         let began = std::time::Instant::now();
@@ -90,13 +99,18 @@ async fn the_sample_follows_switches_over_and_back_and_fails_back_after_a_forced
 
     assert!(plugin("promote west --force --timeout 60").unwrap().contains("complete until"));
     assert_eq!(ask(api, "east", "SET", "lost"), ["OK"; 3]);
-    let patch =
-        Patch::Merge(json!({"spec": {"standby": {"enabled": true, "promotionToken": null}}}));
-    let east = Target::new(&clusters(), "default", "east");
-    api.write(|store, now_ms| store.patch(&east, &patch, &Context::new(now_ms, "test"))).unwrap();
+    edit(api, "east", json!({"enabled": true, "promotionToken": null}));
     until_reason(api, "east", "Diverged");
     assert_eq!(ask(api, "east", "GET", ""), ["lost"; 3]);
     plugin("accept-data-loss east --timeout 60").unwrap();
     assert_roles(api, "west", "east", 4);
+
+    let manifest = get(api, &clusters(), "west")["spec"]["standby"].clone();
+    until_ready(api, || ()).await;
+    plugin("promote east --from west --timeout 60").unwrap();
+    edit(api, "west", manifest);
+    until_reason(api, "west", "PromotionRefused");
+    assert!(ask(api, "west", "SET", "wrong")[0].starts_with("-READONLY"));
+    plugin("promote west --force --timeout 60").unwrap();
     kubernetes.stop(&folder).await;
 }

@@ -84,7 +84,8 @@ const ANNOTATIONS: [(&str, &str); 11] = [
     (
         api::ANNOTATION_EVICT,
         "A size such as `256Mi`. Lets `maxmemory` be lowered to that size even if the nodes must \
-         then evict keys or reject writes.",
+         then evict keys or reject writes. It holds for one `metadata.generation`: the one in \
+         `256Mi@7`, or else the first that needs it.",
     ),
     (
         api::ANNOTATION_ACKNOWLEDGED,

@@ -75,6 +75,31 @@ fn a_source_that_lost_data_blocks_until_a_decision_reaches_the_agent() {
 }
 
 #[test]
+fn an_old_manifest_repeats_neither_a_reimport_nor_a_forced_cutover() {
+    let mut world = importing(false);
+    state(&mut world).refused_cutover = Some(("1 force".into(), "not complete".into()));
+    run(&mut world, 3);
+    assert_eq!(
+        world.agent.status.bootstrap.clone().unwrap().cutover.unwrap().message,
+        "not complete"
+    );
+    let manifest = std::mem::take(&mut world.annotations);
+    state(&mut world).refused_cutover = None;
+    run(&mut world, 3);
+    world.annotations = manifest;
+    run(&mut world, 3);
+    let given = state(&mut world).instructions.clone();
+    assert_eq!((given.cutover, given.recopy), (None, None));
+    let status = world.agent.status.bootstrap.clone().unwrap();
+    for answer in [status.cutover, status.reimport].map(Option::unwrap) {
+        assert!(!answer.succeeded && answer.message.contains("made before"), "{answer:?}");
+    }
+    world.annotations.insert("holdfast.dev/reimport".into(), "3".into());
+    run(&mut world, 3);
+    assert_eq!(state(&mut world).instructions.recopy, Some("3".into()));
+}
+
+#[test]
 fn an_old_agent_gets_no_request_that_it_would_misread_and_is_instructed_once() {
     let mut world = importing(true);
     assert_eq!(run(&mut world, 3).0, []);

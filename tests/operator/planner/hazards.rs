@@ -5,7 +5,7 @@ use holdfast::facts::*;
 use holdfast::plan::{Plan, Step, plan};
 use holdfast::report::{EventNote, Outcome, report};
 use holdfast::resources::{AGAINST_PRUNING, Kind, max_memory_in};
-use holdfast_wire::state::{NodeState, VolumeState};
+use holdfast_wire::state::{MigrationState, NodeState, VolumeState};
 use serde_json::{Value, json};
 
 use crate::model::World;
@@ -32,6 +32,7 @@ impl Watched {
     /// Runs one reconcile, after applying `change` to the observation.
     fn reconcile(&mut self, change: impl Fn(&mut Observed)) -> Plan {
         let world = &mut self.world;
+        world.agent.status.used_consents.clone_from(&self.status.used_consents);
         let (mut object, cluster, mut observed) =
             (world.object(), world.cluster(), world.observe());
         change(&mut observed);
@@ -353,6 +354,49 @@ fn one_pod_with_a_small_limit_from_a_limit_range_does_not_make_the_others_evict(
     cluster.reconcile(|observed| observed.pods[1].memory_limit_bytes = Some(8 << 20));
     assert_eq!(cluster.world.objects.values().find_map(max_memory_in), None);
     cluster.assert("Ready", "False Blocked");
+}
+
+#[test]
+fn a_limit_that_was_lowered_in_a_pod_lowers_maxmemory() {
+    let mut cluster = Watched::new(limited(1));
+    cluster.reconcile(|observed| observed.pods[1].memory_limit_bytes = Some(64 << 20));
+    assert_eq!(cluster.world.objects.values().find_map(max_memory_in), Some(48 << 20));
+}
+
+#[test]
+fn a_consent_to_evict_holds_for_one_edit() {
+    let mut cluster = Watched::new(json!({"shards": 1, "maxMemory": "64Mi"}));
+    let apply = |cluster: &mut Watched, size: &str| {
+        cluster.world.generation += i64::from(cluster.world.spec["maxMemory"] != size);
+        cluster.world.spec["maxMemory"] = json!(size);
+        (0..10).for_each(|_| drop(cluster.reconcile(|it| node(it, 0).used_bytes = 16 << 20)));
+        cluster.world.objects.values().find_map(max_memory_in).unwrap() >> 20
+    };
+    cluster.world.annotations.insert("holdfast.dev/evict-down-to".into(), "6Mi".into());
+    let sizes = ["32Mi", "8Mi", "64Mi", "8Mi"];
+    assert_eq!(sizes.map(|size| apply(&mut cluster, size)), [32, 8, 64, 64]);
+    cluster.acknowledge("MemorySafe");
+    assert_eq!(["8Mi", "64Mi", "8Mi"].map(|size| apply(&mut cluster, size)), [8, 64, 64]);
+}
+
+#[test]
+fn the_cause_of_a_failed_migration_is_shown_until_another_succeeds() {
+    let mut cluster = Watched::new(limited(2));
+    cluster.world.spec["shards"] = json!(3);
+    let expected = "failed to move slots from cache-0-0 to cache-1-0: no room";
+    for (states, error) in [(["failed", "running"], expected), (["failed", "success"], "")] {
+        cluster.reconcile(|observed| {
+            let peer_id = node(observed, 2).node_id.clone();
+            let job = MigrationState { outgoing: true, peer_id, ..MigrationState::default() };
+            let job = |state: &str| MigrationState {
+                state: state.into(),
+                error: "no room".into(),
+                ..job.clone()
+            };
+            node(observed, 0).migrations = states.map(job).into();
+        });
+        assert_eq!(cluster.status.operation.clone().unwrap().last_error, error);
+    }
 }
 
 #[test]

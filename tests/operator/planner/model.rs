@@ -141,6 +141,8 @@ pub(crate) struct World {
     pub(crate) has_old_nodes: bool,
     /// The size of the key in each slot, if they differ.
     pub(crate) key_bytes: Option<fn(u16) -> u64>,
+    /// It does not follow `spec` by itself.
+    pub(crate) generation: i64,
     /// Why `HOLDFAST MOVEKEYS` fails; empty when it works.
     pub(crate) move_error: &'static str,
     /// The nodes elect by themselves where they have a majority.
@@ -171,6 +173,7 @@ impl World {
         Self {
             object: 0,
             forerunners: 0,
+            generation: 1,
             spec,
             now_ms: 1_000_000,
             carried: Carried::default(),
@@ -222,7 +225,7 @@ impl World {
             "apiVersion": "holdfast.dev/v1alpha1",
             "kind": "RedisCluster",
             "metadata": {
-                "name": "cache", "namespace": "shop", "generation": 1,
+                "name": "cache", "namespace": "shop", "generation": self.generation,
                 "uid": format!("{:08x}-8f0e-4a63-9d2f-2f4a3c5b6d7e", 0x1f6e_7a1c + self.forerunners),
                 "annotations": self.annotations,
             },
@@ -235,6 +238,7 @@ impl World {
                 "bootstrap": self.agent.status.bootstrap,
                 "standby": self.agent.status.standby,
                 "durability": self.agent.status.durability,
+                "usedConsents": self.agent.status.used_consents,
                 "restart": self.carried.restart,
                 "templateVersion": self.carried.template_version.unwrap_or_default(),
             },

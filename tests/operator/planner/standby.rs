@@ -208,6 +208,62 @@ fn a_token_promotes_only_once() {
 }
 
 #[test]
+fn no_earlier_manifest_promotes_a_cluster_again() {
+    let mut world = settled(following());
+    let mut manifests = Vec::new();
+    for request in ["token", "flag", "term", "token", "term"] {
+        if request == "token" {
+            demote_source(&mut world);
+        } else {
+            promote_by_force(&mut world);
+            let term = status(&world).term.filter(|_| request == "term");
+            world.spec["standby"]["forcePromotionTerm"] = json!(term);
+        }
+        run(&mut world, 10);
+        assert_role(&world, "Primary False Promoted");
+        manifests.push(std::mem::replace(&mut world.spec["standby"], following()));
+        run(&mut world, 10);
+        for manifest in &manifests {
+            world.spec["standby"] = manifest.clone();
+            run(&mut world, 10);
+            assert_eq!(world.open_pods(), [""; 0], "{manifest} after {request}");
+            assert_eq!(world.agent.status.phase, "Blocked");
+        }
+        world.spec["standby"] = following();
+        run(&mut world, 3);
+    }
+}
+
+#[test]
+fn a_flag_in_the_manifest_of_a_primary_does_not_undo_its_demotion() {
+    let manifest = json!({"enabled": false, "forcePromotion": true});
+    let mut world = settled(manifest.clone());
+    for standby in [following(), manifest] {
+        world.spec["standby"] = standby;
+        run(&mut world, 10);
+    }
+    assert_role(&world, "Standby False PromotionRefused");
+    let StandbyStatus { message, term, .. } = status(&world);
+    assert!(message.ends_with(&term.unwrap()), "{message}");
+}
+
+#[test]
+fn the_status_names_the_shards_that_a_promotion_would_leave_full_or_down() {
+    let mut world = settled(following());
+    assert_eq!(status(&world).promotion_risk, None);
+    world.write();
+    world.spec["maxMemory"] = json!("4Mi");
+    world.annotations.insert("holdfast.dev/evict-down-to".into(), "4Mi".into());
+    run(&mut world, 5);
+    let full = "would refuse writes, with more data than maxmemory (4Mi)";
+    assert_eq!(status(&world).promotion_risk.unwrap(), format!("shards 0, 1 {full}"));
+    world.pods.iter_mut().for_each(|(name, pod)| pod.silenced = name.starts_with("cache-1-"));
+    run(&mut world, 1);
+    let expected = format!("shard 1 would have no primary; shard 0 {full}");
+    assert_eq!(status(&world).promotion_risk.unwrap(), expected);
+}
+
+#[test]
 fn only_a_token_or_force_in_a_valid_spec_that_is_not_paused_opens_a_standby() {
     let forced = json!({"enabled": false, "forcePromotion": true});
     for (standby, field, value, expected) in [
@@ -384,6 +440,7 @@ fn an_old_primary_that_has_followed_and_then_lost_its_data_is_incomplete() {
     assert_role(&world, "Standby True Following");
     (world.standby.copy, world.standby.is_agent_down) = (None, true);
     run(&mut world, 3);
+    assert!(status(&world).promotion_risk.unwrap().starts_with("shards 0, 1 would lack keys"));
     promote_by_force(&mut world);
     run(&mut world, 10);
     assert_eq!(status(&world).promotion.unwrap().incomplete_slots, 16384);
