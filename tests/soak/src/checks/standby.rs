@@ -120,12 +120,7 @@ impl<'a> Standby<'a> {
         edit(new, json!({"enabled": false, "promotionToken": token["demotionToken"]}));
         until(new, "is not promoted", |it| it["stage"] == "Primary")?;
         has_same_workloads(new, old, all)?;
-        for workload in all {
-            let client = &mut workload.client(old);
-            // The first attempts may only find the node.
-            let is_open = (0..3).any(|_| workload.write(client) == Outcome::Acknowledged);
-            Check::Standby.require(!is_open, || format!("demoted, but {} writes", workload.tag))?;
-        }
+        refuses_writes(old, all)?;
         write_once(new, all)?;
         if !can_follow {
             return Ok(());
@@ -137,8 +132,32 @@ impl<'a> Standby<'a> {
             is_following(&object).map(|()| object["status"]["standby"].take())
         })?;
         let is_free = status["copiedBytes"] == 0 && status["recopiedBytes"] == 0;
-        Check::Standby.require(is_free, || format!("the old primary needed a copy: {status}"))
+        Check::Standby.require(is_free, || format!("the old primary needed a copy: {status}"))?;
+        is_forced_once(old, all)
     }
+}
+
+/// Promotes a standby by force, demotes it, and applies the manifest of that promotion again.
+fn is_forced_once(cluster: &Cluster<'_>, all: &[Workload]) -> Verdict {
+    let forced = json!({"enabled": false, "forcePromotion": true});
+    edit(cluster, forced.clone());
+    until(cluster, "is not promoted by force", |it| it["stage"] == "Primary")?;
+    edit(cluster, json!({"enabled": true, "forcePromotion": null}));
+    until(cluster, "is not demoted", |it| it["stage"] == "Standby")?;
+    edit(cluster, forced);
+    until(cluster, "obeys an old manifest", |it| {
+        text(&it["message"]).contains("forcePromotionTerm")
+    })?;
+    refuses_writes(cluster, all)
+}
+
+fn refuses_writes(cluster: &Cluster<'_>, all: &[Workload]) -> Verdict {
+    all.iter().try_for_each(|workload| {
+        let client = &mut workload.client(cluster);
+        // The first attempts may only find the node.
+        let is_open = (0..3).any(|_| workload.write(client) == Outcome::Acknowledged);
+        Check::Standby.require(!is_open, || format!("demoted, but {} writes", workload.tag))
+    })
 }
 
 fn edit(cluster: &Cluster<'_>, fields: Value) {
