@@ -76,7 +76,7 @@ fn find_unknown(value: &Value, schema: &JSONSchemaProps, path: &str, found: &mut
             _ if inner == "metadata" => found.extend(unknown_metadata(value)),
             (Some(field), _) => find_unknown(value, field, &inner, found),
             (None, Some(JSONSchemaPropsOrBool::Schema(any))) => {
-                find_unknown(value, any, &inner, found)
+                find_unknown(value, any, &inner, found);
             }
             (None, Some(_)) => {}
             _ if schema.x_kubernetes_preserve_unknown_fields == Some(true) => {}
@@ -115,7 +115,12 @@ mod tests {
             format!("kind: List\nitems:\n- {one}"),
         ];
         for bytes in texts.map(String::into_bytes).into_iter().chain([utf16]) {
-            assert_eq!(parse(&bytes).unwrap(), [one.clone()], "{}", bytes.escape_ascii());
+            assert_eq!(
+                parse(&bytes).unwrap(),
+                std::slice::from_ref(&one),
+                "{}",
+                bytes.escape_ascii()
+            );
         }
         assert!(parse(b"kind: A\nspec: [1").unwrap_err().to_string().contains("line 2"));
     }
