@@ -12,7 +12,7 @@ use super::{Categories, Command, CommandError, Ctx, Flags, KeySpec, KeyUse, tabl
 use crate::engine::acl;
 use crate::engine::durability::dependencies;
 use crate::engine::keyspace::access::{CommandResult, DONE};
-use crate::engine::keyspace::memory::account::{has_room_for, host_has};
+use crate::engine::keyspace::memory::account::{has_room_for, host_has, purge_near_limit};
 use crate::engine::keyspace::notify::EventClass;
 use crate::engine::replication::features::{self, Feature};
 
@@ -219,6 +219,10 @@ impl types::Keyspace for Keyspace<'_> {
 
     fn spare_bytes(&self) -> usize {
         self.0.reservation().left(0)
+    }
+
+    fn purge_hook(&self) -> fn() {
+        purge_near_limit
     }
 
     fn changed(&mut self, key: &[u8], event: &str) {

@@ -51,6 +51,12 @@ pub trait Keyspace {
         usize::MAX
     }
 
+    /// What a write calls now and then while it replaces many small blocks. The allocator may put
+    /// them on other pages than those that they leave, so this returns free pages near the limit.
+    fn purge_hook(&self) -> fn() {
+        || {}
+    }
+
     /// Reports a changed key to WATCH and client tracking, and publishes a keyspace event. If the
     /// key is gone, `del` follows. With an empty `event`, neither is published.
     fn changed(&mut self, key: &[u8], event: &str);

@@ -12,7 +12,7 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::slot::{SLOTS, SlotSet};
 
-use super::jobs::{self, FEW_ROWS};
+use super::jobs::{self, FEW_ROWS, SMALL_JOB_BYTES};
 use super::remote::Remote;
 use super::threads::COORDINATORS_MAX;
 use super::{definitions, query_size};
@@ -85,8 +85,12 @@ pub(crate) fn run(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandE
     }
     let reads_copy = ctx.core.clients.get(ctx.client).is_some_and(|client| client.is_reader);
     let (token, is_read, core) = (ctx.promise(), !ctx.command.is_write(), &mut *ctx.core);
-    // A job would keep its rows while it waits.
-    let unfinished = unfinished.filter(|_| !is_read || !core.search.threads.has_backlog());
+    // A job would keep its rows while it waits for a thread, or for the jobs of others.
+    let threads = &core.search.threads;
+    let may_wait = |job: &Job| {
+        !threads.has_backlog() && (job.heap_bytes() <= SMALL_JOB_BYTES || !threads.is_busy())
+    };
+    let unfinished = unfinished.filter(|(_, job)| !is_read || may_wait(job));
     core.search.threads.free_bytes = account::steady_bytes(core);
     let (mut cluster, to_core) = (Remote::new(core, unfinished, reads_copy), core.to_core.clone());
     if is_read {
@@ -95,7 +99,12 @@ pub(crate) fn run(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandE
     core.search.threads.coordinate(is_large, move || {
         let reply = catch_unwind(AssertUnwindSafe(|| coordinate(&mut call, &mut cluster)));
         let reply = match reply.unwrap_or(Err(Error::new("ERR Internal error; see the log"))) {
-            Ok(reply) => Ok(Box::new(move |out: &mut ReplyBuf| out.raw(&reply)) as WriteReply),
+            // The next query has this one's share of the memory by now, so the reply is not copied.
+            Ok(mut reply) => {
+                reply.shrink_to_fit();
+                let write = |out: &mut ReplyBuf| *out = ReplyBuf::from_bytes(reply, out.protocol());
+                Ok(Box::new(write) as WriteReply)
+            }
             Err(error) => Err(CommandError(error.0)),
         };
         to_core.send(ToCore::Answer { token, reply });

@@ -18,11 +18,13 @@ use holdfast_wire::slot::{SlotSet, key_slot};
 use super::definitions;
 use super::remote::Remote;
 use crate::config::Name;
+use crate::engine::clients::turns;
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::Origin;
 use crate::engine::dispatch::{backpressure, write_lease};
 use crate::engine::gateway;
 use crate::engine::keyspace::eviction::removal_verb;
+use crate::engine::keyspace::memory::{account, resident};
 use crate::engine::keyspace::notify::EventClass;
 use crate::engine::persistence::{self, boot};
 use crate::engine::replication::{self, features};
@@ -40,7 +42,7 @@ const CROWDED_WAIT_MS: u64 = 1000;
 /// Once all jobs together have this fraction of the memory for rows, only the largest goes on, and
 /// those that have at most `SMALL_JOB_BYTES`.
 const CROWDED_SHARE: usize = 4;
-const SMALL_JOB_BYTES: usize = 64 << 10;
+pub(super) const SMALL_JOB_BYTES: usize = 64 << 10;
 
 /// Who waits for an answer.
 pub(crate) enum Asker {
@@ -214,7 +216,7 @@ fn advance(core: &mut Core, mut running: Running) -> Option<Running> {
         Response::failed(task.job.timeout(&core.search.indexes))
     } else if own > bytes_max {
         Response::failed(holdfast_search::too_large(bytes_max))
-    } else if must_yield {
+    } else if must_yield || awaits_readers(core, own, now_ms - *began_ms) {
         return Some(running);
     } else if let Some(refusal) = refusal(core, task.is_write, task.is_change) {
         refusal
@@ -223,6 +225,9 @@ fn advance(core: &mut Core, mut running: Running) -> Option<Running> {
         let served = served(core, task.reads_copy).unwrap_or_default();
         let response = run_step(core, &mut task.job, &served, Origin::Client);
         core.end_unit();
+        // The pages of the last query's rows are free, but may be resident.
+        let built = response.as_ref().map_or(task.job.heap_bytes(), Response::heap_bytes);
+        resident::note_written(core, built.saturating_sub(own));
         let Some(response) = response else { return Some(running) };
         let turn = if task.is_write || core.durability.applies() { core.reply_after() } else { 0 };
         core.search.jobs.held.push(Held { running, response, turn });
@@ -230,6 +235,17 @@ fn advance(core: &mut Core, mut running: Running) -> Option<Running> {
     };
     send(core, running.task, response);
     None
+}
+
+/// Rows become a reply of about their size, so they wait while earlier replies have its memory. A
+/// client that does not read delays them for long only if the process has no room for both.
+fn awaits_readers(core: &Core, own_bytes: usize, waited_ms: u64) -> bool {
+    let crowds =
+        core.memory.client_bytes_max.is_some_and(|it| core.clients.claims + own_bytes > it);
+    let is_tight = account::sampled_room_bytes(core) < own_bytes + own_bytes / 4;
+    own_bytes > SMALL_JOB_BYTES
+        && turns::is_crowded(core)
+        && (is_tight || crowds && waited_ms < CROWDED_WAIT_MS)
 }
 
 /// Why a job cannot go on. A coordinator's requests are not admitted like those of clients, because

@@ -59,6 +59,12 @@ impl Threads {
         }
     }
 
+    /// Whether several commands are being coordinated.
+    pub(super) fn is_busy(&self) -> bool {
+        let queue = lock(&self.coordinators.0.0);
+        queue.threads.saturating_sub(queue.idle) + queue.work.len() > 1
+    }
+
     /// Whether many commands wait for a coordinator.
     pub(super) fn has_backlog(&self) -> bool {
         lock(&self.coordinators.0.0).work.len() > COORDINATORS_MIN / 2

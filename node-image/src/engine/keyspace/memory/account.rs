@@ -87,8 +87,13 @@ pub fn has_room_for(more: usize) -> bool {
     CEILING.get().is_none_or(|it| more <= it.step() || stays_below(it.hard, more)) && host_has(more)
 }
 
-/// The same for the indexing of a value that is stored already. It may use half of the margin, so
-/// that what a primary has reserved also fits on its replica.
+/// For work that frees as much as it allocates, and so has nothing to reserve.
+pub(crate) fn purge_near_limit() {
+    CEILING.get().into_iter().for_each(|it| _ = stays_below(it.hard, it.step()));
+}
+
+/// The same as [`has_room_for`], for the indexing of a value that is stored already. It may use
+/// half of the margin, so that what a primary has reserved also fits on its replica.
 pub(crate) fn has_room_to_index(more: usize) -> bool {
     CEILING.get().is_none_or(|it| stays_below(it.hard.midpoint(it.limit), more)) && host_has(more)
 }
@@ -98,6 +103,11 @@ pub(crate) fn has_room_to_index(more: usize) -> bool {
 pub(crate) fn steady_bytes(core: &Core) -> usize {
     let counted = core.counted_bytes();
     Ceiling::of(core).map_or(usize::MAX, |it| it.hard.saturating_sub(counted + counted / 16))
+}
+
+/// What the last sample of the resident set has left below the hard mark.
+pub(crate) fn sampled_room_bytes(core: &Core) -> usize {
+    hard_bytes(core).saturating_sub(core.memory.resident.sampled)
 }
 
 /// Whether the last sample of the resident set was above the soft mark.

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use holdfast_wire::resp::ReplyBuf;
 
-use super::targets::{Target, Targets, commit};
+use super::targets::{Purger, Target, Targets, commit};
 use super::{NO_KEY, key, path_or_root, share};
 use crate::command::Error;
 use crate::json::Document;
@@ -39,9 +39,11 @@ pub(super) fn delete(
     // From here on, a target is a container, and its plan is the position to remove.
     targets.iter_mut().for_each(|target| target.plan = target.positions.pop().unwrap_or(0));
     targets.sort_by(|a, b| b.positions.cmp(&a.positions));
+    let purger = Purger::of(keys);
     let remove_all = |Document(root): &mut Document| {
         for siblings in targets.chunk_by(|a, b| a.positions == b.positions) {
             let Some(first) = siblings.first() else { continue };
+            purger.before_edit();
             root.edit(&first.positions, &mut |container| remove(container, siblings));
         }
         Ok(root.json().is_empty_container())

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use holdfast_wire::resp::ReplyBuf;
 
-use super::targets::{Targets, commit};
+use super::targets::{Purger, Targets, commit};
 use super::{share, value};
 use crate::command::{Error, is_keyword};
 use crate::heap;
@@ -246,8 +246,10 @@ pub(super) fn merge(
             };
             store(target, Some(name), &patch)
         };
+        let purger = Purger::of(keys);
         keys.modify(key, |Document(root)| {
             for route in &routes {
+                purger.before_edit();
                 route.edit(root, change);
             }
             Ok(())
@@ -294,7 +296,7 @@ pub(super) fn set_many(
     if growth > 0 {
         keys.reserve(growth)?;
     }
-    let (mut is_complete, mut is_changed) = (true, false);
+    let (mut is_complete, mut is_changed, purger) = (true, false, Purger::of(keys));
     for (key, value, inside) in writes {
         let (mut done, mut wanted) = (1, 1);
         match inside {
@@ -302,7 +304,8 @@ pub(super) fn set_many(
             Some((routes, new_name)) => {
                 let change = |target: &mut Value| store(target, new_name.as_deref(), &value);
                 let edit_all = |Document(root): &mut Document| {
-                    Ok(routes.iter().filter(|route| route.edit(root, change)).count())
+                    let edits = routes.iter().inspect(|_| purger.before_edit());
+                    Ok(edits.filter(|route| route.edit(root, change)).count())
                 };
                 (done, wanted) = (keys.modify(key, edit_all)?.unwrap_or(0), routes.len().max(1));
             }

@@ -3,6 +3,8 @@
 //! A target is a list of positions. The targets are changed from the end of the document to its
 //! start, and children before their parents, so no change moves a target that is still to come.
 
+use std::cell::Cell;
+
 use holdfast_wire::resp::ReplyBuf;
 
 use super::{TOO_LARGE, key, no_path_or};
@@ -17,6 +19,28 @@ use crate::keyspace::Keyspace;
 
 /// The memory for the result of a match, and for its text.
 const RESULT_BYTES: usize = 48;
+
+/// So many edits rewrite at most about a megabyte of small values.
+const EDITS_BETWEEN_PURGES: usize = 256;
+
+/// A write with many targets allocates most of its document again. See [`Keyspace::purge_hook`].
+pub(super) struct Purger {
+    hook: fn(),
+    edits: Cell<usize>,
+}
+
+impl Purger {
+    pub(super) fn of(keys: &dyn Keyspace) -> Self {
+        Self { hook: keys.purge_hook(), edits: Cell::new(0) }
+    }
+
+    pub(super) fn before_edit(&self) {
+        self.edits.update(|edits| edits + 1);
+        if self.edits.get().is_multiple_of(EDITS_BETWEEN_PURGES) {
+            (self.hook)();
+        }
+    }
+}
 
 /// A match to change.
 #[derive(Debug)]
@@ -134,8 +158,10 @@ impl<T> Targets<T> {
     ) -> Result<Vec<Option<R>>, Error> {
         let mut results: Vec<_> = (0..self.matches).map(|_| None).collect();
         if !self.list.is_empty() {
+            let purger = Purger::of(keys);
             keys.modify(key(args), |Document(root)| {
                 for Target { positions, ordinal, plan } in &self.list {
+                    purger.before_edit();
                     let Some(result) = results.get_mut(*ordinal) else { continue };
                     root.edit(positions, &mut |value| *result = Some(change(value, plan)));
                 }
