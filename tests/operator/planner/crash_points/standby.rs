@@ -63,6 +63,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             (3, demote),
             (16, |world| assert_role(world, "Standby False AgentUnavailable")),
             (16, promote_by_force),
+            (16, |world| world.spec["standby"]["forcePromotionTerm"] = json!(status(world).term)),
             (26, |world| assert_promoted(world, true)),
         ],
     },
