@@ -89,7 +89,9 @@ pub(crate) fn pass_on_published(core: &mut Core) {
 /// The key counts that the cluster needs to validate a command.
 pub(crate) fn facts(core: &Core, slots: impl Iterator<Item = Slot>) -> CommandFacts {
     let keys = core.store.total_len() as u64;
-    let keys_in_slots = slots.map(|slot| core.store.slot_len(slot) as u64).sum();
+    // Any slot may have keys that are still to be loaded.
+    let least = u64::from(core.shared.stats.loading.get() != 0);
+    let keys_in_slots = slots.map(|slot| (core.store.slot_len(slot) as u64).max(least)).sum();
     CommandFacts { keys, keys_in_slots, ..CommandFacts::default() }
 }
 

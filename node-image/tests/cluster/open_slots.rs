@@ -1,6 +1,6 @@
 //! A node that an operator manages keeps, reports and moves the keys that a manual reshard leaves.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use holdfast_wire::state::OpenSlots;
 
@@ -147,4 +147,40 @@ fn a_key_that_is_deleted_after_a_failed_batch_is_deleted_on_the_target() {
     });
     assert_eq!(target.ask("CLUSTER COUNTKEYSINSLOT 3300"), "0");
     assert_eq!(target.ask("CLUSTER COUNTKEYSINSLOT 3168"), "1");
+}
+
+#[test]
+fn a_node_that_is_loading_gives_away_no_slots_and_no_keys() {
+    let id = "a".repeat(40);
+    let options = ["--holdfast-cluster-id", &id, "--key-load-delay", "20000"];
+    let mut cluster = Cluster::create(3, 0, &options);
+    let (target_id, mut client) = (cluster.nodes[1].id(), cluster.nodes[0].open());
+    (0..2000).for_each(|n| assert_eq!(client.text(&format!("SET {{b}}{n} 1")), "OK"));
+    assert_eq!(client.text("SAVE"), "OK");
+    let importing = format!("CLUSTER SETSLOT 3300 IMPORTING {}", cluster.nodes[0].id());
+    assert_eq!(cluster.nodes[1].ask(&importing), "OK");
+    cluster.nodes[0].kill();
+    cluster.nodes[0].launch();
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    until("it loads", || source.ask("PING").starts_with("-LOADING").then_some(()));
+    let order = |node: &Server, line: String| node.control().text(&line);
+
+    let reply = order(source, format!("HOLDFAST SETSLOTS NODE {target_id} 0 0"));
+    assert!(reply.starts_with("-ERR") && reply.contains("keys"), "{reply}");
+    until("the order is taken", || {
+        let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 0 NODE {target_id}");
+        (order(source, line) == "OK").then_some(())
+    });
+    let job =
+        until("it ends", || source.state().migrations.pop().filter(|it| it.state != "running"));
+    assert!(job.error.contains("still loading"), "{job:?}");
+
+    for command in ["SETSLOTS MIGRATING", "MOVEKEYS"] {
+        assert_eq!(order(source, format!("HOLDFAST {command} {target_id} 3300 3300")), "OK");
+    }
+    std::thread::sleep(Duration::from_millis(500));
+    assert_eq!(source.ask("CONFIG SET key-load-delay 0"), "OK");
+    until("it has loaded", || (source.ask("PING") == "PONG").then_some(()));
+    let counts = [source, target].map(|node| node.ask("CLUSTER COUNTKEYSINSLOT 3300"));
+    assert_eq!(counts, ["2000", "0"]);
 }

@@ -26,7 +26,8 @@ pub(crate) fn on_request(core: &mut Core, request: DrainRequest) {
     let is_paused = core.pauses.writes_paused(core.now_ms);
     match request {
         DrainRequest::Take { slots, target, reply } => {
-            let may_move = !is_paused && !core.replication.is_replica();
+            let is_loading = core.shared.stats.loading.get() != 0;
+            let may_move = !is_paused && !is_loading && !core.replication.is_replica();
             let batch = may_move.then(|| take(core, &slots, target)).flatten();
             if let Err(unsent) = reply.send(batch)
                 && let Some(batch) = unsent.0

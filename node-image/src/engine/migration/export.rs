@@ -59,6 +59,8 @@ pub(super) enum ExportError {
     NotOwner,
     #[error("{}", crate::config::SLOTS_ARE_FIXED)]
     Standalone,
+    #[error("this node is still loading its data")]
+    Loading,
 }
 
 /// One slot export.
@@ -283,6 +285,10 @@ pub(super) fn begin(
     }
     if core.standalone.is_on() {
         return Err(ExportError::Standalone);
+    }
+    // The control port answers meanwhile, and an order may have been meant for the last process.
+    if core.shared.stats.loading.get() != 0 {
+        return Err(ExportError::Loading);
     }
     let me = core.routing.my_id;
     if slots.iter().any(|slot| core.routing.owner(slot).is_none_or(|owner| owner.id != me)) {
