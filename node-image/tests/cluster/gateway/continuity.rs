@@ -50,6 +50,10 @@ impl Counter {
 pub(super) fn move_slots(cluster: &Cluster, (from, to): (usize, usize), range: &str) {
     let (source, target) = (&cluster.nodes[from], cluster.nodes[to].id());
     let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {range} NODE {target}");
+    // A job outlives its handoff, and its slots may have come back meanwhile.
+    eventually("its last job has ended", || {
+        source.state().migrations.iter().all(|job| job.state != "running")
+    });
     let before = source.state().slots;
     assert_eq!(source.control().text(&command), "OK");
     eventually("the slots have moved", || source.state().slots != before);
