@@ -163,20 +163,20 @@ fn a_node_that_is_loading_gives_away_no_slots_and_no_keys() {
     cluster.nodes[0].launch();
     let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
     until("it loads", || source.ask("PING").starts_with("-LOADING").then_some(()));
-    let order = |node: &Server, line: String| node.control().text(&line);
+    let send = |node: &Server, line: String| node.control().text(&line);
 
-    let reply = order(source, format!("HOLDFAST SETSLOTS NODE {target_id} 0 0"));
+    let reply = send(source, format!("HOLDFAST SETSLOTS NODE {target_id} 0 0"));
     assert!(reply.starts_with("-ERR") && reply.contains("keys"), "{reply}");
-    until("the order is taken", || {
+    until("the command is accepted", || {
         let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 0 NODE {target_id}");
-        (order(source, line) == "OK").then_some(())
+        (send(source, line) == "OK").then_some(())
     });
     let job =
         until("it ends", || source.state().migrations.pop().filter(|it| it.state != "running"));
     assert!(job.error.contains("still loading"), "{job:?}");
 
     for command in ["SETSLOTS MIGRATING", "MOVEKEYS"] {
-        assert_eq!(order(source, format!("HOLDFAST {command} {target_id} 3300 3300")), "OK");
+        assert_eq!(send(source, format!("HOLDFAST {command} {target_id} 3300 3300")), "OK");
     }
     std::thread::sleep(Duration::from_millis(500));
     assert_eq!(source.ask("CONFIG SET key-load-delay 0"), "OK");
