@@ -178,11 +178,10 @@ fn new_store(config: &Config) -> Result<Store, StartError> {
 }
 
 fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, StartError> {
-    tracing::info!(
-        "Holdfast {VERSION} starting, Redis version={REDIS_VERSION}, PID: {}",
-        std::process::id()
-    );
+    tracing::info!("Holdfast {VERSION} starting, Redis version={REDIS_VERSION}");
     let ports = listen_everywhere(&config)?;
+    // Scripts that start Redis take the PID in the log as the sign that they can connect.
+    tracing::info!("Listening, PID: {}", std::process::id());
     let mut config = prepare_directory(config)?;
     let _held_to_the_end = disk::lock::take(&config)?;
     config.check_durability().map_err(|why| StartError::Other(why.to_string()))?;

@@ -74,6 +74,7 @@ fn a_port_that_is_taken_ends_the_start() {
     assert_eq!(output.status.code(), Some(1));
     let log = String::from_utf8(output.stdout).unwrap();
     assert!(log.contains("Failed listening on port"), "{log}");
+    assert!(!log.contains(" PID: "), "whoever reads the PID connects: {log}");
 }
 
 #[test]
