@@ -21,11 +21,12 @@ use crate::archive::Chain;
 use crate::error::{Error, Reason, Result};
 use crate::meter::{date, now_ms};
 use crate::restore::clusters;
+use crate::store::Bucket;
 use crate::target::Target;
 pub(crate) use backed::Backed;
 use ends::Scans;
 pub(crate) use ends::scan_anything;
-use namesakes::Namesakes;
+use namesakes::{Namesakes, first_content_ms};
 use streams::Streams;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -140,12 +141,12 @@ impl Source<Target> for Archived {
         // This cluster's own backups may have the source's name too.
         let own_id = &target.identity().cluster_id;
         let is_own = |name: &str| name.rsplit_once('.').is_some_and(|it| own_id.starts_with(it.1));
-        let list = || {
-            let all = clusters(&self.streams.job.location).ok()?;
-            Some(all.into_iter().filter(|name| !is_own(name)).collect())
-        };
-        let last_ms = self.streams.found.history.catalog.last_ms();
-        self.namesakes.doubt((self.streams.directory()?, last_ms), now_ms(), list)
+        let (location, catalog) = (&self.streams.job.location, &self.streams.found.history.catalog);
+        let list = || Some(clusters(location).ok()?.into_iter().filter(|it| !is_own(it)).collect());
+        let began =
+            |name: &str| first_content_ms(&Bucket::new(location).ok()?.within(name)).ok()?;
+        let archived_ms = catalog.origin.as_ref()?.since_ms..catalog.last_ms();
+        self.namesakes.doubt((self.streams.directory()?, archived_ms), now_ms(), list, began)
     }
 
     fn read(&mut self, shard: &ShardView, from: u64, bytes_max: usize) -> Result<Option<Vec<u8>>> {

@@ -320,8 +320,13 @@ fn a_new_history_of_the_same_name_is_reported_until_the_old_one_goes_on() {
         state.load.step == "following the archive" && state.load.failure.is_none()
     });
     for other in ["cache.default.bbbbbbbb", "cache.default.c", "app.default.c"] {
-        std::fs::create_dir(directory(&source).with_file_name(other)).unwrap();
+        let backups = directory(&source).with_file_name(other).join("backups");
+        std::fs::create_dir_all(&backups).unwrap();
+        std::fs::write(backups.join("first.uid.json"), "").unwrap();
     }
+    assert!(agent.until_failure("SourceChanged").contains("cache.default.c is new"));
+    drop(agent);
+    let agent = following(&standby, &source, 0);
     assert!(agent.until_failure("SourceChanged").contains("cache.default.c is new"));
     assert_equal("beside the namesake", &standby, &source);
     agent.until("it follows", |state| state.load.failure.is_none());
