@@ -17,6 +17,7 @@ use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 use super::rate_limit::{self, Allowance, ENTRY_BYTES};
 use crate::engine::core::Core;
 use crate::engine::databases;
+use crate::engine::persistence::boot;
 use crate::engine::standby::ledger;
 use crate::engine::time_budget::{self, TimeBudget};
 
@@ -75,7 +76,8 @@ impl LostSlots {
 pub(crate) fn lose(core: &mut Core, slots: &SlotSet) {
     // The shard's record may yet turn out to list the slots. They remain strays until then.
     let is_unconfirmed = core.durability.applies() && !core.durability.commit.is_confirmed();
-    if core.replication.is_replica() || is_unconfirmed {
+    // So they do during a load, because the rest of the append-only file may need their keys.
+    if core.replication.is_replica() || is_unconfirmed || boot::is_loading(core) {
         return;
     }
     // A client that watches one of the keys would miss changes on the new owner.
@@ -253,6 +255,15 @@ mod tests {
             assert!(core.store.slot_len(key_slot(b"lost")) < KEYS, "{policy}");
             assert_eq!(core.store.slot_len(key_slot(b"kept")), KEYS, "{policy}");
         }
+    }
+
+    #[test]
+    fn a_replay_keeps_the_keys_of_a_slot_that_is_lost_meanwhile() {
+        let mut core = bereft();
+        boot::begin(&mut core);
+        lose(&mut core, &[key_slot(b"kept")].into_iter().collect());
+        finish(&mut core);
+        assert_eq!(core.store.slot_len(key_slot(b"kept")), KEYS);
     }
 
     #[test]
