@@ -1,4 +1,4 @@
-//! Sends a command to a node, with the fencing token and after checking the node's id.
+//! Sends a command to a node, with the fencing token and after checking which process answers.
 
 use super::effect::NodeCommand;
 use super::{ActError, Effect};
@@ -31,7 +31,8 @@ pub(super) async fn send(
     let raised = ctx.leadership.raise_above(observation.highest_token()).await;
     raised.map_err(|source| ActError::Token { what: what(), source })?;
     let token = ctx.leadership.show_token();
-    match ctx.links.order(&at, password, token, &node_id, &cmd).await {
+    let boot_id = pod.and_then(|pod| pod.view.state()).map(|state| state.boot_id.as_str());
+    match ctx.links.send_to_process(&at, password, token, (&node_id, boot_id), &cmd).await {
         Ok(redis::Value::SimpleString(part)) if part.starts_with("IGNORED") => {
             tracing::info!(pod = command.at.pod, answer = part, "A node ignored a command.");
             Ok(())

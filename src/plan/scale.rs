@@ -82,6 +82,8 @@ fn what_keeps_from_deleting(context: &Context<'_>, set: &StatefulSetFact) -> Opt
 
 fn is_empty(context: &Context<'_>, pod: &PodFact) -> bool {
     match context.member_at(pod.shard, pod.ordinal) {
+        // It reports its keys and its open slots only when it has loaded them.
+        Some(member) if member.is_loading() => false,
         Some(member) => member.is_empty() && nobody_believes_in(context, member.id),
         None => never_ran(pod) || never_joined(context, pod) || is_left_out(context, pod),
     }

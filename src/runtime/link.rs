@@ -139,6 +139,19 @@ impl Links {
         node_id: &str,
         cmd: &Cmd,
     ) -> Result<Value, LinkError> {
+        self.send_to_process(at, password, token, (node_id, None), cmd).await
+    }
+
+    /// With a boot ID, only that process of the node gets the command. A later one may have less
+    /// data than the one for which the command was planned.
+    pub(crate) async fn send_to_process(
+        &self,
+        at: &Endpoint,
+        password: &str,
+        token: u64,
+        (node_id, boot_id): (&str, Option<&str>),
+        cmd: &Cmd,
+    ) -> Result<Value, LinkError> {
         let command = async {
             let kept = match self.kept(at, password) {
                 Some(kept) => match fence_and_identify(&kept, at, token, node_id).await {
@@ -159,6 +172,9 @@ impl Links {
                     fresh
                 }
             };
+            if let Some(boot_id) = boot_id {
+                check_boot_id(&connection, at, boot_id).await?;
+            }
             send(&connection, at, cmd).await
         };
         self.in_time(at, command).await
@@ -239,6 +255,30 @@ async fn fence_and_identify(
             Err(LinkError::OtherNode { address: at.socket(), reason })
         }
     }
+}
+
+async fn check_boot_id(
+    connection: &Connection,
+    at: &Endpoint,
+    expected: &str,
+) -> Result<(), LinkError> {
+    #[derive(serde::Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct State {
+        boot_id: String,
+    }
+    if connection.boot_id.get().is_none()
+        && let Value::BulkString(text) =
+            send(connection, at, redis::cmd("HOLDFAST").arg("STATE")).await?
+        && let Ok(State { boot_id }) = serde_json::from_slice(&text)
+    {
+        connection.boot_id.get_or_init(|| boot_id);
+    }
+    if connection.boot_id.get().is_some_and(|found| found == expected) {
+        return Ok(());
+    }
+    let reason = "it has restarted since the command was planned".to_owned();
+    Err(LinkError::OtherNode { address: at.socket(), reason })
 }
 
 async fn send(connection: &Connection, at: &Endpoint, cmd: &Cmd) -> Result<Value, LinkError> {

@@ -5,6 +5,7 @@
 //! are still used.
 
 use std::io;
+use std::sync::{Arc, OnceLock};
 
 use redis::{Cmd, RedisResult, Value};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -19,7 +20,11 @@ type Exchange = Box<(Vec<u8>, oneshot::Sender<RedisResult<Value>>)>;
 
 /// Clones share the socket, which is closed with the last of them.
 #[derive(Clone)]
-pub(crate) struct Connection(mpsc::UnboundedSender<Exchange>);
+pub(crate) struct Connection {
+    exchanges: mpsc::UnboundedSender<Exchange>,
+    /// Of the process at the other end, once it was asked. A connection ends with its process.
+    pub(super) boot_id: Arc<OnceLock<String>>,
+}
 
 impl Connection {
     /// Connects, and sends AUTH with `login` as its arguments. `when_over` is called when the
@@ -36,7 +41,7 @@ impl Connection {
             serve(stream, exchanges).await;
             when_over();
         });
-        let connection = Self(sender);
+        let connection = Self { exchanges: sender, boot_id: Arc::default() };
         connection.ask(redis::cmd("AUTH").arg(login)).await?;
         Ok(connection)
     }
@@ -45,7 +50,7 @@ impl Connection {
     pub(crate) async fn ask(&self, cmd: &Cmd) -> RedisResult<Value> {
         let (answer, reply) = oneshot::channel();
         // If the send fails, `answer` is dropped, which `reply` reports below.
-        let _ = self.0.send(Box::new((cmd.get_packed_command(), answer)));
+        let _ = self.exchanges.send(Box::new((cmd.get_packed_command(), answer)));
         let reply = reply.await.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
         reply?.extract_error()
     }

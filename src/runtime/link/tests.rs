@@ -79,6 +79,7 @@ fn first_request(text: &str) -> Option<(String, String)> {
 fn good(line: &str) -> String {
     match line {
         "CLUSTER MYID" => format!("$40\r\n{NODE}\r\n"),
+        "HOLDFAST STATE" => "$14\r\n{\"bootId\":\"2\"}\r\n".to_owned(),
         _ => "+OK\r\n".to_owned(),
     }
 }
@@ -111,6 +112,18 @@ async fn nothing_is_requested_from_another_node_than_the_one_that_was_meant() {
     let error = links().order(&at, "s", 7, &other, &request).await.unwrap_err();
     assert!(matches!(error, LinkError::OtherNode { .. }), "{error}");
     assert!(!heard.lock().unwrap().contains(&"CLUSTER BUMPEPOCH".to_owned()));
+}
+
+#[tokio::test]
+async fn nothing_is_requested_from_a_node_that_has_restarted_since_it_was_observed() {
+    let ((at, heard), links) = (node(good).await, links());
+    let request = command("CLUSTER FAILOVER TAKEOVER");
+    let send = |boot_id| links.send_to_process(&at, "s", 7, (NODE, Some(boot_id)), &request);
+    let count = |line: &str| heard.lock().unwrap().iter().filter(|one| *one == line).count();
+    assert!(matches!(send("1").await, Err(LinkError::OtherNode { .. })));
+    assert_eq!(count("CLUSTER FAILOVER TAKEOVER"), 0);
+    send("2").await.unwrap();
+    assert_eq!((count("CLUSTER FAILOVER TAKEOVER"), count("HOLDFAST STATE")), (1, 1));
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 //! key.
 
 use holdfast::facts::IrregularSlots;
+use holdfast::plan::Step;
 use holdfast_wire::slot::{SLOTS, Slot};
 use serde_json::json;
 
@@ -108,6 +109,21 @@ fn a_replaced_primary_that_kept_an_imported_slot_becomes_a_replica() {
             assert_repaired(world, &format!("a slot of {from} under {policy}"));
         }
     }
+}
+
+/// It may have keys that a manual reshard left behind, and counts none until it has loaded them.
+#[test]
+fn a_shard_is_not_removed_while_one_of_its_nodes_loads() {
+    let mut world = filled();
+    world.spec["shards"] = json!(2);
+    let removes = |world: &mut World| {
+        plan_of(world).steps.iter().any(|step| matches!(step, Step::DeleteStatefulSet { .. }))
+    };
+    while !removes(&mut world) {
+        assert!(!pass(&mut world));
+    }
+    world.pretend_boot("cache-2-0", Some("loading"));
+    assert!(!removes(&mut world));
 }
 
 #[test]
