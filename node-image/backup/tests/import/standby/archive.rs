@@ -326,7 +326,9 @@ fn a_new_history_of_the_same_name_is_reported_until_the_old_one_goes_on() {
     }
     assert!(agent.until_failure("SourceChanged").contains("cache.default.c is new"));
     drop(agent);
-    let agent = following(&standby, &source, 0);
+    let mut job = job(&source, 0);
+    job.archive.as_mut().unwrap().cluster = Some("cache.default.1".to_owned());
+    let agent = Agent::start(&standby, None, Some(job));
     assert!(agent.until_failure("SourceChanged").contains("cache.default.c is new"));
     assert_equal("beside the namesake", &standby, &source);
     agent.until("it follows", |state| state.load.failure.is_none());
