@@ -4,6 +4,7 @@ use holdfast_wire::gateway::Frame;
 use holdfast_wire::resp::request::encode;
 use holdfast_wire::slot::Slot;
 
+use super::expand::with_timeout;
 use super::request::{Body, Kind, Request, State, Target};
 use super::streams::Pending;
 use super::{Client, Exclusive};
@@ -222,7 +223,14 @@ impl Client {
         let offset = link.output.end();
         link.unanswered_bytes += bytes as usize;
         let mut pending = Pending { sequence, skipped: request.skipped, bytes, offset };
+        let mut shortened = None;
         if let Some(extras) = &mut request.extras {
+            shortened = extras.waits_until_ms.map(|at_ms| {
+                with_timeout(
+                    request.body.bytes(&self.input),
+                    at_ms.saturating_sub(cx.now_ms).max(1),
+                )
+            });
             (extras.ask, extras.is_blocked) = (None, false);
             if let Some(at_ms) = extras.timeout_at_ms.filter(|_| extras.delayed_ms.is_some()) {
                 link.send(&Frame::Timeout(stream.id, at_ms.saturating_sub(cx.now_ms).max(1)));
@@ -234,7 +242,7 @@ impl Client {
             before.iter().for_each(|body| stream.write(link, &self.input, body));
             pending.skipped += before.len() as u32;
         }
-        stream.write(link, &self.input, &request.body);
+        stream.write(link, &self.input, shortened.as_ref().unwrap_or(&request.body));
         stream.pending.push_back(pending);
         if request.effect == Effect::Write {
             self.write_term.get_or_insert(terms);

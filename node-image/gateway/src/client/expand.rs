@@ -4,6 +4,8 @@
 //! request is divided only when its turn comes, so that a change of mode or of the shards between
 //! two attempts does no harm.
 
+use holdfast_wire::resp::request::encode;
+
 use super::Client;
 use super::dispatch::Route;
 use super::memory::REPLY_TOO_LARGE;
@@ -68,8 +70,18 @@ impl Client {
             Scope::Nodes => by_slot.chain(replicas).collect(),
             Scope::Listeners => all().map(on).collect(),
         };
-        let Some(request) = self.request_mut(self.cursor) else { return Route::Divided };
-        let part = |target| Request::new(request.body.clone(), target, request.effect);
+        let index = (self.cursor - self.first) as usize;
+        let Some(request) = self.queue.get_mut(index) else { return Route::Divided };
+        let wait = (merge == Merge::Wait).then(|| request.body.bytes(&self.input));
+        let until_ms = wait.and_then(wait_timeout_ms).map(|ms| cx.now_ms.saturating_add(ms));
+        let until_ms = until_ms.map(|ms| *request.extras().waits_until_ms.get_or_insert(ms));
+        let part = |target| {
+            let mut part = Request::new(request.body.clone(), target, request.effect);
+            if until_ms.is_some() {
+                part.extras().waits_until_ms = until_ms;
+            }
+            part
+        };
         let parts = targets.into_iter().map(part).collect();
         let (positions, nested, layout) = (Vec::new(), Vec::new(), links.layout());
         let join = Join { merge, positions, nested, layout, is_outdated: false, is_complete };
@@ -188,6 +200,21 @@ impl Client {
         }
         merged
     }
+}
+
+/// The timeout of `WAIT` or `WAITAOF`, unless it has none. The nodes refuse an invalid one.
+fn wait_timeout_ms(request: &[u8]) -> Option<u64> {
+    let text = str::from_utf8(split::requests(request).pop()?.pop()?).ok()?;
+    let is_plain = |ms: &u32| *ms > 0 && ms.to_string() == text;
+    text.parse().ok().filter(is_plain).map(u64::from)
+}
+
+/// `WAIT` or `WAITAOF` with another timeout.
+pub(super) fn with_timeout(request: &[u8], timeout_ms: u64) -> Body {
+    let text = timeout_ms.to_string();
+    let mut args = split::requests(request).pop().unwrap_or_default();
+    args.last_mut().into_iter().for_each(|last| *last = text.as_bytes());
+    Body::owned(&encode(&args))
 }
 
 /// The error for requests that cannot be divided. A hash tag does not help one for all shards.

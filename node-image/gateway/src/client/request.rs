@@ -127,6 +127,8 @@ pub(super) struct Extras {
     pub(super) is_blocked: bool,
     /// When its wait times out.
     pub(super) timeout_at_ms: Option<u64>,
+    /// The same for `WAIT` and its parts, whose wait no node reports.
+    pub(super) waits_until_ms: Option<u64>,
     /// A node has said that the user may run all of it.
     pub(super) is_permitted: bool,
     /// It has run, but slots moved meanwhile.

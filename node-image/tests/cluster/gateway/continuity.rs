@@ -81,6 +81,19 @@ fn a_rolling_restart_and_a_reshard_cost_no_error_and_no_message() {
 }
 
 #[test]
+fn a_wait_for_replicas_continues_with_the_rest_of_its_timeout() {
+    let (cluster, gateway) = three_shards(1, &[]);
+    let mut monitor = cluster.nodes[3].open();
+    assert_eq!(monitor.text("MONITOR"), "OK");
+    let _client = block(&gateway, &cluster.nodes[0], "WAIT 2 600000");
+    std::thread::sleep(Duration::from_millis(300));
+    cluster.switch_over(3);
+    let line = until("it is repeated", || monitor.read().ok().filter(|it| it.contains("WAIT")));
+    let left_ms: u64 = line.rsplit('"').nth(1).unwrap().parse().unwrap();
+    assert!((300_000..599_800).contains(&left_ms), "{line}");
+}
+
+#[test]
 fn a_slot_that_moves_key_by_key_costs_no_error() {
     let (cluster, gateway) = three_shards(0, &[]);
     let (counter, [source, target, _]) = (Counter::start(&gateway), &cluster.nodes[..]) else {
