@@ -191,6 +191,22 @@ impl Clients {
         }
     }
 
+    /// The kernel reports room in a socket only after megabytes have left. A slow reader shows
+    /// before its idle timeout only if its socket is tried again.
+    pub(super) fn retry_full_sockets(&mut self, cx: &Context) {
+        let quiet_ms = cx.config.size(Name::Timeout) as u64 * 1000 / 2;
+        if quiet_ms == 0 {
+            return;
+        }
+        for (index, connection) in self.connections.iter_mut().enumerate() {
+            if let Some(it) = connection.as_mut().filter(|it| cx.now_ms >= it.active_ms + quiet_ms)
+                && !std::mem::replace(&mut it.is_writable, true)
+            {
+                self.to_flush.push(index);
+            }
+        }
+    }
+
     pub(super) fn end_lingering(&mut self, cx: &mut Context, is_draining: bool) {
         let may_be_reading = |index: &usize| {
             let connection = self.connections.get(*index).and_then(Option::as_ref);

@@ -132,6 +132,7 @@ impl EventLoop {
 
     fn do_chores(&mut self) {
         self.clients.end_lingering(&mut self.cx, self.status.is_draining);
+        self.clients.retry_full_sockets(&self.cx);
         self.cx.memory.sample();
         // An accept may have failed for lack of descriptors.
         self.has_backlog = true;

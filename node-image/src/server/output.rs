@@ -73,6 +73,10 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
                 }
             }
             client.written_bytes += written as u64;
+            if written > 0 && !client.output.is_empty() {
+                // A client that is reading a long reply is not idle.
+                client.active_ms = core.now_ms;
+            }
             // The remaining output is sent in a later turn.
             client.speaks_of_writes |= is_writing_turn && client.kind == ClientKind::Normal;
             client.speaks_of_writes &= !client.output.is_empty();

@@ -1,6 +1,6 @@
 //! Client input: fragmented requests, floods and malformed data.
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::{Duration, Instant};
 
@@ -123,6 +123,18 @@ fn an_idle_client_is_cut_and_one_that_waits_is_not() {
     assert!(waiting.is_silent_for(Duration::from_millis(100)));
     node.client().ask("RPUSH k x");
     assert_eq!(text(&waiting.receive()), "[k x]");
+}
+
+#[test]
+fn a_client_that_reads_a_long_reply_is_not_idle() {
+    let node = Node::start(&["--timeout", "3"]);
+    let (mut client, mut megabyte) = (node.client(), vec![0; 1_000_000]);
+    assert_eq!(client.ask("SETRANGE a 59999999 x"), "60000000");
+    client.send(&["GET", "a"]);
+    for _ in 0..60 {
+        client.socket.read_exact(&mut megabyte).unwrap();
+        std::thread::sleep(Duration::from_millis(100));
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Clients that lag get everything once and in order, or their connection closes.
 
+use std::io::{Read, Write};
 use std::time::Duration;
 
 use holdfast_testkit::{Connection, eventually};
@@ -200,6 +201,20 @@ fn neither_a_blocked_client_nor_one_that_does_not_read_holds_back_the_pipelines_
         std::thread::sleep(Duration::from_millis(200));
         node.ask("CLIENT LIST").contains(&format!(" qbuf={} ", pipeline.len()))
     });
+}
+
+#[test]
+fn the_idle_timeout_spares_a_client_that_reads_slowly() {
+    let (_cluster, gateway) = three_shards(0, &["--timeout", "4"]);
+    let mut socket = std::net::TcpStream::connect(("127.0.0.1", gateway.port)).unwrap();
+    socket.write_all(b"SETRANGE a 19999999 x\r\nGET a\r\n").unwrap();
+    let mut reply = vec![0; 20_000_000];
+    let (start, rest) = reply.split_at_mut(1_200_000);
+    for part in start.chunks_mut(20_000) {
+        socket.read_exact(part).unwrap();
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    socket.read_exact(rest).unwrap();
 }
 
 #[test]
