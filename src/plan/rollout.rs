@@ -23,7 +23,7 @@ use super::step::{FailoverMode, Step};
 use super::storage::claims;
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
-use super::{Context, Plan, indexes, open_slots};
+use super::{Context, Plan, backup, indexes, open_slots};
 use crate::api::{ANNOTATION_APPROVED, NoReplica};
 use crate::facts::{CertificateFact, PodFact};
 use crate::resources::shard_name;
@@ -282,7 +282,8 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
         plan.wait(WaitingFor::Approval, &shard_name(&context.cluster.name, shard), message);
         return false;
     }
-    if let Some(message) = open_slots::holds_switchover(context, leader) {
+    let hold = open_slots::holds_switchover(context, leader);
+    if let Some(message) = hold.or_else(|| backup::holds_switchover(context, shard)) {
         plan.wait(WaitingFor::Update, &shard_name(&context.cluster.name, shard), message);
         return false;
     }

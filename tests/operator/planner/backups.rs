@@ -48,6 +48,30 @@ fn condition(world: &World, kind: &str) -> String {
     format!("{} {}: {}", one.status, one.reason, one.message)
 }
 
+#[test]
+fn a_switchover_of_an_update_waits_a_limited_time_for_the_agent_of_an_archive() {
+    let backup = json!({"destination": {"url": "s3://a"}, "continuous": true});
+    let mut world = World::new(json!({"shards": 1, "backup": backup}));
+    run(&mut world, 100);
+    world.spec["image"] = json!({"tag": "2"});
+    let delay_ms = |mut world: World, has_agent: bool| {
+        let began_ms = world.now_ms;
+        for _ in 0..300 {
+            let mut observed = world.observe();
+            observed.backups.agent.take_if(|_| !has_agent);
+            let steps = plan(&world.cluster(), &observed).steps;
+            if steps.iter().any(|step| matches!(step, Step::Failover { .. })) {
+                return world.now_ms - began_ms;
+            }
+            steps.iter().for_each(|step| drop(world.carry_out(step)));
+            world.tick();
+        }
+        panic!("no switchover");
+    };
+    let (with, without) = (delay_ms(world.clone(), true), delay_ms(world, false));
+    assert!(with < 20_000 && (30_000..60_000).contains(&without), "{with} and {without} ms");
+}
+
 /// An import that has stopped in the stage `Loading`, because its source has lost data.
 fn importing(is_old: bool) -> World {
     let mut world = with("bootstrap", json!({"import": {"address": "redis:6379"}}));
