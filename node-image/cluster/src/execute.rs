@@ -179,23 +179,31 @@ impl Node {
         if let Some(slot) = slots.intersection(&self.slots.free()).iter().next() {
             return Err(Refusal::SlotUnassigned(slot));
         }
-        self.release(slots);
-        Ok(Reply::Ok)
+        self.release(slots)
     }
 
-    fn release(&mut self, slots: &SlotSet) {
+    fn release(&mut self, slots: &SlotSet) -> Outcome {
+        self.may_reassign(slots)?;
         self.slots.release(slots);
         self.open_slots.end_migrating(slots);
         self.transit.settle(slots);
         self.changed();
+        Ok(Reply::Ok)
+    }
+
+    /// A reassignment ends a handoff only here. This node could then take writes again, and the
+    /// target's claim would still win. One that has lost its data must be able to free its slots.
+    fn may_reassign(&self, slots: &SlotSet) -> Result<(), Refusal> {
+        let mut handoffs = self.transit.leaving.iter().filter(|(to, _)| self.known(**to).is_ok());
+        let is_open = handoffs.any(|(_, leaving)| leaving.slots.intersects(slots));
+        if is_open && !self.lost_data() { Err(Refusal::Transferring) } else { Ok(()) }
     }
 
     fn flush_slots(&mut self, facts: CommandFacts) -> Outcome {
         if facts.keys > 0 {
             return Err(Refusal::FlushWithKeys);
         }
-        self.release(&self.slots.of(self.id()));
-        Ok(Reply::Ok)
+        self.release(&self.slots.of(self.id()))
     }
 
     fn set_slots(&mut self, slots: &SlotSet, change: SlotChange, facts: CommandFacts) -> Outcome {
@@ -251,6 +259,7 @@ impl Node {
             let slot = leaving.iter().next().unwrap_or_default();
             return Err(Refusal::SlotHasKeys(slot));
         }
+        self.may_reassign(slots)?;
         let takes_epoch =
             to == self.id() && self.open_slots.importing().keys().any(|slot| slots.contains(*slot));
         if takes_epoch {

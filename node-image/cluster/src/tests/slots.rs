@@ -254,6 +254,21 @@ fn let_leave(net: &mut Net, slots: &SlotSet) -> u64 {
 }
 
 #[test]
+fn slots_that_may_be_claimed_are_not_reassigned_by_hand_until_their_target_is_forgotten() {
+    let (mut net, slots) = (Net::cluster(3, 0), SlotSet::from_ranges(&[(0, 9)]));
+    let_leave(&mut net, &slots);
+    let delete = || ClusterCommand::DelSlots(slots.clone());
+    let set = |id| ClusterCommand::SetSlots { slots: slots.clone(), change: SlotChange::Node(id) };
+    for command in [delete(), ClusterCommand::FlushSlots, set(net.id(0)), set(net.id(2))] {
+        let refused = net.command(0, command, CommandFacts::default()).unwrap_err();
+        assert!(refused.contains("transferring"), "{refused}");
+    }
+    net.ok(0, ClusterCommand::DelSlots(SlotSet::from_ranges(&[(10, 10)])));
+    net.ok(0, ClusterCommand::Forget(net.id(1)));
+    net.ok(0, delete());
+}
+
+#[test]
 fn while_slots_may_be_claimed_their_owner_takes_no_epoch_that_could_beat_the_claim() {
     let mut net = Net::cluster(3, 0);
     let slots = SlotSet::from_ranges(&[(0, 9)]);
