@@ -224,6 +224,8 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     overrides::load_at_start(&mut core);
     mounted::watch(&shared, to_core.clone(), args, core.commands).map_err(system("watch files"))?;
     sentinel::start(&shared, bus_parts.outbox()).map_err(system("start the Sentinel thread"))?;
+    // The control port must know that from its first command on.
+    shared.stats.loading.set(1);
     cluster_bus::start(bus_parts, &shared, to_core, to_disk, to_nodes_conf)?;
     admin::start_for(&shared).map_err(system("start the admin port"))?;
     let mut event_loop = EventLoop::new(poll, core_mailbox);
@@ -279,7 +281,6 @@ fn notify_supervisor(supervised: &str) {
 
 /// Loads the data once it is known to belong to this cluster. Meanwhile clients get LOADING.
 fn load(core: &mut Core, event_loop: &mut EventLoop) -> Result<(), StartError> {
-    core.shared.stats.loading.set(1);
     tracing::info!("Server initialized");
     persistence::await_adoption(core, &mut |core| event_loop.turn(core, None));
     if core.exit_code.is_some() {

@@ -49,7 +49,9 @@ impl Bus {
 
     /// Runs a command that has no key counts. The command thread supplies them if needed.
     pub(super) fn command_without_facts(&mut self, asker: Asker, command: ClusterCommand) {
-        let keys = u64::try_from(self.shared.stats.keys.get()).unwrap_or(0);
+        // A node that is loading may have keys that it has not counted yet.
+        let stats = &self.shared.stats;
+        let keys = u64::try_from(stats.loading.get().max(stats.keys.get())).unwrap_or(0);
         let slots: SlotSet = command.slots_to_count().collect();
         if slots.is_empty() {
             return self.command(asker, command, CommandFacts { keys, ..CommandFacts::default() });

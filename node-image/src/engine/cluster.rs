@@ -88,9 +88,9 @@ pub(crate) fn pass_on_published(core: &mut Core) {
 
 /// The key counts that the cluster needs to validate a command.
 pub(crate) fn facts(core: &Core, slots: impl Iterator<Item = Slot>) -> CommandFacts {
-    let keys = core.store.total_len() as u64;
     // Any slot may have keys that are still to be loaded.
     let least = u64::from(core.shared.stats.loading.get() != 0);
+    let keys = (core.store.total_len() as u64).max(least);
     let keys_in_slots = slots.map(|slot| (core.store.slot_len(slot) as u64).max(least)).sum();
     CommandFacts { keys, keys_in_slots, ..CommandFacts::default() }
 }
@@ -167,6 +167,15 @@ mod tests {
     use super::*;
     use crate::engine::core::tests::{connect, core, say, set};
     use crate::engine::stats::latency::Stopwatch;
+
+    /// Otherwise CLUSTER RESET, FLUSHSLOTS and REPLICATE would give up what is still in its files.
+    #[test]
+    fn a_node_that_is_loading_does_not_count_as_empty() {
+        let mut core = core();
+        assert_eq!(facts(&core, std::iter::empty()).keys, 0);
+        core.shared.stats.loading.set(1);
+        assert_ne!(facts(&core, std::iter::empty()).keys, 0);
+    }
 
     /// The wall clock has been set a minute ahead since startup. If that ended the switchover's
     /// pause early, the successor would miss the writes made meanwhile.

@@ -167,6 +167,7 @@ fn a_node_that_is_loading_gives_away_no_slots_and_no_keys() {
 
     let reply = send(source, format!("HOLDFAST SETSLOTS NODE {target_id} 0 0"));
     assert!(reply.starts_with("-ERR") && reply.contains("keys"), "{reply}");
+    assert!(send(source, "CLUSTER RESET".to_owned()).contains("keys"));
     until("the command is accepted", || {
         let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 0 NODE {target_id}");
         (send(source, line) == "OK").then_some(())
