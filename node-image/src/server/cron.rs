@@ -133,6 +133,10 @@ fn cut_silent_clients(core: &mut Core) {
         core.clients.iter().filter(|c| !c.output.is_empty()).map(|c| c.id).collect();
     for id in waiting {
         check_output_size(core, id);
+        if timeout_ms > 0 {
+            // The kernel reports room only after megabytes have left, so a slow reader seems idle.
+            core.want_flush(id);
+        }
     }
 }
 

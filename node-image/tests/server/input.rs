@@ -127,14 +127,20 @@ fn an_idle_client_is_cut_and_one_that_waits_is_not() {
 
 #[test]
 fn a_client_that_reads_a_long_reply_is_not_idle() {
-    let node = Node::start(&["--timeout", "3"]);
-    let (mut client, mut megabyte) = (node.client(), vec![0; 1_000_000]);
-    assert_eq!(client.ask("SETRANGE a 59999999 x"), "60000000");
+    let node = Node::start(&["--timeout", "4"]);
+    let (mut client, mut stalled, mut reply) = (node.client(), node.client(), vec![0; 20_000_000]);
+    assert_eq!(client.ask("SETRANGE a 19999999 x"), "20000000");
     client.send(&["GET", "a"]);
-    for _ in 0..60 {
-        client.socket.read_exact(&mut megabyte).unwrap();
+    stalled.send(&["GET", "a"]);
+    let (start, rest) = reply.split_at_mut(1_400_000);
+    for part in start.chunks_mut(20_000) {
+        client.socket.read_exact(part).unwrap();
         std::thread::sleep(Duration::from_millis(100));
     }
+    client.socket.read_exact(rest).unwrap();
+    holdfast_testkit::eventually("one that does not read is closed", || {
+        !node.client().ask("CLIENT LIST").contains("cmd=get")
+    });
 }
 
 #[test]
