@@ -160,7 +160,7 @@ pub(super) fn while_hibernating(context: &Context<'_>, plan: &mut Plan) {
 /// Why a shard keeps its primary for now. A replica that has just synced lacks the part of the
 /// stream that an agent has missed while it was replaced, so the archive would get a gap.
 pub(super) fn holds_switchover(context: &Context<'_>, shard: u16) -> Option<String> {
-    /// An agent that cannot start only delays an update.
+    /// An agent that cannot start only delays the switchover.
     const WAIT_MS_MAX: u64 = 30_000;
     let archives = context.cluster.backups.backup.iter().any(|backup| backup.continuous);
     let follows = |state: &State| !state.needs_mandate && !state.instructions.seeds.is_empty();

@@ -9,7 +9,7 @@ use super::step::{FailoverMode, Step};
 use super::storage::stateful_sets::former_pods;
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
-use super::{Context, Plan, indexes, open_slots, slots};
+use super::{Context, Plan, indexes, slots, switchover};
 use crate::resources::shard_name;
 
 pub(super) fn replicas(context: &Context<'_>, plan: &mut Plan) {
@@ -143,7 +143,7 @@ fn what_keeps_from_shrinking(
                            shard has slots";
             return Some((WaitingFor::Rebalance, message.to_owned()));
         }
-        if let Some(message) = open_slots::holds_switchover(context, leader) {
+        if let Some(message) = switchover::hold(context, leader) {
             return Some((WaitingFor::HandOver, message));
         }
         plan.steps.push(Step::Failover {

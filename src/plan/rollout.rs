@@ -23,7 +23,7 @@ use super::step::{FailoverMode, Step};
 use super::storage::claims;
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
-use super::{Context, Plan, backup, indexes, open_slots};
+use super::{Context, Plan, indexes, switchover};
 use crate::api::{ANNOTATION_APPROVED, NoReplica};
 use crate::facts::{CertificateFact, PodFact};
 use crate::resources::shard_name;
@@ -282,8 +282,7 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
         plan.wait(WaitingFor::Approval, &shard_name(&context.cluster.name, shard), message);
         return false;
     }
-    let hold = open_slots::holds_switchover(context, leader);
-    if let Some(message) = hold.or_else(|| backup::holds_switchover(context, shard)) {
+    if let Some(message) = switchover::hold(context, leader) {
         plan.wait(WaitingFor::Update, &shard_name(&context.cluster.name, shard), message);
         return false;
     }

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use super::step::{FailoverMode, Step};
 use super::topology::{Leader, Member};
 use super::waiting::{Waiting, WaitingFor};
-use super::{Context, Plan, gateway, indexes, relocation};
+use super::{Context, Plan, gateway, indexes, relocation, switchover};
 use crate::api::Failback;
 
 pub(super) fn spread(context: &Context<'_>, plan: &mut Plan) {
@@ -52,6 +52,9 @@ pub(super) fn spread(context: &Context<'_>, plan: &mut Plan) {
         if let Some(build) = indexes::unfinished(context, successor) {
             let message = format!("a switchover to spread the primaries waits while {build}");
             return plan.wait(WaitingFor::Sync, &leader.pod.name, message);
+        }
+        if let Some(message) = switchover::hold(context, leader) {
+            return plan.wait(WaitingFor::HandOver, &leader.pod.name, message);
         }
         plan.steps.push(Step::Failover {
             on: successor.address(),

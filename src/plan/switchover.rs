@@ -5,8 +5,9 @@
 //! so that `spread.rs` does not reverse the request.
 
 use super::step::{FailoverMode, Step};
+use super::topology::Member;
 use super::waiting::WaitingFor;
-use super::{Context, Plan, indexes, open_slots};
+use super::{Context, Plan, backup, indexes, open_slots};
 use crate::api::{ANNOTATION_CHOSEN, ANNOTATION_FAILOVER};
 use crate::resources::parse_pod_name;
 
@@ -36,7 +37,7 @@ pub(super) fn requested_switchover(context: &Context<'_>, plan: &mut Plan) {
     }
     let successor = member.filter(|member| context.could_be_primary(member));
     let primary = successor.and_then(|successor| topology.members.get(&successor.primary_id?));
-    if let Some(why) = primary.and_then(|primary| open_slots::holds_switchover(context, primary)) {
+    if let Some(why) = primary.and_then(|primary| hold(context, primary)) {
         plan.wait(WaitingFor::HandOver, desired, why);
         return;
     }
@@ -61,6 +62,12 @@ pub(super) fn requested_switchover(context: &Context<'_>, plan: &mut Plan) {
             plan.wait(reason, desired, format!("the pod cannot become primary yet: {why}"));
         }
     }
+}
+
+/// Why a switchover of this primary must wait, unless it is urgent.
+pub(super) fn hold(context: &Context<'_>, primary: &Member<'_>) -> Option<String> {
+    open_slots::holds_switchover(context, primary)
+        .or_else(|| backup::holds_switchover(context, primary.pod.shard))
 }
 
 /// Records the choice before it removes the request, so that a crash in between loses neither.

@@ -49,11 +49,14 @@ fn condition(world: &World, kind: &str) -> String {
 }
 
 #[test]
-fn a_switchover_of_an_update_waits_a_limited_time_for_the_agent_of_an_archive() {
+fn a_switchover_to_a_new_replica_waits_a_limited_time_for_the_agent_of_an_archive() {
     let backup = json!({"destination": {"url": "s3://a"}, "continuous": true});
     let mut world = World::new(json!({"shards": 1, "backup": backup}));
     run(&mut world, 100);
-    world.spec["image"] = json!({"tag": "2"});
+    let (mut updated, mut requested) = (world.clone(), world);
+    updated.spec["image"] = json!({"tag": "2"});
+    requested.spec["replicasPerShard"] = json!(2);
+    requested.annotations.insert("holdfast.dev/failover".into(), "cache-0-2".into());
     let delay_ms = |mut world: World, has_agent: bool| {
         let began_ms = world.now_ms;
         for _ in 0..300 {
@@ -68,8 +71,10 @@ fn a_switchover_of_an_update_waits_a_limited_time_for_the_agent_of_an_archive() 
         }
         panic!("no switchover");
     };
-    let (with, without) = (delay_ms(world.clone(), true), delay_ms(world, false));
-    assert!(with < 20_000 && (30_000..60_000).contains(&without), "{with} and {without} ms");
+    for world in [updated, requested] {
+        let (with, without) = (delay_ms(world.clone(), true), delay_ms(world, false));
+        assert!(with < 20_000 && (30_000..60_000).contains(&without), "{with} and {without} ms");
+    }
 }
 
 /// An import that has stopped in the stage `Loading`, because its source has lost data.
