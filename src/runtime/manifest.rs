@@ -95,6 +95,7 @@ fn unknown_metadata(metadata: &Value) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::string::string_regex;
     use serde_json::json;
 
     use super::*;
@@ -123,6 +124,25 @@ mod tests {
             );
         }
         assert!(parse(b"kind: A\nspec: [1").unwrap_err().to_string().contains("line 2"));
+    }
+
+    const TOKENS: &str = concat!(
+        r"kind: List|items:|a|0400|1e999|<<: |&x |\*x|!!binary |\n {0,4}|- |: |---|",
+        r#"[\[\]{},"'|>#?\t\x{feff}]"#,
+    );
+
+    proptest::proptest! {
+        #[test]
+        fn any_file_gives_objects_or_an_error(
+            tokens in proptest::collection::vec(string_regex(TOKENS).unwrap(), 0..24),
+            noise in proptest::collection::vec(0..=u8::MAX, 0..2),
+        ) {
+            let objects = parse(&[tokens.concat().into_bytes(), noise].concat());
+            for object in objects.unwrap_or_default() {
+                assert!(!object.is_null());
+                assert!(object["kind"] != "List" || !object["items"].is_array());
+            }
+        }
     }
 
     #[test]
