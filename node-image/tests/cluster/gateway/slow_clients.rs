@@ -79,6 +79,8 @@ fn a_backlog_keeps_its_order_when_its_slots_leave_and_come_back() {
         cluster.switch_over(primary);
         channel.publish(8);
     }
+    let owner = format!(":{}", cluster.nodes[0].port);
+    eventually("the target knows the owner", || cluster.nodes[1].ask("GET b").ends_with(&owner));
     move_slots(&cluster, (0, 1), "0 9");
     channel.publish(8);
     channel.subscriber.send(&["UNSUBSCRIBE"]).unwrap();
