@@ -1,6 +1,11 @@
 //! Executes what the state machine requests, in the order of the fields of [`Ready`].
 
-use holdfast_cluster::{Lease, LogLevel, LogLine, Millis, Persist, Published, Ready, RoleChange};
+use std::sync::Arc;
+
+use holdfast_cluster::{
+    Lease, LogLevel, LogLine, Millis, Persist, Published, Ready, RoleChange, SlotMap,
+};
+use holdfast_wire::slot::SlotSet;
 
 use super::event_loop::Bus;
 use crate::disk::nodes_conf::ToNodesConf;
@@ -49,10 +54,7 @@ impl Bus {
             self.notify_core(FromBus::Role(role));
         }
         if let Some(map) = ready.routing {
-            // A job started here reads the map at once. Its message precedes the routing.
-            self.shared.bus.store_routing(map.clone());
-            self.jobs.on_routing(&map);
-            self.notify_core(FromBus::Routing(map));
+            self.carry_routing(&map, ready.drop_slots.as_ref());
         }
         if let Some(role) = ends {
             self.notify_core(FromBus::Role(role));
@@ -80,6 +82,17 @@ impl Bus {
             self.notify_core(FromBus::HandOver(end));
         }
         ready.answers.into_iter().for_each(|answer| self.answer_when_durable(answer));
+    }
+
+    fn carry_routing(&mut self, map: &Arc<SlotMap>, lost: Option<&SlotSet>) {
+        // A job started here reads the map at once. Its message precedes the routing.
+        self.shared.bus.store_routing(Arc::clone(map));
+        self.jobs.on_routing(map);
+        if lost.is_some() {
+            self.jobs.stall_if_requested();
+        }
+        self.notify_core(FromBus::Routing(Arc::clone(map)));
+        self.jobs.on_routing_sent(map);
     }
 
     fn expire_view(&mut self, ready: &Ready) {

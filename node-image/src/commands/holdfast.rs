@@ -269,12 +269,12 @@ fn take(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 }
 
 /// `DEBUG MIGRATION-HOLD stage`. On the source: 1 before the slots are closed, 2 before the target
-/// is told to take them. On the target: 3 before it claims them, 4 while its claim waits for the
-/// disk, which then takes five seconds.
+/// is told to take them, 5 after that, 6 until the bus thread has lost the slots and stalls. On
+/// the target: 3 before it claims them, 4 while its claim waits five seconds for the disk.
 pub(super) fn migration_hold(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     super::debug::allowed(ctx)?;
     let stage = args.get(2).and_then(|arg| std::str::from_utf8(arg).ok()?.parse::<u8>().ok());
-    let stage = stage.filter(|stage| *stage <= 4).ok_or(CommandError::NOT_AN_INTEGER)?;
+    let stage = stage.filter(|stage| *stage <= 6).ok_or(CommandError::NOT_AN_INTEGER)?;
     ctx.core.shared.migration_held_at.store(stage, Relaxed);
     ctx.reply.ok();
     Ok(Outcome::Done)

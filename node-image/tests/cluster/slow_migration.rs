@@ -164,6 +164,35 @@ fn slots_that_come_back_do_not_wait_for_the_rate() {
     assert_eq!(keys_at(&cluster, 0), KEYS);
 }
 
+#[test]
+fn a_slow_job_does_not_move_slots_again_that_have_come_back() {
+    let cluster = filled("0");
+    let source = &cluster.nodes[0];
+    let before = source.state().slots;
+    assert_eq!(source.ask("DEBUG MIGRATION-HOLD 5"), "OK");
+    start_migration(&cluster, 0, 2);
+    until("the keys have left", || (keys_at(&cluster, 0) == 0).then_some(()));
+    start_migration(&cluster, 2, 0);
+    wait_job(&cluster, 2);
+    until("it serves them", || (source.ask("STRLEN {b}0") == "1000").then_some(()));
+    assert_eq!(source.ask("DEBUG MIGRATION-HOLD 0"), "OK");
+    let has_ended = || source.state().migrations.iter().all(|job| job.state == "success");
+    until("the first job ends", || has_ended().then_some(()));
+    assert_eq!((source.state().slots, keys_at(&cluster, 0)), (before, KEYS));
+}
+
+#[test]
+fn a_source_takes_no_write_after_the_handoff_while_its_bus_thread_stalls() {
+    let cluster = filled("0");
+    let writer = write_lists(PLAIN, &cluster.ports(), LISTS);
+    assert_eq!(cluster.nodes[0].ask("DEBUG MIGRATION-HOLD 6"), "OK");
+    writer.go_on();
+    start_migration(&cluster, 0, 2);
+    wait_job(&cluster, 0);
+    writer.go_on();
+    check(&cluster.ports(), &writer.stop());
+}
+
 /// The story: each command that read a value which the walk had not reached sent all of it again.
 #[test]
 fn a_value_that_is_read_again_and_again_goes_ahead_once() {

@@ -154,7 +154,7 @@ fn move_all(job: &Job, road: &Channels) -> Result<(), JobError> {
     let mut failing_since: Option<Instant> = None;
     let mut libraries = LibraryCopy::default();
     for attempt in 1.. {
-        let slots = slots_here(job, road);
+        let slots = job.remaining_slots();
         if slots.is_empty() {
             break;
         }
@@ -176,12 +176,6 @@ fn move_all(job: &Job, road: &Channels) -> Result<(), JobError> {
     wait_until_clean(job, road)
 }
 
-/// The job's slots that this node still owns. The others are done.
-fn slots_here(job: &Job, road: &Channels) -> SlotSet {
-    let routing = road.shared.bus.routing();
-    job.slots.intersection(&routing.slots_of(job.source))
-}
-
 /// Moving all of a node's slots to an empty node looks like a failover to the others, and the new
 /// owner would wait for the old one's lease. So the slots move in two halves.
 fn part(job: &Job, road: &Channels, slots: SlotSet) -> SlotSet {
@@ -201,7 +195,7 @@ fn wait_until_clean(job: &Job, road: &Channels) -> Result<(), JobError> {
     }
     let (mut before, mut progress) = (u64::MAX, Instant::now());
     loop {
-        let slots = job.slots.difference(&slots_here(job, road));
+        let slots = job.slots.difference(&road.shared.bus.routing().slots_of(job.source));
         let left = road.ask_core(|reply| KeyRequest::Count { slots, reply })?;
         if left == 0 {
             return Ok(());
@@ -241,14 +235,9 @@ pub(super) fn slot_tokens(request: &str, source: NodeId, slots: &SlotSet) -> Vec
 /// serve them meanwhile. Afterwards the target owns them, or they are reopened here.
 pub(super) fn settle(job: &Job, road: &Channels, slots: &SlotSet, course: &mut SourceState) {
     let mut gone_since: Option<Instant> = None;
-    // A previous incarnation may have had two jobs to this target, one of them finished.
-    let (all, mut slots) = (slots, &slots.clone());
-    let mut left;
     while *course == SourceState::Bound {
-        if road.shared.bus.routing().own_number().is_some() {
-            left = all.intersection(&slots_here(job, road));
-            slots = &left;
-        }
+        // A previous incarnation may have had two jobs to this target, one of them finished.
+        let slots = &slots.intersection(&job.remaining_slots());
         let news = if slots.is_empty() {
             SourceEvent::Claimed
         } else if is_gone(job, road, &mut gone_since) {

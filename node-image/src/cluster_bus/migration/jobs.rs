@@ -82,6 +82,18 @@ impl Jobs {
         self.resolve(&routing.transit.leaving, self.shared.started_ms);
     }
 
+    /// See [`Job::on_routing_sent`].
+    pub(crate) fn on_routing_sent(&self, routing: &SlotMap) {
+        self.exports().for_each(|job| job.on_routing_sent(routing));
+    }
+
+    /// `DEBUG MIGRATION-HOLD 6`: the jobs go on while this thread stands still, as if preempted.
+    pub(crate) fn stall_if_requested(&self) {
+        if self.shared.migration_held_at.compare_exchange(6, 0, Relaxed, Relaxed).is_ok() {
+            std::thread::sleep(std::time::Duration::from_millis(300));
+        }
+    }
+
     /// Closes slots that an earlier process or primary let these nodes claim, and asks the outcome.
     pub(crate) fn resolve(&mut self, handoffs: &BTreeMap<NodeId, Leaving>, now_ms: u64) {
         for (target, leaving) in handoffs {
@@ -104,6 +116,7 @@ impl Jobs {
     ) -> std::io::Result<()> {
         self.count += 1;
         let job = Arc::new(Job::new(self.count, slots, (self.me, target), now_ms)?);
+        job.on_routing_sent(&self.shared.bus.routing());
         job::start(Arc::clone(&job), self.road(), is_past)?;
         self.jobs.push_back(job);
         Ok(())

@@ -256,16 +256,26 @@ impl<'a> Transfer<'a> {
                     self.serve_again(SourceEvent::TooSlow, "the target lacks function libraries");
                     return Ok(());
                 }
-                while migration_held_at(&self.line.road.shared) == 2 {
-                    std::thread::sleep(POLL_INTERVAL);
+                self.hold_at(2);
+                // `settle` would take their absence for the target's claim.
+                if !self.slots.is_subset(&self.line.job.remaining_slots()) {
+                    return Err(JobError::Spoilt("some of the slots were given away meanwhile"));
                 }
                 if let Step::SayTake(epoch_max) = self.course.on(SourceEvent::AllSent) {
                     self.transfer_ownership(epoch_max)?;
+                    self.hold_at(5);
+                    self.hold_at(6);
                 }
             }
             _ => {}
         }
         Ok(())
+    }
+
+    fn hold_at(&self, stage: u8) {
+        while migration_held_at(&self.line.road.shared) == stage {
+            std::thread::sleep(POLL_INTERVAL);
+        }
     }
 
     /// True when the target has the function libraries; false when it could not be reached, which

@@ -188,6 +188,9 @@ impl Exports {
     /// if they came back.
     pub(super) fn keep_held(&mut self, mine: &SlotSet) {
         self.change_held(|held| held.intersection(mine));
+        for export in self.running.values_mut().filter(|export| export.is_closed) {
+            export.slots = export.slots.intersection(mine);
+        }
     }
 
     /// Serves these held slots again.

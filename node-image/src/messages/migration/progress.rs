@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, PoisonError};
 
+use holdfast_cluster::SlotMap;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::slot::SlotSet;
@@ -50,6 +51,7 @@ pub struct Job {
     /// When the target last acknowledged data.
     pub(crate) acked_ms: AtomicU64,
     pub(crate) cancelled: AtomicBool,
+    remaining: Mutex<SlotSet>,
     end: Mutex<(JobState, String)>,
 }
 
@@ -66,6 +68,7 @@ impl Job {
             number,
             is_import: false,
             name: NodeId(name).to_string(),
+            remaining: Mutex::new(slots.clone()),
             slots,
             source,
             target,
@@ -98,6 +101,20 @@ impl Job {
         self.bytes_moved.fetch_add(bytes as u64, Relaxed);
         self.updated_ms.store(now_ms, Relaxed);
         self.acked_ms.store(now_ms, Relaxed);
+    }
+
+    /// Call it for each slot map, but only once that is on its way to the command thread. A job
+    /// that ended before that would reopen slots that the target already serves.
+    pub(crate) fn on_routing_sent(&self, routing: &SlotMap) {
+        if routing.own_number().is_some() {
+            let mut remaining = self.remaining.lock().unwrap_or_else(PoisonError::into_inner);
+            *remaining = remaining.intersection(&routing.slots_of(self.source));
+        }
+    }
+
+    /// The slots that the source has owned throughout. The others are done, even if they are back.
+    pub(crate) fn remaining_slots(&self) -> SlotSet {
+        self.remaining.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// True if the job should stop at the next safe point.
