@@ -179,16 +179,16 @@ impl Node {
         if let Some(slot) = slots.intersection(&self.slots.free()).iter().next() {
             return Err(Refusal::SlotUnassigned(slot));
         }
-        self.release(slots)
+        self.may_reassign(slots)?;
+        self.release(slots);
+        Ok(Reply::Ok)
     }
 
-    fn release(&mut self, slots: &SlotSet) -> Outcome {
-        self.may_reassign(slots)?;
+    fn release(&mut self, slots: &SlotSet) {
         self.slots.release(slots);
         self.open_slots.end_migrating(slots);
         self.transit.settle(slots);
         self.changed();
-        Ok(Reply::Ok)
     }
 
     /// A reassignment ends a handoff only here. This node could then take writes again, and the
@@ -203,7 +203,9 @@ impl Node {
         if facts.keys > 0 {
             return Err(Refusal::FlushWithKeys);
         }
-        self.release(&self.slots.of(self.id()))
+        self.may_reassign(&SlotSet::full())?;
+        self.release(&self.slots.of(self.id()));
+        Ok(Reply::Ok)
     }
 
     fn set_slots(&mut self, slots: &SlotSet, change: SlotChange, facts: CommandFacts) -> Outcome {

@@ -171,7 +171,7 @@ mod tests {
     /// Otherwise CLUSTER RESET, FLUSHSLOTS and REPLICATE would give up what is still in its files.
     #[test]
     fn a_node_that_is_loading_does_not_count_as_empty() {
-        let mut core = core();
+        let core = core();
         assert_eq!(facts(&core, std::iter::empty()).keys, 0);
         core.shared.stats.loading.set(1);
         assert_ne!(facts(&core, std::iter::empty()).keys, 0);
