@@ -168,3 +168,21 @@ fn a_sketch_moves_only_if_both_nodes_have_room_for_its_request() {
     wait_job(&cluster, 1);
     assert_eq!(target.ask("CMS.QUERY a item"), "[7]");
 }
+
+#[test]
+fn the_keys_of_a_rule_stay_together_if_the_target_refuses_one() {
+    let cluster = Cluster::create(2, 0, EXTRA);
+    let [target, source] = &cluster.nodes[..] else { unreachable!() };
+    let (client, other) = (&mut source.connect(), &mut target.connect());
+    run_all(client, "TS.CREATE {a}s; TS.CREATE {a}d; TS.CREATERULE {a}s {a}d AGGREGATION sum 2");
+    run_all(
+        other,
+        &format!("CLUSTER SETSLOT 15495 IMPORTING {}; ASKING; SET {{a}}d 1", source.id()),
+    );
+    run_all(client, &format!("CLUSTER SETSLOT 15495 MIGRATING {}", target.id()));
+    let migrate = format!("MIGRATE 127.0.0.1 {} {{a}}s 0 30000", target.port);
+    assert!(client.text(&migrate).contains("BUSYKEY"));
+    run_all(client, &format!("TS.ADD {{a}}s 1 1; TS.ADD {{a}}s 5 1; {migrate} REPLACE"));
+    run_all(other, &format!("CLUSTER SETSLOT 15495 NODE {}", target.id()));
+    assert_compacted("MIGRATE", other, "{a}s", "{a}d");
+}

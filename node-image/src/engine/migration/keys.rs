@@ -179,13 +179,18 @@ pub(super) fn linked(core: &Core, db: usize, key: &[u8]) -> BTreeSet<Vec<u8>> {
     own.keys().chain(siblings.keys()).filter(is_wanted).map(Vec::from).collect()
 }
 
-/// Deletes the keys that arrived and unlocks all. Returns true if a key that arrived has changed
-/// since, and so stays. The event loop retries waiting clients later in this turn.
+/// Deletes the keys that arrived and unlocks all. Returns true if one of them stays, because it has
+/// changed or is linked to one that stays. The event loop retries waiting clients in this turn.
 pub(crate) fn finish(core: &mut Core, lock: u64, arrived: &[usize]) -> bool {
     let keys = core.migrations.locks.unlock(lock);
+    let arrived: Vec<_> = arrived.iter().filter_map(|at| keys.get(*at)).collect();
+    let moved: HashSet<_> = arrived.iter().filter(|one| !one.2).map(|one| &one.1).collect();
+    // A key that the target has refused keeps its linked keys here.
+    let unmoved = keys.iter().filter(|(_, key, _)| core.is_sharded() && !moved.contains(key));
+    let held: HashSet<_> = unmoved.flat_map(|(db, key, _)| linked(core, *db, key)).collect();
+    let (stay, go): (Vec<_>, Vec<_>) =
+        arrived.into_iter().partition(|(_, key, dirty)| *dirty || held.contains(key));
     let suspects = &mut core.migrations.locks.suspects;
-    let arrived = arrived.iter().filter_map(|at| keys.get(*at));
-    let (stay, go): (Vec<_>, Vec<_>) = arrived.partition(|(_, _, dirty)| *dirty);
     for (db, key, _) in &go {
         suspects.remove(&(*db, key.clone()));
     }
