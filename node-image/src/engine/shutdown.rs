@@ -213,6 +213,7 @@ fn obey(core: &mut Core) {
     }
     if !core.cron_paused
         && core.now_ms >= core.shutdown.signal_due_ms
+        && !observers::is_taking_over(core)
         && let Some(how) = core.shutdown.signalled.take()
         && !core.shutdown.is_under_way()
     {

@@ -167,14 +167,20 @@ impl Cluster {
         Self { nodes: start(root.path()), _root: root }
     }
 
-    /// Makes a replica the primary of its shard, with one request.
     #[track_caller]
-    pub(crate) fn switch_over(&self, replica: usize) {
+    pub(crate) fn until_it_can_take_over(&self, replica: usize) {
         let node = &self.nodes[replica];
         eventually("the replica can take over", || {
             let running = self.nodes.iter().filter(|node| node.pid().is_some());
             can_take_over(&node.state(), &running.map(Server::state).collect::<Vec<_>>())
         });
+    }
+
+    /// Makes a replica the primary of its shard, with one request.
+    #[track_caller]
+    pub(crate) fn switch_over(&self, replica: usize) {
+        let node = &self.nodes[replica];
+        self.until_it_can_take_over(replica);
         assert_eq!(node.command("CLUSTER FAILOVER"), "OK");
         // An elected node calls itself a primary while it still saves its claim, before it serves.
         let serves = || !node.ask("INFO replication").contains("role:slave");

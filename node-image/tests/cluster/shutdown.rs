@@ -82,3 +82,22 @@ fn a_replica_that_has_closed_its_file_is_no_switchover_target() {
     });
     assert_eq!(served, "last");
 }
+
+#[test]
+fn a_replica_that_is_terminated_within_a_switchover_does_not_exit_as_the_primary() {
+    let args = ["--holdfast-log-marks", "yes", "--cluster-node-timeout", "120000"];
+    let mut cluster = Cluster::create(3, 1, &args);
+    let id = cluster.nodes[0].id();
+    let at = cluster.nodes.iter().position(|node| node.state().primary_id == id).unwrap();
+    cluster.until_it_can_take_over(at);
+    let (replica, voters) = (&cluster.nodes[at], &cluster.nodes[1..3]);
+    voters.iter().for_each(|node| node.signal("STOP"));
+    assert_eq!(replica.command("CLUSTER FAILOVER"), "OK");
+    until("it asks for votes", || replica.log().contains("failover can start").then_some(()));
+    replica.signal("TERM");
+    replica.assert_for(Duration::from_millis(200), "it runs", || replica.pid().is_some());
+    voters.iter().for_each(|node| node.signal("CONT"));
+    assert_eq!(cluster.nodes[at].exit_code(), Some(0));
+    assert!(cluster.nodes[at].log().contains("Switchover complete"), "{}", cluster.nodes[at].log());
+    until("the shard accepts writes", || (cluster.nodes[0].ask("SET b 1") == "OK").then_some(()));
+}

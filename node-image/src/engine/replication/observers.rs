@@ -29,6 +29,8 @@ pub(crate) struct Observers {
     expected_until_ms: i64,
     /// Until when a switchover may promote this node.
     candidate_until_ms: i64,
+    /// The same, and after the promotion until when the former primary should follow.
+    settles_at_ms: i64,
 }
 
 impl Observers {
@@ -44,9 +46,11 @@ impl Observers {
     /// The primary has paused its writes for a switchover to this node.
     pub(super) fn on_switchover(&mut self, now_ms: i64) {
         self.candidate_until_ms = now_ms + SWITCHOVER_MS as i64;
+        self.settles_at_ms = self.candidate_until_ms;
     }
 
     pub(super) fn on_promotion(&mut self, now_ms: i64) {
+        self.settles_at_ms = if now_ms < self.settles_at_ms { now_ms + WAIT_MS } else { 0 };
         self.acked = 0;
         self.expect(now_ms);
     }
@@ -85,7 +89,7 @@ pub(crate) fn begin_wait(core: &Core) -> i64 {
     if lack_the_end(core) {
         tracing::info!("Waiting for the backup agent to read the end of the replication stream.");
     }
-    let Observers { acked, expected_until_ms, candidate_until_ms } =
+    let Observers { acked, expected_until_ms, candidate_until_ms, .. } =
         core.replication.feed.observers;
     let written_ms = if may_inherit(core) { candidate_until_ms } else { core.now_ms };
     (written_ms + WAIT_MS).max(if acked == 0 { expected_until_ms } else { 0 })
@@ -99,9 +103,17 @@ pub(crate) fn may_inherit(core: &Core) -> bool {
         && core.replication.marks.final_end().is_none()
 }
 
+/// True from the start of a switchover to this node until it could switch back. If it shut down
+/// meanwhile, it could win and leave the shard without a primary.
+pub(crate) fn is_taking_over(core: &Core) -> bool {
+    core.now_ms < core.replication.feed.observers.settles_at_ms
+        && (core.replication.is_replica() || core.shared.stats.synced_replicas.get() == 0)
+}
+
 /// Queues the rest of this node's own stream. The successor has it too, but may be about to exit.
 pub(super) fn on_demotion(core: &mut Core) {
     core.replication.feed.observers.candidate_until_ms = 0;
+    core.replication.feed.observers.settles_at_ms = 0;
     if !core.config.yes(Name::HoldfastLogMarks) {
         return;
     }
