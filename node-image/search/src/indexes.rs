@@ -82,6 +82,8 @@ pub(crate) struct Built {
     backfill: Option<Backfill>,
     /// It has left out the keys from before its creation, and FT.ALTER does not add them.
     has_skipped: bool,
+    /// This node saw its creation, and has got keys only through writes since.
+    has_only_later_keys: bool,
     /// The part of the backlog for which writers are not slowed.
     inherited_backlog: usize,
 }
@@ -101,6 +103,13 @@ impl Built {
     /// The progress of its backfill, if it has one.
     pub(crate) fn backfill_percent(&self) -> Option<u8> {
         self.backfill.as_ref().map(|backfill| backfill.percent)
+    }
+
+    /// Whether it may have keys that SKIPINITIALSCAN was meant to leave out.
+    pub(crate) fn may_have_skipped_keys(&self) -> bool {
+        self.index.schema().skips_initial_scan
+            && !self.has_only_later_keys
+            && self.index.keys().last().is_some()
     }
 
     fn is_crowded(&self) -> bool {
@@ -209,7 +218,7 @@ impl Indexes {
                 Change::Key(db, key) => keys.push((db, key)),
                 Change::Swapped(left, right) => replaced.extend([left, right]),
                 Change::Flushed(db, _) => _ = replaced.insert(db),
-                Change::Visibility(_) => {}
+                Change::Visibility(_) => self.note_moved_keys(),
                 _ => replaced.extend(self.built.keys().map(|key| key.db)),
             }
         }
@@ -226,6 +235,11 @@ impl Indexes {
         if has_changes || generation != self.generation {
             self.measure();
         }
+    }
+
+    /// Keys arrive that may be older than the indexes.
+    pub fn note_moved_keys(&mut self) {
+        self.built.values_mut().for_each(|built| built.has_only_later_keys = false);
     }
 
     /// Does one step of a backfill. Returns false if there is none.
@@ -353,7 +367,7 @@ impl Indexes {
         for key in new {
             if let Some(built) = self.built.get_mut(&key) {
                 let skipped = built.backfill.take_if(|_| built.index.schema().skips_initial_scan);
-                built.has_skipped = skipped.is_some();
+                (built.has_skipped, built.has_only_later_keys) = (skipped.is_some(), true);
             }
         }
         news
@@ -394,6 +408,7 @@ impl Indexes {
             });
             self.dropped.extend(kept.map(|built| built.index));
             let has_skipped = extended.as_ref().is_some_and(|built| built.has_skipped);
+            let has_only_later_keys = extended.as_ref().is_some_and(|it| it.has_only_later_keys);
             // A definition of a later release stays in the catalog, and a query says what is wrong.
             let index = extended.map(|built| built.index).or_else(|| {
                 let schema = Schema::parse(arguments).ok()?;
@@ -406,6 +421,7 @@ impl Indexes {
                 arguments: Arguments::clone(arguments),
                 generation: self.generation,
                 has_skipped,
+                has_only_later_keys,
                 backfill: (store.len(key.db) > 0).then(Backfill::default),
             };
             self.built.insert(key.clone(), built);

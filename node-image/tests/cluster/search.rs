@@ -291,3 +291,37 @@ fn nodes_search_each_other_over_tls_without_a_common_password_or_room_for_client
     assert_eq!(clients[1].text(CREATE), "OK");
     assert_eq!(clients.map(|mut client| client.text(COUNT)), ["[2]"; 2]);
 }
+
+#[test]
+fn keys_that_an_index_has_skipped_are_never_deleted_with_it() {
+    let key_by_key = |cluster: &Cluster| {
+        let key = (0..).map(|n| format!("doc:{n}")).find(|key| key_slot(key.as_bytes()).0 < 8000);
+        let ([from, to, ..], Some(key)) = (&cluster.nodes[..], key) else { unreachable!() };
+        let set = format!("CLUSTER SETSLOT {}", key_slot(key.as_bytes()));
+        run(to, &[(&format!("{set} IMPORTING {}", from.id()), "OK")]);
+        run(from, &[(&format!("MIGRATE 127.0.0.1 {} {key} 0 30000", to.port), "OK")]);
+        run(to, &[(&format!("{set} NODE {}", to.id()), "OK")]);
+    };
+    let routes: [fn(&Cluster); 3] =
+        [|cluster| cluster.switch_over(2), |cluster| migrate(cluster, 0, 1, "0 4000"), key_by_key];
+    for route in routes {
+        let cluster = Cluster::create(2, 1, EXTRA);
+        fill(&cluster);
+        run(&cluster.nodes[1], &[(&CREATE.replace("SCHEMA", "SKIPINITIALSCAN SCHEMA"), "OK")]);
+        route(&cluster);
+        let drops = [("FT.DROPINDEX i DD", "-ERR Since a restart*"), ("FT.DROPINDEX i", "OK")];
+        run(&cluster.nodes[1], &drops);
+        run(&cluster.nodes[1], &[(CREATE, "OK"), (COUNT, "[100]")]);
+    }
+}
+
+#[test]
+fn a_definition_that_the_first_shard_has_lost_returns_without_a_query() {
+    let mut cluster = Cluster::create(2, 1, EXTRA);
+    cluster.nodes[2].signal("STOP");
+    run(&cluster.nodes[0], &[("CLIENT KILL TYPE replica", "1"), (CREATE, "OK")]);
+    cluster.nodes[0].kill();
+    cluster.nodes[2].signal("CONT");
+    assert_eq!(cluster.nodes[2].command("CLUSTER FAILOVER TAKEOVER"), "OK");
+    eventually("it has the index", || own_indexes(&cluster.nodes[2]) == "1");
+}

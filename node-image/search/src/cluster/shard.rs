@@ -219,6 +219,12 @@ impl Running {
                 None => Ok(Step::Working),
             };
         }
+        if self.deletion.is_some() && !slots.is_empty() && built.may_have_skipped_keys() {
+            return Err(Error::new(
+                "ERR Since a restart, a failover or a slot migration, this index also has the keys \
+                 that SKIPINITIALSCAN left out. Drop it without DD, and delete the keys yourself.",
+            ));
+        }
         if let Some(keys) = self.deletion.as_mut().and_then(|it| it.next(&built.index, slots)) {
             return Ok(Step::Delete(self.index.db, keys));
         }

@@ -134,6 +134,9 @@ pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         return Err(CommandError::new("ERR Invalid TTL value, must be >= 0"));
     }
     let value = decode(ctx, key, payload)?;
+    if ctx.core.is_sharded() && args[0].eq_ignore_ascii_case(b"restore-asking") {
+        crate::engine::search::definitions::on_moved_keys(ctx.core);
+    }
     let is_object = matches!(value, Value::Object(_));
     if is_object {
         features::check_types(ctx)?;

@@ -30,6 +30,7 @@ pub(super) struct Spreading {
     sent: (u64, Vec<NodeId>),
     /// This node has a change that no coordinator spreads.
     has_flushed: bool,
+    was_for_all: bool,
     tried_ms: u64,
     is_running: Arc<AtomicBool>,
     is_due: Arc<AtomicBool>,
@@ -97,7 +98,7 @@ pub(crate) fn on_full_sync(core: &mut Core, catalog: Catalog) {
 }
 
 /// Logs entries that the catalog has taken.
-pub(super) fn log(core: &mut Core, origin: Origin, news: &Catalog) {
+pub(crate) fn log(core: &mut Core, origin: Origin, news: &Catalog) {
     if !news.is_empty() {
         record(core, origin, &Catalog::command(&news.encode(), false));
     }
@@ -127,16 +128,26 @@ pub(crate) fn on_routing(core: &mut Core, before: &SlotMap) {
     }
 }
 
+/// Keys have come from another node, which no client has just written.
+pub(crate) fn on_moved_keys(core: &mut Core) {
+    core.search.indexes.note_moved_keys();
+}
+
 /// Spreads the catalog after it or the set of primaries has changed. That is the job of the owner
 /// of slot 0, which sees every change first, and of a node that has flushed or that moves a slot
-/// key by key.
+/// key by key. Any other primary sends it to that owner, whose failover may have lost a change.
 pub(super) fn cron(core: &mut Core) {
     let (routing, state) = (&core.routing, &core.search.spreading);
-    let is_first = routing.owner(Slot(0)).is_some_and(|owner| owner.id == routing.my_id);
+    let first = routing.owner(Slot(0)).map(|owner| owner.id);
     let is_due = state.is_due.load(Relaxed);
+    let is_for_all = first == Some(routing.my_id)
+        || state.has_flushed
+        || is_due && state.was_for_all
+        || routing.migrating().next().is_some();
     let now_ms = core.shared.clock.now_ms();
     if core.search_catalog().is_empty()
-        || !(is_first || state.has_flushed || is_due || routing.migrating().next().is_some())
+        // A standby's agent takes lost changes back.
+        || !is_for_all && core.replication.standby.is_on()
         || !core.is_sharded()
         || core.replication.is_replica()
         || boot::is_loading(core)
@@ -148,8 +159,10 @@ pub(super) fn cron(core: &mut Core) {
     }
     let others = routing.nodes.iter().filter(|node| node.id != routing.my_id && !node.failed);
     let primaries = others.filter(|node| node.primary.is_none()).map(|node| node.id);
+    let primaries = primaries.filter(|id| is_for_all || Some(*id) == first);
     let (catalog, nodes) = (core.search_catalog().clone(), primaries.collect::<Vec<_>>());
     let state = &mut core.search.spreading;
+    state.was_for_all = is_for_all;
     let sent = (catalog.digest(), nodes.clone());
     if std::mem::replace(&mut state.sent, sent) != state.sent {
         // The coordinator of a change comes first, because only it applies SKIPINITIALSCAN.

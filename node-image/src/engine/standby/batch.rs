@@ -98,6 +98,7 @@ pub(crate) fn apply(
     let input = whole.as_deref().unwrap_or(rest);
     check(core, advance, input.len())?;
     core.migrations.bootstrap = None;
+    definitions::on_moved_keys(core);
     let mut run = Run::new(client, advance);
     run.select(core, 0);
     core.store.set_expiry_rule(ExpiryRule::Ignore);
