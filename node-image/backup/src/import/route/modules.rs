@@ -124,7 +124,10 @@ impl Modules {
         };
         // Redis compresses a t-digest whenever it is read, which no stream shows.
         let varies = is(&["topk.add", "topk.incrby", "tdigest.add", "tdigest.merge"])
-            || is(&["json.del", "json.forget"]) && args.get(2).is_some_and(|it| may_empty(it));
+            || is(&["json.del", "json.forget"]) && args.get(2).is_some_and(|it| may_empty(it))
+            // Redis 8.12 has negative increments and CELL_SIZE.
+            || is(&["cms.incrby"]) && args.iter().skip(3).step_by(2).any(|it| it.starts_with(b"-"))
+            || is(&["cms.initbydim", "cms.initbyprob"]) && args.len() > 4;
         uses_clock
             || varies && !self.is_holdfast
             || self.family(args).is_some_and(|at| self.defaults[at] == Some(Defaults::Other))
@@ -252,6 +255,9 @@ mod tests {
             ("TS.INCRBY timestamp 1", true, true),
             ("TS.DECRBY k 1 TIMESTAMP *", true, true),
             ("TS.INCRBY k 1 RETENTION 9 timestamp 5", false, false),
+            ("CMS.INCRBY k a 1 b -1", true, false),
+            ("CMS.INCRBY k -a 1", false, false),
+            ("CMS.INITBYDIM k 4 2 CELL_SIZE 4", true, false),
             ("TOPK.ADD k a", true, false),
             ("TOPK.INCRBY k a 5", true, false),
             ("TDIGEST.ADD k 1", true, false),
