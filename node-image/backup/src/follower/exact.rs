@@ -1,6 +1,6 @@
 //! Applies a request of a Holdfast stream, which has the same result on every node.
 
-use holdfast_wire::slot::{SLOTS, SlotSet, key_slot};
+use holdfast_wire::slot::{SLOTS, Slot, SlotSet, key_slot};
 
 use super::{Destination, Request};
 use crate::error::{Reason, Result};
@@ -32,8 +32,12 @@ pub(crate) fn apply(
         _ if is("flushdb") => target.flush_slots(slots, Some(db))?,
         _ if is("swapdb") && slots.len() < SLOTS => return Ok(Some(slots.clone())),
         _ if is("function") => target.write_function(slots, args)?,
-        _ if is("swapdb") || is("holdfast") && is_sub("search-define") => {
-            target.write_to(slots, 0, args)?;
+        _ if is("swapdb") => target.write_to(slots, 0, args)?,
+        // The owner of slot 0 sees every change, so the definitions are followed with that slot.
+        _ if is("holdfast") && is_sub("search-define") => {
+            if slots.contains(Slot(0)) {
+                target.write_to(&SlotSet::full(), 0, args)?;
+            }
         }
         _ => {
             return Reason::UnsupportedData.fail(format!(

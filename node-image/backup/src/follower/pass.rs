@@ -229,7 +229,11 @@ impl Follower {
                     keys.all.iter().map(|key| key_slot(key)).filter(|one| slots.contains(*one));
                 own.for_each(|slot| self.written[usize::from(slot.0)] = end);
             }
-            None if is_filler(args) || is_one_of(args, &["holdfast"]) => {}
+            None if is_filler(args) => {}
+            // A new copy of slot 0 replaces the search definitions.
+            None if is_one_of(args, &["holdfast"]) => {
+                self.note_written(&slots.intersection(&SlotSet::from_ranges(&[(0, 0)])), end);
+            }
             None => self.note_written(slots, end),
         }
     }

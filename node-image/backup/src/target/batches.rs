@@ -61,7 +61,7 @@ impl Target {
             .iter()
             .try_for_each(|primary| primary.node.set_timeout(STANDBY_TIMEOUT))?;
         match target.batches.identity.term {
-            Some(_) => Ok(target),
+            Some(_) => target.align_catalogs().map(|()| target),
             None => Reason::ClusterUnavailable.fail("the nodes are not a standby"),
         }
     }

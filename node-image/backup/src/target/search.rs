@@ -1,9 +1,11 @@
 //! Gives every primary of the target the same search definitions.
 
 use holdfast_search::Catalog;
+use holdfast_wire::slot::Slot;
 
 use super::{Primary, Target};
 use crate::error::{Error, Reason, Result};
+use crate::follower::Destination;
 use crate::net::text;
 
 /// A condition's message has limited room. The log has every notice.
@@ -47,6 +49,21 @@ impl Target {
             merged.merge(&primary.catalog);
         }
         Ok(merged)
+    }
+
+    /// Gives every primary the definitions of the owner of slot 0. Only that slot's position says
+    /// how current they are, and another shard may have missed a batch that took a change back.
+    pub(super) fn align_catalogs(&mut self) -> Result {
+        if !self.positions().slots_where(|position| !position.is_partial).contains(Slot(0)) {
+            return Ok(());
+        }
+        let catalog = self.primaries[self.owners[0]].stored_catalog()?;
+        for primary in &mut self.primaries {
+            if primary.stored_catalog()? != catalog {
+                primary.write(0, &Catalog::command(&catalog.encode(), true))?;
+            }
+        }
+        self.flush()
     }
 
     /// Queues new definitions. `notices` say what they lack, and replace the earlier ones.

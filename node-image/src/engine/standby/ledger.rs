@@ -9,6 +9,7 @@ use holdfast_wire::slot::{Slot, SlotSet};
 use super::{lineage, refresh};
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::Origin;
+use crate::engine::search::definitions;
 
 fn argument(note: &Note) -> String {
     format!("{NAME}{}", serde_json::json!(note))
@@ -118,4 +119,13 @@ pub(crate) fn from_source(core: &mut Core, slots: &SlotSet, json: &[u8]) {
     }
     core.log.forget_selected_db();
     record(core, &Note { forgets: slots.clone(), adds, ..Note::default() });
+    // A follower reads this stream for these slots only from here on.
+    if slots.contains(Slot(0)) {
+        definitions::log(core, Origin::Client, &core.search_catalog().clone());
+        core.end_unit();
+    }
+    for code in core.functions.sources() {
+        core.record_effect(Origin::Client, 0, &[&b"FUNCTION"[..], b"LOAD", b"REPLACE", &code]);
+        core.end_unit();
+    }
 }

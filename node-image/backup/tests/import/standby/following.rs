@@ -127,6 +127,49 @@ fn a_fork_takes_back_the_lost_changes_of_libraries() {
 }
 
 #[test]
+fn a_fork_takes_back_the_lost_changes_of_indexes() {
+    let mut source = Cluster::form('a', (1, 1), &[]);
+    let standby = Cluster::standby('b', (2, 0), &[]);
+    assert_eq!(source.ask("FT.CREATE kept SCHEMA name TAG"), "OK");
+    fill(&source);
+    let mut agent = Agent::following(&standby, source.job());
+    standby.catch_up();
+    disconnect_replica(&source);
+    for line in ["FT.DROPINDEX kept", "FT.CREATE lost SCHEMA name TAG"] {
+        assert_eq!(source.ask(line), "OK");
+    }
+    standby.catch_up();
+    assert_eq!(standby.ask("FT._LIST"), "[lost]");
+    let lost = standby.nodes[1].connect().request(&["HOLDFAST", "SEARCH-CATALOG"]).unwrap();
+    source.nodes[0].server.kill();
+    source.fail_over(1, &["TAKEOVER"]);
+    standby.catch_up();
+    standby.nodes.iter().for_each(|node| assert_eq!(node.ask("FT._LIST"), "[kept]"));
+
+    // As if the second shard had missed that.
+    agent.process.kill();
+    let replace = holdfast_search::Catalog::command(lost.as_bytes().unwrap(), true);
+    standby.nodes[1].connect().request(&replace).unwrap();
+    let mut job = source.job();
+    job.address = format!("127.0.0.1:{}", source.nodes[1].server.port);
+    let _agent = Agent::following(&standby, job);
+    standby.catch_up();
+    assert_eq!(standby.nodes[1].ask("FT._LIST"), "[kept]");
+}
+
+#[test]
+fn slots_that_move_at_the_source_get_the_libraries_of_their_new_shard() {
+    let (source, standby) = (Cluster::form('a', (2, 0), &[]), Cluster::standby('b', (2, 0), &[]));
+    writes::load_library(&mut source.nodes[1].connect(), "right");
+    let agent = Agent::following(&standby, source.job());
+    standby.catch_up();
+    source.migrate((0, 100), 0, 1);
+    standby.catch_up();
+    assert!(standby.nodes[0].ask("FUNCTION LIST").contains("right"));
+    assert_eq!(agent.figures().recopied_bytes, 0);
+}
+
+#[test]
 fn a_fork_copies_only_the_slots_of_the_lost_writes() {
     let mut source = Cluster::form('a', (1, 1), &[]);
     let standby = Cluster::standby('b', (2, 0), &[]);
