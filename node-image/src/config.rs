@@ -194,6 +194,11 @@ impl Config {
         !self.text(Name::HoldfastClusterId).is_empty()
     }
 
+    /// Whether the configuration file comes from a spec.
+    pub(crate) fn follows_operator(&self) -> bool {
+        self.yes(Name::FollowConfigFile) && self.is_managed()
+    }
+
     /// Whether a primary keeps the keys that a manual reshard leaves behind. `redis-cli` moves only
     /// database 0.
     pub(crate) fn retains_unmoved_keys(&self) -> bool {

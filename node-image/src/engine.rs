@@ -14,6 +14,7 @@
 //! | [`persistence`] | Decides what is written to disk, and holds replies until it is |
 //! | [`replication`] | Serves replicas and follows a primary |
 //! | [`migration`] | Exports and imports the keys of migrating slots |
+//! | `runtime_catalog` | Gives every node the users, scripts and settings made by command |
 //! | [`scripting`] | EVAL and functions |
 //! | `search` | Search indexes, and queries across shards |
 //! | `standalone` | Presents one shard as a plain server |
@@ -35,6 +36,7 @@ pub mod oom_score;
 pub mod persistence;
 pub mod reconfigure;
 pub mod replication;
+pub(crate) mod runtime_catalog;
 pub mod scripting;
 pub(crate) mod search;
 pub mod shutdown;

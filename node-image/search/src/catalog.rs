@@ -15,6 +15,9 @@
 //! - A removal is kept until another entry is [`REMOVALS_KEPT_MS`] newer.
 //! - An entry is kept whether or not this release can use it.
 
+mod exchange;
+mod runtime;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -23,6 +26,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::{MALFORMED, Reader, Writer};
 use crate::command::{Action, Settings, plan};
+
+pub use exchange::Exchanged;
+pub use runtime::Section;
 
 /// The first number of an encoded catalog.
 const FORMAT: u64 = 1;

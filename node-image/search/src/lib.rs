@@ -26,7 +26,7 @@ mod shape;
 mod task;
 mod text;
 
-pub use catalog::Catalog;
+pub use catalog::{Catalog, Exchanged, Section};
 #[doc(hidden)]
 pub use cluster::harness;
 pub use cluster::{

@@ -28,9 +28,9 @@ use crate::config::{Config, Name, allocator, cpu_affinity, logging, open_files};
 use crate::disk::load::LoadError;
 use crate::engine::acl::{self, mounted};
 use crate::engine::clients::unix_socket::{listen_unix, serve_unix};
-use crate::engine::config_reload::overrides;
 use crate::engine::core::{Core, Parts};
 use crate::engine::persistence::boot::BootError;
+use crate::engine::runtime_catalog;
 use crate::engine::{oom_score, persistence};
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore, mailbox};
@@ -221,7 +221,7 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     let mut core = Core::with_commands(parts, table::get());
     acl::load_at_start(&mut core)?;
     persistence::boot::begin(&mut core);
-    overrides::load_at_start(&mut core);
+    runtime_catalog::load_at_start(&mut core);
     mounted::watch(&shared, to_core.clone(), args, core.commands).map_err(system("watch files"))?;
     sentinel::start(&shared, bus_parts.outbox()).map_err(system("start the Sentinel thread"))?;
     // The control port must know that from its first command on.
@@ -240,6 +240,7 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     start_io_threads(&mut core).map_err(system("start an I/O thread"))?;
     load(&mut core, &mut event_loop)?;
     let code = core.exit_code.unwrap_or_else(|| serve(&mut core, &mut event_loop));
+    runtime_catalog::finish(&mut core);
     remove_pid_file(&core.config);
     Ok(code)
 }

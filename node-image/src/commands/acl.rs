@@ -10,6 +10,7 @@ use super::{CommandError, Ctx, Outcome};
 use crate::config::secrets;
 use crate::engine::acl::{self, User};
 use crate::engine::dispatch::command_table;
+use crate::engine::runtime_catalog::users;
 
 pub use table::COMMANDS;
 
@@ -32,12 +33,15 @@ fn setuser(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         ))
     })?;
     for rule in rules {
-        user.apply_rule(ctx.core.commands, &rule, all_channels).map_err(|error| {
+        if let Err(error) = user.apply_rule(ctx.core.commands, &rule, all_channels)
+            && !users::is_repeated(ctx.core, name, &rule)
+        {
             let rule = String::from_utf8_lossy(&rule);
-            CommandError::text(format!("ERR Error in ACL SETUSER modifier '{rule}': {error}"))
-        })?;
+            let text = format!("ERR Error in ACL SETUSER modifier '{rule}': {error}");
+            return Err(CommandError::text(text));
+        }
     }
-    acl::put(ctx.core, user);
+    users::put(ctx.core, user)?;
     ctx.reply.ok();
     Ok(Outcome::Done)
 }
@@ -48,7 +52,7 @@ fn deluser(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         if *name == acl::DEFAULT {
             return Err(CommandError::new("ERR The 'default' user cannot be removed"));
         }
-        removed += i64::from(acl::remove(ctx.core, name));
+        removed += i64::from(users::remove(ctx.core, name));
     }
     ctx.reply.integer(removed);
     Ok(Outcome::Done)

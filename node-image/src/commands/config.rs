@@ -7,9 +7,9 @@ use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::config::notices::{Notices, Resolved};
 use crate::config::table::TABLE;
 use crate::config::{Config, Directive, Name, When, as_text, file};
-use crate::engine::config_reload::overrides;
 use crate::engine::core::Core;
 use crate::engine::reconfigure::{failed, put_in_force, set_one};
+use crate::engine::runtime_catalog::settings;
 use crate::engine::{acl, clients};
 
 const ADMIN: Flags = Flags::ADMIN.and(Flags::NOSCRIPT).and(Flags::LOADING).and(Flags::STALE);
@@ -143,13 +143,13 @@ pub(super) fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandE
         set.map_err(|why| failed(&name, &why))?;
         if config.differs(&ctx.core.config, directive.id)
             && !ctx.core.clients.get(ctx.client).is_some_and(clients::Client::is_peer)
-            && let Some(why) = overrides::refusal(ctx.core, directive, &config.shown(directive))
+            && let Some(why) = settings::refusal(ctx.core, directive, &config.shown(directive))
         {
             return Err(failed(&name, &why));
         }
     }
     put_in_force(ctx.core, config, &seen)?;
-    overrides::record(ctx.core, &seen);
+    settings::on_set(ctx.core, &seen);
     notices.log();
     ctx.reply.ok();
     Ok(Outcome::Done)

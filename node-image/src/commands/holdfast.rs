@@ -5,6 +5,7 @@
 //! commands use the control port instead.
 
 mod agent;
+mod catalog;
 mod standby;
 
 use std::sync::atomic::Ordering::Relaxed;
@@ -185,6 +186,7 @@ const SUBCOMMANDS: &[Command] = &[
         handler: agent::end,
         ..SUB
     },
+    catalog::CATALOG,
     standby::LINEAGE,
     standby::SLOT_SIZES,
     standby::STAGE,

@@ -6,12 +6,12 @@ use holdfast_wire::slot::SlotSet;
 
 use super::parse::is_keyword;
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, Origin, Outcome};
-use crate::engine::config_reload::overrides;
 use crate::engine::migration::announcements;
 use crate::engine::persistence::snapshot::Parts;
 use crate::engine::replication::features::{REDIS_8_CAPABILITY, TYPES_CAPABILITY};
 use crate::engine::replication::feed::{self, Stage};
 use crate::engine::replication::{self, PrimaryAddress, ack, become_primary, failover, follow};
+use crate::engine::runtime_catalog::{self, settings};
 use crate::engine::standalone::{relayed, reports};
 
 const SERVER: Command = Command { group: Group::Server, ..Command::BLANK };
@@ -146,8 +146,12 @@ fn replconf(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> 
                 announcements::hear_promises(ctx.core, value);
             } else if *name == log_mark::NAME.as_bytes() {
                 ctx.core.replication.marks.receive(value);
-            } else if *name == overrides::OPTION.as_bytes() {
-                overrides::receive(ctx.core, value);
+            } else if *name == runtime_catalog::NOTICE.as_bytes() {
+                ctx.core.runtime.request_round();
+                // The rest is for older nodes.
+                break;
+            } else if *name == settings::OPTION.as_bytes() {
+                settings::adopt(ctx.core, value);
             }
         }
         return Ok(Outcome::Done);

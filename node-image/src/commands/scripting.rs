@@ -3,7 +3,9 @@
 use super::client::write_help;
 use super::parse::integer;
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Outcome};
+use crate::engine::runtime_catalog::scripts;
 use crate::engine::scripting::session;
+use crate::lua::api::SHA1_DIGITS;
 
 const COMMON: Flags = Flags::NOSCRIPT
     .and(Flags::STALE)
@@ -151,9 +153,6 @@ const HELP: &[&str] = &[
     "    Print this help.",
 ];
 
-/// The length of a script's SHA-1 digest. Names of any other length are not looked up.
-const DIGEST_LETTERS: usize = 40;
-
 const NO_SCRIPT: CommandError = CommandError::new("NOSCRIPT No matching script. Please use EVAL.");
 
 /// A part of a request.
@@ -182,11 +181,17 @@ fn eval_text(ctx: &mut Ctx<'_>, read_only: bool, args: &[&[u8]]) -> Result<Outco
 
 fn eval_known(ctx: &mut Ctx<'_>, read_only: bool, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let sha = args.get(1).copied().unwrap_or_default();
-    if sha.len() != DIGEST_LETTERS {
+    if sha.len() != SHA1_DIGITS {
         return Err(NO_SCRIPT);
     }
     let (keys, argv) = keys_and_arguments(args)?;
-    let program = ctx.core.scripts.find(sha)?.ok_or(NO_SCRIPT)?;
+    let program = match ctx.core.scripts.find(sha)? {
+        Some(program) => program,
+        None => {
+            let text = scripts::text(ctx.core, sha).ok_or(NO_SCRIPT)?.to_vec();
+            ctx.core.scripts.evaluate(&ctx.core.config, &text)?
+        }
+    };
     session::run(ctx, &program, read_only, keys, argv)
 }
 
@@ -212,6 +217,7 @@ fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let (before, loaded) = (held(ctx), ctx.core.scripts.load(&ctx.core.config, body));
     let after = held(ctx);
     ctx.core.memory.recount(before, after);
+    loaded.iter().for_each(|sha| scripts::on_load(ctx.core, ctx.origin, sha, body));
     match loaded {
         // A missing script is no reason to stop replicating.
         Err(_) if ctx.is_replay() => {}
@@ -222,7 +228,7 @@ fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 
 fn show(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let sha = args.get(2).copied().unwrap_or_default();
-    let text = ctx.core.scripts.text(sha);
+    let text = scripts::text(ctx.core, sha);
     ctx.reply.bulk(text.ok_or(CommandError::new("NOSCRIPT No matching script."))?);
     Ok(Outcome::Done)
 }
@@ -231,7 +237,7 @@ fn exists(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let asked = args.get(2..).unwrap_or_default();
     ctx.reply.array(asked.len());
     for sha in asked {
-        ctx.reply.integer(i64::from(ctx.core.scripts.knows(sha)));
+        ctx.reply.integer(i64::from(scripts::text(ctx.core, sha).is_some()));
     }
     Ok(Outcome::Done)
 }
@@ -245,6 +251,7 @@ fn flush(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         }
     }
     ctx.core.scripts.flush();
+    scripts::on_flush(ctx.core, ctx.origin);
     ctx.reply.ok();
     Ok(Outcome::Done)
 }

@@ -41,6 +41,7 @@ use crate::messages::reply::CommandError;
 
 pub(crate) use denial::{explain, refusal_for};
 pub use denial::{refusal, refusal_at_exec, refusal_in_script};
+pub(crate) use file::from_rules;
 pub use file::{FileError, load, load_at_start, save};
 pub use log::{AclLog, Entry};
 pub use rule::RuleError;
@@ -97,6 +98,11 @@ impl Acl {
     /// The user of that name.
     pub fn find(&self, name: &[u8]) -> Option<&Arc<User>> {
         self.users.get(name)
+    }
+
+    /// Whether this is the default user, or one of `users-file`.
+    pub(crate) fn is_configured(&self, name: &[u8]) -> bool {
+        name == DEFAULT || self.mounted.has_made(name)
     }
 
     /// All users by name.

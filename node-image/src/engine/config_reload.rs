@@ -4,13 +4,12 @@
 //! change at run time take the file's new value. A value set with CONFIG SET remains until the file
 //! sets that directive. A change that fails is retried when the file changes again.
 
-pub(crate) mod overrides;
-
 use std::sync::Arc;
 
 use crate::config::{Config, Directive, Name, TABLE, When};
 use crate::engine::core::Core;
 use crate::engine::reconfigure::set_as_one;
+use crate::engine::runtime_catalog::settings;
 use crate::messages::mounted::FileReport;
 
 /// The cause of a failure, such as a bad certificate, can go away while the file stays the same.
@@ -25,14 +24,16 @@ pub struct ConfigReload {
     waiting: Option<(String, Box<Config>)>,
     /// When to try it.
     due_ms: i64,
-    overrides: overrides::Overrides,
 }
 
 impl ConfigReload {
     /// Starts from the configuration that the node started with.
     pub fn new(at_start: &Config) -> Self {
-        let overrides = overrides::Overrides::default();
-        ConfigReload { last: at_start.clone(), waiting: None, due_ms: 0, overrides }
+        ConfigReload { last: at_start.clone(), waiting: None, due_ms: 0 }
+    }
+
+    pub(crate) fn file(&self) -> &Config {
+        &self.last
     }
 }
 
@@ -85,7 +86,7 @@ pub fn on_change(core: &mut Core, revision: String, fresh: Box<Config>) {
         tracing::warn!("Failed to reload the configuration file: {fault}.");
     }
     core.followed.last = last;
-    overrides::on_file_change(core);
+    settings::follow_spec(core);
     core.shared.config_file.store(Arc::new(FileReport { revision, fault }));
 }
 

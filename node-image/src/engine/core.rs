@@ -43,6 +43,7 @@ use crate::engine::durability::dependencies::note_effect;
 use crate::engine::keyspace::{memory, notify};
 use crate::engine::persistence::{self, boot};
 use crate::engine::replication::{self, local_writes};
+use crate::engine::runtime_catalog::RuntimeCatalog;
 use crate::engine::scripting::{self, functions};
 use crate::engine::stats::command_log::CommandLog;
 use crate::engine::stats::command_stats::CommandStats;
@@ -103,6 +104,7 @@ pub struct Core {
     pub(crate) standalone: standalone::Standalone,
     pub(crate) gateways: gateway::Gateways,
     pub(crate) search: search::Search,
+    pub(crate) runtime: RuntimeCatalog,
     pub(crate) io_threads: IoThreads,
     /// The Lua interpreter and its cached scripts (owner: scripts).
     pub scripts: scripting::Scripts,
@@ -199,17 +201,16 @@ pub struct Parts {
 impl Core {
     /// A core with an empty store and no clients.
     pub fn with_commands(parts: Parts, commands: &'static CommandTable) -> Self {
-        let mut core = Self::unconfigured(parts, commands);
+        let mut core = Self::unconfigured(parts, commands, Clients::default());
         core.apply_config();
         core
     }
 
-    fn unconfigured(parts: Parts, commands: &'static CommandTable) -> Self {
-        let (config, mut clients) = (parts.shared.config.load_full(), Clients::default());
+    fn unconfigured(parts: Parts, commands: &'static CommandTable, mut clients: Clients) -> Self {
         Core {
             commands,
             store: parts.store,
-            log: EffectLog::new(config.size(Name::ReplBacklogSize)),
+            log: EffectLog::new(parts.shared.config.load().size(Name::ReplBacklogSize)),
             unit: Unit::default(),
             acl: acl::Acl::default(),
             primary_client: clients.add(ClientKind::Primary, None, parts.now_ms),
@@ -223,13 +224,14 @@ impl Core {
             events: notify::Events::default(),
             pauses: Pauses::default(),
             routing: Arc::new(SlotMap::empty(NodeId([0; 20]))),
-            replication: replication::Replication::new(&config),
-            persistence: persistence::Persistence::new(&config),
+            replication: replication::Replication::new(&parts.shared.config.load()),
+            persistence: persistence::Persistence::new(&parts.shared.config.load()),
             migrations: migration::Migrations::default(),
             shutdown: shutdown::Shutdown::default(),
             standalone: standalone::Standalone::default(),
             gateways: gateway::Gateways::default(),
             search: search::Search::new(),
+            runtime: RuntimeCatalog::default(),
             io_threads: IoThreads::default(),
             scripts: scripting::Scripts::default(),
             functions: functions::Functions::default(),
@@ -263,15 +265,15 @@ impl Core {
             to_flush: Vec::new(),
             lease: write_lease::LeaseState::default(),
             durability: Durability::default(),
-            followed: config_reload::ConfigReload::new(&config),
+            followed: config_reload::ConfigReload::new(&parts.shared.config.load()),
             turn_began_at: 0,
             to_close: Vec::new(),
             to_resume: Vec::new(),
             to_read: BTreeSet::new(),
             paused: Vec::new(),
             answers: answers::Answers::default(),
+            config: parts.shared.config.load_full(),
             shared: parts.shared,
-            config,
         }
     }
 

@@ -46,9 +46,9 @@ use mio::Token;
 use crate::base::effect_log::EntryKind;
 use crate::config::{Config, Name, TABLE};
 use crate::engine::clients::{ClientId, watch};
-use crate::engine::config_reload::overrides;
 use crate::engine::core::Core;
 use crate::engine::persistence::{self, boot};
+use crate::engine::runtime_catalog;
 use crate::engine::scripting::sharing;
 use crate::engine::{durability, oom_score, standby};
 use crate::messages::bus::ToBus;
@@ -326,7 +326,7 @@ pub fn wants_turn(core: &Core) -> bool {
 pub fn on_turn(core: &mut Core) {
     ack::on_turn(core);
     sharing::on_turn(core);
-    overrides::on_turn(core);
+    runtime_catalog::on_turn(core);
     // During a switchover the log must not grow: the successor was told its final offset.
     let may_ask = !core.pauses.is_handing_over();
     if may_ask && core.replication.waits.ask_for_acks() && !core.replication.is_replica() {

@@ -78,6 +78,9 @@ pub fn error_table(lua: &Lua, text: &[u8], counted: bool) -> mlua::Result<Table>
     Ok(table)
 }
 
+/// The length of a script's digest. Names of any other length are not looked up.
+pub(crate) const SHA1_DIGITS: usize = 40;
+
 /// The name of a script: 40 hexadecimal digits.
 pub fn sha1_hex(text: &[u8]) -> String {
     let mut name = String::with_capacity(40);

@@ -234,6 +234,10 @@ pub enum ExportChunk {
     Spoilt(&'static str),
 }
 
+/// The name of the connection that copies libraries. A standby or an import without a peer password
+/// has nothing else to tell it from a client's.
+pub(crate) const LIBRARY_COPY: &[u8] = b"holdfast-library-copy";
+
 /// The code of libraries, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Libraries(pub(crate) BTreeMap<String, Arc<[u8]>>);

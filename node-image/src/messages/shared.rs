@@ -7,6 +7,7 @@ pub(crate) mod lease;
 pub(crate) mod peers;
 pub mod report;
 pub(crate) mod resharding;
+pub(crate) mod runtime_catalog;
 pub(crate) mod search;
 pub(crate) mod sentinel;
 
@@ -62,6 +63,8 @@ pub struct Shared {
     pub resharding: resharding::Resharding,
     pub(crate) sentinel: sentinel::SentinelState,
     pub(crate) search: search::SearchState,
+    /// The users, scripts and settings made by command, as other nodes may have them.
+    pub(crate) runtime_catalog: ArcSwap<holdfast_search::Catalog>,
     pub(crate) standby: ArcSwap<holdfast_wire::standby::StandbyState>,
     /// The highest database that has keys.
     pub(crate) highest_database: Gauge,
@@ -98,6 +101,7 @@ impl Shared {
             resharding: resharding::Resharding::default(),
             sentinel: sentinel::SentinelState::default(),
             search: search::SearchState::default(),
+            runtime_catalog: ArcSwap::default(),
             standby: ArcSwap::default(),
             highest_database: Gauge::default(),
             traffic: ArcSwap::default(),

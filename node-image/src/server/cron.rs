@@ -17,7 +17,7 @@ use crate::engine::persistence::{self, snapshot};
 use crate::engine::search;
 use crate::engine::stats::command_stats::{Totals, full_name};
 use crate::engine::stats::latency::Stopwatch;
-use crate::engine::{config_reload, dispatch, migration, replication, standalone};
+use crate::engine::{config_reload, dispatch, migration, replication, runtime_catalog, standalone};
 use crate::messages::shared::report::{CommandTotals, Report};
 use crate::net::transport;
 
@@ -62,6 +62,7 @@ impl EventLoop {
         defrag::cron(core);
         mounted::cron(core);
         config_reload::cron(core);
+        runtime_catalog::advance(core);
         persistence::cron(core);
         replication::cron(core);
         migration::cron(core);

@@ -111,3 +111,18 @@ fn a_target_that_forbids_functions_gets_the_slots_and_one_that_is_full_does_not(
     wait_job(&cluster, 0);
     assert!(source.log().contains("Load them there with FUNCTION LOAD"));
 }
+
+#[test]
+fn libraries_move_while_an_import_or_a_standby_keeps_clients_out() {
+    for directive in ["holdfast-bootstrap yes", "holdfast-standby first"] {
+        let cluster = Cluster::create(3, 0, EXTRA);
+        load(&cluster.nodes[0], "library", "function", "source");
+        for node in &cluster.nodes {
+            assert_eq!(node.ask(&format!("CONFIG SET {directive}")), "OK");
+        }
+        start_migration(&cluster, 0, 2);
+        wait_job(&cluster, 0);
+        assert!(cluster.nodes[2].ask("FUNCTION FLUSH").starts_with('-'));
+        assert!(cluster.nodes[2].ask("FUNCTION LIST").contains("library"));
+    }
+}

@@ -31,7 +31,7 @@ const OF_EVERY_NODE: [Files; 5] = [&["nodes.conf"], &["journal"], IDENTITY, &["l
 const OF_SHARDS: [Files; 7] = [
     &["fence-token"],
     &["has-data"],
-    &["overrides.json"],
+    &["runtime-catalog"],
     &["manifest"],
     &["base.rdb"],
     &["incr.aof"],
@@ -73,7 +73,7 @@ fn status(api: &Api) -> Value {
     all(api, &clusters())[0]["status"].clone()
 }
 
-fn data_dir(api: &Api, home: &Path, pod: &str) -> PathBuf {
+pub(crate) fn data_dir(api: &Api, home: &Path, pod: &str) -> PathBuf {
     match object(api, &TypeId::new("", "persistentvolumeclaims"), &format!("data-{pod}")) {
         Some(claim) => home.join("volumes").join(text(&claim, &["spec", "volumeName"])),
         None => {
@@ -94,7 +94,7 @@ fn read(dir: &Path, files: Files) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 /// The process that holds the lock of this directory.
-fn owner(dir: &Path) -> Pid {
+pub(crate) fn owner(dir: &Path) -> Pid {
     let lock = dir.join("nodes.conf.lock").canonicalize().unwrap();
     let holds = |process: &PathBuf| {
         children(&process.join("fd")).any(|fd| fs::read_link(fd).is_ok_and(|path| path == lock))

@@ -54,6 +54,7 @@ pub fn message(data: &[u8]) {
     let mut shard = Shard::new(data);
     if let Ok(catalog) = Catalog::decode(data) {
         assert_eq!(Catalog::decode(&catalog.encode()).as_ref(), Ok(&catalog));
+        assert_eq!(Catalog::default().merge_bounded(&catalog), catalog);
         shard.indexes.catalog_mut().merge(&catalog);
         shard.run_lines(b"FT._LIST\nFT.SEARCH i hello\nFT.INFO i\nFT.SYNDUMP i\nFT.DROPINDEX i");
     }

@@ -1,7 +1,8 @@
 //! Turns the source's keyspace events on at the target, before the target serves the slots.
 //!
 //! A session store sets `notify-keyspace-events` once, when it starts. Behind a gateway it cannot
-//! know of a new shard, and would silently miss the events of the keys that move there.
+//! know of a new shard, and would silently miss the events of the keys that move there. This is
+//! for nodes without a runtime catalog: older ones, and those that no operator manages.
 
 use holdfast_wire::resp::Value;
 

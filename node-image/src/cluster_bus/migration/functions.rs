@@ -16,8 +16,8 @@ use holdfast_wire::resp::request::encode_into;
 
 use super::job::{Channels, JobError, connect};
 use super::stream::TIMEOUT;
-use crate::messages::migration::Libraries;
 use crate::messages::migration::progress::Job;
+use crate::messages::migration::{LIBRARY_COPY, Libraries};
 use crate::net::peer::{Peer, PeerError, is_disabled};
 
 /// The state of one job's copy. It outlives the job's attempts.
@@ -29,10 +29,6 @@ pub(super) struct LibraryCopy {
     loaded: Libraries,
     /// True if the target has not been compared with `source` yet.
     is_due: bool,
-    /// The target has the source's keyspace events, which are copied at the same moment.
-    has_events: bool,
-    /// So are the search definitions. This is the digest of those that the target has got.
-    definitions: u64,
 }
 
 impl LibraryCopy {
@@ -44,11 +40,6 @@ impl LibraryCopy {
 
     /// Brings the target up to date, unless it is. After [`JobError::Peer`] it can be tried again.
     pub(super) fn update_target(&mut self, job: &Job, road: &Channels) -> Result<(), JobError> {
-        if !self.has_events {
-            super::events::add_to_target(job, road)?;
-            self.has_events = true;
-        }
-        super::definitions::add_to_target(job, road, &mut self.definitions)?;
         if !self.is_due {
             return Ok(());
         }
@@ -71,6 +62,10 @@ impl LibraryCopy {
     }
 
     fn send(&mut self, job: &Job, peer: &mut Peer) -> Result<(), PeerError> {
+        match peer.call(&[b"CLIENT", &b"SETNAME"[..], LIBRARY_COPY]) {
+            Ok(_) | Err(PeerError::Refused(_)) => {}
+            Err(error) => return Err(error),
+        }
         let target = Libraries::parse(&peer.call(&["FUNCTION", "LIST", "WITHCODE"])?);
         let mut target = target.ok_or_else(|| unexpected("FUNCTION LIST"))?.0;
         // A library that a client has since replaced or deleted is no longer this job's.

@@ -15,7 +15,7 @@ use holdfast_cluster::{ClusterCommand, CommandFacts, Reply, TransitChange};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{Slot, SlotSet};
 
-use super::functions::LibraryCopy;
+use super::state::StateCopy;
 use super::transfer::Transfer;
 use crate::config::Name;
 use crate::messages::bus::{Asker, FromBus, ToBus};
@@ -152,7 +152,7 @@ fn end_past(job: &Job, road: &Channels) -> Result<(), JobError> {
 
 fn move_all(job: &Job, road: &Channels) -> Result<(), JobError> {
     let mut failing_since: Option<Instant> = None;
-    let mut libraries = LibraryCopy::default();
+    let mut state = StateCopy::default();
     for attempt in 1.. {
         let slots = job.remaining_slots();
         if slots.is_empty() {
@@ -160,7 +160,7 @@ fn move_all(job: &Job, road: &Channels) -> Result<(), JobError> {
         }
         let before = job.bytes_moved.load(Relaxed);
         let slots = part(job, road, slots);
-        let Err(error) = Transfer::run(job, road, slots, &mut libraries) else { continue };
+        let Err(error) = Transfer::run(job, road, slots, &mut state) else { continue };
         if job.is_cancelled() {
             return Err(JobError::Cancelled);
         }

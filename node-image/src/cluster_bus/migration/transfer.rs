@@ -22,9 +22,9 @@ use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::encode_into;
 use holdfast_wire::slot::{SlotSet, key_slot};
 
-use super::functions::LibraryCopy;
 use super::job::{Channels, JobError, connect, open_again, settle, slot_tokens};
 use super::replica_acks::{ClaimPermit, TargetReplicaAck, UnacknowledgedSince};
+use super::state::StateCopy;
 use super::stream::{MigrationStream, TIMEOUT};
 use crate::base::buffer_budget::PAYLOAD_FACTOR_MAX;
 use crate::base::clock::unix_ms;
@@ -79,7 +79,7 @@ pub(super) struct Transfer<'a> {
     slots: SlotSet,
     feed: Receiver<ExportChunk>,
     limits: Limits,
-    libraries: &'a mut LibraryCopy,
+    state: &'a mut StateCopy,
     course: SourceState,
     is_walked: bool,
     /// When the slots were closed. No change follows after that.
@@ -101,9 +101,9 @@ impl<'a> Transfer<'a> {
         job: &'a Job,
         road: &'a Channels,
         slots: SlotSet,
-        libraries: &'a mut LibraryCopy,
+        state: &'a mut StateCopy,
     ) -> Result<(), JobError> {
-        libraries.set_source(Libraries::default());
+        state.libraries.set_source(Libraries::default());
         let mut peer = connect(road, job.target, TIMEOUT)?;
         take_in(job, &mut peer, &slots)?;
         let (sender, feed) = channel();
@@ -127,7 +127,7 @@ impl<'a> Transfer<'a> {
             slots,
             feed,
             limits,
-            libraries,
+            state,
             course: SourceState::Flowing,
             is_walked: false,
             closed: None,
@@ -221,7 +221,7 @@ impl<'a> Transfer<'a> {
                 line.select(db)?;
                 line.effects(&bytes)?;
             }
-            ExportChunk::Libraries(libraries) => self.libraries.set_source(libraries),
+            ExportChunk::Libraries(libraries) => self.state.libraries.set_source(libraries),
             ExportChunk::Walked => {
                 self.is_walked = true;
                 let (name, left) = (&line.job.name, line.flow.bytes());
@@ -252,7 +252,7 @@ impl<'a> Transfer<'a> {
                     self.closed_for += CLOSED_FOR;
                     return Ok(());
                 }
-                if !self.copy_libraries()? {
+                if !self.copy_state()? {
                     self.serve_again(SourceEvent::TooSlow, "the target lacks function libraries");
                     return Ok(());
                 }
@@ -263,6 +263,8 @@ impl<'a> Transfer<'a> {
                 }
                 if let Step::SayTake(epoch_max) = self.course.on(SourceEvent::AllSent) {
                     self.transfer_ownership(epoch_max)?;
+                }
+                if self.course == SourceState::Bound {
                     self.hold_at(5);
                     self.hold_at(6);
                 }
@@ -278,10 +280,10 @@ impl<'a> Transfer<'a> {
         }
     }
 
-    /// True when the target has the function libraries; false when it could not be reached, which
+    /// True when the target has all that is not a key; false when it could not be reached, which
     /// is tried again without starting the keys over.
-    fn copy_libraries(&mut self) -> Result<bool, JobError> {
-        match self.libraries.update_target(self.line.job, self.line.road) {
+    fn copy_state(&mut self) -> Result<bool, JobError> {
+        match self.state.update_target(self.line.job, self.line.road) {
             Err(JobError::Peer(_)) if self.refusals < REFUSALS_MAX => {
                 self.try_later();
                 Ok(false)
@@ -292,7 +294,7 @@ impl<'a> Transfer<'a> {
 
     fn ask_permit(&mut self) -> Result<(), JobError> {
         // Libraries first, so that the wait for the target's replica covers them.
-        if self.copy_libraries()?
+        if self.copy_state()?
             && self.is_held_twice()?
             && self.course.on(SourceEvent::NearlyDone) == Step::AskLeave
         {

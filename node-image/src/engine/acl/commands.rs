@@ -174,7 +174,8 @@ impl CommandSet {
         if !command.container.is_empty() {
             return Err(RuleError::FirstOfSubcommand);
         }
-        if first.is_empty() {
+        // With a space, it would be two rules in the ACL file and on other nodes.
+        if first.is_empty() || !super::is_name(first.as_bytes()) {
             return Err(RuleError::Syntax);
         }
         // DEBUG's subcommands differ between servers, so rules may name ones that this node lacks.

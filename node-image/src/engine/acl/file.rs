@@ -91,7 +91,7 @@ pub fn load_at_start(core: &mut Core) -> Result<(), FileError> {
     Ok(())
 }
 
-fn from_rules(
+pub(crate) fn from_rules(
     table: &CommandTable,
     name: &[u8],
     rules: &[&[u8]],

@@ -37,9 +37,9 @@ use super::{DEFAULT, User, begins_with_all_channels, put, remove};
 use crate::config::file::{self, read_secret, without_line_break};
 use crate::config::secrets::{PEER_PERIOD_MS, hash, peer_password};
 use crate::config::{Config, Name, table};
-use crate::engine::config_reload;
 use crate::engine::core::Core;
 use crate::engine::dispatch::command_table::CommandTable;
+use crate::engine::{config_reload, runtime_catalog};
 use crate::messages::mounted::{FileChange, FileReport};
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore};
@@ -402,6 +402,8 @@ fn take_users(core: &mut Core, text: &str) {
     for user in changed {
         put(core, user);
     }
+    let dropped: Vec<_> = former.difference(&named).map(Vec::as_slice).collect();
+    runtime_catalog::users::follow_spec(core, &dropped);
 }
 
 /// The user names in a file, including those on invalid lines.

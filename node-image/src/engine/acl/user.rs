@@ -236,7 +236,17 @@ impl User {
 
     /// Its line in ACL LIST, whose rules recreate the user.
     pub fn line(&self) -> Vec<u8> {
-        let mut line = [b"user ", self.name.as_slice()].concat();
+        [b"user ", self.name.as_slice(), &self.rules()].concat()
+    }
+
+    pub(crate) fn drop_repeated_selectors(&mut self) {
+        let mut seen = std::collections::BTreeSet::new();
+        self.more.retain(|selector| seen.insert(selector.shown()));
+    }
+
+    /// The rules of its line, each after a space.
+    pub(crate) fn rules(&self) -> Vec<u8> {
+        let mut line = Vec::new();
         let mut add = |token: &[u8]| {
             line.push(b' ');
             line.extend_from_slice(token);

@@ -6,6 +6,7 @@
 
 use super::spec::{Command, Flags, Group};
 use crate::engine::core::Core;
+use crate::engine::runtime_catalog::scripts;
 use crate::lua::shebang::{self, ScriptFlags};
 
 /// The flags of a request: those of its command, or of the script or function that it would run.
@@ -14,9 +15,12 @@ pub(super) fn flags(core: &Core, command: &Command, args: &[&[u8]]) -> Flags {
         return command.flags;
     }
     let what = args.get(1).copied().unwrap_or_default();
+    let of_text = |text| shebang::of_script(text).ok().map(|head| head.flags);
     let said = match (command.container, command.name) {
-        ("", "eval" | "eval_ro") => shebang::of_script(what).ok().map(|head| head.flags),
-        ("", "evalsha" | "evalsha_ro") => core.scripts.flags(what),
+        ("", "eval" | "eval_ro") => of_text(what),
+        ("", "evalsha" | "evalsha_ro") => {
+            core.scripts.flags(what).or_else(|| of_text(scripts::text(core, what)?))
+        }
         ("", "fcall" | "fcall_ro") => core.functions.flags(what),
         _ => None,
     };

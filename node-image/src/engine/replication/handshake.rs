@@ -145,6 +145,8 @@ fn greeted(core: &mut Core, line: &[u8]) -> Result<(), LinkError> {
             if !fine.iter().any(|start| line.starts_with(start)) {
                 return Err(LinkError::Ping(text.to_string()));
             }
+            // The primary may have restarted without its catalog.
+            core.runtime.request_round();
         }
         Some(kind @ (StepKind::Auth | StepKind::PeerAuth)) if line.starts_with(b"-") => {
             let second = peer_password(&core.config, core.now_ms);

@@ -24,6 +24,7 @@ use crate::engine::persistence;
 use crate::engine::replication::receive::memory_limit;
 use crate::engine::replication::{self, failover};
 use crate::engine::standby;
+use crate::messages::migration::LIBRARY_COPY;
 use crate::messages::reply::CommandError;
 
 /// One admission check.
@@ -113,7 +114,8 @@ impl Request<'_> {
             Some(slot) => core.routing.importing_from(slot).is_some(),
             None => core.migrations.imports.is_any(),
         };
-        is_expected && core.clients.get(self.id).is_some_and(Client::is_peer)
+        let is_named = |it: &Client| core.config.peer_secret.is_none() && it.name == LIBRARY_COPY;
+        is_expected && core.clients.get(self.id).is_some_and(|it| it.is_peer() || is_named(it))
     }
 
     /// While FAILOVER waits for its target, this node's role is undecided. Writes pause instead of
@@ -236,7 +238,8 @@ const BOOTSTRAP: Check = Check {
             && uses_data
             && request.is_external()
             && request.command.container != "holdfast"
-            && !core.migrations.imports.has(request.id);
+            && !core.migrations.imports.has(request.id)
+            && !(request.command.keys.is_empty() && request.is_migration(core));
         refuse_if(is_refused, "LOADING The data is being restored or imported")
     },
     is_idle: |core, _| !core.config.yes(Name::HoldfastBootstrap),

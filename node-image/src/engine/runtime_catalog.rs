@@ -1,0 +1,84 @@
+//! The users, scripts and settings that clients make by command under the operator (ADR 60).
+//!
+//! ```text
+//!   ACL SETUSER, SCRIPT LOAD, CONFIG SET ──> catalog ──> published ──> the file
+//!                                               ^            ├───────> a round of exchanges
+//!                     other nodes, the file ────┘            └───────> a notice to the replicas
+//! ```
+//!
+//! An application sends such a command once, and cannot know which nodes will exist later. So every
+//! data node has all entries. They stay out of the effect log and of snapshots, which backups copy.
+//! `holdfast_search::Catalog` has the rules for merging and for the rounds.
+
+mod file;
+pub(crate) mod scripts;
+pub(crate) mod settings;
+mod spreading;
+pub(crate) mod users;
+
+use holdfast_search::{Catalog, Section};
+
+use crate::config::Name;
+use crate::engine::core::Core;
+
+pub(crate) use spreading::{NOTICE, advance, finish, on_turn};
+
+/// The largest name and value of one entry.
+const ENTRY_BYTES_MAX: usize = 512 << 10;
+
+#[derive(Default)]
+pub(crate) struct RuntimeCatalog {
+    entries: Catalog,
+    spreading: spreading::Spreading,
+    removals: users::Removals,
+    /// The last settings of an older node.
+    adopted: settings::Values,
+}
+
+/// Without the operator, these commands change only one node, as in Redis.
+pub(crate) fn is_on(core: &Core) -> bool {
+    core.config.follows_operator() && !core.config.yes(Name::HoldfastArbiter)
+}
+
+pub(crate) fn load_at_start(core: &mut Core) {
+    if !is_on(core) {
+        return;
+    }
+    match file::load(&core.config) {
+        file::Saved::Catalog(saved) => {
+            merge(core, &saved);
+            spreading::on_load(core, saved);
+        }
+        file::Saved::ByOlderNode(json) => settings::adopt(core, &json),
+    }
+    settings::follow_spec(core);
+    users::follow_spec(core, &[]);
+}
+
+/// Takes and applies what is new in the entries of another node or of the file.
+pub(crate) fn merge(core: &mut Core, entries: &Catalog) {
+    let news = core.runtime.entries.merge_bounded(entries);
+    settings::apply(core, &news);
+    users::apply(core, &news);
+}
+
+/// Records a change that this node has applied.
+fn record(core: &mut Core, section: Section, name: &[u8], value: &[u8]) {
+    if is_on(core) && name.len() + value.len() <= ENTRY_BYTES_MAX {
+        let entries = &mut core.runtime.entries;
+        entries.merge_bounded(&entries.edit(section, [(name, Some(value))], core.now_ms));
+    }
+}
+
+/// Removes some entries. What nodes have applied of them stays in force.
+fn withdraw(
+    core: &mut Core,
+    section: Section,
+    now_ms: i64,
+    ends: impl Fn(&Core, &[u8], &[u8]) -> bool,
+) {
+    let entries = &core.runtime.entries;
+    let ended = entries.values(section).filter(|(name, value)| ends(core, name, value));
+    let change = entries.edit(section, ended.map(|(name, _)| (name, None)), now_ms);
+    core.runtime.entries.merge_bounded(&change);
+}

@@ -1,0 +1,95 @@
+//! CONFIG SET under the operator: refuses what the spec decides, and records the rest.
+//!
+//! A value ends when the configuration file sets its directive. Nodes before 0.4.0 keep the values
+//! of each shard as JSON, in a file and in an option after `REPLCONF GETACK`.
+
+use std::collections::BTreeMap;
+
+use holdfast_directives::why_owned;
+use holdfast_search::{Catalog, Section};
+
+use super::{is_on, merge, record, withdraw};
+use crate::config::{Directive, Name, TABLE, When, table};
+use crate::engine::core::Core;
+use crate::engine::reconfigure::set_as_one;
+
+pub(crate) const OPTION: &str = "holdfast-config";
+
+pub(super) type Values = BTreeMap<String, String>;
+
+/// Why a client may not give a directive this value.
+pub(crate) fn refusal(core: &Core, directive: &Directive, value: &str) -> Option<String> {
+    let file = Some(core.followed.file()).filter(|file| file.follows_operator())?;
+    if let Some(why) = why_owned(directive.id) {
+        return Some(format!("the operator owns this directive: {why}"));
+    }
+    // Session stores add the classes that they need, and do not start if that fails.
+    let adds_events = || {
+        let mut both = file.clone();
+        directive.id == Name::NotifyKeyspaceEvents
+            && both.replace(directive, &(file.shown(directive) + value)).is_ok()
+            && both.shown(directive) == value
+    };
+    (file.named.contains(&directive.id) && !adds_events())
+        .then(|| format!("the operator sets it; set spec.config.{} instead", directive.name))
+}
+
+/// Called after a client has set these directives. On a replica, they last until it restarts.
+pub(crate) fn on_set(core: &mut Core, names: &[Name]) {
+    if !is_on(core) || core.replication.is_replica() {
+        return;
+    }
+    for row in TABLE.iter().filter(|row| names.contains(&row.id)) {
+        let value = core.config.shown(row);
+        if may_last(core, row, &value) {
+            record(core, Section::Settings, row.name.as_bytes(), value.as_bytes());
+        }
+    }
+}
+
+/// Ends the values that the configuration file has replaced, and applies the others.
+pub(crate) fn follow_spec(core: &mut Core) {
+    withdraw(core, Section::Settings, 0, |core, name, value| {
+        parse((name, value)).is_some_and(|(row, value)| !may_last(core, row, value))
+    });
+    apply(core, &core.runtime.entries.clone());
+}
+
+pub(super) fn apply(core: &mut Core, entries: &Catalog) {
+    for (row, value) in entries.values(Section::Settings).filter_map(parse) {
+        if may_last(core, row, value)
+            && core.config.shown(row) != value
+            && let Err(why) = set_as_one(core, &[(row.id, value.to_owned())])
+        {
+            tracing::warn!("Failed to apply the cluster's value of {}: {why}.", row.name);
+        }
+    }
+}
+
+/// Takes the values of an older primary, or of its file. It repeats them all for each new replica,
+/// so only a value that was seen to change replaces the cluster's.
+pub(crate) fn adopt(core: &mut Core, json: &[u8]) {
+    let Some(values) = serde_json::from_slice::<Values>(json).ok().filter(|_| is_on(core)) else {
+        return;
+    };
+    for (name, value) in values {
+        let former = core.runtime.adopted.insert(name.clone(), value.clone());
+        let now_ms = if former.is_some_and(|former| former != value) { core.now_ms } else { 0 };
+        let edit = [(name.as_bytes(), Some(value.as_bytes()))];
+        merge(core, &Catalog::default().edit(Section::Settings, edit, now_ms));
+    }
+}
+
+pub(super) fn for_older_nodes(entries: &Catalog) -> serde_json::Value {
+    let values = entries.values(Section::Settings).filter_map(parse);
+    values.map(|(row, value)| (row.name, value)).collect()
+}
+
+/// `None` for a directive of a later release.
+fn parse<'a>((name, value): (&[u8], &'a [u8])) -> Option<(&'static Directive, &'a str)> {
+    Some((table::find(str::from_utf8(name).ok()?)?, str::from_utf8(value).ok()?))
+}
+
+fn may_last(core: &Core, row: &Directive, value: &str) -> bool {
+    row.when == When::Live && refusal(core, row, value).is_none()
+}
