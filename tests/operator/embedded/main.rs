@@ -25,6 +25,7 @@ mod secrets;
 mod silent_api;
 mod sizes;
 mod standby;
+mod state_routes;
 mod two_leaders;
 
 use std::sync::Arc;
