@@ -136,10 +136,13 @@ impl Object for CountMin {
 }
 
 fn decode(version: u16, fields: &mut Fields) -> Result<Box<dyn Object>, DecodeError> {
-    if version > 0 {
-        return Err(DecodeError::Unsupported("a count-min sketch is newer than Redis 8.8"));
+    if version > 1 {
+        return Err(DecodeError::Unsupported("a count-min sketch has a version above 1"));
     }
     let (width, depth, total) = (fields.unsigned()?, fields.unsigned()?, fields.unsigned()?);
+    if version == 1 && fields.unsigned()? != COUNTER_BYTES as u64 {
+        return Err(DecodeError::Unsupported("a count-min sketch has a CELL_SIZE other than 4"));
+    }
     let bytes = CountMin::table_bytes(width, depth)
         .ok_or(DecodeError::Unsupported("a count-min sketch's width or depth is out of range"))?;
     let table = Pages::decode(fields)?;

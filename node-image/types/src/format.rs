@@ -152,6 +152,10 @@ pub trait Input {
     fn part(&mut self, _left: u64) -> Result<(Vec<u8>, u64), DecodeError> {
         Ok((self.text()?, 0))
     }
+    /// Accounts for memory that a value takes beyond its fields. Fails if there is not that much.
+    fn charge(&mut self, _bytes: usize) -> Result<(), DecodeError> {
+        Ok(())
+    }
 }
 
 const UNEXPECTED: DecodeError = DecodeError::Damaged("a module's value has an unexpected field");

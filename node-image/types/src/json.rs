@@ -4,6 +4,7 @@
 //! builds on both. A document is saved as its text, which therefore decides all of its behaviour.
 
 mod binary;
+mod cbor;
 mod commands;
 mod index;
 pub mod json_path;
@@ -26,7 +27,7 @@ use std::any::Any;
 use crate::format::{Field, Format};
 use crate::heap;
 use crate::object::{DataType, Emit, Module, Object};
-use number::Number;
+use number::{Number, is_narrowed};
 use packed::Kind;
 use value::{Json, Value};
 
@@ -116,7 +117,9 @@ fn is_same(a: Json<'_>, b: Json<'_>) -> bool {
             other.is_some_and(|other| is_same(own.value, other.value))
         });
     }
-    let bits = |json| Number::of(json).map_or(0, |number| number.to_f64().to_bits());
-    a.scalar() == b.scalar()
-        || a.kind() == Kind::Float && bits(a).abs_diff(bits(b)) <= ROUNDING_ULPS
+    let float = |json| Number::of(json).map_or(0.0, Number::to_f64);
+    let is_near = |a: f64, b: f64| {
+        a.to_bits().abs_diff(b.to_bits()) <= ROUNDING_ULPS || is_narrowed(a, b) || is_narrowed(b, a)
+    };
+    a.scalar() == b.scalar() || a.kind() == Kind::Float && is_near(float(a), float(b))
 }

@@ -234,7 +234,11 @@ impl Input for Tagged<'_, '_> {
             }
         };
         // What is decoded from it, and meanwhile a copy.
-        self.0.spend(2 * part.len()).map_err(decode_error)?;
+        self.charge(2 * part.len())?;
         Ok((part, left))
+    }
+
+    fn charge(&mut self, bytes: usize) -> Result<(), DecodeError> {
+        self.0.spend(bytes).map_err(decode_error)
     }
 }

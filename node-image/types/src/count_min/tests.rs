@@ -134,3 +134,14 @@ fn a_damaged_sketch_is_refused_or_works() {
     check(&mut pair, "CMS.INITBYDIM k 4 2 => OK\nCMS.INCRBY k a 3 => [3]");
     run_damaged(&pair, &["CMS.MERGE k 2 k k", "CMS.INCRBY k a 9", "CMS.QUERY k b", "CMS.INFO k"]);
 }
+
+#[test]
+fn a_sketch_of_redis_8_12_loads_if_it_has_the_default_cell_size() {
+    let fields = |head: &[u64]| {
+        let table = Field::Text(vec![7, 0, 0, 0].into());
+        head.iter().copied().map(Field::Unsigned).chain([table]).collect::<Vec<_>>()
+    };
+    let sketch = decoded(&TYPE, 1, fields(&[1, 1, 7, 4])).unwrap();
+    assert_eq!(Some(sketch), load(&TYPE, &fields(&[1, 1, 7])));
+    assert!(matches!(decoded(&TYPE, 1, fields(&[2, 1, 7, 2])), Err(DecodeError::Unsupported(_))));
+}

@@ -73,6 +73,12 @@ pub(super) fn put_float(out: &mut Vec<u8>, number: f64) {
     packed::put_plain(out, Kind::Float, buffer.split_at(len).0);
 }
 
+/// Whether `FPHA` stores `decimal` here for a number that Redis saves as `exact`.
+pub(super) fn is_narrowed(exact: f64, decimal: f64) -> bool {
+    let mut all = [b"FP32", b"FP16", b"BF16"].into_iter().filter_map(|it| Precision::parse(it));
+    all.any(|it| it.round(decimal) == Some(exact) && it.narrow(exact) == Some(decimal))
+}
+
 /// A binary floating point type.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Precision {

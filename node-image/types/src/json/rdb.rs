@@ -1,6 +1,7 @@
 //! The RDB form of a document.
 //!
 //! ```text
+//!   version 4   CBOR, in one string
 //!   version 3   text
 //!   version 2   text  has-index  (index-name  field-name)?
 //!   version 0   node: a type, then a scalar, or a count and that many nodes
@@ -9,6 +10,7 @@
 use std::iter::once;
 
 use super::Document;
+use super::cbor::Transcoder;
 use super::parse::{Invalid, Stream};
 use super::print::{self, Parts};
 use super::value::{Json, Value};
@@ -18,8 +20,11 @@ use crate::object::Object;
 /// A longer text is written in parts, and so without compression.
 const WHOLE_BYTES_MAX: usize = 1 << 20;
 
-const NOT_JSON: DecodeError = DecodeError::Damaged("a JSON document is malformed");
-const TOO_DEEP: DecodeError =
+/// CBOR is read in chunks of this size, because its text can be 12 times as long.
+const CBOR_CHUNK_BYTES: usize = 8 << 10;
+
+pub(super) const NOT_JSON: DecodeError = DecodeError::Damaged("a JSON document is malformed");
+pub(super) const TOO_DEEP: DecodeError =
     DecodeError::Unsupported("a JSON document is nested more than 384 levels deep");
 
 /// The types of the nodes of version 0.
@@ -42,8 +47,10 @@ pub(super) fn fields(json: Json<'_>) -> Box<dyn Iterator<Item = Field<'_>> + '_>
 
 pub(super) fn begin(version: u16) -> Result<Box<dyn Decoder>, DecodeError> {
     match version {
-        0 | 2 | 3 => Ok(Box::new(Reading { version, ..Reading::default() })),
-        _ => Err(DecodeError::Unsupported("a JSON document has an unknown version")),
+        0 | 2..=4 => Ok(Box::new(Reading { version, ..Reading::default() })),
+        _ => {
+            Err(DecodeError::Unsupported("a JSON document has an encoding other than 0, 2, 3 or 4"))
+        }
     }
 }
 
@@ -56,12 +63,22 @@ struct Reading {
     left: u64,
     /// In version 0, the open containers: the type of each, and the nodes that it still needs.
     open: Vec<(u64, u64)>,
+    cbor: Transcoder,
     root: Option<Value>,
 }
 
 impl Decoder for Reading {
     fn step(&mut self, input: &mut dyn Input) -> Result<Option<Box<dyn Object>>, DecodeError> {
-        if self.root.is_none() {
+        if self.version == 4 {
+            let part;
+            (part, self.left) = input.part(self.left)?;
+            for chunk in part.chunks(CBOR_CHUNK_BYTES) {
+                let text = self.cbor.push(chunk)?;
+                input.charge(2 * text.len().saturating_sub(chunk.len()))?;
+                self.stream.push(&text, false).map_err(refusal)?;
+            }
+            self.root = self.stream.push(&[], self.left == 0).map_err(refusal)?;
+        } else if self.root.is_none() {
             let text;
             (text, self.left) =
                 if self.version == 0 { (self.node(input)?, 0) } else { input.part(self.left)? };

@@ -108,7 +108,7 @@ fn older_versions_load_and_damaged_fields_do_no_harm() {
     for (version, fields) in [(0, &nodes[..]), (2, &with_index), (2, &[text(source), number(0)])] {
         assert!(load(version, fields).unwrap().fields().eq([text(source)]));
     }
-    assert!(matches!(load(4, &[text("1")]), Err(DecodeError::Unsupported(_))));
+    assert!(matches!(load(5, &[text("1")]), Err(DecodeError::Unsupported(_))));
     let endless: Vec<_> = (0..9999).flat_map(|_| [number(0x40), number(u64::MAX)]).collect();
     assert!(matches!(load(0, &endless), Err(DecodeError::Unsupported(_))));
     let wrong = [number(0), number(0x40), number(u64::MAX), Field::Double(f64::NAN), text("\\")];
@@ -140,6 +140,8 @@ fn contents_are_compared_without_rounding_and_the_order_of_members() {
         ("[92.32778212588431]", "[92.327782125885]", false),
         ("[9223372036854775807]", "[9223372036854775806]", false),
         (r#"{"a":1,"b":2}"#, r#"{"b":2,"a":1}"#, true),
+        ("[0.1,0.0999755859375,0.1]", "[0.10000000149011612,0.1,0.10009765625]", true),
+        ("[1.0]", "[1.0001]", false),
         ("[1,2]", "[2,1]", false),
         ("[1]", "[1.0]", false),
         ("[1]", "[1,1]", false),
@@ -195,4 +197,49 @@ fn a_read_with_more_matches_than_it_keeps_has_them_all_within_its_budget() {
     let mut find = |value| say(&mut pair, &format!("JSON.ARRINDEX k $[{zeros}][{zeros}] {value}"));
     assert_eq!(find(1).matches('0').count(), 40_000);
     assert!(find(2).starts_with("-ERR path is too complex"));
+}
+
+/// Loads CBOR in hex, whole and byte by byte.
+fn load_cbor(hex: &str) -> Result<Box<dyn Object>, DecodeError> {
+    let hex = hex.replace(' ', "");
+    let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+    let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
+    let mut parts = vec![Field::Long(bytes.len() as u64)];
+    parts.extend(bytes.iter().map(|byte| Field::Part(vec![*byte].into())));
+    let whole = load(4, &[Field::Text(bytes.into())]);
+    assert_eq!(whole, load(4, &parts), "{hex}");
+    whole
+}
+
+#[test]
+fn cbor_loads_with_the_exact_value_of_each_number() {
+    for (hex, expected) in [
+        (
+            "a3 6161 a160 80 6122 84f4f5f6a0 62c3a9 610a",
+            r#"{"a":{"":[]},"\"":[false,true,null,{}],"é":"\n"}"#,
+        ),
+        ("1b ffffffffffffffff", "18446744073709551615"),
+        ("83 17 3863 3b7fffffffffffffff", "[23,-100,-9223372036854775808]"),
+        ("84 f98000 f90001 f97bff f97c00", "[-0.0,5.960464477539063e-8,65504.0,null]"),
+        ("82 fa47c35000 fb3fb999999999999a", "[100000.0,0.1]"),
+        ("84 d84042ff01 d84842ff01 d8454200ff d84d4200ff", "[[255,1],[-1,1],[65280],[-256]]"),
+        ("83 d84644feffffff d84e44feffffff d85540", "[[4294967294],[-2],[]]"),
+        ("82 d84748feffffffffffffff d84f48feffffffffffffff", "[[18446744073709551614],[-2]]"),
+        ("82 d85444b15c00c0 da0001000042c03f", "[[300.25,-2.0],[1.5]]"),
+        ("82 d85544cdcccc3d d856489a9999999999b93f", "[[0.10000000149011612],[0.1]]"),
+    ] {
+        assert_eq!(load_cbor(hex).unwrap().fields().next(), Some(text(expected)), "{expected}");
+        let hex = hex.replace(' ', "");
+        assert!((0..hex.len()).step_by(2).all(|end| load_cbor(&hex[..end]).is_err()), "{hex}");
+    }
+}
+
+#[test]
+fn cbor_that_is_no_document_is_refused() {
+    for hex in "0101 a10101 61ff 4100 f7 9fff d84541ff d8406100 bbffffffffffffffff".split(' ') {
+        assert!(matches!(load_cbor(hex), Err(DecodeError::Damaged(_))), "{hex}");
+    }
+    for hex in ["c100", &"81".repeat(9999)] {
+        assert!(matches!(load_cbor(hex), Err(DecodeError::Unsupported(_))));
+    }
 }
