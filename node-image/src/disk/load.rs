@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 
 use holdfast_store::aof::batch::START;
 use holdfast_store::aof::{Manifest, Step, read_command};
-use holdfast_store::rdb::{AUX_SKIPPED, Item, Reader};
+use holdfast_store::rdb::{AUX_SKIPPED, COMPRESSED_MAGIC, Item, Reader};
 use holdfast_store::{Limits, Usage, Value};
 
 use super::aof_files::AofNames;
@@ -268,7 +268,8 @@ impl Open {
         // Otherwise an emptied snapshot would pass for a file without commands.
         let is_cut =
             self.buffer.len() < LONGEST_MAGIC && self.path.extension() == Some("rdb".as_ref());
-        if is_cut || self.buffer.starts_with(b"REDIS") || self.buffer.starts_with(b"VALKEY") {
+        let magics = [COMPRESSED_MAGIC, b"REDIS", b"VALKEY"];
+        if is_cut || magics.iter().any(|magic| self.buffer.starts_with(magic)) {
             let mut reader = Box::new(Reader::new(self.limits));
             reader.feed(&std::mem::take(&mut self.buffer));
             self.form = Form::Snapshot(reader);

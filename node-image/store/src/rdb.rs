@@ -15,6 +15,7 @@
 //! error that names the key and the type; nothing is dropped silently.
 
 mod chunks;
+mod compressed;
 mod cursor;
 mod elements;
 mod format;
@@ -32,6 +33,7 @@ mod writer;
 
 use thiserror::Error;
 
+pub use compressed::COMPRESSED_MAGIC;
 pub use cursor::TOO_LARGE;
 pub use modules::ModuleAux;
 pub use payload::{
@@ -159,7 +161,7 @@ pub enum Problem {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("failed to read RDB at offset {offset}{}: {problem}", at_key(key.as_deref()))]
 pub struct RdbError {
-    /// Bytes of the snapshot before the item that failed.
+    /// Bytes of the snapshot before the item that failed, after any decompression.
     pub offset: u64,
     /// The key whose value failed.
     pub key: Option<Vec<u8>>,

@@ -1,7 +1,7 @@
 //! Snapshots: however they are cut into pieces they are read alike, and no length takes memory.
 #![no_main]
 
-use holdfast_store::rdb::{Item, Reader, dump_payload, restore_payload};
+use holdfast_store::rdb::{COMPRESSED_MAGIC, Item, Reader, dump_payload, restore_payload};
 use holdfast_store::{HashSeed, Limits, Value};
 use libfuzzer_sys::fuzz_target;
 
@@ -22,7 +22,8 @@ fn read(bytes: &[u8], chunk_bytes: usize, limits: Limits) -> (Vec<Item>, bool) {
 
 fuzz_target!(|bytes: &[u8]| {
     let limits = Limits::new(HashSeed([7; 16]));
-    let whole = holdfast_fuzz::within_bounds(bytes.len(), || read(bytes, usize::MAX, limits));
+    let content_bytes = bytes.len() * if bytes.starts_with(COMPRESSED_MAGIC) { 255 } else { 1 };
+    let whole = holdfast_fuzz::within_bounds(content_bytes, || read(bytes, usize::MAX, limits));
     assert_eq!(read(bytes, 1 + bytes.len() % 37, limits), whole);
     for item in whole.0 {
         // What was loaded must not keep the next start from loading.

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::sync::mpsc::{Receiver, sync_channel};
 
 use flate2::read::MultiGzDecoder;
-use holdfast_store::rdb::Item;
+use holdfast_store::rdb::{COMPRESSED_MAGIC, Item};
 use holdfast_wire::slot::SlotSet;
 
 use super::{Filter, Rdb};
@@ -19,6 +19,10 @@ use crate::target::Sink;
 /// Enough to recognize a tar archive.
 const HEAD_BYTES: u64 = 512;
 const CHUNK_BYTES: u64 = 128 << 10;
+/// LZ4 can grow 255-fold, so the free memory is checked more often.
+const LZ4_CHUNK_BYTES: usize = 4 << 10;
+/// What Valkey puts before a zstd frame. The RDB reader itself knows only LZ4.
+const ZSTD_ENVELOPE: &[u8] = b"VCS\x01\x02\x00\x01";
 /// The end mark that `redis-cli --rdb -` leaves after a snapshot.
 const MARK_BYTES: usize = 40;
 /// An upload may have encrypted a compressed file, and compressed it again.
@@ -62,6 +66,7 @@ pub(crate) fn read_file(
     let mut input: Box<dyn Read + '_> = Box::new(input);
     for _ in 0..=LAYERS_MAX {
         let head = read_up_to(path, &mut input, HEAD_BYTES)?;
+        let head = head.strip_prefix(ZSTD_ENVELOPE).unwrap_or(&head).to_vec();
         let format = Format::of(&head);
         let whole = io::Cursor::new(head).chain(input);
         input = match format {
@@ -86,8 +91,9 @@ fn read_snapshots(
     let mut bytes = read_up_to(path, &mut input, CHUNK_BYTES)?;
     loop {
         let mut rdb = Rdb::new(path.to_owned());
+        let step = if bytes.starts_with(COMPRESSED_MAGIC) { LZ4_CHUNK_BYTES } else { usize::MAX };
         while !bytes.is_empty() && !rdb.reader.is_ended() {
-            rdb.feed(&bytes, &mut *visit)?;
+            bytes.chunks(step).try_for_each(|chunk| rdb.feed(chunk, &mut *visit))?;
             bytes = read_up_to(path, &mut input, CHUNK_BYTES)?;
         }
         rdb.finish()?;
@@ -132,7 +138,9 @@ impl Format {
                 return Self::Zstd;
             }
             _ if starts(encryption::MAGIC) => return Self::Age,
-            _ if starts(b"REDIS0") || starts(b"VALKEY") => return Self::Rdb,
+            _ if starts(b"REDIS0") || starts(b"VALKEY") || starts(COMPRESSED_MAGIC) => {
+                return Self::Rdb;
+            }
             _ if head.get(257..262) == Some(b"ustar") => {
                 "is a tar archive; extract it and list the RDB files in paths"
             }

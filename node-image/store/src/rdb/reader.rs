@@ -3,7 +3,8 @@
 //! [`Reader::feed`] takes bytes as they arrive, and [`Reader::next_item`] yields complete items. An
 //! incomplete string is retried only once all of it has arrived.
 
-use super::cursor::{Cursor, Stop};
+use super::compressed::{COMPRESSED_MAGIC, Frame};
+use super::cursor::{Cursor, Stop, damaged};
 use super::elements::{Begun, Partial, begin};
 use super::modules::{Auxiliary, skip_key_metadata};
 use super::payload::EARLY_LIBRARY;
@@ -60,8 +61,13 @@ pub enum Item {
 enum State {
     Header,
     Between,
-    Inside { key: Vec<u8>, partial: Partial },
+    Inside {
+        key: Vec<u8>,
+        partial: Partial,
+    },
     Skipping(Auxiliary),
+    /// After the last record. A frame around the snapshot has yet to end.
+    Closing,
     Ended,
 }
 
@@ -89,6 +95,8 @@ impl Ahead {
 #[derive(Debug)]
 pub struct Reader {
     limits: Limits,
+    /// Fills the buffer if the snapshot is compressed.
+    frame: Option<Box<Frame>>,
     buffer: Vec<u8>,
     at: usize,
     /// Parsing is not retried until the buffer has this many bytes.
@@ -106,6 +114,7 @@ impl Reader {
     pub fn new(limits: Limits) -> Self {
         Self {
             limits,
+            frame: None,
             buffer: Vec::new(),
             at: 0,
             retry_at: 0,
@@ -120,17 +129,24 @@ impl Reader {
 
     /// Adds bytes.
     pub fn feed(&mut self, bytes: &[u8]) {
+        self.compact();
+        match &mut self.frame {
+            Some(frame) => frame.feed(bytes),
+            None => self.buffer.extend_from_slice(bytes),
+        }
+    }
+
+    fn compact(&mut self) {
         if self.at > 0 {
             self.buffer.drain(..self.at);
             self.retry_at = self.retry_at.saturating_sub(self.at);
             self.at = 0;
         }
-        self.buffer.extend_from_slice(bytes);
     }
 
-    /// Bytes that were read as items so far.
+    /// Bytes of the input that were read as items so far.
     pub fn offset(&self) -> u64 {
-        self.offset
+        self.frame.as_ref().map_or(self.offset, |frame| frame.offset())
     }
 
     /// True once [`Item::End`] has been returned.
@@ -140,12 +156,16 @@ impl Reader {
 
     /// Bytes after the end of the snapshot.
     pub fn leftover(&self) -> &[u8] {
+        self.frame.as_ref().and_then(|frame| frame.leftover()).unwrap_or(self.unparsed())
+    }
+
+    fn unparsed(&self) -> &[u8] {
         self.buffer.get(self.at..).unwrap_or_default()
     }
 
     /// The next item, or `None` when more bytes are needed or the snapshot has ended.
     pub fn next_item(&mut self) -> Result<Option<Item>, RdbError> {
-        while !self.is_ended() && self.buffer.len() >= self.retry_at {
+        while !self.is_ended() && self.fill().map_err(|problem| self.error(problem))? {
             match self.step() {
                 Ok(Some(item)) => return Ok(Some(item)),
                 Ok(None) => {}
@@ -164,6 +184,21 @@ impl Reader {
         if self.is_ended() { Ok(()) } else { Err(self.error(Problem::Truncated)) }
     }
 
+    /// Decompresses what the next step needs. False if that has not arrived.
+    fn fill(&mut self) -> Result<bool, Problem> {
+        while self.buffer.len() < self.retry_at {
+            self.compact();
+            let Some(frame) = &mut self.frame else { return Ok(false) };
+            match frame.step(&mut self.buffer) {
+                Ok(()) if frame.leftover().is_some() => break,
+                Ok(()) => {}
+                Err(Stop::Need(_)) => return Ok(false),
+                Err(Stop::Bad(problem)) => return Err(problem),
+            }
+        }
+        Ok(true)
+    }
+
     fn error(&self, problem: Problem) -> RdbError {
         let key = match &self.state {
             State::Inside { key, .. } => Some(key.clone()),
@@ -174,7 +209,7 @@ impl Reader {
 
     /// The key of the entry at the current position, for error messages.
     fn key_at_hand(&self) -> Option<Vec<u8>> {
-        let mut cursor = Cursor::new(self.leftover());
+        let mut cursor = Cursor::new(self.unparsed());
         let mut code = cursor.byte().ok()?;
         while !self.version.is_valkey() && matches!(code, opcode::NO_EVICT | opcode::KEY_METADATA) {
             if code == opcode::KEY_METADATA {
@@ -193,6 +228,10 @@ impl Reader {
         let mut cursor = Cursor::new(rest);
         let mut item = None;
         match &mut self.state {
+            State::Header if self.frame.is_none() && rest.starts_with(COMPRESSED_MAGIC) => {
+                self.frame.insert(Box::default()).feed(&std::mem::take(&mut self.buffer));
+                return Err(Stop::Need(1));
+            }
             State::Header => {
                 self.version = Version::of_header(&mut cursor)?;
                 self.state = State::Between;
@@ -218,6 +257,11 @@ impl Reader {
                 }
             }
             State::Between => return self.between(),
+            State::Closing => match &self.frame {
+                Some(_) if !rest.is_empty() => return damaged("the LZ4 frame has extra content"),
+                Some(frame) if frame.leftover().is_none() => return Err(Stop::Need(1)),
+                _ => (self.state, item) = (State::Ended, Some(Item::End)),
+            },
             State::Ended => {}
         }
         let read = cursor.at();
@@ -309,8 +353,8 @@ impl Reader {
         }
         let read = cursor.at();
         self.advance(read);
-        self.state = State::Ended;
-        Ok(Some(Item::End))
+        self.state = State::Closing;
+        Ok(None)
     }
 }
 

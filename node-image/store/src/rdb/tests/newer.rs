@@ -165,3 +165,45 @@ fn a_list_element_on_which_servers_disagree_is_written_outside_a_listpack() {
     let mixed = list([&b"a"[..], &long, b"b"]);
     assert_eq!(restored(&dump_payload(&mixed, &limits())), Ok(mixed));
 }
+
+/// Five strings of 60,000 bytes and no CRC, compressed by `lz4 -B4 -BD -BX`.
+const LZ4: &[u8] = include_bytes!("../../../../../tests/fuzz/corpus/rdb/valkey_lz4");
+
+#[test]
+fn a_compressed_snapshot_is_read_block_by_block_up_to_the_end_of_its_frame() {
+    assert_eq!(only_entry(LZ4), text(&b"0123456789".repeat(6000)));
+    assert_eq!(read_all(LZ4, 1), read_all(LZ4, 9999));
+    let mut reader = Reader::new(limits());
+    reader.feed(&[LZ4, b"mo"].concat());
+    assert!(reader.next_item().unwrap().is_some() && reader.offset() < LZ4.len() as u64 / 2);
+    assert_eq!(std::iter::from_fn(|| reader.next_item().unwrap()).count(), 5);
+    reader.feed(b"re");
+    assert_eq!((reader.offset(), reader.leftover()), (LZ4.len() as u64, &b"more"[..]));
+}
+
+#[test]
+fn any_damage_of_a_compressed_snapshot_is_found() {
+    for at in (0..400).chain(LZ4.len() - 20..LZ4.len()) {
+        assert_eq!(read_all(&LZ4[..at], 999).unwrap_err().problem, Problem::Truncated);
+        let mut damaged = LZ4.to_vec();
+        damaged[at] ^= 1;
+        assert!(read_all(&damaged, 999).is_err(), "{at}");
+    }
+    let stored = |content: &[u8]| {
+        let header = b"VCS\x01\x01\0\x01\x04\x22\x4d\x18\x60\x40\x82";
+        read_all(&[header, &[content.len() as u8, 0, 0, 0x80][..], content, &[0; 4]].concat(), 1)
+    };
+    let empty = snapshot_of("VALKEY081", b"");
+    assert_eq!(stored(&empty), Ok(vec![Item::End]));
+    assert!(stored(&empty[..12]).is_err() && stored(&empty.repeat(2)).is_err());
+    assert_eq!(stored(b"VALKEY081\x17\x01k").unwrap_err().key.unwrap(), b"k");
+}
+
+#[test]
+fn the_text_of_a_cbor_document_counts_against_the_free_memory() {
+    let id = modules::id_of("ReJSON-RL", 4).to_be_bytes();
+    let body = [&b"\x07\x81"[..], &id, b"\x05\x50\x05\xd8\x54\x59\x10\0", &[1; 4096], b"\0"];
+    let within = |bytes| restore_payload_within(&payload_of(14, &body.concat()), &limits(), bytes);
+    assert!(within(200_000).is_ok());
+    assert_eq!(within(20_000).unwrap_err().problem, TOO_LARGE);
+}
