@@ -1,9 +1,10 @@
 //! Refuses a source that the cluster cannot hold, before anything is copied. A search index that
 //! it cannot create is no reason for that: `search.rs` names it, and the keys are copied.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::loss::Census;
+use super::source::Primary;
 use super::{Import, series};
 use crate::error::{Reason, Result};
 use crate::net::text;
@@ -12,8 +13,32 @@ use crate::target::no_database;
 
 const TYPES: [&str; 7] = ["string", "list", "set", "zset", "hash", "stream", "none"];
 
+/// From Redis 8.12 on, each sketch has its own `CELL_SIZE`.
+const COUNT_MIN: &str = "CMSk-TYPE";
+
 fn is_supported(kind: &str) -> bool {
     TYPES.contains(&kind) || holdfast_types::TYPES.iter().any(|data_type| data_type.name == kind)
+}
+
+/// Refuses the keys that Redis 8.12 protects from eviction, which a node would evict.
+fn check_protection(primary: &mut Primary) -> Result {
+    let info = primary.info()?;
+    let count @ 1.. = info.number("blessed_keys") else { return Ok(()) };
+    let mut example = String::new();
+    for db in info.databases().into_keys() {
+        let reply =
+            primary.try_in(db, &[b"BLESS", b"SCAN", b"0", b"NO-EVICT", b"COUNT", b"100"])?;
+        let keys = reply.as_array().and_then(|page| page.get(1)?.as_array());
+        if let Some(key) = keys.and_then(|keys| keys.first()?.as_bytes()) {
+            example = format!(", such as {}", shown(&[key]));
+            break;
+        }
+    }
+    Reason::UnsupportedData.fail(format!(
+        "{} has unsupported keys: {count} that are protected from eviction{example}; list them \
+         with BLESS SCAN, and run BLESS CLEAR for each",
+        primary.server.address
+    ))
 }
 
 impl Import<'_> {
@@ -25,6 +50,7 @@ impl Import<'_> {
             if let Some(db) = info.databases().into_keys().find(|db| *db >= target.databases()) {
                 return Err(no_database(db));
             }
+            check_protection(primary)?;
             bytes = bytes.saturating_add(info.number("used_memory_dataset"));
         }
         if let Some(room) = target.room_bytes().filter(|room| bytes > *room) {
@@ -45,22 +71,38 @@ impl Import<'_> {
     fn check_keys(&mut self, index: usize) -> Result {
         let mut cursor = self.foreign.primaries[index].start_scan()?;
         let (mut unsupported, mut sample) = (BTreeMap::new(), None);
+        let info = self.foreign.primaries[index].info()?;
+        let version = info.text("redis_version").split('.').map(|it| it.parse().unwrap_or(0_u32));
+        // Its release candidates are numbered 8.11.
+        let (has_cell_sizes, mut decoded) = (version.ge([8, 11]), BTreeSet::new());
         while let Some((db, keys)) = self.foreign.primaries[index].scan(&mut cursor)? {
             let (primary, target) = (&mut self.foreign.primaries[index], &*self.target);
             if db >= target.databases() && !keys.is_empty() {
                 return Err(no_database(db));
             }
             primary.request_all(db, &["TYPE"], &keys)?;
-            let mut all_series = Vec::new();
+            let (mut all_series, mut objects) = (Vec::new(), Vec::new());
             for key in keys {
                 let kind = text(&primary.server.success()?);
                 if kind == series::TYPE {
                     all_series.push(key.clone());
-                } else if !is_supported(&kind) {
+                }
+                if !is_supported(&kind) {
                     unsupported.entry(kind).or_insert_with(|| (0, shown(&[&key]))).0 += 1_u64;
+                } else if !primary.is_holdfast && !TYPES.contains(&kind.as_str()) {
+                    objects.push((kind, key.clone()));
                 }
                 self.census.add(db, &key);
                 sample = Some((db, key));
+            }
+            // A module saves all keys of a type in one encoding, which may be too new.
+            for (kind, key) in objects {
+                if !decoded.contains(&kind) || has_cell_sizes && kind == COUNT_MIN {
+                    primary.dump(db, &[key], |_, entry, _| {
+                        decoded.extend(entry.map(|_| kind.clone()));
+                        Ok(())
+                    })?;
+                }
             }
             for (key, links) in all_series.iter().zip(primary.links(db, &all_series)?) {
                 links

@@ -13,6 +13,7 @@ mod failover;
 mod harness;
 mod large;
 mod memory;
+mod newer;
 mod redis_modules;
 mod relay;
 mod resume;

@@ -15,6 +15,9 @@ use holdfast_types::Links;
 use holdfast_wire::resp::Value;
 use holdfast_wire::resp::value::Parser;
 
+/// Gets a reply and its bytes, and returns the bytes to send.
+pub(crate) type Edit = fn(&Value, Vec<u8>) -> Vec<u8>;
+
 const SILENT: [&str; 5] = [":bf.", ":cf.", ":cms.", ":topk.", ":tdigest."];
 
 /// Changes the last letter of a word, so that all lengths and offsets stay.
@@ -55,7 +58,7 @@ fn carry([mut from, mut to]: [&TcpStream; 2], mut change: impl FnMut(&[u8]) -> V
     let _ = (from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both));
 }
 
-fn serve(client: &TcpStream, server: &TcpStream) {
+fn serve(client: &TcpStream, server: &TcpStream, edit: Edit) {
     let (is_replica, mut parser, mut input) = (AtomicBool::new(false), Parser::default(), vec![]);
     let requests = |bytes: &[u8]| {
         is_replica.fetch_or(bytes.windows(5).any(|one| one == b"PSYNC"), SeqCst);
@@ -69,7 +72,7 @@ fn serve(client: &TcpStream, server: &TcpStream) {
         }
         let mut output = Vec::new();
         while let Some((reply, used)) = parser.next(&input).unwrap() {
-            output.extend(rewritten(&reply, input.drain(..used).collect()));
+            output.extend(edit(&reply, rewritten(&reply, input.drain(..used).collect())));
         }
         output
     };
@@ -81,13 +84,17 @@ fn serve(client: &TcpStream, server: &TcpStream) {
 
 /// Returns the port of the proxy.
 pub(crate) fn in_front_of(backend: u16) -> u16 {
+    editing(backend, |_, bytes| bytes)
+}
+
+pub(crate) fn editing(backend: u16, edit: Edit) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     spawn(move || {
         for client in listener.incoming().flatten() {
             let Ok(server) = TcpStream::connect(("127.0.0.1", backend)) else { continue };
             [&client, &server].iter().for_each(|socket| socket.set_nodelay(true).unwrap());
-            spawn(move || serve(&client, &server));
+            spawn(move || serve(&client, &server, edit));
         }
     });
     port

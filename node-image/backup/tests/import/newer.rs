@@ -1,0 +1,82 @@
+//! Imitations of Redis 8.12 and Valkey 9.2.
+
+use holdfast_store::rdb::with_right_sum;
+use holdfast_testkit::text;
+use holdfast_wire::backup_agent::{Job, Location};
+use holdfast_wire::resp::Value;
+
+use crate::harness::{Import, Source, job_at};
+use crate::redis_modules::{Edit, editing};
+
+/// The keys `k0` to `k4`.
+const LZ4: &[u8] = include_bytes!("../../../../tests/fuzz/corpus/rdb/valkey_lz4");
+
+fn bulk(bytes: &[u8]) -> Vec<u8> {
+    [format!("${}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat()
+}
+
+fn with_json_encoding_5(reply: &Value, bytes: Vec<u8>) -> Vec<u8> {
+    let start = &b"\x07\x81\x45\xe2\x52\x38\xdf\x91\x2c"[..];
+    let rest = reply.as_bytes().and_then(|payload| payload.strip_prefix(start));
+    rest.map_or(bytes, |rest| bulk(&with_right_sum(&[start, &[5], &rest[1..]].concat())))
+}
+
+/// A sketch's width is also its cell size.
+fn with_cell_sizes(reply: &Value, bytes: Vec<u8>) -> Vec<u8> {
+    match reply.as_bytes() {
+        Some(old @ [7, 0x81, 8, ..]) => bulk(&with_right_sum(
+            &[&old[..9], &[1], &old[10..16], &old[10..12], &old[16..]].concat(),
+        )),
+        Some([b'#', ..]) => {
+            let info = text(reply).replace("holdfast_version", "other");
+            bulk(format!("redis_version:8.12.0\r\n{info}").as_bytes())
+        }
+        _ => bytes,
+    }
+}
+
+fn with_a_blessed_key(reply: &Value, bytes: Vec<u8>) -> Vec<u8> {
+    match text(reply) {
+        info if info.starts_with('#') => bulk(format!("blessed_keys:1\r\n{info}").as_bytes()),
+        error if error.contains("BLESS") => b"*2\r\n$1\r\n0\r\n*1\r\n$4\r\nkey7\r\n".to_vec(),
+        _ => bytes,
+    }
+}
+
+#[test]
+fn what_cannot_be_loaded_is_named_before_the_source_forks() {
+    let source = Source::ours(&[]);
+    source.fill("key", 500);
+    (0..50).for_each(|n| assert_eq!(source.ask(&format!("CMS.INITBYDIM usual{n} 4 1")), "OK"));
+    assert_eq!(source.ask("CMS.INITBYDIM narrow 2 1"), "OK");
+    assert_eq!(source.ask("JSON.SET document $ 1"), "OK");
+    for (edit, key, cause) in [
+        (with_json_encoding_5 as Edit, "'document'", "encoding"),
+        (with_cell_sizes, "'narrow'", "CELL_SIZE"),
+        (with_a_blessed_key, "'key7'", "BLESS CLEAR"),
+    ] {
+        let import = Import::start(1, job_at(editing(source.port, edit)));
+        let message = import.until_failure("UnsupportedData");
+        assert!(message.contains(key) && message.contains(cause), "{message}");
+        assert_eq!(source.info("sync_full"), "0");
+    }
+}
+
+#[test]
+fn compressed_files_of_valkey_load_in_a_node_and_in_an_import() {
+    let mut source = Source::ours(&[]);
+    source.fill("key", 10);
+    source.save();
+    source.server.kill();
+    let zstd = zstd::encode_all(std::fs::File::open(source.dir.join("dump.rdb")).unwrap(), 1);
+    let files =
+        [("dump.rdb", LZ4), ("zstd.rdb", &[b"VCS\x01\x02\0\x01", &zstd.unwrap()[..]].concat())];
+    files.iter().for_each(|(name, bytes)| std::fs::write(source.dir.join(name), bytes).unwrap());
+    source.server.restart();
+    assert_eq!(source.ask("STRLEN k4"), "60000");
+    let location = Location { url: source.dir.display().to_string(), ..Location::default() };
+    let job = Job::Files(location, files.map(|(name, _)| name.to_owned()).into());
+    let mut import = Import::start_with(1, &[], job);
+    import.open();
+    assert_eq!(import.keys(), 15);
+}
