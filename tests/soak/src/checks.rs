@@ -1,14 +1,16 @@
-//! The seven checks.
+//! The checks.
 
 pub(crate) mod access;
 pub(crate) mod content;
 pub(crate) mod recovery;
 pub(crate) mod resources;
 pub(crate) mod restore;
+pub(crate) mod roles;
 pub(crate) mod search;
 pub(crate) mod slow_clients;
 pub(crate) mod standby;
 pub(crate) mod status;
+mod writers;
 pub(crate) mod writes;
 
 use std::time::{Duration, Instant};
@@ -29,6 +31,8 @@ pub(crate) enum Check {
     Growth,
     /// A standby becomes equal to its source, and keeps its data meanwhile.
     Standby,
+    /// Only a new request promotes a cluster, and only force makes two accept writes.
+    Roles,
 }
 
 #[derive(Debug)]

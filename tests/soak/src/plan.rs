@@ -8,7 +8,7 @@ use crate::access::{self, Access};
 use crate::edits::{self, Edit, Effect};
 use crate::faults::Fault;
 use crate::random::Random;
-use crate::standby;
+use crate::standby::{self, RoleChange, Route};
 use crate::workload::Kind;
 
 pub(crate) struct Plan {
@@ -21,8 +21,9 @@ pub(crate) struct Plan {
     pub(crate) others: Vec<(Kind, Access)>,
     /// The first spec of a standby that follows the cluster, without its source.
     pub(crate) standby: Option<Value>,
-    /// The run ends with a switchover to the standby.
-    pub(crate) switches_over: bool,
+    pub(crate) route: Route,
+    /// The run ends with these.
+    pub(crate) role_changes: Vec<RoleChange>,
     pub(crate) episodes: Vec<Episode>,
 }
 
@@ -60,7 +61,8 @@ impl Plan {
             fast,
             others: Vec::new(),
             standby: None,
-            switches_over: false,
+            route: Route::Nodes,
+            role_changes: Vec::new(),
             episodes: Vec::new(),
         };
         while plan.episodes.len() < episodes {
@@ -148,7 +150,11 @@ impl fmt::Display for Plan {
             .iter()
             .try_for_each(|(kind, access)| write!(out, ", {kind:?} with {access:?}"))?;
         if let Some(spec) = &self.standby {
-            write!(out, "\n  standby: {spec}, switchover: {}", self.switches_over)?;
+            write!(
+                out,
+                "\n  standby: {spec}, route: {:?}, then {:?}",
+                self.route, self.role_changes
+            )?;
         }
         for (number, episode) in self.episodes.iter().enumerate() {
             for (pause_ms, step) in &episode.steps {
@@ -175,6 +181,16 @@ mod tests {
     fn more_episodes_continue_the_same_plan() {
         let text = |episodes| Plan::new(7, episodes, false).to_string();
         assert!(text(9).starts_with(&text(4)));
+    }
+
+    #[test]
+    fn twenty_seeds_change_roles_on_every_route() {
+        let mut plans: Vec<_> = (1..=20).map(|seed| Plan::new(seed, 4, false)).collect();
+        plans.retain(|plan| !plan.role_changes.is_empty());
+        let followed = plans.iter().map(|plan| plan.route.to("a", plan.episodes[3].last_spec()));
+        let routes: BTreeSet<_> =
+            followed.map(|it| (it["source"].is_object(), it["archive"].is_object())).collect();
+        assert_eq!(routes, [(true, false), (false, true), (true, true)].into());
     }
 
     #[test]

@@ -18,6 +18,10 @@ impl Random {
         self.below(100) < chance
     }
 
+    pub(crate) fn shuffle<T>(&mut self, all: &mut [T]) {
+        (1..all.len()).for_each(|at| all.swap(at, self.below(at + 1)));
+    }
+
     pub(crate) fn pick<T: Clone>(&mut self, all: &[T]) -> T {
         all[self.below(all.len())].clone()
     }

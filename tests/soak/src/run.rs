@@ -14,7 +14,7 @@ use crate::checks::recovery::{self, Action};
 use crate::checks::slow_clients::SlowClients;
 use crate::checks::standby::Standby;
 use crate::checks::{
-    Check, Verdict, access, content, eventually, resources, restore, search, status, writes,
+    Check, Verdict, access, content, eventually, resources, restore, roles, search, status, writes,
 };
 use crate::client::Client;
 use crate::cluster::{Cluster, NAME, Pod, condition, manifest};
@@ -46,7 +46,7 @@ pub(crate) fn seed(args: &Args, seed: u64) -> ExitCode {
     let others =
         plan.others.iter().map(|(kind, access)| Workload::new(*kind, *access, seed, false));
     let workloads: Vec<_> = workloads.chain(others).collect();
-    let standby = plan.standby.as_ref().map(|spec| Standby::create(&cluster, spec, &plan.spec));
+    let standby = plan.standby.as_ref().map(|spec| Standby::create(&cluster, spec, &plan));
     let mut run = Run {
         cluster: &cluster,
         standby: standby.as_ref(),
@@ -109,9 +109,10 @@ impl Run<'_> {
             restore::check(self.cluster.platform, name, &target, history, random)?;
             self.count("restores", 1);
         }
-        if let Some(standby) = self.standby.filter(|_| plan.switches_over) {
-            standby.switch_over(self.workloads)?;
-            self.count("switchovers to a standby", 1);
+        if let Some(standby) = self.standby {
+            for done in roles::check([self.cluster, &standby.cluster], plan, self.workloads)? {
+                self.count(done, 1);
+            }
         }
         for workload in self.workloads {
             let history = workload.history.lock().unwrap();

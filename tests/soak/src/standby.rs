@@ -1,4 +1,4 @@
-//! The choices of a standby: its manifest, and its own edits and faults.
+//! The choices of a standby: its manifest, its own edits and faults, and the changes of roles.
 //!
 //! Like those of `access.rs`, they are added to a finished plan from a random stream of their own.
 
@@ -14,13 +14,54 @@ use crate::random::Random;
 pub(crate) const NAME: &str = "standby";
 
 const STREAM: u64 = 42 << 32;
+const ROLES_STREAM: u64 = 43 << 32;
+
+/// What a standby follows. While its source has no continuous backup, that is always the nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Route {
+    Nodes,
+    Archive,
+    Both,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum RoleChange {
+    Switchover,
+    /// The standby is promoted by force, and the primary is demoted only afterwards.
+    Force,
+    /// The primary is demoted, and then promoted by force.
+    UndoDemotion,
+}
+
+impl Route {
+    /// A patch of `spec.standby`, to follow the cluster with this name and spec.
+    pub(crate) fn to(self, name: &str, spec: &Value) -> Value {
+        let route = if spec["backup"]["continuous"] == true { self } else { Self::Nodes };
+        let archive = json!({"source": edits::location(), "cluster": name});
+        json!({
+            "source": (route != Self::Archive).then(|| source(name, spec)),
+            "archive": (route != Self::Nodes).then_some(archive),
+        })
+    }
+}
 
 pub(crate) fn add_to(plan: &mut Plan) {
     // An agent changes what a cluster does, so some seeds have none. The gate has each case.
     if plan.seed.is_multiple_of(3) {
         return;
     }
-    plan.switches_over = !plan.seed.is_multiple_of(2);
+    plan.route = match plan.seed % 5 {
+        1 | 3 => Route::Archive,
+        4 => Route::Both,
+        _ => Route::Nodes,
+    };
+    if !plan.seed.is_multiple_of(2) {
+        let mut changes = vec![RoleChange::Switchover, RoleChange::Force, RoleChange::UndoDemotion];
+        Random::new(plan.seed ^ ROLES_STREAM).shuffle(&mut changes);
+        // So each cluster that was forced gets to be a standby with that among its old manifests.
+        changes.push(RoleChange::Switchover);
+        plan.role_changes = changes;
+    }
     let random = &mut Random::new(plan.seed ^ STREAM);
     let mut shape = choose_shape(random, is_standalone(&plan.spec));
     // Without replicas, the file is what outlives a killed primary.
@@ -61,7 +102,7 @@ fn choose_shape(random: &mut Random, must_be_standalone: bool) -> Value {
 }
 
 /// `spec.standby.source` for the cluster with this name and spec.
-pub(crate) fn source(name: &str, spec: &Value) -> Value {
+fn source(name: &str, spec: &Value) -> Value {
     let tls = spec["tls"].is_object().then(|| json!({"secretName": "tls", "serverName": name}));
     let port = if tls.is_some() { 6380 } else { 6379 };
     let secret = &spec["auth"]["defaultUser"]["secretRef"]["name"];

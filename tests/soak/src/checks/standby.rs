@@ -1,4 +1,4 @@
-//! Watches a standby during the episodes, compares it with its source, and switches over to it.
+//! Watches a standby during the episodes, and compares it with its source.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -11,8 +11,9 @@ use serde_json::{Value, json};
 use super::{Check, Verdict, Violation, content, eventually, resources, search, status};
 use crate::client::{Client, command};
 use crate::cluster::{Cluster, Pod, condition, text};
-use crate::standby::{NAME, is_standalone, source};
-use crate::workload::{Outcome, Workload, leaves};
+use crate::plan::Plan;
+use crate::standby::{NAME, Route};
+use crate::workload::{Workload, leaves};
 use crate::{log, now_ms, time};
 
 /// A key's type, its expiry and a hash of its value. The payloads of some types depend on their
@@ -34,6 +35,7 @@ const DIGEST: &str = "\
 pub(crate) struct Standby<'a> {
     pub(crate) cluster: Cluster<'a>,
     source: &'a Cluster<'a>,
+    route: Route,
     /// The first answer without an old key since the last check.
     emptied: Mutex<Option<String>>,
     /// The first crash of one of its processes.
@@ -41,17 +43,17 @@ pub(crate) struct Standby<'a> {
 }
 
 impl<'a> Standby<'a> {
-    pub(crate) fn create(of: &'a Cluster<'a>, spec: &Value, source_spec: &Value) -> Self {
+    pub(crate) fn create(of: &'a Cluster<'a>, spec: &Value, plan: &Plan) -> Self {
         let mut spec = spec.clone();
-        json_patch::merge(&mut spec, &json!({"standby": {"source": source(of.name, source_spec)}}));
+        json_patch::merge(&mut spec, &json!({"standby": plan.route.to(of.name, &plan.spec)}));
         let cluster = Cluster::create(of.platform, NAME, &spec);
         let (emptied, crash) = Default::default();
-        Self { cluster, source: of, emptied, crash }
+        Self { cluster, source: of, route: plan.route, emptied, crash }
     }
 
-    /// Does what a user must after a change of the source's password or TLS settings.
+    /// Does what a user must after a change of the source's password, TLS or backup settings.
     pub(crate) fn point_at(&self, source_spec: &Value) {
-        edit(&self.cluster, json!({"source": source(self.source.name, source_spec)}));
+        edit(&self.cluster, self.route.to(self.source.name, source_spec));
     }
 
     pub(crate) fn watch(&self, is_over: &AtomicBool) {
@@ -107,85 +109,13 @@ impl<'a> Standby<'a> {
         let emptied = self.emptied.lock().unwrap().take().filter(|_| !has_lost);
         emptied.map_or(Ok(consents.len()), |seen| Err(Check::Standby.violation(seen)))
     }
-
-    /// Makes the edits of a planned switchover, right after a write of each workload.
-    pub(crate) fn switch_over(&self, all: &[Workload]) -> Verdict {
-        let (old, new) = (self.source, &self.cluster);
-        let (old_spec, new_spec) = (old.object()["spec"].take(), new.object()["spec"].take());
-        let can_follow = is_standalone(&old_spec) || !is_standalone(&new_spec);
-        log("switchover to the standby");
-        write_once(old, all)?;
-        edit(old, json!({"enabled": true, "source": can_follow.then(|| source(NAME, &new_spec))}));
-        let token = until(old, "has no token", |it| it["demotionToken"].is_string())?;
-        edit(new, json!({"enabled": false, "promotionToken": token["demotionToken"]}));
-        until(new, "is not promoted", |it| it["stage"] == "Primary")?;
-        has_same_workloads(new, old, all)?;
-        refuses_writes(old, all)?;
-        write_once(new, all)?;
-        if !can_follow {
-            return Ok(());
-        }
-        eventually(|| is_following(&old.object()).and_then(|()| is_equal(old, new)))?;
-        old.outdate_status();
-        let status = eventually(|| {
-            let mut object = old.object();
-            is_following(&object).map(|()| object["status"]["standby"].take())
-        })?;
-        let is_free = status["copiedBytes"] == 0 && status["recopiedBytes"] == 0;
-        Check::Standby.require(is_free, || format!("the old primary needed a copy: {status}"))?;
-        is_forced_once(old, all)
-    }
 }
 
-/// Promotes a standby by force, demotes it, and applies the manifest of that promotion again.
-fn is_forced_once(cluster: &Cluster<'_>, all: &[Workload]) -> Verdict {
-    let forced = json!({"enabled": false, "forcePromotion": true});
-    edit(cluster, forced.clone());
-    until(cluster, "is not promoted by force", |it| it["stage"] == "Primary")?;
-    edit(cluster, json!({"enabled": true, "forcePromotion": null}));
-    until(cluster, "is not demoted", |it| it["stage"] == "Standby")?;
-    edit(cluster, forced);
-    until(cluster, "obeys an old manifest", |it| {
-        text(&it["message"]).contains("forcePromotionTerm")
-    })?;
-    refuses_writes(cluster, all)
-}
-
-fn refuses_writes(cluster: &Cluster<'_>, all: &[Workload]) -> Verdict {
-    all.iter().try_for_each(|workload| {
-        let client = &mut workload.client(cluster);
-        // The first attempts may only find the node.
-        let is_open = (0..3).any(|_| workload.write(client) == Outcome::Acknowledged);
-        Check::Standby.require(!is_open, || format!("demoted, but {} writes", workload.tag))
-    })
-}
-
-fn edit(cluster: &Cluster<'_>, fields: Value) {
+pub(super) fn edit(cluster: &Cluster<'_>, fields: Value) {
     cluster.patch(&json!({"spec": {"standby": fields}}));
 }
 
-/// Waits for a `status.standby`, and returns it.
-fn until(cluster: &Cluster<'_>, problem: &str, holds: impl Fn(&Value) -> bool) -> Verdict<Value> {
-    eventually(|| {
-        let status = cluster.object()["status"]["standby"].take();
-        Check::Standby
-            .require(holds(&status), || format!("{} {problem}: {status}", cluster.name))?;
-        Ok(status)
-    })
-}
-
-fn write_once(cluster: &Cluster<'_>, all: &[Workload]) -> Verdict {
-    cluster.refresh();
-    all.iter().try_for_each(|workload| {
-        let client = &mut workload.client(cluster);
-        let refused = || format!("{} cannot write to {}", workload.tag, cluster.name);
-        eventually(|| {
-            Check::Standby.require(workload.write(client) == Outcome::Acknowledged, refused)
-        })
-    })
-}
-
-fn is_following(object: &Value) -> Verdict {
+pub(super) fn is_following(object: &Value) -> Verdict {
     ["Standby", "Ready"].into_iter().try_for_each(|kind| {
         let (found, name) = (condition(object, kind), text(&object["metadata"]["name"]));
         Check::Standby.require(found["status"] == "True", || {
@@ -194,7 +124,7 @@ fn is_following(object: &Value) -> Verdict {
     })
 }
 
-fn is_equal(copy: &Cluster<'_>, original: &Cluster<'_>) -> Verdict {
+pub(super) fn is_equal(copy: &Cluster<'_>, original: &Cluster<'_>) -> Verdict {
     let (found, expected) = (digests(copy)?, digests(original)?);
     let names: BTreeSet<_> = found.keys().chain(expected.keys()).collect();
     let different: Vec<_> =
@@ -243,7 +173,11 @@ fn digests(cluster: &Cluster<'_>) -> Verdict<BTreeMap<String, String>> {
 }
 
 /// Each workload has the same whole writes, and the index finds its documents by tag and by vector.
-fn has_same_workloads(copy: &Cluster<'_>, original: &Cluster<'_>, all: &[Workload]) -> Verdict {
+pub(super) fn has_same_workloads(
+    copy: &Cluster<'_>,
+    original: &Cluster<'_>,
+    all: &[Workload],
+) -> Verdict {
     for workload in all {
         let expected = content::read(original, workload)?;
         let found = search::check(copy, workload).and_then(|()| content::read(copy, workload));
