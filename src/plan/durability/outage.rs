@@ -37,7 +37,7 @@ pub(crate) struct Outage<'t, 'a> {
     /// The pod of an in-sync copy that responds, but cannot write to its disk.
     faulty: Option<&'t str>,
     /// A node that has data but has lost nodes.conf, and so cannot be the candidate. `None` while
-    /// an in-sync copy may exist, which the advice to keep this node's data would destroy.
+    /// an in-sync or a newer copy may exist, which the advice to keep this data would destroy.
     orphan: Option<&'t Member<'a>>,
 }
 
@@ -167,14 +167,15 @@ fn outage<'t, 'a>(
     let is_replaced = |(_, ordinal)| members.iter().any(|one| one.pod.ordinal == ordinal);
     let has_no_member = members.iter().all(|one| !one.is_in(&set))
         && silent().all(|node| node.position.is_some_and(is_replaced));
-    let orphans = members.iter().copied().filter(|one| one.state.has_orphaned_data());
+    let copies = members.iter().copied().filter(|one| one.state.keys > 0);
+    let newest = copies.max_by_key(|one| (one.state.offset, one.state.has_orphaned_data()));
     Some(Outage {
         shard,
         lacks_voters: in_sync > 0 && (may_regain_voters || !missing.is_empty()),
         may_regain_voters,
         candidate,
         faulty: faulty.map(|one| one.pod.name.as_str()),
-        orphan: orphans.max_by_key(|one| one.state.offset).filter(|_| has_no_member),
+        orphan: newest.filter(|one| one.state.has_orphaned_data() && has_no_member),
         fingerprint: format!("{shard}-{:016x}", fnv64(format!("{state:?}").as_bytes())),
         missing,
     })

@@ -65,7 +65,7 @@ fn open(api: &Api, pod: &str) -> Option<Connection> {
     Some(node)
 }
 
-fn info(api: &Api, pod: &str) -> String {
+pub(crate) fn info(api: &Api, pod: &str) -> String {
     open(api, pod).and_then(|mut node| redis::cmd("INFO").query(&mut node).ok()).unwrap_or_default()
 }
 
@@ -268,4 +268,53 @@ async fn the_only_copy_keeps_its_keys_without_its_identity() {
     until_ready(api, || ()).await;
     assert_eq!(open(api, "cache-0-0").unwrap().get("b"), Ok(7));
     kubernetes.stop(&folder).await;
+}
+
+/// The primary loses nodes.conf while its replica is outdated (`Sync`) or has lost its data.
+async fn follow_the_advice_to_delete_claims(shards: u16, mode: &str) {
+    let home = tempfile::tempdir().unwrap();
+    let (folder, kubernetes) = kubernetes(&home).await;
+    let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
+    let _operator = Operator::start(client, &Arc::default(), home.path()).await;
+    let mut spec = json!({
+        "shards": shards, "durability": {"mode": mode},
+        "storage": {"size": "1Gi"}, "persistence": {"mode": "aof"},
+    });
+    set_spec(api, "cache", spec.clone());
+    until_ready(api, || ()).await;
+    write(api, 0, None).await;
+    let [primary, replica] = ["cache-0-0", "cache-0-1"].map(|pod| data_dir(api, home.path(), pod));
+    until("the mark", || primary.join("has-data").exists()).await;
+    kill_process(owner(&replica), Signal::STOP).unwrap();
+    until("a write", || open(api, "cache-0-0").unwrap().set("b", 7) == Ok(())).await;
+    crash(&primary, IDENTITY, Damage::Missing, &BTreeMap::new());
+    let lost: Files = if mode == "Sync" { &["lock"] } else { &["manifest", ".rdb", ".aof"] };
+    crash(&replica, lost, Damage::Missing, &BTreeMap::new());
+    let says = |text: &str| status(api).to_string().contains(text);
+    until("the advice", || says("delete the claim")).await;
+    delete(api, &TypeId::new("", "persistentvolumeclaims"), "data-cache-0-1");
+    delete(api, &pods(), "cache-0-1");
+    until("the next advice", || says("to go on with its keys")).await;
+    spec["dataLossPolicy"] = json!("ReassignEmpty");
+    set_spec(api, "cache", spec);
+    until_ready(api, || ()).await;
+    until("both copies", || is_whole(api, mode == "Sync", KEYS + 1)).await;
+    assert_eq!(open(api, "cache-0-0").unwrap().get("b"), Ok(7));
+    kubernetes.stop(&folder).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_advice_to_delete_an_empty_replica_keeps_every_key() {
+    for shards in [1, 3] {
+        follow_the_advice_to_delete_claims(shards, "Async").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_advice_to_delete_an_outdated_replica_keeps_every_key() {
+    for shards in [1, 3] {
+        follow_the_advice_to_delete_claims(shards, "Sync").await;
+    }
 }

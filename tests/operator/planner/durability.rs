@@ -329,6 +329,17 @@ fn the_last_copy_is_kept_by_following_the_advice_although_it_has_lost_nodes_conf
 }
 
 #[test]
+fn no_advice_deletes_a_copy_that_is_ahead_of_the_one_without_nodes_conf() {
+    let mut world = created(sync(3, 1));
+    let primary = stop_last_copy(&mut world);
+    world.lose_identity(primary);
+    run(&mut world, 60);
+    world.node_in(primary).unwrap().offset = 1;
+    let advice = say(&plan_of(&mut world));
+    assert!(advice.contains("accept-data-loss") && !advice.contains(ORPHAN_ADVICE), "{advice}");
+}
+
+#[test]
 fn no_advice_deletes_the_volume_of_an_in_sync_copy_that_may_return() {
     let mut world = created(sync(3, 2));
     assert_eq!(roles(&mut world)[0], "cache-0-0");
