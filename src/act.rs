@@ -15,6 +15,7 @@
 pub mod effect;
 mod kube;
 mod nodes;
+pub(crate) mod write_ahead;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -147,6 +148,8 @@ pub struct PublishState {
     pub pending: bool,
     /// A status that could not be written, and the UID of its cluster.
     unwritten: Option<(Option<String>, RedisClusterStatus)>,
+    /// Since when steps have waited for the record of their loss.
+    withheld_since: Option<Instant>,
 }
 
 impl PublishState {
@@ -290,6 +293,9 @@ pub async fn publish(
         .clusters
         .get(&observation.key, &observation.key.name)
         .unwrap_or(observation.object.clone());
+    if stands.status.as_ref().is_some_and(|stands| stands.data_losses == status.data_losses) {
+        write_ahead::annotate_losses(ctx, observation, &stands, &status).await;
+    }
     published.unwritten = None;
     published.pending = !needs_write(stands.status.as_ref(), &status, published.at);
     if published.pending || stands.status.as_ref() == Some(&status) {
@@ -297,9 +303,11 @@ pub async fn publish(
     }
     published.at = Some(Instant::now());
     let written = perform(ctx, observation, &Effect::Status(Box::new(status.clone()))).await;
-    written.inspect_err(|_| {
+    if written.is_err() {
+        write_ahead::annotate_losses(ctx, observation, &stands, &status).await;
         published.unwritten = Some((observation.object.metadata.uid.clone(), status));
-    })
+    }
+    written
 }
 
 fn count_losses(ctx: &OperatorContext, observation: &Observation, done: &[Step]) {

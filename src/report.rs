@@ -37,6 +37,8 @@ mod verdict;
 pub(crate) use closed_clients::{ClosedClientLog, GatewayCount};
 pub use events::EventNote;
 #[cfg(feature = "client")]
+pub(crate) use incidents::{RECENT_MAX, unrecorded_losses};
+#[cfg(feature = "client")]
 pub(crate) use standby::needs_user as standby_needs_user;
 
 use holdfast_wire::slot::SLOTS;
@@ -100,7 +102,7 @@ pub fn report(
     let cluster_id = carried.cluster_id.clone().unwrap_or_default();
     let topology = Topology::new(&cluster.name, &cluster_id, observed);
     let memory = memory::settings(cluster, observed);
-    let history = IncidentLog::new(object, observed, &topology, outcome);
+    let history = IncidentLog::new(object, observed, &topology, plan);
     let facts = Facts::new(&memory, &history, observed, plan, outcome, &topology, carried.formed);
     let role = Role { cluster, observed, topology: &topology, cluster_id: &cluster_id };
     let standby = role.next().map(|status| Standing::new(&role, status));
@@ -267,7 +269,7 @@ pub fn report_invalid(
         stands.durability.min_copies = standing.durability.min_copies;
         let stands = crate::plan::durability::for_nodes(&stands, observed).0;
         let memory = memory::settings(&stands, observed);
-        let history = IncidentLog::new(object, observed, &topology, outcome);
+        let history = IncidentLog::new(object, observed, &topology, plan);
         let facts = Facts::new(&memory, &history, observed, plan, outcome, &topology, true);
         let role =
             Role { cluster, observed, topology: &topology, cluster_id: &standing.cluster_id };

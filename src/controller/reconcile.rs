@@ -1,10 +1,11 @@
 //! One reconcile of one cluster: observe, validate, plan, act, report.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_wire::backup_agent::State;
 
-use crate::act::{self, ActError, PublishState};
+use crate::act::{self, ActError, PublishState, write_ahead};
 use crate::api::conditions::STANDBY;
 use crate::api::{BootstrapStage, RedisClusterStatus, StandbyStage};
 use crate::observe::{self, ClusterHistory, Observation, ObserveError};
@@ -60,6 +61,8 @@ pub(super) async fn reconcile_with_policy(
     published: &mut PublishState,
 ) -> Result<Option<Pass>, ReconcileError> {
     let Some(mut observation) = observe::observe(ctx, key, history).await? else { return Ok(None) };
+    write_ahead::restore_losses(&mut observation.object);
+    let stored = Arc::clone(&observation.object);
     published.restore_incidents(&mut observation.object);
     let (cluster, mut faults) = validate_partially(&observation.object, &ctx.defaults);
     faults.extend(certificates.violations(&cluster));
@@ -74,7 +77,11 @@ pub(super) async fn reconcile_with_policy(
         }
         None => (plan_for_invalid_spec(&cluster, &observation.observed), faults),
     };
-    let outcome = act::act(ctx, &observation, &plan).await;
+    let mut permitted = published.withhold_losses(&stored, &observation.observed, &plan);
+    if faults.is_empty() {
+        write_ahead::withhold_eviction(&stored, &cluster, &observation.observed, &mut permitted);
+    }
+    let outcome = act::act(ctx, &observation, &permitted).await;
     let mut reported = if faults.is_empty() {
         report(&observation.object, &cluster, &observation.observed, &plan, &outcome)
     } else {

@@ -8,14 +8,15 @@
 //!
 //! `status.lastServed` names the last primary process of each shard. It is updated in the same
 //! write that records the loss, so each loss is recorded once, even across a restart of the
-//! operator.
+//! operator. The loss of a step is recorded when it is planned (`act/write_ahead.rs`), so a step
+//! that is planned again must not count again.
 
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
 use super::conditions::{Judgement, no};
+use super::date;
 use super::events::{EventNote, note};
-use super::{Outcome, date};
 use crate::api::{
     ANNOTATION_ACKNOWLEDGED, Incident, Incidents, LastServed, PersistenceMode, RedisCluster,
     RedisClusterStatus,
@@ -24,10 +25,24 @@ use crate::facts::Observed;
 use crate::plan::FailoverMode::Takeover;
 use crate::plan::hibernation::written_mode;
 use crate::plan::topology::{Leader, Topology};
-use crate::plan::{Step, slots_text};
+use crate::plan::{Plan, Step, slots_text};
 
 /// The limit in the CRD schema.
-const RECENT_MAX: usize = 8;
+pub(crate) const RECENT_MAX: usize = 8;
+
+/// How long an acknowledged loss still covers its step.
+const REPEAT_MS: i64 = 60_000;
+
+/// The steps of the plan whose loss is not in the object's status.
+#[cfg(feature = "client")]
+pub(crate) fn unrecorded_losses(object: &RedisCluster, seen: &Observed, plan: &Plan) -> Vec<Step> {
+    let may_lose = |step: &Step| {
+        matches!(step, Step::AddSlots { .. } | Step::Failover { .. } | Step::AcceptLoss { .. })
+    };
+    let id = seen.carried.cluster_id.as_ref().filter(|_| plan.steps.iter().any(may_lose));
+    let Some(id) = id else { return Vec::new() };
+    IncidentLog::new(object, seen, &Topology::new(&object.name_any(), id, seen), plan).causes
+}
 
 /// The incidents from the status, updated with the current observation.
 pub(super) struct IncidentLog {
@@ -37,6 +52,8 @@ pub(super) struct IncidentLog {
     cluster: String,
     acknowledged_until: Option<Timestamp>,
     events: Vec<EventNote>,
+    /// The steps for which a loss was added.
+    causes: Vec<Step>,
 }
 
 impl IncidentLog {
@@ -44,7 +61,7 @@ impl IncidentLog {
         object: &RedisCluster,
         observed: &Observed,
         topology: &Topology<'_>,
-        outcome: &Outcome,
+        plan: &Plan,
     ) -> Self {
         let standing = object.status.as_ref();
         let acknowledged = object.annotations().get(ANNOTATION_ACKNOWLEDGED);
@@ -55,6 +72,7 @@ impl IncidentLog {
             cluster: format!("-n {} {}", object.namespace().unwrap_or_default(), object.name_any()),
             acknowledged_until: acknowledged.and_then(|time| time.trim().parse().ok()),
             events: Vec::new(),
+            causes: Vec::new(),
         };
         // The status is written rarely; the operator's own memory of the same process is newer.
         for last in &mut history.last_served {
@@ -62,28 +80,46 @@ impl IncidentLog {
                 last.clone_from(newer);
             }
         }
-        history.note_reassigned_slots(observed, topology, outcome);
-        history.note_empty_successors(observed, topology, outcome);
+        history.note_reassigned_slots(observed, topology, plan);
+        history.note_empty_successors(observed, topology, plan);
         history.note_primaries(observed, topology, object.spec.shards);
         history.note_oom_kills(observed);
         history
     }
 
-    fn note_reassigned_slots(&mut self, seen: &Observed, topology: &Topology<'_>, did: &Outcome) {
-        for step in &did.done {
-            let Step::AddSlots { on, slots, lost: true } = step else { continue };
-            let Some(member) = topology.members.get(&on.node_id) else { continue };
-            let now = LastServed::of(member.pod.shard, member.state);
+    /// Whether a loss of this process, whose message begins like this, was recorded lately.
+    fn has_recorded(&self, seen: &Observed, boot_id: &str, beginning: &str) -> bool {
+        let lately = Timestamp::from_millisecond(seen.at_ms - REPEAT_MS).ok();
+        self.data_losses.recent.iter().any(|old| {
+            old.id == boot_id
+                && old.message.starts_with(beginning)
+                && old.at.parse().ok() > self.acknowledged_until.min(lately)
+        })
+    }
+
+    fn note_reassigned_slots(&mut self, seen: &Observed, topology: &Topology<'_>, plan: &Plan) {
+        let reassignments = plan.steps.iter().filter_map(|step| {
+            let Step::AddSlots { on, slots, lost: true } = step else { return None };
+            let what = format!("slots {:.200} were reassigned", slots_text(slots));
+            Some((step, topology.members.get(&on.node_id)?, what))
+        });
+        let (recorded, new): (Vec<_>, Vec<_>) = reassignments
+            .partition(|(_, member, what)| self.has_recorded(seen, &member.state.boot_id, what));
+        // The other steps were recorded with these, and the list has dropped them.
+        if recorded.len() >= RECENT_MAX {
+            return;
+        }
+        for (step, member, what) in new {
+            let (pod, now) = (&member.pod.name, LastServed::of(member.pod.shard, member.state));
             let before = self.replace(now.clone()).filter(|before| before.boot_id != now.boot_id);
             let had = before.map(|before| format!("; it had {} keys when last seen", before.keys));
-            let mut slots = slots_text(slots);
-            slots.truncate(200);
             let how = if member.state.has_orphaned_data() {
-                format!("to {}, which had lost nodes.conf and has {} keys", on.pod, now.keys)
+                format!("to {pod}, which had lost nodes.conf and has {} keys", now.keys)
             } else {
                 format!("empty to shard {} because no copy was left", now.shard)
             };
-            let message = format!("slots {slots} were reassigned {how}{}", had.unwrap_or_default());
+            let message = format!("{what} {how}{}", had.unwrap_or_default());
+            self.causes.push(step.clone());
             // The step has its own event.
             record(&mut self.data_losses, incident(seen.at_ms, &now.boot_id, message));
         }
@@ -91,8 +127,8 @@ impl IncidentLog {
 
     /// This cannot wait for the next observation: by then, clients may have written more to the
     /// successor than its predecessor had.
-    fn note_empty_successors(&mut self, seen: &Observed, topology: &Topology<'_>, did: &Outcome) {
-        for step in &did.done {
+    fn note_empty_successors(&mut self, seen: &Observed, topology: &Topology<'_>, plan: &Plan) {
+        for step in &plan.steps {
             let (Step::Failover { on, mode: Takeover, .. } | Step::AcceptLoss { on }) = step else {
                 continue;
             };
@@ -103,7 +139,9 @@ impl IncidentLog {
             if had_keys
                 && !has_copy
                 && let Some(before) = self.replace(now.clone())
+                && !self.has_recorded(seen, &now.boot_id, "shard")
             {
+                self.causes.push(step.clone());
                 self.note_return(seen, &on.pod, &before, &now);
             }
         }

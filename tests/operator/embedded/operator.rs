@@ -6,8 +6,8 @@ use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Stdio;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
@@ -56,8 +56,8 @@ pub(crate) struct Relay {
     pub(crate) faults: AtomicUsize,
     /// When set, a quarter of the writes fail and watches are faulty.
     pub(crate) is_failing: AtomicBool,
-    /// When set, every status that reports lost keys is refused.
-    pub(crate) refuses_losses: AtomicBool,
+    /// Refuses each request with the first text in its URI and the second in its body.
+    pub(crate) refuses: Mutex<Option<[&'static str; 2]>>,
 }
 
 impl Relay {
@@ -81,12 +81,12 @@ impl Relay {
         let (head, body) = request.into_parts();
         let body = body.collect().await.map_err(|_| "the operator is gone")?.to_bytes();
         let (uri, is_failing) = (head.uri.to_string(), self.is_failing.load(Relaxed));
-        let mut fault = None;
+        let (mut fault, refuses) = (None, *self.refuses.lock().unwrap());
         if uri.contains(&format!("/namespaces/{GONE}/")) {
             fault = Some(Fault::Refused(403));
-        } else if self.refuses_losses.load(Relaxed)
-            && uri.contains("/status")
-            && String::from_utf8_lossy(&body).contains("KeysLost")
+        } else if let Some([in_uri, in_body]) = refuses
+            && uri.contains(in_uri)
+            && String::from_utf8_lossy(&body).contains(in_body)
         {
             self.faults.fetch_add(1, Relaxed);
             fault = Some(Fault::Refused(503));

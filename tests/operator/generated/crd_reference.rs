@@ -40,7 +40,7 @@ const KUBERNETES_TYPES: &[(&str, &str)] = &[
 ];
 
 /// The annotations that the operator reads from a RedisCluster.
-const ANNOTATIONS: [(&str, &str); 11] = [
+const ANNOTATIONS: [(&str, &str); 12] = [
     (
         api::ANNOTATION_CUTOVER,
         "Any text. Each change makes an import try its cutover once. The words `full` and \
@@ -64,6 +64,10 @@ const ANNOTATIONS: [(&str, &str); 11] = [
         api::ANNOTATION_SPREAD_ATTEMPT,
         "Written by the operator: its latest attempt to move a replica so that the primaries can \
          be spread. Remove it to allow further attempts.",
+    ),
+    (
+        "holdfast.dev/unreported-losses",
+        "Written by the operator: the data losses, while it cannot write them to the status.",
     ),
     (
         api::ANNOTATION_FENCED,

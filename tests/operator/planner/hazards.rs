@@ -128,6 +128,33 @@ fn an_empty_successor_is_a_loss_even_if_it_has_passed_the_old_offset_when_it_is_
 }
 
 #[test]
+fn a_loss_is_recorded_before_its_steps_and_once_however_often_they_are_planned() {
+    for (shards, replicas) in [(1, 1), (1, 0), (10, 0)] {
+        let mut cluster = Watched::new(json!({"shards": shards, "replicasPerShard": replicas}));
+        for name in cluster.world.pods.clone().keys() {
+            cluster.world.kill(name, false);
+            cluster.world.pods.get_mut(name).unwrap().deleting = replicas == 0;
+        }
+        let loses = |step: &Step| matches!(step, Step::Failover { .. } | Step::AddSlots { .. });
+        let before = (0..200).find_map(|_| {
+            let before = (cluster.world.clone(), cluster.status.clone());
+            cluster.reconcile(|_| ()).steps.iter().any(loses).then_some(before)
+        });
+        (cluster.world, cluster.status) = before.unwrap();
+        for _ in 0..3 {
+            let world = &mut cluster.world;
+            let (mut object, spec, seen) = (world.object(), world.cluster(), world.observe());
+            object.status = Some(cluster.status.clone());
+            let withheld = Outcome::default();
+            cluster.status = report(&object, &spec, &seen, &plan(&spec, &seen), &withheld).status;
+            assert_eq!(cluster.losses(), shards);
+        }
+        cluster.until_ready();
+        assert_eq!(cluster.losses(), shards);
+    }
+}
+
+#[test]
 fn only_a_new_process_with_fewer_keys_and_a_lower_offset_is_a_loss() {
     for (boot_id, keys, offset, is_loss) in [
         ("new", 900, 4000, true),
