@@ -240,7 +240,7 @@ pub struct PodFact {
     /// The label `controller-revision-hash`, or empty. Unlike `revision`, it also covers template
     /// fields for which no running pod is replaced.
     pub template: String,
-    /// The `holdfast.dev/role` label, or empty. The operator updates it but never trusts it.
+    /// The `holdfast.dev/role` label, or empty. It shows a former role, not the present one.
     pub role_label: String,
     /// The annotation `holdfast.dev/refresh`, or empty.
     pub refresh: String,

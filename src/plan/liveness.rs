@@ -19,10 +19,14 @@
 //! An exited container never runs again, so the kubelet's report does not expire (ADR 5). But a
 //! proof covers one incarnation. The node may serve again if a later container of the same pod name
 //! runs without answering, or if members are connected to a later process. Then nothing is proven.
+//!
+//! Neither a name nor an IP address shows that a node ran in a pod: a replacement can get both
+//! while the process of a force-deleted pod runs on. Without history, the role label shows it.
 
 use holdfast_wire::id::NodeId;
 use holdfast_wire::state::NodeState;
 
+use super::presence::has_part;
 use super::step::Proof;
 use super::topology::{ReportedNode, Topology};
 use crate::facts::{EndedContainer, NodeView, Observed, PodFact};
@@ -72,7 +76,8 @@ pub(super) fn liveness_of(
             let evidence = Some(format!("{} now runs a different node", pod.name));
             // It ran in an earlier container of this pod, and nodes.conf was lost. Members forget
             // an address at which a different node answers.
-            let ran_here = heard.addresses.iter().all(|ip| ip.is_empty() || *ip == pod.ip);
+            let ran_here =
+                had_role(pod) && heard.addresses.iter().all(|ip| ip.is_empty() || *ip == pod.ip);
             let ended = pod.container.ended.as_ref().filter(|_| ran_here && !heard.connected);
             let has_its_volume = pod.view.state().is_some_and(NodeState::has_orphaned_data);
             let by_volume = || replaced(heard, topology, observed).filter(|_| has_its_volume);
@@ -80,17 +85,26 @@ pub(super) fn liveness_of(
             Liveness { evidence, proof, for_ms: answering_for_ms(pod), ..unknown }
         }
         Some(pod) if pod.container.running_id.is_empty() && pod.container.ended.is_some() => {
-            by_its_pod(pod, heard, topology, observed)
+            let liveness = by_its_pod(pod, heard, topology, observed);
+            Liveness { proof: liveness.proof.filter(|_| had_role(pod)), ..liveness }
         }
-        // An operator that died with the Kubernetes node has lost its history. If all members know
-        // the node at this pod's IP, it is not in an earlier pod that may still run elsewhere.
+        // An operator that died with the Kubernetes node has lost its history.
         Some(pod)
-            if kube_node_proof(pod, observed).is_some() && heard.addresses.iter().eq([&pod.ip]) =>
+            if kube_node_proof(pod, observed).is_some()
+                && had_role(pod)
+                && heard.addresses.iter().eq([&pod.ip]) =>
         {
             by_its_pod(pod, heard, topology, observed)
         }
         Some(pod) => Liveness { for_ms: silent_for_ms(pod), ..unknown },
     }
+}
+
+/// Whether an operator has seen a role in this pod, other than that of a node that answers now.
+/// A new node gets no role while its shard's slots have a silent owner.
+fn had_role(pod: &PodFact) -> bool {
+    matches!(pod.role_label.as_str(), "primary" | "replica")
+        && !pod.view.state().is_some_and(has_part)
 }
 
 /// How long the pod's process may run after its deletion. A grace period below the default does not

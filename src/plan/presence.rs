@@ -122,6 +122,6 @@ fn pod_presence(pod: &PodFact, plan: &mut Plan) {
     plan.wait(reason, &pod.name, message);
 }
 
-fn has_part(state: &NodeState) -> bool {
+pub(super) fn has_part(state: &NodeState) -> bool {
     !state.slots.is_empty() || !state.primary_id.is_empty()
 }

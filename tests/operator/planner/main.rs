@@ -17,6 +17,7 @@ mod model;
 mod mutation;
 mod passwords;
 mod pod_settings;
+mod proofs;
 mod properties;
 mod random;
 mod reshards;
