@@ -86,3 +86,5 @@ pub const ANNOTATION_REFRESH: &str = "holdfast.dev/refresh";
 pub(crate) const ANNOTATION_RESOURCES: &str = "holdfast.dev/resources";
 /// Kubernetes' label with the zone of a machine.
 pub const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
+/// The label in which a StatefulSet records the template that a pod was created from.
+pub(crate) const LABEL_TEMPLATE: &str = "controller-revision-hash";

@@ -18,7 +18,7 @@ use super::ownership::is_own;
 use super::{ClusterHistory, ObserveError};
 use crate::api::{
     ANNOTATION_APPLIED, ANNOTATION_OPTIONS, ANNOTATION_REFRESH, LABEL_REVISION, LABEL_ROLE,
-    LABEL_SHARD, LABEL_ZONE, RedisCluster,
+    LABEL_SHARD, LABEL_TEMPLATE, LABEL_ZONE, RedisCluster,
 };
 use crate::api::{SecretPurpose, quantity};
 use crate::facts::{
@@ -35,9 +35,6 @@ use crate::validate::PasswordSource;
 
 /// Name of the node's container in its pod.
 pub(super) const CONTAINER: &str = "node";
-
-/// The label in which a StatefulSet records the template that a pod was created from.
-const LABEL_TEMPLATE: &str = "controller-revision-hash";
 
 /// The taint which asserts that a Kubernetes node is powered off.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";

@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 
 use super::memory::{config_map, is_below};
 use super::{Context, MetadataPatch, Plan, Step};
-use crate::api::{ANNOTATION_RESOURCES, LABEL_REVISION, quantity};
+use crate::api::{ANNOTATION_RESOURCES, LABEL_REVISION, LABEL_TEMPLATE, quantity};
 use crate::facts::{Amounts, Observed, PodFact, PodResources};
 use crate::resources::{io_threads, max_memory_in, revision, revision_in};
 use crate::validate::ValidatedCluster;
@@ -73,7 +73,7 @@ pub(super) fn record(context: &Context<'_>, plan: &mut Plan) {
     let pods = context.observed.pods.iter();
     for pod in pods.filter(|pod| pod.revision == context.revision && !pod.deleting) {
         if context.observed.resources_of(pod).is_some_and(|live| live.record != desired) {
-            plan.steps.push(patch(pod, None, desired.clone()));
+            plan.steps.push(patch(pod, &[], desired.clone()));
         }
     }
 }
@@ -151,15 +151,20 @@ pub(super) fn next(context: &Context<'_>, pod: &PodFact) -> Option<Verdict> {
     let desired = effective(&amounts(cluster));
     let is_requested = includes(&live.requested, &desired);
     if is_requested && live.pending.is_none() && includes(&live.enacted, &desired) {
-        let step = patch(pod, Some(&context.revision), record_text(context, None));
-        return Some(Verdict::Resize(Some(step), "the pod has its new resources".to_owned()));
+        // The StatefulSet counts the pod as updated by the name that it gives to the new template.
+        let set = context.stateful_set(pod.shard).filter(|set| !set.template.is_empty());
+        let step = set.map(|set| {
+            let labels = [(LABEL_REVISION, &*context.revision), (LABEL_TEMPLATE, &*set.template)];
+            patch(pod, &labels, record_text(context, None))
+        });
+        return Some(Verdict::Resize(step, "the pod has its new resources".to_owned()));
     }
     let progress = record.resize.filter(|_| record.revision == context.revision);
     let attempts = progress.map_or(0, |progress| progress.attempts);
     let waited_ms = progress.map_or(0, |progress| observed.at_ms.abs_diff(progress.at_ms));
     let mark = |attempts| {
         let text = record_text(context, Some(Progress { attempts, at_ms: observed.at_ms }));
-        patch(pod, Some(RESIZING), text)
+        patch(pod, &[(LABEL_REVISION, RESIZING)], text)
     };
     let wait = |why: String| match waited_ms {
         TIMEOUT_MS.. => Verdict::Replace(why),
@@ -280,13 +285,13 @@ fn record_text(context: &Context<'_>, resize: Option<Progress>) -> String {
     json!(Record { revision, resources, resize }).to_string()
 }
 
-fn patch(pod: &PodFact, revision: Option<&str>, record: String) -> Step {
-    let label = revision.map(|revision| (LABEL_REVISION.to_owned(), Some(revision.to_owned())));
+fn patch(pod: &PodFact, labels: &[(&str, &str)], record: String) -> Step {
+    let labels = labels.iter().map(|&(name, value)| (name.to_owned(), Some(value.to_owned())));
     Step::PatchMetadata(Box::new(MetadataPatch {
         is_claim: false,
         name: pod.name.clone(),
         uid: pod.uid.clone(),
-        labels: label.into_iter().collect(),
+        labels: labels.collect(),
         annotations: [(ANNOTATION_RESOURCES.to_owned(), Some(record))].into(),
     }))
 }

@@ -24,6 +24,9 @@ async fn a_node_without_a_replica_keeps_its_connections_through_a_resize() {
         until_ready(api, || ()).await;
         let pod = all(api, &TypeId::new("", "pods")).remove(0);
         assert_eq!(pod["status"]["containerStatuses"][0]["resources"]["limits"], limits);
+        let set = all(api, &TypeId::new("apps", "statefulsets")).remove(0);
+        let template = &pod["metadata"]["labels"]["controller-revision-hash"];
+        assert_eq!(*template, set["status"]["updateRevision"]);
         let node = node.get_or_insert_with(|| connect(api).remove(0));
         let began = std::time::Instant::now();
         let expected = ("maxmemory".to_owned(), (mebibytes << 20) / 4 * 3);
