@@ -15,6 +15,7 @@ use kube::ResourceExt;
 use serde_json::Value;
 
 use super::hibernation::{Stage, stage};
+use super::topology::Member;
 use super::{Context, Plan, Step, WaitingFor};
 use crate::api::{BootstrapStage, RedisBackup, RedisBackupStatus};
 use crate::facts::{ObjectFact, Observed};
@@ -159,13 +160,12 @@ pub(super) fn while_hibernating(context: &Context<'_>, plan: &mut Plan) {
 
 /// Why a shard keeps its primary for now. A replica that has just synced lacks the part of the
 /// stream that an agent has missed while it was replaced, so the archive would get a gap.
-pub(super) fn holds_switchover(context: &Context<'_>, shard: u16) -> Option<String> {
+pub(super) fn holds_switchover(context: &Context<'_>, successor: &Member<'_>) -> Option<String> {
     /// An agent that cannot start only delays the switchover.
     const WAIT_MS_MAX: u64 = 30_000;
     let archives = context.cluster.backups.backup.iter().any(|backup| backup.continuous);
     let follows = |state: &State| !state.needs_mandate && !state.instructions.seeds.is_empty();
-    let members = context.topology.shard_members(shard);
-    let is_new = members.iter().any(|member| member.for_ms < WAIT_MS_MAX);
+    let is_new = successor.for_ms < WAIT_MS_MAX;
     (archives && is_new && !context.observed.backups.state().is_some_and(follows))
         .then(|| "the switchover waits for the backup agent, so that its archive has no gap".into())
 }

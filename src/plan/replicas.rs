@@ -143,7 +143,7 @@ fn what_keeps_from_shrinking(
                            shard has slots";
             return Some((WaitingFor::Rebalance, message.to_owned()));
         }
-        if let Some(message) = switchover::hold(context, leader) {
+        if let Some(message) = switchover::hold(context, leader, Some(successor)) {
             return Some((WaitingFor::HandOver, message));
         }
         plan.steps.push(Step::Failover {

@@ -282,7 +282,8 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
         plan.wait(WaitingFor::Approval, &shard_name(&context.cluster.name, shard), message);
         return false;
     }
-    if let Some(message) = switchover::hold(context, leader) {
+    let successor = successor(context, leader);
+    if let Some(message) = switchover::hold(context, leader, successor) {
         plan.wait(WaitingFor::Update, &shard_name(&context.cluster.name, shard), message);
         return false;
     }
@@ -291,7 +292,7 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
         plan.steps.push(claims::replace(context, leader.pod));
         return true;
     }
-    if let Some(successor) = successor(context, leader) {
+    if let Some(successor) = successor {
         if let Some(build) = indexes::unfinished(context, successor) {
             wait_for_indexes(context, shard, &build, plan);
             return true;

@@ -53,7 +53,7 @@ pub(super) fn spread(context: &Context<'_>, plan: &mut Plan) {
             let message = format!("a switchover to spread the primaries waits while {build}");
             return plan.wait(WaitingFor::Sync, &leader.pod.name, message);
         }
-        if let Some(message) = switchover::hold(context, leader) {
+        if let Some(message) = switchover::hold(context, leader, Some(successor)) {
             return plan.wait(WaitingFor::HandOver, &leader.pod.name, message);
         }
         plan.steps.push(Step::Failover {

@@ -37,7 +37,7 @@ pub(super) fn requested_switchover(context: &Context<'_>, plan: &mut Plan) {
     }
     let successor = member.filter(|member| context.could_be_primary(member));
     let primary = successor.and_then(|successor| topology.members.get(&successor.primary_id?));
-    if let Some(why) = primary.and_then(|primary| hold(context, primary)) {
+    if let Some(why) = primary.and_then(|primary| hold(context, primary, successor)) {
         plan.wait(WaitingFor::HandOver, desired, why);
         return;
     }
@@ -65,9 +65,13 @@ pub(super) fn requested_switchover(context: &Context<'_>, plan: &mut Plan) {
 }
 
 /// Why a switchover of this primary must wait, unless it is urgent.
-pub(super) fn hold(context: &Context<'_>, primary: &Member<'_>) -> Option<String> {
+pub(super) fn hold(
+    context: &Context<'_>,
+    primary: &Member<'_>,
+    successor: Option<&Member<'_>>,
+) -> Option<String> {
     open_slots::holds_switchover(context, primary)
-        .or_else(|| backup::holds_switchover(context, primary.pod.shard))
+        .or_else(|| backup::holds_switchover(context, successor?))
 }
 
 /// Records the choice before it removes the request, so that a crash in between loses neither.

@@ -71,6 +71,11 @@ fn a_switchover_to_a_new_replica_waits_a_limited_time_for_the_agent_of_an_archiv
         }
         panic!("no switchover");
     };
+    let mut beside_new = requested.clone();
+    beside_new.annotations.clear();
+    run(&mut beside_new, 10);
+    beside_new.annotations.insert("holdfast.dev/failover".into(), "cache-0-1".into());
+    assert_eq!(delay_ms(beside_new, false), 0);
     for world in [updated, requested] {
         let (with, without) = (delay_ms(world.clone(), true), delay_ms(world, false));
         assert!(with < 20_000 && (30_000..60_000).contains(&without), "{with} and {without} ms");
