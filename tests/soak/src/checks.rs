@@ -9,6 +9,7 @@ pub(crate) mod roles;
 pub(crate) mod search;
 pub(crate) mod slow_clients;
 pub(crate) mod standby;
+pub(crate) mod state;
 pub(crate) mod status;
 mod writers;
 pub(crate) mod writes;
@@ -33,6 +34,8 @@ pub(crate) enum Check {
     Standby,
     /// Only a new request promotes a cluster, and only force makes two accept writes.
     Roles,
+    /// Every node has the users, scripts and settings that any primary was given.
+    State,
 }
 
 #[derive(Debug)]

@@ -120,6 +120,11 @@ impl Fault {
         }
     }
 
+    pub(crate) fn spans_shards(&self) -> bool {
+        matches!(self.kind, Kind::FullVolumes | Kind::CrashKubernetesNode)
+            || self.target() == Some(Target::AllPods)
+    }
+
     pub(crate) fn is_graceful(&self) -> bool {
         matches!(self.kind, Kind::DeletePod(_))
     }

@@ -79,3 +79,13 @@ impl Guarantee {
         }
     }
 }
+
+/// Whether the faults can destroy the memory and the volume of every data node.
+pub(crate) fn may_lose_every_node(episode: &Episode) -> bool {
+    let has_volumes = episode.specs.iter().all(|spec| spec["storage"].is_object());
+    let harm = if has_volumes { Harm::LosesFiles } else { Harm::LosesMemory };
+    let faults: Vec<_> = episode.faults().filter(|fault| fault.harm() >= harm).collect();
+    let hits_every_shard = faults.iter().any(|fault| fault.spans_shards())
+        || episode.specs.iter().any(|spec| edits::shards(spec) <= faults.len());
+    hits_every_shard && Guarantee::of(episode).may_ask_for_loss
+}

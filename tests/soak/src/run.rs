@@ -13,12 +13,13 @@ use crate::access::Access;
 use crate::checks::recovery::{self, Action};
 use crate::checks::slow_clients::SlowClients;
 use crate::checks::standby::Standby;
+use crate::checks::state::State;
 use crate::checks::{
     Check, Verdict, access, content, eventually, resources, restore, roles, search, status, writes,
 };
 use crate::client::Client;
 use crate::cluster::{Cluster, NAME, Pod, condition, manifest};
-use crate::guarantee::{Guarantee, Loss};
+use crate::guarantee::{Guarantee, Loss, may_lose_every_node};
 use crate::plan::{Episode, Plan, Step};
 use crate::platform::Platform;
 use crate::random::Random;
@@ -94,12 +95,20 @@ impl Run<'_> {
         self.check_at_rest(&plan.spec)?;
         self.check_standby(&plan.spec, false)?;
         let began_ms = now_ms();
+        let (mut state, primaries) = (State::default(), &mut Random::new(plan.seed));
         for (number, episode) in plan.episodes.iter().enumerate() {
+            state.change(self.cluster, primaries)?;
             log(format!("episode {number}: {:?}", Guarantee::of(episode)));
             let losses = self.losses_found();
             self.episode(episode)?;
             self.check_at_rest(episode.last_spec())?;
             self.check_standby(episode.last_spec(), self.losses_found() > losses)?;
+            if may_lose_every_node(episode) {
+                state.excuse_loss();
+            } else {
+                self.count("episodes that must keep users, scripts and settings", 1);
+            }
+            state.check(self.cluster)?;
         }
         let (history_ms, random) = (began_ms..now_ms(), &mut Random::new(plan.seed));
         eventually(|| resources::check_quiet(self.cluster))?;
