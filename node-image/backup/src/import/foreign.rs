@@ -232,6 +232,11 @@ impl follower::Source<Target> for Foreign<'_> {
             self.wanted = Some((shard.name.clone(), slots.clone()));
             return Ok(0);
         }
+        if self.syncs.is_empty() && target.positions().is_empty() {
+            for address in self.streams.keys().cloned().collect::<Vec<_>>() {
+                self.with(&address, |_, primary, _| super::preflight::check_keys(primary, target))?;
+            }
+        }
         self.swap(&shard.name, slots, target)
     }
 

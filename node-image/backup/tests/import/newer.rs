@@ -7,6 +7,7 @@ use holdfast_wire::resp::Value;
 
 use crate::harness::{Import, Source, job_at};
 use crate::redis_modules::{Edit, editing};
+use crate::standby::pair::{Agent, Cluster};
 
 /// The keys `k0` to `k4`.
 const LZ4: &[u8] = include_bytes!("../../../../tests/fuzz/corpus/rdb/valkey_lz4");
@@ -58,6 +59,9 @@ fn what_cannot_be_loaded_is_named_before_the_source_forks() {
         let import = Import::start(1, job_at(editing(source.port, edit)));
         let message = import.until_failure("UnsupportedData");
         assert!(message.contains(key) && message.contains(cause), "{message}");
+        let standby = Cluster::standby('b', (1, 0), &["--holdfast-mode", "standalone"]);
+        let agent = Agent::following(&standby, job_at(editing(source.port, edit)));
+        assert!(agent.until_failure("UnsupportedData").contains(key));
         assert_eq!(source.info("sync_full"), "0");
     }
 }
