@@ -61,6 +61,11 @@ impl Standby {
         self.is_on
     }
 
+    /// True once the agent has written to this shard.
+    pub(crate) fn follows_source(&self) -> bool {
+        self.is_on && !self.ledger.positions.is_empty()
+    }
+
     /// The slots that clients cannot read yet, if there are any.
     pub(crate) fn unreadable(&self) -> Option<&SlotSet> {
         self.unreadable.as_ref()

@@ -295,7 +295,8 @@ fn nodes_search_each_other_over_tls_without_a_common_password_or_room_for_client
 #[test]
 fn keys_that_an_index_has_skipped_are_never_deleted_with_it() {
     let key_by_key = |cluster: &Cluster| {
-        let key = (0..).map(|n| format!("doc:{n}")).find(|key| key_slot(key.as_bytes()).0 < 8000);
+        let key =
+            (0..100).map(|n| format!("doc:{n}")).find(|key| key_slot(key.as_bytes()).0 < 8000);
         let ([from, to, ..], Some(key)) = (&cluster.nodes[..], key) else { unreachable!() };
         let set = format!("CLUSTER SETSLOT {}", key_slot(key.as_bytes()));
         run(to, &[(&format!("{set} IMPORTING {}", from.id()), "OK")]);

@@ -51,10 +51,14 @@ impl Target {
         Ok(merged)
     }
 
+    pub(super) fn has_first_slot(&self) -> bool {
+        self.positions().slots_where(|position| !position.is_partial).contains(Slot(0))
+    }
+
     /// Gives every primary the definitions of the owner of slot 0. Only that slot's position says
     /// how current they are, and another shard may have missed a batch that took a change back.
     pub(super) fn align_catalogs(&mut self) -> Result {
-        if !self.positions().slots_where(|position| !position.is_partial).contains(Slot(0)) {
+        if !self.has_first_slot() {
             return Ok(());
         }
         let catalog = self.primaries[self.owners[0]].stored_catalog()?;

@@ -186,10 +186,9 @@ impl Swap<'_> {
             .fold(self.slots.clone(), |all, own| all.union(&own.intersection(&self.shard_slots)));
         self.target.change_libraries(&scope, &[b"FUNCTION", b"RESTORE", &payload, b"FLUSH"])?;
         let (catalog, has_first) = (self.catalog.encode(), self.slots.contains(Slot(0)));
-        for primary in &mut self.target.primaries {
-            let is_owner = primary.shard.slots.intersects(&self.slots);
-            // The owner of slot 0 has seen every change of the definitions.
-            if has_first || is_owner && !self.catalog.is_empty() {
+        // The owner of slot 0 has seen every change. Until its copy, any definitions will do.
+        if has_first || !self.target.has_first_slot() && !self.catalog.is_empty() {
+            for primary in &mut self.target.primaries {
                 primary.write(0, &Catalog::command(&catalog, has_first))?;
             }
         }

@@ -121,6 +121,13 @@ impl Job {
         step.unwrap_or_else(|error| Step::Done(Response::failed(error)))
     }
 
+    /// Takes no definitions from the coordinator, which then waits until the catalogs are equal.
+    pub fn ignore_news(&mut self) {
+        if let State::New(request) = &mut self.state {
+            request.news = Catalog::default();
+        }
+    }
+
     /// Whether it may take many more steps.
     pub fn is_long(&self) -> bool {
         matches!(self.state, State::Running(_))
@@ -222,7 +229,8 @@ impl Running {
         if self.deletion.is_some() && !slots.is_empty() && built.may_have_skipped_keys() {
             return Err(Error::new(
                 "ERR Since a restart, a failover or a slot migration, this index also has the keys \
-                 that SKIPINITIALSCAN left out. Drop it without DD, and delete the keys yourself.",
+                 that SKIPINITIALSCAN left out. Other shards may have deleted their documents. \
+                 Drop the index without DD, and delete the remaining keys yourself.",
             ));
         }
         if let Some(keys) = self.deletion.as_mut().and_then(|it| it.next(&built.index, slots)) {

@@ -279,6 +279,10 @@ pub(super) fn run_step(
     origin: Origin,
 ) -> Option<Response> {
     super::check_memory(core);
+    if core.replication.standby.follows_source() {
+        // A query could bring back a change that the agent has just taken back.
+        job.ignore_news();
+    }
     let (indexes, store) = (&mut core.search.indexes, &mut core.store);
     match job.step(&mut Node { indexes, store, served, now_ms: core.now_ms }) {
         Step::Done(response) => return Some(response),

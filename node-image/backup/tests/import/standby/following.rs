@@ -150,6 +150,7 @@ fn a_fork_takes_back_the_lost_changes_of_indexes() {
     agent.process.kill();
     let replace = holdfast_search::Catalog::command(lost.as_bytes().unwrap(), true);
     standby.nodes[1].connect().request(&replace).unwrap();
+    standby.nodes[1].ask("FT.SEARCH lost * TIMEOUT 300");
     let mut job = source.job();
     job.address = format!("127.0.0.1:{}", source.nodes[1].server.port);
     let _agent = Agent::following(&standby, job);
