@@ -97,7 +97,7 @@ pub(super) async fn reconcile_with_policy(
     reported.events.append(&mut history.client_events);
     let is_under_way = faults.is_empty() && reported.status.operation.is_some();
     let standby_poll = standby_poll(&cluster, &reported.status, observation.observed.at_ms);
-    act::publish(ctx, &observation, &outcome.done, reported, published).await?;
+    Box::pin(act::publish(ctx, &observation, &outcome.done, reported, published)).await?;
     let agent_poll =
         agent_poll(&cluster, &observation, &plan).into_iter().chain(standby_poll).min();
     // The progress of a backup is no reason to reconcile faster.

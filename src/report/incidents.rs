@@ -30,8 +30,8 @@ use crate::plan::{Plan, Step, slots_text};
 /// The limit in the CRD schema.
 pub(crate) const RECENT_MAX: usize = 8;
 
-/// How long an acknowledged loss still covers its step.
-const REPEAT_MS: i64 = 60_000;
+/// How long a recorded loss covers its step once it is acknowledged, and otherwise.
+const REPEAT_MS: [i64; 2] = [60_000, 3_600_000];
 
 /// The steps of the plan whose loss is not in the object's status.
 #[cfg(feature = "client")]
@@ -89,11 +89,12 @@ impl IncidentLog {
 
     /// Whether a loss of this process, whose message begins like this, was recorded lately.
     fn has_recorded(&self, seen: &Observed, boot_id: &str, beginning: &str) -> bool {
-        let lately = Timestamp::from_millisecond(seen.at_ms - REPEAT_MS).ok();
+        let [lately, oldest] =
+            REPEAT_MS.map(|ms| Timestamp::from_millisecond(seen.at_ms - ms).ok());
         self.data_losses.recent.iter().any(|old| {
             old.id == boot_id
                 && old.message.starts_with(beginning)
-                && old.at.parse().ok() > self.acknowledged_until.min(lately)
+                && old.at.parse().ok() > self.acknowledged_until.clamp(oldest, lately)
         })
     }
 

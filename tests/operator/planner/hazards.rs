@@ -480,3 +480,21 @@ fn no_takeover_from_a_primary_whose_new_process_only_its_replica_has_reached() {
         assert_eq!(is_requested, takes_over, "{link_up} {replica_ms} {boot_id}");
     }
 }
+
+#[test]
+fn a_node_that_is_to_get_lost_slots_is_not_made_a_replica() {
+    let mut cluster = Watched::new(json!({"shards": 3}));
+    for name in ["cache-1-0", "cache-1-1"] {
+        cluster.world.kill(name, false);
+        cluster.world.pods.get_mut(name).unwrap().deleting = true;
+    }
+    let assigns = |step: &Step| matches!(step, Step::AddSlots { on, .. } if on.pod == "cache-1-1");
+    let steps = (0..400).find_map(|_| {
+        if let Some(pod) = cluster.world.pods.get_mut("cache-1-0") {
+            pod.kube_node = "machine-0".into();
+        }
+        Some(cluster.reconcile(|_| ()).steps).filter(|steps| steps.iter().any(assigns))
+    });
+    assert!(!steps.unwrap().iter().any(|step| matches!(step, Step::Replicate { .. })));
+    cluster.until_ready();
+}
