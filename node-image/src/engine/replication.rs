@@ -394,8 +394,8 @@ fn ping(core: &mut Core) {
     let period_ms = core.config.int(Name::ReplPingReplicaPeriod) * 1000;
     let due = core.now_ms - core.replication.pinged_ms >= period_ms;
     let quiet = core.replication.is_replica() || core.pauses.writes_paused(core.now_ms);
-    if core.replication.feed.is_empty() {
-        // The first replica is pinged one period after it connects.
+    if core.replication.feed.is_empty() || core.replication.pinged_ms == 0 {
+        // The first replica is pinged one period after it connects, also right after the start.
         core.replication.pinged_ms = core.now_ms;
     } else if due && !quiet {
         core.replication.pinged_ms = core.now_ms;
