@@ -19,16 +19,16 @@ pub(super) fn replicas(context: &Context<'_>, plan: &mut Plan) {
         let Leader::Member(leader) = context.topology.leader(shard) else { continue };
         // At formation, the node that gets the slots is the primary. Until then none replicates.
         let is_born = context.observed.carried.formed || !leader.slots.is_empty();
+        if !leader.is_serving_primary() || !is_born || leader.state.has_orphaned_data() {
+            continue;
+        }
         // Lost slots may be going to another node, in a step that waits for its record.
-        let is_superseded = leader.slots.is_empty()
-            && context.topology.shard_members(shard).iter().any(|member| {
-                let gets_slots = |step: &Step| matches!(step, Step::AddSlots { on, .. } if on.node_id == member.id);
-                member.id != leader.id && plan.steps.iter().any(gets_slots)
-            });
-        if !leader.is_serving_primary()
-            || !is_born
-            || is_superseded
-            || leader.state.has_orphaned_data()
+        let mut receivers = plan.steps.iter().filter_map(|step| match step {
+            Step::AddSlots { on, .. } => context.topology.members.get(&on.node_id),
+            _ => None,
+        });
+        if leader.slots.is_empty()
+            && receivers.any(|it| it.pod.shard == shard && it.id != leader.id)
         {
             continue;
         }
