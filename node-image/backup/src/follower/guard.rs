@@ -148,20 +148,35 @@ fn lacks_room<T: Destination>(round: &mut Round<'_, T>) -> Result<Option<Error>>
 
 fn ask_to_replace<T: Destination>(round: &Round<'_, T>, keys: u64) -> Option<Hold> {
     let (view, identity) = (round.view, round.target.identity());
+    let is_demoted = |term: &Option<String>| term.as_deref().and_then(parse_token).is_some();
+    let is_final = |shard: &ShardView| is_demoted(&shard.term) && shard.ledger.positions.is_empty();
+    if is_demoted(&identity.term) && view.shards.iter().all(is_final) {
+        // With a consent on both sides, each would copy a part of the other.
+        let why = "the source is demoted too, and has other data; promote the cluster whose data \
+                   is to stay, by force";
+        return Some(Reason::AwaitingPromotion.error(why).into());
+    }
     let promotions = view.shards.iter().flat_map(|shard| shard.ledger.promotions.iter());
-    let from_here =
-        promotions.map(|(_, one)| &one.from).filter(|from| from.cluster == identity.cluster_id);
+    let from_here: Vec<_> = promotions
+        .map(|(_, one)| &one.from)
+        .filter(|from| from.cluster == identity.cluster_id)
+        .collect();
     let demoted = identity.term.as_deref().and_then(parse_token);
     let former = round.target.positions().iter().map(|(_, one)| one.cluster.clone()).next();
     if let (Some(had_ms), Some((_, until_ms)), None) =
-        (from_here.map(|from| from.time_ms).min(), demoted, &former)
+        (from_here.iter().map(|from| from.time_ms).min(), demoted, &former)
     {
-        let since =
-            if had_ms > 0 { format!("from {}", date(had_ms)) } else { "from its start".into() };
+        let (forced, since) = match had_ms {
+            _ if from_here.iter().all(|from| from.token.is_some()) => {
+                ("this cluster", "from that promotion".into())
+            }
+            1.. => ("the source", format!("from {}", date(had_ms))),
+            _ => ("the source", "from its start".into()),
+        };
         let loss = format!(
-            "the source was promoted by force. Following it replaces the {keys} keys here, and \
-             loses what this cluster accepted {since} until its demotion at {}, if anything; take \
-             a backup first to keep that",
+            "{forced} was promoted by force. Following the source replaces the {keys} keys here, \
+             and loses what this cluster accepted {since} until its demotion at {}, if anything; \
+             take a backup first to keep that",
             date(until_ms)
         );
         return ask(round, Reason::Diverged, "diverged", &loss);

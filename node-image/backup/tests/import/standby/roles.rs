@@ -140,3 +140,19 @@ fn a_second_standby_gets_no_write_twice_when_it_changes_to_the_new_primary() {
     third.catch_up();
     assert_same("from the new primary", &third.content(), &new.content());
 }
+
+#[test]
+fn of_two_demoted_clusters_neither_may_overwrite_the_other() {
+    let (mut old, mut new) = (Cluster::form('a', (1, 0), &[]), Cluster::standby('b', (1, 0), &[]));
+    let mut agent = Agent::following(&new, old.job());
+    new.promote(Some(&old.demote()));
+    agent.process.kill();
+    old.promote(None);
+    for cluster in [&mut old, &mut new] {
+        assert_eq!(cluster.ask("SET own 1"), "OK");
+        cluster.demote();
+    }
+    let agent = Agent::following(&old, new.job());
+    assert!(agent.until_failure("AwaitingPromotion").contains("demoted too"));
+    assert_eq!(agent.figures().consent, None);
+}
