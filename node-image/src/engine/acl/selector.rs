@@ -2,6 +2,9 @@
 //!
 //! A request must satisfy all four in a single selector.
 
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
 use holdfast_store::glob;
 
 use super::commands::CommandSet;
@@ -43,6 +46,19 @@ pub struct Selector {
     keys: Vec<KeyPattern>,
     all_channels: bool,
     channels: Vec<Vec<u8>>,
+    key_hashes: Hashes,
+    channel_hashes: Hashes,
+}
+
+/// Spares a new pattern the comparison with all others.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Hashes(BTreeSet<u64>);
+
+impl Hashes {
+    /// Returns true if the pattern is certainly new.
+    fn add(&mut self, pattern: &[u8]) -> bool {
+        self.0.insert(BuildHasherDefault::<DefaultHasher>::new().hash_one(pattern))
+    }
 }
 
 impl Selector {
@@ -68,19 +84,19 @@ impl Selector {
         match rule.to_ascii_lowercase().as_slice() {
             b"allkeys" | b"~*" => {
                 self.all_keys = true;
-                self.keys.clear();
+                (self.keys, self.key_hashes) = Default::default();
             }
             b"resetkeys" => {
                 self.all_keys = false;
-                self.keys.clear();
+                (self.keys, self.key_hashes) = Default::default();
             }
             b"allchannels" | b"&*" => {
                 self.all_channels = true;
-                self.channels.clear();
+                (self.channels, self.channel_hashes) = Default::default();
             }
             b"resetchannels" => {
                 self.all_channels = false;
-                self.channels.clear();
+                (self.channels, self.channel_hashes) = Default::default();
             }
             b"alldbs" => self.databases = None,
             b"resetdbs" => self.databases = Some(Databases::default()),
@@ -121,7 +137,7 @@ impl Selector {
                     return Err(RuleError::AllChannelsAlready);
                 }
                 check_pattern(rest)?;
-                if !self.channels.iter().any(|known| known == rest) {
+                if self.channel_hashes.add(rest) || !self.channels.iter().any(|it| it == rest) {
                     self.channels.push(rest.to_vec());
                 }
                 Ok(())
@@ -139,7 +155,8 @@ impl Selector {
             return Err(RuleError::AllKeysAlready);
         }
         check_pattern(pattern)?;
-        match self.keys.iter_mut().find(|known| known.pattern == pattern) {
+        let is_new = self.key_hashes.add(pattern);
+        match self.keys.iter_mut().take_while(|_| !is_new).find(|known| known.pattern == pattern) {
             Some(known) => {
                 known.reads |= reads;
                 known.writes |= writes;
