@@ -15,6 +15,7 @@ use crate::engine::clients::pubsub::Publisher;
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::Origin;
 use crate::engine::dispatch::{self, write_lease};
+use crate::engine::scripting::functions::Functions;
 use crate::engine::search;
 use crate::engine::{
     durability, gateway, migration, persistence, reconfigure, replication, shutdown, standalone,
@@ -103,6 +104,7 @@ fn on_routing(core: &mut Core, map: Arc<SlotMap>) {
     }
     standby::on_routing(core);
     replication::marks::on_routing(core);
+    drop_libraries_if_drained(core, &before);
     migration::on_routing(core);
     search::jobs::on_routing(core);
     search::definitions::on_routing(core, &before);
@@ -117,6 +119,21 @@ fn on_routing(core: &mut Core, map: Arc<SlotMap>) {
     }
     departed_slots::on_routing(core, &before);
     core.end_stray_subscriptions();
+}
+
+/// The libraries have left with the last slots. Nobody updates those on a retained volume, which
+/// would win over the current ones after the next scale-out.
+fn drop_libraries_if_drained(core: &mut Core, before: &SlotMap) {
+    if core.functions.is_empty() || !core.config.follows_operator() {
+        return;
+    }
+    let (id, moved) = (core.routing.my_id, core.migrations.exports.closed_slots());
+    let is_drained = core.routing.slots_of(id).is_empty() && core.routing.my_primary.is_none();
+    if is_drained && !moved.is_empty() && before.slots_of(id) == moved {
+        core.functions = Functions::default();
+        core.record_effect(Origin::Client, 0, &["FUNCTION", "FLUSH"]);
+        core.end_unit();
+    }
 }
 
 /// Publishes whether the node restarted without data, which only the cluster state machine knows.
