@@ -148,6 +148,9 @@ pub(super) fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandE
             return Err(failed(&name, &why));
         }
     }
+    if let Some(why) = settings::memory_refusal(ctx.core, &config) {
+        return Err(failed("repl-backlog-size", why));
+    }
     put_in_force(ctx.core, config, &seen)?;
     settings::on_set(ctx.core, &seen);
     notices.log();

@@ -25,14 +25,36 @@ pub(crate) use spreading::{NOTICE, advance, finish, on_turn};
 
 /// The largest name and value of one entry.
 const ENTRY_BYTES_MAX: usize = 512 << 10;
+/// Clients may add this much before the catalog is trimmed, if it is not published first.
+const UNTRIMMED_BYTES_MAX: usize = 1 << 20;
+const ENTRY_OVERHEAD_BYTES: usize = 200;
 
 #[derive(Default)]
 pub(crate) struct RuntimeCatalog {
     entries: Catalog,
+    untrimmed_bytes: usize,
+    /// At least the bytes of all users, if that is known.
+    user_bytes: Option<usize>,
     spreading: spreading::Spreading,
     removals: users::Removals,
     /// The last settings of an older node.
     adopted: settings::Values,
+}
+
+impl RuntimeCatalog {
+    fn add(&mut self, change: &Catalog, bytes: usize) {
+        self.entries.merge_unbounded(change);
+        self.untrimmed_bytes += bytes + ENTRY_OVERHEAD_BYTES;
+        if self.untrimmed_bytes > UNTRIMMED_BYTES_MAX {
+            self.trim();
+        }
+    }
+
+    fn trim(&mut self) {
+        if std::mem::take(&mut self.untrimmed_bytes) > 0 {
+            self.entries.trim();
+        }
+    }
 }
 
 /// Without the operator, these commands change only one node, as in Redis.
@@ -57,6 +79,7 @@ pub(crate) fn load_at_start(core: &mut Core) {
 
 /// Takes and applies what is new in the entries of another node or of the file.
 pub(crate) fn merge(core: &mut Core, entries: &Catalog) {
+    users::before_merge(core, entries);
     let news = core.runtime.entries.merge_bounded(entries);
     settings::apply(core, &news);
     users::apply(core, &news);
@@ -65,8 +88,8 @@ pub(crate) fn merge(core: &mut Core, entries: &Catalog) {
 /// Records a change that this node has applied.
 fn record(core: &mut Core, section: Section, name: &[u8], value: &[u8]) {
     if is_on(core) && name.len() + value.len() <= ENTRY_BYTES_MAX {
-        let entries = &mut core.runtime.entries;
-        entries.merge_bounded(&entries.edit(section, [(name, Some(value))], core.now_ms));
+        let change = core.runtime.entries.edit(section, [(name, Some(value))], core.now_ms);
+        core.runtime.add(&change, name.len() + value.len());
     }
 }
 

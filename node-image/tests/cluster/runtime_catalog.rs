@@ -191,3 +191,57 @@ fn no_password_digest_is_in_a_snapshot_or_in_the_stream() {
     assert!(sent.contains("redis-ver") && sent.contains("holdfast-catalog"));
     assert!(!sent.contains(&digest) && !sent.contains("secret"));
 }
+
+#[test]
+fn a_user_that_is_deleted_and_made_again_loses_its_connections_on_every_node() {
+    let cluster = Cluster::create(2, 0, &MANAGED);
+    assert_eq!(cluster.nodes[0].ask("ACL SETUSER app on >first +ping"), "OK");
+    let mut client = cluster.nodes[1].open();
+    eventually("it logs in", || client.text("AUTH app first") == "OK");
+    assert_eq!(cluster.nodes[0].ask("ACL SETUSER app >second"), "OK");
+    until_all(&cluster, "AUTH app second", "OK");
+    assert_eq!(client.text("PING"), "PONG");
+    cluster.nodes[0].open().pipeline(b"ACL DELUSER app\r\nACL SETUSER app on >third +ping\r\n", 2);
+    until_all(&cluster, "AUTH app third", "OK");
+    assert!(client.text("PING").starts_with('!'));
+}
+
+#[test]
+fn all_users_can_be_deleted_at_once() {
+    let cluster = Cluster::create(2, 0, &MANAGED);
+    let names: Vec<_> = (0..21_000).map(|number| format!("u{number}")).collect();
+    let mut client = cluster.nodes[0].open();
+    for some in names.chunks(1000) {
+        let requests = format!("ACL SETUSER {}\r\n", some.join("\r\nACL SETUSER "));
+        client.pipeline(requests.as_bytes(), some.len());
+    }
+    until_all(&cluster, "ACL GETUSER u20999", "[flags");
+    assert_eq!(client.text(&format!("ACL DELUSER {}", names.join(" "))), "21000");
+    until_all(&cluster, "ACL USERS", "[default]");
+}
+
+#[test]
+fn a_backlog_that_would_evict_the_keys_is_refused() {
+    let cluster = Cluster::create(1, 0, &[&MANAGED[..], &["--maxmemory", "100mb"]].concat());
+    let set = |size| cluster.nodes[0].ask(&format!("CONFIG SET repl-backlog-size {size}"));
+    assert!(set("100mb").contains("spec.config.repl-backlog-size"));
+    assert_eq!(set("20mb"), "OK");
+}
+
+#[test]
+fn a_shard_that_has_given_its_last_slots_away_keeps_no_library() {
+    let stays = ["--cluster-allow-replica-migration", "no"];
+    let mut cluster = Cluster::create(2, 0, &[&MANAGED[..], &stays].concat());
+    holdfast_testkit::writes::load_library(&mut cluster.nodes[1].connect(), "moved");
+    for range in ["8192 9000", "9001 16383"] {
+        assert!(cluster.nodes[1].ask("FUNCTION LIST").contains("moved"));
+        let line =
+            format!("CLUSTER MIGRATESLOTS SLOTSRANGE {range} NODE {}", cluster.nodes[0].id());
+        eventually("the move begins", || cluster.nodes[1].ask(&line) == "OK");
+        crate::atomic_migration::wait_job(&cluster, 1);
+    }
+    cluster.nodes[1].terminate();
+    cluster.nodes[1].restart();
+    eventually("it has none", || cluster.nodes[1].ask("FUNCTION LIST") == "[]");
+    assert!(cluster.nodes[0].ask("FUNCTION LIST").contains("moved"));
+}

@@ -3,6 +3,9 @@
 //! They merge like definitions. But clients can make any number of them, so only the newest scripts
 //! and the newest deletions of users are kept. A deleted user is an empty value and not a removal,
 //! because it must not return with a volume that is older than seven days.
+//!
+//! An entry's nonce counts its deletions and its creations after those. So a deletion wins a tie,
+//! and a node notices one that was overwritten before it arrived.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -13,7 +16,10 @@ use super::{Catalog, Entry, Key, Kind, hash};
 type Bound = (usize, usize);
 
 const SCRIPTS_MAX: Bound = (1000, 2 << 20);
-const DELETED_USERS_MAX: Bound = (10_000, 1 << 20);
+const DELETED_USERS_MAX: Bound = (20_000, 2 << 20);
+/// Deletions within this time of the newest may not have spread yet, and have a higher bound.
+const FRESH_MS: u64 = 10_000;
+const FRESH_DELETIONS_MAX: Bound = (100_000, 4 << 20);
 
 /// A kind of entry. The numbers follow those of the definitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,28 +66,44 @@ impl Catalog {
     ) -> Self {
         Self::of(edits.into_iter().map(|(name, value)| {
             let key = section.key(name);
-            let next = self.entries.get(&key).map_or(0, |entry| entry.version.saturating_add(1));
-            // A deletion wins a tie.
-            let nonce = value.is_none_or(<[u8]>::is_empty).into();
+            let former = self.entries.get(&key);
+            let next = former.map_or(0, |entry| entry.version.saturating_add(1));
+            let (nonce, deletes) =
+                (former.map_or(0, |it| it.nonce), value.is_none_or(<[u8]>::is_empty));
+            let nonce = nonce.wrapping_add((deletes != (nonce % 2 == 1)).into());
             let arguments = value.map(|value| [value.to_vec()].into());
             (key, Entry { version: next.max(now_ms.unsigned_abs()), nonce, arguments })
         }))
     }
 
+    /// Whether a user was deleted and created again between this copy's entry and a later one.
+    pub fn is_recreated_in(&self, later: &Self, name: &[u8]) -> bool {
+        let key = Section::Users.key(name);
+        let both = self.entries.get(&key).zip(later.entries.get(&key));
+        both.is_some_and(|(own, later)| later > own && later.nonce / 2 != own.nonce / 2)
+    }
+
     /// [`Catalog::merge`] for runtime catalogs. They forget by number, and never by age.
     pub fn merge_bounded(&mut self, other: &Self) -> Self {
-        let news = other.missing_from(self);
-        for (key, entry) in news.entries.iter() {
-            self.set(key, Some(entry));
-        }
-        if news.section(Section::Scripts).next().is_some() {
-            self.keep_newest(Section::Scripts, |_| true, SCRIPTS_MAX);
-        }
-        let is_deleted = |entry: &Entry| entry.value().is_none_or(<[u8]>::is_empty);
-        if news.section(Section::Users).any(|(_, entry)| is_deleted(entry)) {
-            self.keep_newest(Section::Users, is_deleted, DELETED_USERS_MAX);
+        let news = self.merge_unbounded(other);
+        if !news.is_empty() {
+            self.trim();
         }
         news
+    }
+
+    /// The same without [`Catalog::trim`], which visits every entry.
+    pub fn merge_unbounded(&mut self, other: &Self) -> Self {
+        let news = other.missing_from(self);
+        news.entries.iter().for_each(|(key, entry)| self.set(key, Some(entry)));
+        news
+    }
+
+    /// Forgets the oldest scripts and deletions that exceed the bounds.
+    pub fn trim(&mut self) {
+        let is_deleted = |entry: &Entry| entry.value().is_none_or(<[u8]>::is_empty);
+        self.keep_newest(Section::Scripts, |_| true, [SCRIPTS_MAX; 2]);
+        self.keep_newest(Section::Users, is_deleted, [FRESH_DELETIONS_MAX, DELETED_USERS_MAX]);
     }
 
     pub(super) fn missing_from(&self, other: &Self) -> Self {
@@ -93,11 +115,18 @@ impl Catalog {
         self.entries.range(section.key(b"")..Key::new(0, Kind(section as u64 + 1), b""))
     }
 
-    fn keep_newest(&mut self, section: Section, counts: fn(&Entry) -> bool, bound: Bound) {
+    fn keep_newest(
+        &mut self,
+        section: Section,
+        counts: fn(&Entry) -> bool,
+        [fresh, old]: [Bound; 2],
+    ) {
         let mut all: Vec<_> = self.section(section).filter(|(_, entry)| counts(entry)).collect();
         all.sort_by_key(|(_, entry)| Reverse(entry.version));
+        let newest = all.first().map_or(0, |(_, entry)| entry.version);
         let (mut count, mut bytes) = (0, 0);
         let surplus = all.into_iter().skip_while(|(key, entry)| {
+            let bound = if newest - entry.version < FRESH_MS { fresh } else { old };
             count += 1;
             bytes += key.name.len() + entry.value().map_or(0, <[u8]>::len);
             count <= bound.0 && bytes <= bound.1
@@ -149,10 +178,12 @@ mod tests {
         set(&mut catalog, Section::Users, ("deleted", ""), 2);
         set(&mut catalog, Section::Users, ("later", "on"), 1 << 40);
         assert!(catalog.merge_bounded(&stale).is_empty());
-        let names: Vec<_> = (0..10_000).map(|number| number.to_string()).collect();
+        let names: Vec<_> = (0..25_000).map(|number| number.to_string()).collect();
         let deletions = names.iter().map(|name| (name.as_bytes(), Some(&[][..])));
         catalog.merge_bounded(&catalog.edit(Section::Users, deletions, 1 << 41));
         assert_eq!(catalog.value(Section::Users, b"deleted"), None);
-        assert_eq!(catalog.values(Section::Users).count(), 10_001);
+        assert_eq!(catalog.values(Section::Users).count(), 25_001, "they have yet to spread");
+        set(&mut catalog, Section::Users, ("later", ""), 1 << 42);
+        assert_eq!(catalog.values(Section::Users).count(), 20_000);
     }
 }

@@ -23,7 +23,7 @@ pub(crate) fn on_load(core: &mut Core, origin: Origin, sha: &str, text: &[u8]) {
             // The primary may be an older node. Any entry of a newer one wins, also a removal.
             let edit = [(sha.as_bytes(), Some(text))];
             let oldest = Catalog::default().edit(Section::Scripts, edit, 0);
-            core.runtime.entries.merge_bounded(&oldest);
+            core.runtime.add(&oldest, text.len());
         }
     }
 }

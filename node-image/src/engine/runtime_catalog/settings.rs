@@ -9,7 +9,7 @@ use holdfast_directives::why_owned;
 use holdfast_search::{Catalog, Section};
 
 use super::{is_on, merge, record, withdraw};
-use crate::config::{Directive, Name, TABLE, When, table};
+use crate::config::{Config, Directive, Name, TABLE, When, table};
 use crate::engine::core::Core;
 use crate::engine::reconfigure::set_as_one;
 
@@ -32,6 +32,17 @@ pub(crate) fn refusal(core: &Core, directive: &Directive, value: &str) -> Option
     };
     (file.named.contains(&directive.id) && !adds_events())
         .then(|| format!("the operator sets it; set spec.config.{} instead", directive.name))
+}
+
+/// Why a client may not make this change now. The backlog counts against `maxmemory` at once, on
+/// every shard, and only the operator checks that the keys of each fit beside it.
+pub(crate) fn memory_refusal(core: &Core, new: &Config) -> Option<&'static str> {
+    let (bytes, limit) = (new.size(Name::ReplBacklogSize), new.size(Name::Maxmemory));
+    let growth = bytes.saturating_sub(core.config.size(Name::ReplBacklogSize));
+    let is_large = bytes > limit / 2 || bytes > limit / 8 && core.counted_bytes() + growth > limit;
+    (is_on(core) && limit > 0 && growth > 0 && is_large).then_some(
+        "it would take the memory of keys on all shards; set spec.config.repl-backlog-size instead",
+    )
 }
 
 /// Called after a client has set these directives. On a replica, they last until it restarts.

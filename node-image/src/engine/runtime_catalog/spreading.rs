@@ -113,6 +113,7 @@ pub(crate) fn advance(core: &mut Core) {
     if let Some(learned) = core.runtime.spreading.round.collect(now_ms) {
         merge(core, &learned);
     }
+    core.runtime.trim();
     let partners = partners(core);
     let (state, published) = (&mut core.runtime.spreading, &core.shared.runtime_catalog);
     state.save.collect(now_ms);

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use holdfast_search::{Catalog, Section};
 
-use super::{ENTRY_BYTES_MAX, is_on, record, spreading, withdraw};
+use super::{ENTRY_BYTES_MAX, RuntimeCatalog, is_on, record, spreading, withdraw};
 use crate::config::secrets::hash;
 use crate::engine::acl::{self, User};
 use crate::engine::core::Core;
@@ -54,14 +54,8 @@ pub(crate) fn is_repeated(core: &mut Core, name: &[u8], rule: &[u8]) -> bool {
 pub(crate) fn put(core: &mut Core, mut user: User) -> Result<(), CommandError> {
     if is_shared(core, &user.name) {
         user.drop_repeated_selectors();
-        let (rules, entries) = (user.rules(), &core.runtime.entries);
-        let live = entries.values(Section::Users).filter(|(_, rules)| !rules.is_empty());
-        let total: usize = live.map(|(name, rules)| name.len() + rules.len()).sum();
-        let bytes = user.name.len() + rules.len();
-        // A user can always be switched off, which takes one byte more.
-        let former = entries.value(Section::Users, &user.name).map_or(0, <[u8]>::len);
-        let grows = rules.len() > former + usize::from(!user.enabled);
-        if grows && (bytes >= ENTRY_BYTES_MAX || total - former + bytes > BYTES_MAX) {
+        let rules = user.rules();
+        if !reserve(&mut core.runtime, &user, rules.len()) {
             return Err(CommandError::new(
                 "ERR The rules of ACL SETUSER may take 512 KiB for one user and 2 MiB for all; \
                  shorten them, or remove unused users with ACL DELUSER",
@@ -72,6 +66,22 @@ pub(crate) fn put(core: &mut Core, mut user: User) -> Result<(), CommandError> {
     }
     acl::put(core, user);
     Ok(())
+}
+
+/// Whether there is room for so many bytes of a user's rules.
+fn reserve(runtime: &mut RuntimeCatalog, user: &User, rule_bytes: usize) -> bool {
+    let former = runtime.entries.value(Section::Users, &user.name).map_or(0, <[u8]>::len);
+    let bytes = user.name.len() + rule_bytes;
+    // A rule that takes a permission away needs room too.
+    let limit = if former > 0 { BYTES_MAX + ENTRY_BYTES_MAX } else { BYTES_MAX };
+    let total = runtime.user_bytes.filter(|total| total + bytes <= limit).unwrap_or_else(|| {
+        let live = runtime.entries.values(Section::Users).filter(|(_, rules)| !rules.is_empty());
+        live.map(|(name, rules)| name.len() + rules.len()).sum()
+    });
+    runtime.user_bytes = Some(total + bytes);
+    // A user can always be switched off, which takes one byte more.
+    rule_bytes <= former + usize::from(!user.enabled)
+        || bytes < ENTRY_BYTES_MAX && total + bytes <= limit + former
 }
 
 /// ACL DELUSER. Returns false if there was no such user.
@@ -101,6 +111,16 @@ pub(crate) fn follow_spec(core: &mut Core, dropped: &[&[u8]]) {
         !rules.is_empty() && !is_shared(core, name)
     });
     apply(core, &core.runtime.entries.clone());
+}
+
+/// Closes the connections of the users that were deleted and created again.
+pub(super) fn before_merge(core: &mut Core, entries: &Catalog) {
+    for (name, _) in entries.values(Section::Users) {
+        core.runtime.user_bytes = None;
+        if is_shared(core, name) && core.runtime.entries.is_recreated_in(entries, name) {
+            acl::remove(core, name);
+        }
+    }
 }
 
 pub(super) fn apply(core: &mut Core, entries: &Catalog) {
