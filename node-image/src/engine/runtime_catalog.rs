@@ -37,6 +37,8 @@ pub(crate) struct RuntimeCatalog {
     user_bytes: Option<usize>,
     spreading: spreading::Spreading,
     removals: users::Removals,
+    /// When the current period began, and how many users clients have deleted in it.
+    deletions: (u64, usize),
     /// The last settings of an older node.
     adopted: settings::Values,
 }
@@ -81,8 +83,22 @@ pub(crate) fn load_at_start(core: &mut Core) {
 pub(crate) fn merge(core: &mut Core, entries: &Catalog) {
     users::before_merge(core, entries);
     let news = core.runtime.entries.merge_bounded(entries);
+    if !news.is_empty() {
+        fit_memory_limit(core);
+    }
     settings::apply(core, &news);
     users::apply(core, &news);
+}
+
+/// What each kind of entry may take. A save and the exchanges need several copies at once.
+fn share_bytes(core: &Core) -> usize {
+    core.memory.resident.limit().unwrap_or(usize::MAX) / 256
+}
+
+/// The deletions are enough for all users, and for those that were replaced in two periods.
+fn fit_memory_limit(core: &mut Core) {
+    let (deletions, bytes) = (2 * users::users_max(core), share_bytes(core));
+    core.runtime.entries.shrink(deletions, bytes);
 }
 
 /// Records a change that this node has applied.

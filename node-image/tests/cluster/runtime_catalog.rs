@@ -245,3 +245,20 @@ fn a_shard_that_has_given_its_last_slots_away_keeps_no_library() {
     eventually("it has none", || cluster.nodes[1].ask("FUNCTION LIST") == "[]");
     assert!(cluster.nodes[0].ask("FUNCTION LIST").contains("moved"));
 }
+
+#[test]
+fn the_memory_limit_bounds_the_users_and_how_fast_they_are_replaced() {
+    let args = [&MANAGED[..], &["--holdfast-memory-limit", "128mb"]].concat();
+    let cluster = Cluster::create(1, 0, &args);
+    let (mut client, names) = (cluster.nodes[0].open(), (0..2100).map(|it| format!("u{it}")));
+    eventually("it applies", || client.text("INFO memory").contains("memory_limit:134217728"));
+    let made: Vec<_> =
+        names.filter(|it| client.text(&format!("ACL SETUSER {it}")) == "OK").collect();
+    assert_eq!(made.len(), 2048);
+    assert!(client.text("ACL SETUSER more").contains("spec.resources.limits.memory"));
+    assert_eq!(client.text("ACL SETUSER u0 -get"), "OK");
+    assert_eq!(client.text(&format!("ACL DELUSER {}", made.join(" "))), "2048");
+    // More than two periods allow, because one may end meanwhile.
+    let replace = b"ACL SETUSER more\r\nACL DELUSER more\r\n".repeat(2100);
+    assert!(client.pipeline(&replace, 4200).iter().any(|reply| reply.starts_with("-TRYAGAIN")));
+}

@@ -45,6 +45,10 @@ impl Entry {
     }
 }
 
+fn is_deleted(entry: &Entry) -> bool {
+    entry.value().is_none_or(<[u8]>::is_empty)
+}
+
 impl Catalog {
     /// The value of an entry, unless it is absent or removed.
     pub fn value(&self, section: Section, name: &[u8]) -> Option<&[u8]> {
@@ -101,9 +105,14 @@ impl Catalog {
 
     /// Forgets the oldest scripts and deletions that exceed the bounds.
     pub fn trim(&mut self) {
-        let is_deleted = |entry: &Entry| entry.value().is_none_or(<[u8]>::is_empty);
         self.keep_newest(Section::Scripts, |_| true, [SCRIPTS_MAX; 2]);
         self.keep_newest(Section::Users, is_deleted, [FRESH_DELETIONS_MAX, DELETED_USERS_MAX]);
+    }
+
+    /// Keeps at most so many deletions of users, and so many bytes each of them and of scripts.
+    pub fn shrink(&mut self, deletions: usize, bytes: usize) {
+        self.keep_newest(Section::Scripts, |_| true, [(SCRIPTS_MAX.0, bytes); 2]);
+        self.keep_newest(Section::Users, is_deleted, [(deletions, bytes); 2]);
     }
 
     pub(super) fn missing_from(&self, other: &Self) -> Self {

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! Sending is not enough: closing a socket that has unread input discards its unsent output. Every
-//! wait is bounded, because the agent must never keep a node from exiting.
+//! wait is bounded, because the agent must never keep a node from exiting. The same timers tell a
+//! shutdown whether a switchover to this node is under way.
 
 use super::feed::{Replica, Stage, push};
 use super::resume::stream_end;

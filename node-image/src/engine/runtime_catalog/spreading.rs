@@ -113,6 +113,9 @@ pub(crate) fn advance(core: &mut Core) {
     if let Some(learned) = core.runtime.spreading.round.collect(now_ms) {
         merge(core, &learned);
     }
+    if core.shared.runtime_catalog.load().digest() != core.runtime.entries.digest() {
+        super::fit_memory_limit(core);
+    }
     core.runtime.trim();
     let partners = partners(core);
     let (state, published) = (&mut core.runtime.spreading, &core.shared.runtime_catalog);

@@ -15,6 +15,11 @@ use crate::messages::reply::CommandError;
 
 /// For the names and rules of all users.
 const BYTES_MAX: usize = 2 << 20;
+/// Each user needs this much of the memory limit. Every node takes a burst of them at once, with
+/// copies for the exchange, faster than it can evict keys.
+const LIMIT_BYTES_PER_USER: usize = 64 << 10;
+/// Deletions have this long to spread before later ones may displace them.
+const PERIOD_MS: u64 = 10_000;
 const REMOVALS_MAX: usize = 1024;
 /// The longest name whose deletion is recorded although this node does not know the user yet.
 const UNKNOWN_NAME_BYTES_MAX: usize = 256;
@@ -41,6 +46,18 @@ fn is_shared(core: &Core, name: &[u8]) -> bool {
     is_on(core) && !core.acl.is_configured(name)
 }
 
+pub(super) fn users_max(core: &Core) -> usize {
+    core.memory.resident.limit().unwrap_or(usize::MAX) / LIMIT_BYTES_PER_USER
+}
+
+fn has_many_deletions(core: &mut Core) -> bool {
+    let now_ms = core.shared.clock.now_ms();
+    if now_ms >= core.runtime.deletions.0 + PERIOD_MS {
+        core.runtime.deletions = (now_ms, 0);
+    }
+    core.runtime.deletions.1 >= users_max(core) / 2
+}
+
 /// For a rule that has failed: whether it removes a password that another node has removed.
 pub(crate) fn is_repeated(core: &mut Core, name: &[u8], rule: &[u8]) -> bool {
     match rule {
@@ -55,10 +72,22 @@ pub(crate) fn put(core: &mut Core, mut user: User) -> Result<(), CommandError> {
     if is_shared(core, &user.name) {
         user.drop_repeated_selectors();
         let rules = user.rules();
-        if !reserve(&mut core.runtime, &user, rules.len()) {
+        let (count, is_new) = (users_max(core), core.acl.find(&user.name).is_none());
+        if is_new && core.acl.users().len() > count {
+            return Err(CommandError::text(format!(
+                "ERR The memory limit allows {count} users; raise spec.resources.limits.memory, \
+                 or remove unused users with ACL DELUSER"
+            )));
+        } else if is_new && has_many_deletions(core) {
             return Err(CommandError::new(
-                "ERR The rules of ACL SETUSER may take 512 KiB for one user and 2 MiB for all; \
-                 shorten them, or remove unused users with ACL DELUSER",
+                "TRYAGAIN Many users were just deleted; wait 10 seconds",
+            ));
+        }
+        let bytes_max = BYTES_MAX.min(super::share_bytes(core));
+        if !reserve(&mut core.runtime, &user, rules.len(), bytes_max) {
+            return Err(CommandError::new(
+                "ERR The rules of ACL SETUSER may take 512 KiB for one user and 2 MiB for all, at \
+                 most 1/256 of the memory limit; shorten them, or remove users with ACL DELUSER",
             ));
         }
         record(core, Section::Users, &user.name, &rules);
@@ -69,11 +98,11 @@ pub(crate) fn put(core: &mut Core, mut user: User) -> Result<(), CommandError> {
 }
 
 /// Whether there is room for so many bytes of a user's rules.
-fn reserve(runtime: &mut RuntimeCatalog, user: &User, rule_bytes: usize) -> bool {
+fn reserve(runtime: &mut RuntimeCatalog, user: &User, rule_bytes: usize, bytes_max: usize) -> bool {
     let former = runtime.entries.value(Section::Users, &user.name).map_or(0, <[u8]>::len);
     let bytes = user.name.len() + rule_bytes;
     // A rule that takes a permission away needs room too.
-    let limit = if former > 0 { BYTES_MAX + ENTRY_BYTES_MAX } else { BYTES_MAX };
+    let limit = if former > 0 { bytes_max + bytes_max / 4 } else { bytes_max };
     let total = runtime.user_bytes.filter(|total| total + bytes <= limit).unwrap_or_else(|| {
         let live = runtime.entries.values(Section::Users).filter(|(_, rules)| !rules.is_empty());
         live.map(|(name, rules)| name.len() + rules.len()).sum()
@@ -90,7 +119,8 @@ pub(crate) fn remove(core: &mut Core, name: &[u8]) -> bool {
     if !is_shared(core, name) {
         return existed;
     }
-    if existed || name.len() <= UNKNOWN_NAME_BYTES_MAX {
+    if !has_many_deletions(core) && name.len() <= UNKNOWN_NAME_BYTES_MAX || existed {
+        core.runtime.deletions.1 += 1;
         record(core, Section::Users, name, b"");
         spreading::on_user_change(core);
     }
