@@ -25,15 +25,18 @@ use ::kube::ResourceExt;
 use futures::stream::{self, StreamExt};
 
 use crate::api::{Carried, RedisCluster, RedisClusterStatus};
-use crate::observe::Observation;
-use crate::plan::{BackupStep, Plan, RoleCommand, Step};
-use crate::report::{Outcome, Report};
+use crate::internal::observe::Observation;
+use crate::internal::plan::{BackupStep, Plan, RoleCommand, Step};
+use crate::internal::report::{Outcome, Report};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::lease::LeaseError;
 use crate::runtime::link::LinkError;
 use crate::runtime::metrics::{ClusterLabels, EffectLabels};
 use effect::Effect;
+
+/// The released log target, which `--log-level` filters may name.
+const LOG: &str = "holdfast::act";
 
 #[doc(hidden)]
 pub use crate::compat::act::*;
@@ -285,7 +288,7 @@ pub async fn publish(
     count_losses(ctx, observation, done);
     for event in report.events {
         if let Err(e) = perform(ctx, observation, &Effect::Publish(event)).await {
-            tracing::warn!(error = %e, "Failed to publish an event.");
+            tracing::warn!(target: LOG, error = %e, "Failed to publish an event.");
         }
     }
     let stands = ctx
@@ -380,9 +383,11 @@ async fn perform(
         _ => matches!(effect, Effect::Status(_) | Effect::Publish(_)),
     };
     match &result {
-        Ok(()) if is_routine => tracing::debug!(namespace, cluster, "Done: {}.", effect.in_prose()),
-        Ok(()) => tracing::info!(namespace, cluster, "Done: {}.", effect.in_prose()),
-        Err(e) => tracing::warn!(namespace, cluster, error = %e, "An action failed."),
+        Ok(()) if is_routine => {
+            tracing::debug!(target: LOG, namespace, cluster, "Done: {}.", effect.in_prose())
+        }
+        Ok(()) => tracing::info!(target: LOG, namespace, cluster, "Done: {}.", effect.in_prose()),
+        Err(e) => tracing::warn!(target: LOG, namespace, cluster, error = %e, "An action failed."),
     }
     let labels = EffectLabels {
         effect: effect.name().to_owned(),

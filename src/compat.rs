@@ -5,17 +5,17 @@
 pub(crate) mod root {
     #[cfg(feature = "client")]
     pub use crate::controller::reconcile;
-    pub use crate::facts as observed;
+    pub use crate::internal::facts as observed;
     #[cfg(feature = "client")]
     pub use crate::runtime::{self as world, link, logging as log, metrics, terminal};
 }
 
 pub(crate) mod validate {
-    pub use crate::validate::{DefaultImage as OpenImage, validate_partially as sift};
+    pub use crate::internal::validate::{DefaultImage as OpenImage, validate_partially as sift};
 }
 
 pub(crate) mod plan {
-    pub use crate::plan::plan_for_invalid_spec as rescue;
+    pub use crate::internal::plan::plan_for_invalid_spec as rescue;
 }
 
 pub(crate) mod resources {
@@ -23,12 +23,12 @@ pub(crate) mod resources {
 }
 
 pub(crate) mod facts {
-    pub use crate::resources::PasswordDigest;
+    pub use crate::internal::resources::PasswordDigest;
 }
 
 #[cfg(feature = "client")]
 pub(crate) mod observe {
-    pub use crate::observe::{ClusterHistory as Memory, Observation as Seen};
+    pub use crate::internal::observe::{ClusterHistory as Memory, Observation as Seen};
 
     /// Now `runtime::cache`.
     pub mod watch {
@@ -38,13 +38,13 @@ pub(crate) mod observe {
 
 #[cfg(feature = "client")]
 pub(crate) mod act {
-    pub use crate::act::{PublishState as Told, publish as tell};
+    pub use crate::internal::act::{PublishState as Told, publish as tell};
     pub use crate::runtime::events::Events;
 }
 
 #[cfg(feature = "client")]
 pub(crate) mod effect {
-    pub use crate::act::effect::{NodeCommand as Order, effects_of as in_words};
+    pub use crate::internal::act::effect::{NodeCommand as Order, effects_of as in_words};
 }
 
 #[cfg(feature = "client")]

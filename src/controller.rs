@@ -21,14 +21,14 @@ use kube::Client;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::resources::CertificatePolicy;
+use crate::internal::resources::CertificatePolicy;
+use crate::internal::validate::Defaults;
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::{Caches, FirstLists, start};
 use crate::runtime::events::Events;
 use crate::runtime::lease;
 use crate::runtime::link::Links;
 use crate::runtime::metrics::{Metrics, http};
-use crate::validate::Defaults;
 
 #[doc(hidden)]
 pub use crate::compat::controller::*;

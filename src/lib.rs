@@ -21,24 +21,31 @@
 //! The modules that need no feature are pure: they use no client, no clock and no async runtime.
 
 pub mod api;
-pub mod facts;
-pub mod plan;
-pub mod report;
-pub mod resources;
-pub mod validate;
-
-#[cfg(feature = "client")]
-pub mod act;
 #[cfg(feature = "client")]
 pub mod controller;
 #[cfg(feature = "local")]
 pub mod local;
 #[cfg(feature = "client")]
-pub mod observe;
-#[cfg(feature = "client")]
 pub mod plugin;
 #[cfg(feature = "client")]
 pub mod runtime;
+
+/// The stages of a reconcile. Their files are directly in `src`. Public only for the tests.
+#[doc(hidden)]
+#[path = ""]
+pub mod internal {
+    #[cfg(feature = "client")]
+    pub mod act;
+    pub mod facts;
+    #[cfg(feature = "client")]
+    pub mod observe;
+    pub mod plan;
+    pub mod report;
+    pub mod resources;
+    pub mod validate;
+}
+
+pub use internal::*;
 
 mod compat;
 

@@ -43,9 +43,9 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::controller::{self, ControllerError, Namespaces, Options};
+use crate::internal::validate::Defaults;
 use crate::runtime::lease::LeaseSettings;
 use crate::runtime::terminal::Printer;
-use crate::validate::Defaults;
 
 #[doc(hidden)]
 pub use crate::compat::local::*;

@@ -31,10 +31,10 @@ use std::sync::Arc;
 use ::kube::ResourceExt;
 
 use crate::api::{Carried, FINALIZER, RedisCluster, SecretKey, SecretPurpose};
-use crate::facts::{NodeView, Observed, PodFact};
+use crate::internal::facts::{NodeView, Observed, PodFact};
+use crate::internal::validate::StandbySettings;
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::{OperatorContext, now_ms};
-use crate::validate::StandbySettings;
 
 #[doc(hidden)]
 pub use crate::compat::observe::*;

@@ -69,8 +69,8 @@ pub(crate) use step::slots_text;
 
 use context::Context;
 
-use crate::facts::Observed;
-use crate::validate::ValidatedCluster;
+use crate::internal::facts::Observed;
+use crate::internal::validate::ValidatedCluster;
 
 #[doc(hidden)]
 pub use crate::compat::plan::*;

@@ -60,7 +60,7 @@ use holdfast_wire::id::ClusterId;
 use serde_json::{Value, json};
 
 use crate::api::{DeletionPolicy, LABEL_CLUSTER, LABEL_SHARD, Metadata};
-use crate::validate::ValidatedCluster;
+use crate::internal::validate::ValidatedCluster;
 
 #[doc(hidden)]
 pub use crate::compat::resources::*;

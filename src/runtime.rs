@@ -17,7 +17,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use kube::Client;
 
-use crate::validate::Defaults;
+use crate::internal::validate::Defaults;
 use cache::{Caches, ClusterKey};
 use events::Events;
 use lease::Leadership;

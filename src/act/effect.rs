@@ -8,9 +8,9 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 
 use crate::api::{Carried, FINALIZER, RedisCluster, RedisClusterStatus, SecretPurpose};
-use crate::plan::{Address, FailoverMode, SetPatch, SlotRepair, Step};
-use crate::report::EventNote;
-use crate::resources::{Connection, EXTERNAL_PORT, Kind, Object};
+use crate::internal::plan::{Address, FailoverMode, SetPatch, SlotRepair, Step};
+use crate::internal::report::EventNote;
+use crate::internal::resources::{Connection, EXTERNAL_PORT, Kind, Object};
 
 #[doc(hidden)]
 pub use crate::compat::effect::*;
@@ -45,7 +45,7 @@ pub enum Effect {
         role: &'static str,
     },
     /// Labels and annotations of a pod or a volume claim.
-    Metadata(Box<crate::plan::MetadataPatch>),
+    Metadata(Box<crate::internal::plan::MetadataPatch>),
     /// The annotation that makes the kubelet refresh a pod's mounted files.
     Refresh {
         /// Name of the pod.
@@ -67,7 +67,7 @@ pub enum Effect {
     /// A merge patch of a StatefulSet.
     PatchSet(Box<SetPatch>),
     /// A request to the backup agent, or a write of its pod or of a RedisBackup.
-    Backup(Box<crate::plan::BackupStep>),
+    Backup(Box<crate::internal::plan::BackupStep>),
     /// Deletion of the object with this uid, and of no other.
     Delete {
         /// Its kind.

@@ -21,14 +21,14 @@ use tokio::time::timeout;
 use super::effect::Deleted;
 use super::{ActError, Effect};
 use crate::api::{FIELD_MANAGER, LABEL_ROLE, RedisCluster, SecretPurpose};
-use crate::observe::{Observation, connection};
-use crate::plan::hibernation::pod_that_must_save;
-use crate::plan::{MetadataPatch, SetPatch};
-use crate::resources::{Connection, Kind, Object, owners, ownership_patch, secret};
+use crate::internal::observe::{Observation, connection};
+use crate::internal::plan::hibernation::pod_that_must_save;
+use crate::internal::plan::{MetadataPatch, SetPatch};
+use crate::internal::resources::{Connection, Kind, Object, owners, ownership_patch, secret};
+use crate::internal::validate::validate;
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::entry::Cacheable;
 use crate::runtime::cache::{Cache, ClusterKey};
-use crate::validate::validate;
 
 /// Longest wait for one answer of the API server.
 const API_DEADLINE: Duration = Duration::from_secs(5);

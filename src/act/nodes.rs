@@ -2,9 +2,12 @@
 
 use super::effect::NodeCommand;
 use super::{ActError, Effect};
-use crate::observe::{Observation, endpoint};
+use crate::internal::observe::{Observation, endpoint};
 use crate::runtime::OperatorContext;
 use crate::runtime::link::LinkError;
+
+/// The released log target, which `--log-level` filters may name.
+const LOG: &str = "holdfast::act::nodes";
 
 pub(super) async fn send(
     ctx: &OperatorContext,
@@ -34,7 +37,8 @@ pub(super) async fn send(
     let boot_id = pod.and_then(|pod| pod.view.state()).map(|state| state.boot_id.as_str());
     match ctx.links.send_to_process(&at, password, token, (&node_id, boot_id), &cmd).await {
         Ok(redis::Value::SimpleString(part)) if part.starts_with("IGNORED") => {
-            tracing::info!(pod = command.at.pod, answer = part, "A node ignored a command.");
+            let pod = &command.at.pod;
+            tracing::info!(target: LOG, pod, answer = part, "A node ignored a command.");
             Ok(())
         }
         Ok(_) => Ok(()),

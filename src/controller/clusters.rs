@@ -25,18 +25,18 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::act::PublishState;
 use crate::api::RedisCluster;
 use crate::api::conditions::{ConditionType, STANDBY};
 use crate::controller::reconcile::{Pass, ReconcileError, reconcile_with_policy};
-use crate::observe::ClusterHistory;
-use crate::plan::Plan;
-use crate::report::standby_needs_user;
-use crate::resources::CertificatePolicy;
+use crate::internal::act::PublishState;
+use crate::internal::observe::ClusterHistory;
+use crate::internal::plan::Plan;
+use crate::internal::report::standby_needs_user;
+use crate::internal::resources::CertificatePolicy;
+use crate::internal::validate::{StandbySettings, fnv64};
 use crate::runtime::cache::{ClusterKey, FirstLists};
 use crate::runtime::metrics::{ClusterLabels, ConditionLabels};
 use crate::runtime::{OperatorContext, now_ms};
-use crate::validate::{StandbySettings, fnv64};
 
 /// Time to the next reconcile while something has just changed.
 const SOON: Duration = Duration::from_millis(200);
@@ -363,7 +363,7 @@ fn forget(ctx: &OperatorContext, key: &ClusterKey) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::{Step, Waiting, WaitingFor};
+    use crate::internal::plan::{Step, Waiting, WaitingFor};
 
     fn waiting(message: &str) -> Pass {
         let waiting = Waiting {

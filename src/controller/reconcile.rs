@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use holdfast_wire::backup_agent::State;
 
-use crate::act::{self, ActError, PublishState, write_ahead};
 use crate::api::conditions::STANDBY;
 use crate::api::{BootstrapStage, RedisClusterStatus, StandbyStage};
-use crate::observe::{self, ClusterHistory, Observation, ObserveError};
-use crate::plan::backup::has_agent;
-use crate::plan::{Plan, Step, plan, plan_for_invalid_spec, role_commands};
-use crate::report::{report, report_invalid};
-use crate::resources::{CertificatePolicy, agent_name};
+use crate::internal::act::{self, ActError, PublishState, write_ahead};
+use crate::internal::observe::{self, ClusterHistory, Observation, ObserveError};
+use crate::internal::plan::backup::has_agent;
+use crate::internal::plan::{Plan, Step, plan, plan_for_invalid_spec, role_commands};
+use crate::internal::report::{report, report_invalid};
+use crate::internal::resources::{CertificatePolicy, agent_name};
+use crate::internal::validate::{ValidatedCluster, validate_partially};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
-use crate::validate::{ValidatedCluster, validate_partially};
 
 /// Why a reconcile ended early. Completed steps stay, and the next reconcile continues from there.
 #[derive(Debug, thiserror::Error)]

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Observed, PodFact};
-use crate::resources::Kind;
+use crate::internal::resources::Kind;
 
 /// The field of the live ConfigMap.
 pub(crate) const POD_RESOURCES: &str = "podResources";

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use super::{AgentFact, BackupFacts, Observed, Obstacle, ObstacleKind};
-use crate::resources::{Kind, standby_agent_name};
+use crate::internal::resources::{Kind, standby_agent_name};
 
 /// The field that the observe stage adds to the live StatefulSet: `pod`, an [`AgentFact`], and
 /// `obstacle`, the object and Kubernetes' reason why that pod does not run.

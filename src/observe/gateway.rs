@@ -7,8 +7,8 @@ use super::kube::fact;
 use super::obstacles::Suspect;
 use super::ownership::is_own;
 use crate::api::RedisCluster;
-use crate::facts::{GATEWAY_PODS, ObjectFact};
-use crate::resources::{Kind, gateway_name, is_gateway_pod};
+use crate::internal::facts::{GATEWAY_PODS, ObjectFact};
+use crate::internal::resources::{Kind, gateway_name, is_gateway_pod};
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::{OperatorContext, now_ms};
 

@@ -21,17 +21,20 @@ use crate::api::{
     LABEL_SHARD, LABEL_TEMPLATE, LABEL_ZONE, RedisCluster,
 };
 use crate::api::{SecretPurpose, quantity};
-use crate::facts::{
+use crate::internal::facts::{
     ContainerFact, EndedContainer, MachineFact, MemoryResources, NodeView, ObjectFact, Observed,
     OomKill, PodFact, StatefulSetFact, VolumeFact,
 };
-use crate::resources::{
+use crate::internal::resources::{
     AGAINST_PRUNING, Kind, arbiter_pod_name, arbiters_name, claim_name, pod_name,
 };
+use crate::internal::validate::PasswordSource;
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::entry::{Cacheable, is_empty_data};
 use crate::runtime::cache::{Caches, ClusterKey};
-use crate::validate::PasswordSource;
+
+/// The released log target, which `--log-level` filters may name.
+const LOG: &str = "holdfast::observe::kube";
 
 /// Name of the node's container in its pod.
 pub(super) const CONTAINER: &str = "node";
@@ -269,8 +272,9 @@ pub(super) fn objects(
     facts.extend(own(Kind::Service, caches.services.of(key), cluster));
     facts.extend(own(Kind::NetworkPolicy, caches.network_policies.of(key), cluster));
     facts.extend(own(Kind::PodDisruptionBudget, caches.budgets.of(key), cluster));
-    let others = [arbiters_name(&key.name), crate::resources::standby_agent_name(&key.name)];
-    let names = crate::resources::agent_names(&key.name).into_iter().chain(others);
+    let others =
+        [arbiters_name(&key.name), crate::internal::resources::standby_agent_name(&key.name)];
+    let names = crate::internal::resources::agent_names(&key.name).into_iter().chain(others);
     let sets = names.filter_map(|name| caches.stateful_sets.get(key, &name));
     facts.extend(own(Kind::StatefulSet, sets.collect(), cluster));
     facts
@@ -365,7 +369,10 @@ pub(super) async fn kube_nodes(
         match kube_node(ctx, &name).await {
             Ok(fact) => Some((name, fact)),
             Err(e) => {
-                tracing::warn!(machine = name, error = %e, "Failed to read a Kubernetes node.");
+                tracing::warn!(
+                    target: LOG, machine = name, error = %e,
+                    "Failed to read a Kubernetes node."
+                );
                 None
             }
         }

@@ -15,10 +15,13 @@ use redis::Value;
 use tokio::sync::Semaphore;
 
 use super::history::{ClusterHistory, LateAnswers};
-use crate::facts::{NodeView, PodFact};
+use crate::internal::facts::{NodeView, PodFact};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::link::{Endpoint, LinkError, Links};
+
+/// The released log target, which `--log-level` filters may name.
+const LOG: &str = "holdfast::observe::nodes";
 
 /// Control port of every pod.
 const CONTROL_PORT: u16 = 16380;
@@ -74,6 +77,7 @@ pub(super) async fn ask_all(
                 let for_ms = history.silent(&pod.uid);
                 if for_ms == 0 {
                     tracing::info!(
+                        target: LOG,
                         namespace = key.namespace, cluster = key.name, pod = pod.name,
                         error = %why, "A node does not respond."
                     );

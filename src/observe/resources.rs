@@ -10,8 +10,8 @@ use serde_json::json;
 
 use super::kube::CONTAINER;
 use crate::api::{ANNOTATION_RESOURCES, quantity};
-use crate::facts::{Amounts, ObjectFact, POD_RESOURCES, PodResources};
-use crate::resources::Kind;
+use crate::internal::facts::{Amounts, ObjectFact, POD_RESOURCES, PodResources};
+use crate::internal::resources::Kind;
 use crate::runtime::cache::entry::RESIZE_CONDITIONS;
 
 /// Adds the facts to the live ConfigMap.

@@ -18,11 +18,11 @@ use super::hibernation::{Stage, stage};
 use super::topology::Member;
 use super::{Context, Plan, Step, WaitingFor};
 use crate::api::{BootstrapStage, RedisBackup, RedisBackupStatus};
-use crate::facts::{ObjectFact, Observed};
-use crate::resources::{
+use crate::internal::facts::{ObjectFact, Observed};
+use crate::internal::resources::{
     Kind, Object, agent_client_port, agent_name_with_nodes, agent_names, agent_objects_keeping,
 };
-use crate::validate::ValidatedCluster;
+use crate::internal::validate::ValidatedCluster;
 pub(crate) use schedule::due;
 
 /// How long the agent outlives the nodes of a hibernating cluster. It uploads every 3 s, and the

@@ -7,7 +7,7 @@
 use holdfast_wire::state::NodeState;
 
 use super::{Context, Plan, Step, gateway};
-use crate::resources::{Kind, connection, is_within};
+use crate::internal::resources::{Kind, connection, is_within};
 
 pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
     let (cluster, observed) = (context.cluster, context.observed);

@@ -10,9 +10,9 @@ use super::storage::{Change, stateful_sets::former_pods};
 use super::topology::{Member, Topology, shards_to_keep};
 use super::waiting::WaitingFor;
 use crate::api::Carried;
-use crate::facts::{NodeView, Observed, PodFact, StatefulSetFact, VolumeFact};
-use crate::resources::{TEMPLATE_VERSION, revision};
-use crate::validate::ValidatedCluster;
+use crate::internal::facts::{NodeView, Observed, PodFact, StatefulSetFact, VolumeFact};
+use crate::internal::resources::{TEMPLATE_VERSION, revision};
+use crate::internal::validate::ValidatedCluster;
 
 pub(super) struct Context<'a> {
     pub(super) cluster: &'a ValidatedCluster,

@@ -17,12 +17,12 @@ use super::storage::stateful_sets::{as_it_stands, recreate};
 use super::tls::Transition;
 use super::{Context, Plan, arbiters, connection, deletion, gateway};
 use crate::api::{DeletionPolicy, ExternalKind, RetentionPolicy, SecretPurpose};
-use crate::facts::{CertificateFact, ObjectFact, TakenName};
-use crate::resources::{
+use crate::internal::facts::{CertificateFact, ObjectFact, TakenName};
+use crate::internal::resources::{
     Kind, Object, agent_name_with_nodes, foundations, is_optional_service, is_within, lacks_tls,
     pod_of_external, standby_agent_objects, stateful_set, stateful_set_at,
 };
-use crate::validate::{PasswordSource, ValidatedCluster};
+use crate::internal::validate::{PasswordSource, ValidatedCluster};
 
 /// A finalizer is needed only where a policy asks for more than owner references do.
 pub(super) fn needs_finalizer(cluster: &ValidatedCluster) -> bool {

@@ -20,11 +20,11 @@ use holdfast_wire::state::NodeState;
 
 use super::{Context, Plan, Step, WaitingFor};
 use crate::api::SecretKey;
-use crate::facts::{ObjectFact, Observed, PodFact};
-use crate::resources::{
+use crate::internal::facts::{ObjectFact, Observed, PodFact};
+use crate::internal::resources::{
     Kind, PasswordRecord, users_in, users_name, users_text, users_with, with_former_digests,
 };
-use crate::validate::{PasswordSource, ValidatedCluster};
+use crate::internal::validate::{PasswordSource, ValidatedCluster};
 
 /// The node's default `password-file-grace`.
 const GRACE_SECONDS: i64 = 300;

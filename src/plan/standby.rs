@@ -15,9 +15,9 @@ use super::tls::directive;
 use super::topology::Topology;
 use super::{Address, BackupStep, Context, Plan, Step, backup};
 use crate::api::{StandbyStage, StandbyStatus};
-use crate::facts::{Observed, PodFact};
-use crate::resources::{Kind, config_map_with_term, standby_agent_name};
-use crate::validate::ValidatedCluster;
+use crate::internal::facts::{Observed, PodFact};
+use crate::internal::resources::{Kind, config_map_with_term, standby_agent_name};
+use crate::internal::validate::ValidatedCluster;
 
 /// `HOLDFAST SEAL` or `HOLDFAST PROMOTE`. The released enum [`Step`] cannot grow.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use holdfast_wire::slot::SlotSet;
 use serde::Serialize;
 
 use crate::api::{Carried, SecretPurpose};
-use crate::resources::{Connection, Object};
+use crate::internal::resources::{Connection, Object};
 
 /// A node's address, and the node ID expected there.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -155,7 +155,7 @@ pub enum Step {
     /// Add or remove the owner reference of a rendered object.
     SetOwner {
         /// Its kind.
-        kind: crate::resources::Kind,
+        kind: crate::internal::resources::Kind,
         /// Its name.
         name: String,
         /// Its uid.
@@ -166,7 +166,7 @@ pub enum Step {
     /// Delete a rendered object that is no longer wanted.
     DeleteObject {
         /// Its kind.
-        kind: crate::resources::Kind,
+        kind: crate::internal::resources::Kind,
         /// Its name.
         name: String,
         /// Its uid.

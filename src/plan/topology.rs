@@ -21,8 +21,8 @@ use holdfast_wire::slot::SlotSet;
 use holdfast_wire::state::{BootState, NodeRole, NodeState, PeerState};
 
 use super::step::Address;
-use crate::facts::{Observed, PodFact};
-use crate::resources::parse_pod_name;
+use crate::internal::facts::{Observed, PodFact};
+use crate::internal::resources::parse_pod_name;
 
 /// A node that answered.
 pub(crate) struct Member<'a> {
@@ -272,7 +272,9 @@ fn parse_id(text: &str) -> Option<NodeId> {
 }
 
 pub(super) fn member(pod: &PodFact) -> Option<Member<'_>> {
-    let crate::facts::NodeView::Answered { state, for_ms } = &pod.view else { return None };
+    let crate::internal::facts::NodeView::Answered { state, for_ms } = &pod.view else {
+        return None;
+    };
     let id = parse_id(&state.node_id)?;
     let peers = state.peers.iter().filter_map(|peer| Some((parse_id(&peer.node_id)?, peer)));
     let is_replica = state.role == NodeRole::Replica;

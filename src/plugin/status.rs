@@ -159,7 +159,7 @@ pub(super) fn whole(current: &Current, verbose: bool, colours: bool) -> String {
         let _ = writeln!(text, "TLS: the certificate is valid until {}", certificate.not_after);
     }
     if !status.node_image.is_empty() && status.current_revision == status.target_revision {
-        let image = crate::validate::image(&cluster.spec.image, &status.node_image);
+        let image = crate::internal::validate::image(&cluster.spec.image, &status.node_image);
         let _ = writeln!(text, "Every pod runs {image}");
     }
     if !status.newer_node_image.is_empty() {

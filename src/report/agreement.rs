@@ -9,10 +9,10 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, SlotSet};
 use holdfast_wire::state::{BootState, PeerState};
 
-use crate::facts::{Observed, building, describe_build};
-use crate::plan::topology::{Member, Topology};
-use crate::resources::pod_name;
-use crate::validate::ValidatedCluster;
+use crate::internal::facts::{Observed, building, describe_build};
+use crate::internal::plan::topology::{Member, Topology};
+use crate::internal::resources::pod_name;
+use crate::internal::validate::ValidatedCluster;
 
 /// The first difference between the nodes and the spec, or among the nodes.
 pub(super) fn first_difference(

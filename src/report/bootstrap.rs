@@ -11,10 +11,10 @@ use holdfast_wire::backup_agent::{Progress, State};
 use super::backup::{LASTING, failed};
 use super::conditions::{Facts, Judgement, no, yes};
 use crate::api::{BackupPhase, BootstrapStage, BootstrapStatus, RequestResult, TransferProgress};
-use crate::facts::{Observed, too_old};
-use crate::plan::{Plan, Step, WaitingFor};
-use crate::resources::{Kind, agent_name};
-use crate::validate::{BackupSettings, ValidatedCluster};
+use crate::internal::facts::{Observed, too_old};
+use crate::internal::plan::{Plan, Step, WaitingFor};
+use crate::internal::resources::{Kind, agent_name};
+use crate::internal::validate::{BackupSettings, ValidatedCluster};
 
 const EDIT_IGNORED: &str = "spec.bootstrap was edited after its data was loaded, which has no \
     effect: the cluster keeps its data. Undo the edit or remove spec.bootstrap. To load other \

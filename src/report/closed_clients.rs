@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use holdfast_wire::state::ClosedClients;
 
 use super::events::{EventNote, note};
-use crate::facts::Observed;
+use crate::internal::facts::Observed;
 
 /// For each limit, the event's reason and what follows the pod's name in its message.
 const LIMITS: [(&str, &str); 5] = [

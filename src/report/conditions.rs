@@ -14,12 +14,12 @@ use super::durability::write_failure;
 use super::incidents::IncidentLog;
 pub(super) use super::verdict::{Verdict, merge};
 use crate::api::conditions::ConditionType;
-use crate::facts::Observed;
-use crate::plan::memory::Settings;
-use crate::plan::topology::{Leader, Member, Topology};
-use crate::plan::{Plan, Step, Waiting, WaitingFor, gateway};
-use crate::resources::{Kind, configuration};
-use crate::validate::ValidatedCluster;
+use crate::internal::facts::Observed;
+use crate::internal::plan::memory::Settings;
+use crate::internal::plan::topology::{Leader, Member, Topology};
+use crate::internal::plan::{Plan, Step, Waiting, WaitingFor, gateway};
+use crate::internal::resources::{Kind, configuration};
+use crate::internal::validate::ValidatedCluster;
 
 /// The inputs from which the conditions are computed.
 pub(super) struct Facts<'f, 'a> {
@@ -230,7 +230,7 @@ impl<'f, 'a> Facts<'f, 'a> {
             return no("NotFormed", "the cluster is being created");
         }
         for shard in 0..self.cluster.shards {
-            let name = crate::resources::shard_name(&self.cluster.name, shard);
+            let name = crate::internal::resources::shard_name(&self.cluster.name, shard);
             let leader = match self.topology.leader(shard) {
                 Leader::Member(leader) if leader.is_serving_primary() => leader,
                 Leader::Nobody => continue,

@@ -4,9 +4,9 @@ use holdfast_wire::state::NodeState;
 
 use super::conditions::{Facts, Judgement};
 use crate::api::SecretKey;
-use crate::plan::{Step, passwords};
-use crate::resources::{Kind, users_text};
-use crate::validate::PasswordSource;
+use crate::internal::plan::{Step, passwords};
+use crate::internal::resources::{Kind, users_text};
+use crate::internal::validate::PasswordSource;
 
 impl<'f> Facts<'f, '_> {
     pub(super) fn credentials_applied(&self) -> Judgement {

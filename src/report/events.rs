@@ -6,8 +6,8 @@
 use super::Outcome;
 use crate::api::RedisClusterStatus;
 use crate::api::conditions::ConditionType;
-use crate::facts::Observed;
-use crate::plan::{FailoverMode, Step, slots_text};
+use crate::internal::facts::Observed;
+use crate::internal::plan::{FailoverMode, Step, slots_text};
 
 /// One event.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 use super::conditions::{Facts, Judgement, NEEDS_A_PERSON, no};
 use super::events::{EventNote, note};
 use crate::api::conditions::ConditionType;
-use crate::plan::hibernation::{Stage, stage};
-use crate::plan::{EditCause, SetChange, SetPatch};
+use crate::internal::plan::hibernation::{Stage, stage};
+use crate::internal::plan::{EditCause, SetChange, SetPatch};
 
 const DOWN: &str = "the cluster is hibernated; set spec.hibernate to false to start it";
 

@@ -15,11 +15,13 @@ use holdfast_wire::standby::{StandbyState, first_term, parse_token, token};
 
 use super::date;
 use crate::api::{PromotionStatus, StandbyStage, StandbyStatus, ms_of};
-use crate::facts::Observed;
-use crate::plan::hibernation::{Stage, stage};
-use crate::plan::standby::{self, state_of, term_of, too_old, unrecorded_term, written_term};
-use crate::plan::topology::{Member, Topology};
-use crate::validate::ValidatedCluster;
+use crate::internal::facts::Observed;
+use crate::internal::plan::hibernation::{Stage, stage};
+use crate::internal::plan::standby::{
+    self, state_of, term_of, too_old, unrecorded_term, written_term,
+};
+use crate::internal::plan::topology::{Member, Topology};
+use crate::internal::validate::ValidatedCluster;
 
 /// How far `completeUntil` or the lag may move before that alone is written.
 const FIGURES_MS: u64 = 10_000;

@@ -14,9 +14,9 @@ use super::role::Role;
 use super::verdict::condition;
 use crate::api::conditions::STANDBY;
 use crate::api::{RedisClusterStatus, StandbyStage, StandbyStatus, ms_of};
-use crate::facts::too_old;
-use crate::plan::hibernation::{Stage, stage};
-use crate::plan::standby;
+use crate::internal::facts::too_old;
+use crate::internal::plan::hibernation::{Stage, stage};
+use crate::internal::plan::standby;
 
 /// The reasons that need the user, apart from those that an import has too.
 const BLOCKED: [&str; 6] = [

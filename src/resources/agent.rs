@@ -18,7 +18,7 @@ use super::{
 };
 use crate::api::quantity::{self, Amount};
 use crate::api::{AgentPod, BootstrapStage, LABEL_REVISION, RedisBackup, Resources, SecretPurpose};
-use crate::validate::ValidatedCluster;
+use crate::internal::validate::ValidatedCluster;
 use job::Mounts;
 
 pub(super) const APP_NAME: &str = "holdfast-agent";

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::api::ANNOTATION_APPLIED;
-use crate::validate::fnv64;
+use crate::internal::validate::fnv64;
 
 /// The kinds that the operator renders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

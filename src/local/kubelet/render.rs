@@ -71,7 +71,7 @@ pub(super) fn command(
     let first = program.next().cloned().unwrap_or_default();
     let mut arguments: Vec<String> =
         program.map(|part| part.to_string_lossy().into_owned()).collect();
-    let is_agent = container["command"][0] == crate::resources::AGENT_PROGRAM;
+    let is_agent = container["command"][0] == crate::internal::resources::AGENT_PROGRAM;
     if is_agent {
         arguments.pop();
         arguments.push("backup".to_owned());
@@ -96,7 +96,7 @@ pub(super) fn command(
 
 /// The file that replaces DNS, for a gateway.
 fn hosts_file(settings: &Settings, pod: &Value, container: &Value) -> Option<PathBuf> {
-    let is_gateway = container["args"][0] == crate::resources::GATEWAY;
+    let is_gateway = container["args"][0] == crate::internal::resources::GATEWAY;
     is_gateway.then(|| pod_folder(settings, pod).join("hosts"))
 }
 

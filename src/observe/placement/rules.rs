@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{
 use kube::ResourceExt;
 
 use crate::api::Scheduling;
-use crate::facts::HostHealth;
+use crate::internal::facts::HostHealth;
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 

@@ -5,8 +5,8 @@ use kube::ResourceExt;
 
 use crate::api::conditions::STANDBY;
 use crate::api::{Mode, RedisCluster, StandbyStatus, ms_of};
-use crate::report::standby_needs_user;
-use crate::validate::StandbySettings;
+use crate::internal::report::standby_needs_user;
+use crate::internal::validate::StandbySettings;
 
 /// The writers would wait this long for a standby of a live source.
 const LAG_SECONDS_MAX: i64 = 5;

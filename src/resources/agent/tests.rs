@@ -1,8 +1,8 @@
 //! Tests of the agent's pod.
 
 use super::*;
-use crate::resources::tests::cluster;
-use crate::validate::{Defaults, validate};
+use crate::internal::resources::tests::cluster;
+use crate::internal::validate::{Defaults, validate};
 
 fn template(cluster: &ValidatedCluster, live_revision: &str) -> Value {
     let metadata = json!({"labels": {LABEL_REVISION: live_revision}});

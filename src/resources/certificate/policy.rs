@@ -5,7 +5,7 @@
 
 use super::service_names;
 use crate::api::IssuerRef;
-use crate::validate::{InvalidSpec, ValidatedCluster};
+use crate::internal::validate::{InvalidSpec, ValidatedCluster};
 
 /// What a RedisCluster may request. The default allows everything.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,7 +93,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::resources::tests::cluster;
+    use crate::internal::resources::tests::cluster;
 
     #[test]
     fn only_the_listed_issuers_and_names_are_allowed() {

@@ -65,6 +65,10 @@ fn collect(stream: TokenStream, depth: usize, names: &mut Vec<String>) {
             reached = if is(at, "crate") { 0 } else { reached.saturating_sub(1) };
             at += 3;
         }
+        // The operator's stages are layers, although they share one module.
+        if at > start && is(at, "internal") && is(at + 1, ":") {
+            at += 3;
+        }
         match &tokens[at] {
             token if at > start && reached == 0 && !is_alias_export(&tokens, start) => {
                 names.extend(first_segments(token));
@@ -110,6 +114,7 @@ fn every_form_of_an_upward_import_is_found() {
     let check = |text| faults(text, &["low", "file"], &["high", "low", "base"]);
     for text in [
         "use crate::high::Thing;",
+        "use crate::internal::high::Thing;",
         "use crate::{base::A, high::{B, C}};",
         "use super::super::high;",
         "fn f() { crate::high::g(); }",
