@@ -1,32 +1,28 @@
 //! The act stage: carries out the steps of a plan, and makes no decisions.
 //!
-//! Each step is translated into effects (`effect.rs`, pure). Every effect goes through [`perform`],
-//! the only place where a reconcile changes anything:
-//!
-//! ```text
-//!   Step ──effects_of──> Effect ──perform──> API server (kube.rs) or node (nodes.rs)
-//! ```
+//! A step goes to the API server or an agent (`kube.rs`), or becomes commands (`effect.rs`) for
+//! nodes (`nodes.rs`). Each such effect goes through [`perform`], and so do the status and the
+//! events. It is the only place where a reconcile changes anything.
 //!
 //! No effect is performed after the leader's Lease has expired. The steps of a plan are
 //! independent, so a failed step does not stop the others. The exception is a status record that
 //! must be durable before anything depends on it. A node that does not answer one command gets no
 //! more in the same reconcile.
 
-pub mod effect;
+pub(crate) mod effect;
 mod kube;
 mod nodes;
-pub(crate) mod write_ahead;
+mod write_ahead;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ::kube::ResourceExt;
 use futures::stream::{self, StreamExt};
 
-use crate::api::{Carried, RedisCluster, RedisClusterStatus};
-use crate::internal::observe::Observation;
-use crate::internal::plan::{BackupStep, Plan, RoleCommand, Step};
+use crate::api::{Carried, RedisClusterStatus};
+use crate::internal::observe::{Observation, taken_names};
+use crate::internal::plan::{BackupStep, Plan, Step};
 use crate::internal::report::{Outcome, Report};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
@@ -37,9 +33,6 @@ use effect::Effect;
 
 /// The released log target, which `--log-level` filters may name.
 const LOG: &str = "holdfast::act";
-
-#[doc(hidden)]
-pub use crate::compat::act::*;
 
 /// Why an effect did not happen, or may not have happened.
 #[derive(Debug, thiserror::Error)]
@@ -155,42 +148,44 @@ pub struct PublishState {
     withheld_since: Option<Instant>,
 }
 
-impl PublishState {
-    /// Adds the incidents and used consents of a failed write. They may never be observed again.
-    pub(crate) fn restore_incidents(&self, object: &mut Arc<RedisCluster>) {
-        if let Some((uid, unwritten)) = &self.unwritten
-            && *uid == object.metadata.uid
-            && let Some(status) = &mut Arc::make_mut(object).status
-        {
-            status.last_served.clone_from(&unwritten.last_served);
-            status.data_losses.clone_from(&unwritten.data_losses);
-            status.oom_kills.clone_from(&unwritten.oom_kills);
-            status.used_consents.clone_from(&unwritten.used_consents);
-        }
-    }
-}
-
-/// Sends these commands concurrently. A failure is logged, and the next reconcile tries again.
-pub(crate) async fn change_role(
+/// Carries out a plan, except for its `withheld` steps. A step that would create an object first
+/// has its name looked up, and becomes a wait of the plan if that is taken.
+pub(crate) async fn act(
     ctx: &OperatorContext,
     observation: &Observation,
-    commands: Vec<RoleCommand>,
-) {
-    let send = |RoleCommand { on, name, term }| async move {
-        let args = vec!["HOLDFAST".to_owned(), name.to_owned(), term];
-        let command = effect::NodeCommand { at: on, words: args, already: &[] };
-        let _ = perform(ctx, observation, &Effect::Order(command)).await;
+    plan: &mut Plan,
+    withheld: &[Step],
+) -> Outcome {
+    let permitted = |steps: &[Step]| -> Vec<Step> {
+        steps.iter().filter(|step| !withheld.contains(step)).cloned().collect()
     };
-    stream::iter(commands).for_each_concurrent(NODES_AT_ONCE, send).await;
+    // A busy node refuses these routinely, and the condition `Standby` shows their progress.
+    let roles: Vec<_> = plan.steps.extract_if(.., |step| step.changes_role()).collect();
+    in_sequence(ctx, observation, &roles, &mut Outcome::default()).await;
+    let mut outcome = Outcome::default();
+    // The lookups must not delay a failover.
+    let urgent = plan.steps.iter().take_while(|step| is_for_nodes(step)).count();
+    in_sequence(ctx, observation, &permitted(&plan.steps[..urgent]), &mut outcome).await;
+    let taken = taken_names(ctx, observation, plan).await;
+    plan.skip_taken_names(&taken, &observation.key.name, &observation.observed);
+    in_sequence(ctx, observation, &permitted(&plan.steps[urgent..]), &mut outcome).await;
+    outcome
 }
 
-/// Carries out a plan: API server steps in order, and consecutive steps for nodes or for their
-/// mounted files concurrently.
-pub async fn act(ctx: &OperatorContext, observation: &Observation, plan: &Plan) -> Outcome {
-    let mut outcome = Outcome::default();
-    let mut rest = plan.steps.as_slice();
+fn is_for_nodes(step: &Step) -> bool {
+    !effect::node_commands(step).is_empty()
+}
+
+/// Carries out API server steps in order, and consecutive steps for nodes or for their mounted
+/// files concurrently.
+pub(crate) async fn in_sequence(
+    ctx: &OperatorContext,
+    observation: &Observation,
+    mut rest: &[Step],
+    outcome: &mut Outcome,
+) {
     let is_concurrent =
-        |step: &&Step| effect::is_for_nodes(step) || matches!(step, Step::RefreshMounts { .. });
+        |step: &&Step| is_for_nodes(step) || matches!(step, Step::RefreshMounts { .. });
     while let Some(first) = rest.first() {
         let for_nodes = rest.iter().take_while(is_concurrent).count();
         let (batch, later) = rest.split_at(for_nodes.max(1));
@@ -206,7 +201,6 @@ pub async fn act(ctx: &OperatorContext, observation: &Observation, plan: &Plan) 
             break;
         }
     }
-    outcome
 }
 
 /// Carries out steps concurrently. Each node gets its own commands in order. Returns each step's
@@ -216,20 +210,22 @@ async fn carry_out(
     observation: &Observation,
     steps: &[Step],
 ) -> Vec<Option<String>> {
-    let mut by_pod: BTreeMap<Option<String>, Vec<(usize, Effect)>> = BTreeMap::new();
+    let mut by_pod: BTreeMap<Option<String>, Vec<(usize, Effect<'_>)>> = BTreeMap::new();
     let mut tried = vec![0; steps.len()];
     for (index, step) in steps.iter().enumerate() {
-        for effect in effect::effects_of(step, &observation.object) {
-            tried[index] += 1;
-            let target = match &effect {
-                Effect::Refresh { uid, .. } => Some(uid.clone()),
-                other => other.pod(),
-            };
-            by_pod.entry(target).or_default().push((index, effect));
+        let commands = effect::node_commands(step);
+        tried[index] = commands.len();
+        if commands.is_empty() {
+            let pod = if let Step::RefreshMounts { uid, .. } = step { Some(uid) } else { None };
+            by_pod.entry(pod.cloned()).or_default().push((index, Effect::Step(step)));
+        }
+        for command in commands {
+            let pod = Some(command.at.pod.clone());
+            by_pod.entry(pod).or_default().push((index, Effect::Command(command)));
         }
     }
-    let published =
-        by_pod.into_values().map(|effects| perform_on_target(ctx, observation, effects));
+    let published: Vec<_> =
+        by_pod.into_values().map(|effects| perform_on_target(ctx, observation, effects)).collect();
     let published: Vec<_> = stream::iter(published).buffer_unordered(NODES_AT_ONCE).collect().await;
     let mut failures: Vec<Vec<String>> = vec![Vec::new(); steps.len()];
     for (index, why) in published.into_iter().flatten() {
@@ -248,7 +244,7 @@ async fn carry_out(
 async fn perform_on_target(
     ctx: &OperatorContext,
     observation: &Observation,
-    effects: Vec<(usize, Effect)>,
+    effects: Vec<(usize, Effect<'_>)>,
 ) -> Vec<(usize, String)> {
     let mut failed = Vec::new();
     let mut is_dumb = false;
@@ -287,7 +283,7 @@ pub async fn publish(
     keep_recorded(&mut status, done);
     count_losses(ctx, observation, done);
     for event in report.events {
-        if let Err(e) = perform(ctx, observation, &Effect::Publish(event)).await {
+        if let Err(e) = perform(ctx, observation, &Effect::Event(&event)).await {
             tracing::warn!(target: LOG, error = %e, "Failed to publish an event.");
         }
     }
@@ -305,7 +301,7 @@ pub async fn publish(
         return Ok(());
     }
     published.at = Some(Instant::now());
-    let written = perform(ctx, observation, &Effect::Status(Box::new(status.clone()))).await;
+    let written = perform(ctx, observation, &Effect::Status(&status)).await;
     if written.is_err() {
         write_ahead::annotate_losses(ctx, observation, &stands, &status).await;
         published.unwritten = Some((observation.object.metadata.uid.clone(), status));
@@ -366,12 +362,17 @@ fn keep_recorded(status: &mut RedisClusterStatus, done: &[Step]) {
 async fn perform(
     ctx: &OperatorContext,
     observation: &Observation,
-    effect: &Effect,
+    effect: &Effect<'_>,
 ) -> Result<(), ActError> {
     let result = if ctx.leadership.is_valid() {
         match effect {
-            Effect::Order(command) => nodes::send(ctx, observation, command).await,
-            other => kube::perform(ctx, observation, other).await,
+            Effect::Command(command) => nodes::send(ctx, observation, command).await,
+            Effect::Step(step) => Box::pin(kube::perform(ctx, observation, step)).await,
+            Effect::Status(status) => kube::write_status(ctx, observation, status).await,
+            Effect::Event(note) => {
+                let request = ctx.events.publish(&ctx.client, &observation.object, note);
+                kube::within(&|| effect.to_string(), request).await
+            }
         }
     } else {
         Err(ActError::NotLeading)
@@ -379,14 +380,14 @@ async fn perform(
     let namespace = observation.object.namespace().unwrap_or_default();
     let cluster = observation.object.name_any();
     let is_routine = match effect {
-        Effect::Backup(step) => matches!(**step, BackupStep::Instruct(..)),
-        _ => matches!(effect, Effect::Status(_) | Effect::Publish(_)),
+        Effect::Step(Step::Backup(step)) => matches!(**step, BackupStep::Instruct(..)),
+        _ => matches!(effect, Effect::Step(Step::Record(_)) | Effect::Status(_) | Effect::Event(_)),
     };
     match &result {
         Ok(()) if is_routine => {
-            tracing::debug!(target: LOG, namespace, cluster, "Done: {}.", effect.in_prose())
+            tracing::debug!(target: LOG, namespace, cluster, "Done: {effect}.");
         }
-        Ok(()) => tracing::info!(target: LOG, namespace, cluster, "Done: {}.", effect.in_prose()),
+        Ok(()) => tracing::info!(target: LOG, namespace, cluster, "Done: {effect}."),
         Err(e) => tracing::warn!(target: LOG, namespace, cluster, error = %e, "An action failed."),
     }
     let labels = EffectLabels {

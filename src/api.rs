@@ -2,7 +2,6 @@
 //! labels and annotations.
 
 mod backup;
-pub mod conditions;
 pub(crate) mod consents;
 mod crd;
 #[deny(clippy::indexing_slicing)]
@@ -17,6 +16,7 @@ mod standby;
 mod status;
 mod storage_status;
 
+pub use crate::compat::conditions;
 pub use backup::*;
 pub use consents::UsedConsent;
 pub use crd::{backup_crd, backup_crd_yaml, crd, crd_yaml};

@@ -1,50 +1,67 @@
-//! Aliases that keep the public paths of release 0.1.0 compiling. New code must not use them.
+//! The public items of releases 0.1.0 to 0.3.0 that the operator no longer uses.
 //!
-//! Each module here is re-exported, hidden from the documentation, by the module of the same name.
+//! Where a type of `crate::internal` has changed, its released form is here, and so is each
+//! function that takes it. Such a function converts, calls the current one and converts back.
+//! Nothing here grows: what a released type cannot express is left out. See ADR 61.
+
+#![allow(deprecated, missing_docs, clippy::wildcard_imports)]
+
+#[macro_use]
+mod mirror;
+
+#[cfg(feature = "client")]
+pub mod act;
+pub mod conditions;
+pub mod facts;
+#[cfg(feature = "client")]
+pub mod observe;
+pub mod plan;
+pub mod report;
+pub mod resources;
+pub mod validate;
 
 pub(crate) mod root {
     #[cfg(feature = "client")]
+    pub use super::{act, observe};
+    pub use super::{facts, facts as observed, plan, report, resources, validate};
+    #[cfg(feature = "client")]
     pub use crate::controller::reconcile;
-    pub use crate::internal::facts as observed;
     #[cfg(feature = "client")]
     pub use crate::runtime::{self as world, link, logging as log, metrics, terminal};
 }
 
-pub(crate) mod validate {
-    pub use crate::internal::validate::{DefaultImage as OpenImage, validate_partially as sift};
-}
-
-pub(crate) mod plan {
-    pub use crate::internal::plan::plan_for_invalid_spec as rescue;
-}
-
-pub(crate) mod resources {
-    pub use crate::api::SecretPurpose;
-}
-
-pub(crate) mod facts {
-    pub use crate::internal::resources::PasswordDigest;
-}
-
 #[cfg(feature = "client")]
-pub(crate) mod observe {
-    pub use crate::internal::observe::{ClusterHistory as Memory, Observation as Seen};
+pub(crate) mod reconcile {
+    use super::resources::CertificatePolicy;
+    use super::{act::PublishState, observe::ClusterHistory, plan::Plan};
+    use crate::controller::reconcile::{ReconcileError, Reconciled, reconcile_once};
+    use crate::runtime::{OperatorContext, cache::ClusterKey};
 
-    /// Now `runtime::cache`.
-    pub mod watch {
-        pub use crate::runtime::cache::{Cache as Shelf, Caches as Shelves, *};
+    #[deprecated]
+    #[derive(Debug, Default)]
+    pub struct Pass {
+        pub silent_nodes: i64,
+        pub is_under_way: bool,
+        pub plan: Plan,
+        pub agent_poll: Option<std::time::Duration>,
     }
-}
 
-#[cfg(feature = "client")]
-pub(crate) mod act {
-    pub use crate::internal::act::{PublishState as Told, publish as tell};
-    pub use crate::runtime::events::Events;
-}
-
-#[cfg(feature = "client")]
-pub(crate) mod effect {
-    pub use crate::internal::act::effect::{NodeCommand as Order, effects_of as in_words};
+    #[deprecated]
+    pub async fn reconcile(
+        ctx: &OperatorContext,
+        key: &ClusterKey,
+        history: &mut ClusterHistory,
+        published: &mut PublishState,
+    ) -> Result<Option<Pass>, ReconcileError> {
+        let policy = CertificatePolicy::default();
+        let done = Box::pin(reconcile_once(ctx, &policy, key, history, published)).await?;
+        Ok(done.map(|Reconciled { silent_nodes, is_under_way, plan, agent_poll, .. }| Pass {
+            silent_nodes,
+            is_under_way,
+            plan: Plan::of(plan),
+            agent_poll,
+        }))
+    }
 }
 
 #[cfg(feature = "client")]
@@ -54,7 +71,18 @@ pub(crate) mod runtime {
 
 #[cfg(feature = "client")]
 pub(crate) mod controller {
+    use super::resources::CertificatePolicy;
+    use crate::controller::{ControllerError, Options, run_with_policy};
     pub use crate::runtime::lease::{Leadership, LeaseError, LeaseSettings, acquire};
+
+    #[deprecated = "use run_with_policy"]
+    pub async fn run(
+        client: kube::Client,
+        options: Options,
+        stopped: tokio::sync::watch::Receiver<bool>,
+    ) -> Result<(), ControllerError> {
+        run_with_policy(client, options, CertificatePolicy::default(), stopped).await
+    }
 }
 
 #[cfg(feature = "local")]
@@ -76,3 +104,6 @@ pub(crate) mod http {
 pub(crate) mod progress {
     pub use crate::local::progress::current as look;
 }
+
+#[cfg(test)]
+mod tests;

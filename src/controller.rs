@@ -8,6 +8,7 @@ mod check;
 mod clusters;
 mod connections;
 mod platform;
+mod polling;
 pub mod reconcile;
 
 pub use check::{CheckError, check};
@@ -91,19 +92,10 @@ pub fn identity(pod_name: Option<String>) -> String {
     })
 }
 
-/// Runs the operator until `stopped` turns true.
+/// Runs the operator until `stopped` turns true. A spec may request only these `certificates`.
 ///
 /// # Errors
 /// When it cannot start. Once it runs, it retries after errors.
-pub async fn run(
-    client: Client,
-    options: Options,
-    stopped: watch::Receiver<bool>,
-) -> Result<(), ControllerError> {
-    run_with_policy(client, options, CertificatePolicy::default(), stopped).await
-}
-
-/// The same as [`run`], but a spec that requests other certificates than these is invalid.
 pub async fn run_with_policy(
     client: Client,
     options: Options,

@@ -11,7 +11,6 @@ mod irregular;
 mod placement;
 mod resources;
 mod set_state;
-mod standby;
 mod voters;
 
 use std::collections::BTreeMap;
@@ -23,24 +22,18 @@ use serde::{Deserialize, Serialize};
 use crate::api::{Carried, LastServed, SecretKey};
 use crate::internal::resources::Kind;
 pub use backup::{AgentFact, BackupFacts};
+pub use gateway::GatewayPods;
+pub use indexing::IndexingHistory;
 pub use irregular::IrregularSlots;
 pub use placement::{Host, HostHealth, Placement, PlacementHistory};
+pub use resources::{Amounts, PodResources};
 pub use set_state::SetState;
 
-#[doc(hidden)]
-pub use crate::compat::facts::*;
 pub(crate) use backup::too_old;
-#[cfg(feature = "client")]
-pub(crate) use gateway::GATEWAY_PODS;
 pub(crate) use gateway::GatewayFact;
 pub(crate) use indexing::{BACKLOG_TOLERATED, building, describe_build};
 pub(crate) use irregular::misattributed;
 pub(crate) use placement::LostHost;
-#[cfg(feature = "client")]
-pub(crate) use resources::POD_RESOURCES;
-pub(crate) use resources::{Amounts, PodResources};
-#[cfg(feature = "client")]
-pub(crate) use standby::STANDBY_AGENT;
 pub(crate) use voters::{Domain, Voters};
 
 /// One observation of a cluster.
@@ -93,8 +86,6 @@ pub struct Observed {
     pub machines: BTreeMap<String, MachineFact>,
     /// Lost Kubernetes nodes, local volumes, and where pods could move.
     pub placement: Placement,
-    /// Names that the cluster needs and that are not known to be free.
-    pub taken_names: Vec<TakenName>,
     /// Kubernetes' reasons why pods do not run, causes before their effects.
     pub obstacles: Vec<Obstacle>,
     /// One such reason for an arbiter.
@@ -103,19 +94,24 @@ pub struct Observed {
     pub served: Vec<LastServed>,
     /// The backups and their agent.
     pub backups: BackupFacts,
+    /// The agent of a standby, and its obstacle. It has no backups.
+    pub standby_agent: BackupFacts,
+    /// What the gateway's pods show. Its Deployment is among the `objects`.
+    pub gateway_pods: GatewayPods,
+    /// The resources of each pod that its kubelet can resize, by uid.
+    pub pod_resources: BTreeMap<String, PodResources>,
+    /// The progress of the nodes that build search indexes.
+    pub indexing: IndexingHistory,
 }
 
-/// The name of an object that the cluster needs and may not create.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TakenName {
-    /// Kind of the object.
-    pub kind: Kind,
-    /// Its name.
-    pub name: String,
-    /// Who owns it, or why that is unknown.
-    pub why: String,
-    /// False when the lookup failed.
-    pub is_certain: bool,
+impl Observed {
+    pub(crate) fn object(&self, kind: Kind, name: &str) -> Option<&ObjectFact> {
+        self.objects.iter().find(|fact| fact.kind == kind && fact.name == name)
+    }
+
+    pub(crate) fn config_map(&self) -> Option<&ObjectFact> {
+        self.objects.iter().find(|fact| fact.kind == Kind::ConfigMap)
+    }
 }
 
 /// Kubernetes' own reason why a pod has not been running for several seconds.

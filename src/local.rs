@@ -43,6 +43,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::controller::{self, ControllerError, Namespaces, Options};
+use crate::internal::resources::CertificatePolicy;
 use crate::internal::validate::Defaults;
 use crate::runtime::lease::LeaseSettings;
 use crate::runtime::terminal::Printer;
@@ -211,7 +212,9 @@ async fn start_operator(
         http_address: None,
     };
     let (stop, stopped) = watch::channel(false);
-    Ok((stop, tokio::spawn(controller::run(client, options, stopped))))
+    let operator =
+        controller::run_with_policy(client, options, CertificatePolicy::default(), stopped);
+    Ok((stop, tokio::spawn(operator)))
 }
 
 /// The directory that holds all state.

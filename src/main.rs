@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use holdfast::controller::{self, Namespaces, Options};
-use holdfast::resources::CertificatePolicy;
+use holdfast::internal::resources::CertificatePolicy;
+use holdfast::internal::validate::Defaults;
 use holdfast::runtime::lease::LeaseSettings;
 use holdfast::runtime::logging::{self, LogFormat};
 use holdfast::runtime::terminal::exit_code;
-use holdfast::validate::Defaults;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// For `holdfast node`, whose accounting and release of memory rely on this allocator.

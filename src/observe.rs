@@ -24,7 +24,7 @@ mod set_state;
 
 pub use history::ClusterHistory;
 pub use nodes::endpoint;
-pub use ownership::check_names;
+pub(crate) use ownership::taken_names;
 
 use std::sync::Arc;
 
@@ -35,9 +35,6 @@ use crate::internal::facts::{NodeView, Observed, PodFact};
 use crate::internal::validate::StandbySettings;
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::{OperatorContext, now_ms};
-
-#[doc(hidden)]
-pub use crate::compat::observe::*;
 
 /// How long after a node stops responding a failover may be in progress.
 const FAILOVER_WINDOW_MS: u64 = 5000;
@@ -137,11 +134,11 @@ pub async fn observe(
         stateful_sets: kube::stateful_sets(&ctx.shelves, key, &object),
         pods: kube::pods(&all_pods, key),
         arbiters: kube::arbiters(&all_pods, key),
+        pod_resources: resources::of_pods(all_pods),
         volumes: kube::volumes(&ctx.shelves, key),
         objects: kube::objects(&ctx.shelves, key, &object),
         ..Observed::default()
     };
-    resources::add(all_pods, &mut observed.objects);
     observed.outdate_edited_pods();
     if ctx.shelves.take_written(key) {
         history.outdate_unwatched();
@@ -170,7 +167,7 @@ pub async fn observe(
         kube::learn_zones(ctx, &observed, history).await;
     }
     fill_in_zones(&mut observed, history);
-    observed.objects.extend(gateway::observe(ctx, key, &object, history, has_time).await);
+    gateway::observe(ctx, key, &object, history, &mut observed, has_time).await;
     let gateways = history.gateway_metrics.read(ctx, key, has_time).await;
     history.client_events.extend(history.closed_clients.events(&observed, &gateways));
     observed.objects.extend_from_slice(&history.add_ons.facts);

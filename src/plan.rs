@@ -9,8 +9,10 @@ mod adoption;
 pub(crate) mod arbiters;
 pub(crate) mod backup;
 pub(crate) mod balance;
+pub(crate) mod bootstrap;
 mod connection;
 mod context;
+pub(crate) mod convergence;
 mod databases;
 mod deletion;
 pub(crate) mod durability;
@@ -29,6 +31,7 @@ pub(crate) mod memory;
 mod metadata;
 pub(crate) mod mode;
 mod mounts;
+mod names;
 mod objects;
 mod open_slots;
 mod orphaned_data;
@@ -39,6 +42,7 @@ mod relocation;
 mod replicas;
 pub(crate) mod resize;
 mod restore;
+pub(crate) mod role;
 mod rollout;
 mod scale;
 mod set_patch;
@@ -48,6 +52,7 @@ pub(crate) mod standby;
 mod step;
 pub(crate) mod storage;
 mod switchover;
+mod target;
 pub(crate) mod tls;
 pub(crate) mod topology;
 mod volumes;
@@ -56,8 +61,9 @@ mod zone;
 
 pub use backup::BackupStep;
 pub use metadata::MetadataPatch;
+pub use names::TakenName;
+pub use resize::{Resize, ResizeStage};
 pub use set_patch::{EditCause, SetChange, SetPatch};
-pub use standby::{RoleCommand, role_commands};
 pub use step::{Address, FailoverMode, Proof, SlotRepair, Step};
 pub use waiting::{Waiting, WaitingFor};
 
@@ -66,14 +72,14 @@ pub(crate) use relocation::Distribution;
 pub(crate) use slots::are_too_uneven;
 pub(crate) use slots::even_shares;
 pub(crate) use step::slots_text;
+pub(crate) use target::Target;
 
+use Concern::{Always, UnlessSwitching};
 use context::Context;
 
+use crate::api::{BootstrapStage, Carried, StandbyStatus};
 use crate::internal::facts::Observed;
 use crate::internal::validate::ValidatedCluster;
-
-#[doc(hidden)]
-pub use crate::compat::plan::*;
 
 /// What to do, and what to wait for.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -82,6 +88,11 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// What the cluster is waiting for, apart from the steps, to reach the desired state.
     pub waiting_on: Vec<Waiting>,
+    /// The next stage of a restore or an import, if it changes. It goes into the status, and steps
+    /// follow only once it is observed there.
+    pub bootstrap: Option<BootstrapStage>,
+    /// The same for the role of a standby.
+    pub standby: Option<Box<StandbyStatus>>,
 }
 
 impl Plan {
@@ -99,113 +110,141 @@ impl Plan {
         self.waiting_on.iter().find(|waiting| reasons.contains(&waiting.reason))
     }
 
+    /// Whether a step changes an existing object of this name.
+    fn edits(&self, observed: &Observed, name: &str) -> bool {
+        let exists = |kind| observed.object(kind, name).is_some();
+        self.steps.iter().any(|it| matches!(it, Step::Apply(o) if o.name == name && exists(o.kind)))
+    }
+
     fn wait(&mut self, reason: WaitingFor, about: &str, message: String) {
         self.waiting_on.push(Waiting { reason, about: about.to_owned(), message });
     }
 }
 
+/// One part of the planner, which adds its steps and waits to the plan.
+enum Concern {
+    Always(fn(&Context<'_>, &mut Plan)),
+    /// Left out while writers wait for a standby's change of roles, which it could prolong.
+    UnlessSwitching(fn(&Context<'_>, &mut Plan)),
+}
+
+/// In the order of their steps. A concern can yield to what the earlier ones have planned.
+const CONCERNS: &[Concern] = &[
+    // Keep every shard serving.
+    Always(failover::failover),
+    Always(presence::presence),
+    Always(lost_node::replace_lost_pods),
+    // The Kubernetes objects.
+    Always(volumes::grow),
+    Always(|context, plan| context.storage.wait(&context.cluster.name, plan)),
+    Always(objects::objects),
+    // Make one cluster of the nodes.
+    Always(formation::hand_out_slots),
+    Always(restore::restart_former_pods),
+    Always(adoption::adopt),
+    Always(join::join),
+    Always(join::forget_ghosts),
+    Always(replicas::replicas),
+    Always(arbiters::arbiters),
+    Always(open_slots::repair),
+    // Move slots, pods and primaries.
+    UnlessSwitching(slots::slots),
+    UnlessSwitching(scale::scale_in),
+    Always(storage::claims::repair),
+    UnlessSwitching(rollout::rollout),
+    Always(fence::fence),
+    Always(switchover::requested_switchover),
+    UnlessSwitching(spread::spread),
+    // Addresses, mounted files, labels and annotations.
+    Always(external::announce_addresses),
+    Always(zone::announce_zones),
+    Always(presence::nudge_slow_starts),
+    Always(mounts::refresh),
+    Always(presence::label_roles),
+    Always(metadata::metadata),
+    Always(resize::record),
+    // A hibernation waits for all of the above, but not for the gateway or the agents.
+    UnlessSwitching(hibernation::begin),
+    Always(gateway::wait),
+    Always(backup::backups),
+    Always(standby::agent),
+];
+
 /// What to do next for this cluster.
-pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
-    let mut plan = Plan::default();
-    if cluster.paused {
-        return plan;
+pub fn plan(spec: &ValidatedCluster, observed: &Observed) -> Plan {
+    let (target, mut plan) = (Target::of(spec, observed), Plan::default());
+    if !is_paused_or_deleted(spec, observed, &mut plan) {
+        approach(&target, observed, &mut plan);
+        plan.waiting_on.sort();
+        plan.waiting_on.dedup();
     }
-    if observed.deleting && deletion::delete(cluster, observed, &mut plan) {
-        return plan;
-    }
-    let cluster = &*passwords::with_recorded_source(cluster, observed);
-    let cluster = &*tls::for_pods(cluster, observed);
-    let (cluster, mode_wait) = mode::for_nodes(cluster, observed);
-    let (cluster, durability_wait) = durability::for_nodes(&cluster, observed);
-    let cluster = &*cluster;
-    let memory = memory::settings(cluster, observed);
-    if let Some(message) = memory.held_back.filter(|_| memory.is_blocked) {
-        plan.wait(WaitingFor::NoRoom, &cluster.name, message);
-    }
-    let Some(context) = Context::new(&memory.cluster, observed) else {
-        plan.steps.push(context::decide_identity(cluster, observed));
-        return plan;
-    };
-    let cluster_id = context.cluster_id.to_string();
-    if standby::unrecorded_term(cluster, &cluster_id, observed).is_some()
-        || hibernation::takes_over(&context, &mut plan)
-    {
-        return plan;
-    }
-    plan.waiting_on.extend(mode_wait.into_iter().chain(durability_wait));
-    failover::failover(&context, &mut plan);
-    presence::presence(&context, &mut plan);
-    lost_node::replace_lost_pods(&context, &mut plan);
-    volumes::grow(&context, &mut plan);
-    context.storage.report(&cluster.name, &mut plan);
-    let tls = tls::transition(&context, &mut plan);
-    objects::objects(&context, &tls, &mut plan);
-    formation::hand_out_slots(&context, &mut plan);
-    restore::restart_former_pods(&context, &mut plan);
-    adoption::adopt(&context, &mut plan);
-    join::join(&context, &mut plan);
-    join::forget_ghosts(&context, &mut plan);
-    replicas::replicas(&context, &mut plan);
-    arbiters::arbiters(&context, &mut plan);
-    open_slots::repair(&context, &mut plan);
-    let has_time = !standby::is_switching(cluster, observed);
-    let may_roll = !memory.stops_rollout && !tls.stops_rollout;
-    disruptions(&context, has_time, may_roll.then_some(!memory.stops_switchovers), &mut plan);
-    external::announce_addresses(&context, &mut plan);
-    zone::announce_zones(&context, &mut plan);
-    presence::nudge_slow_starts(&context, &mut plan);
-    mounts::refresh(&context, &mut plan);
-    presence::label_roles(&context, &mut plan);
-    metadata::metadata(&context, &mut plan);
-    resize::record(&context, &mut plan);
-    if has_time {
-        hibernation::begin(&context, &mut plan);
-    }
-    // A gateway that is not ready must not hold up a hibernation.
-    gateway::wait(&context, &mut plan);
-    backup::backups(&context, &mut plan);
-    standby::agent(&context, &mut plan);
-    plan.waiting_on.sort();
-    plan.waiting_on.dedup();
+    // Writers wait for these steps, so they go first. No concern yields to them.
+    plan.steps.splice(..0, standby::role_steps(spec, observed));
+    advance_stages(target.cluster(), observed, &mut plan);
     plan
 }
 
-/// The steps that move slots, pods or primaries. Without `has_time`, only those that repair or that
-/// a user has requested. `rollout` says whether an update may switch over, if it may run at all.
-fn disruptions(context: &Context<'_>, has_time: bool, rollout: Option<bool>, plan: &mut Plan) {
-    if has_time {
-        slots::slots(context, plan);
-        scale::scale_in(context, plan);
-    }
-    storage::claims::repair(context, plan);
-    if let Some(may_switch_over) = rollout.filter(|_| has_time)
-        && !databases::stops_rollout(context.cluster, context.observed)
-        && !standby::stops_rollout(context)
+/// Plans the deletion, if one is due. True if nothing else may be planned.
+fn is_paused_or_deleted(spec: &ValidatedCluster, observed: &Observed, plan: &mut Plan) -> bool {
+    spec.paused || observed.deleting && deletion::delete(spec, observed, plan)
+}
+
+/// The cluster's identity and role are recorded first. Then it hibernates or wakes, or else every
+/// concern has its turn.
+fn approach(target: &Target, observed: &Observed, plan: &mut Plan) {
+    let cluster = target.cluster();
+    plan.waiting_on.extend(target.lack_of_room());
+    let Some(mut context) = Context::new(cluster, observed) else {
+        return plan.steps.push(context::decide_identity(&target.with_desired_memory, observed));
+    };
+    if standby::unrecorded_term(cluster, &context.cluster_id.to_string(), observed).is_some()
+        || hibernation::takes_over(&context, plan)
     {
-        rollout::rollout(context, may_switch_over, plan);
+        return;
     }
-    fence::fence(context, plan);
-    switchover::requested_switchover(context, plan);
-    if has_time {
-        spread::spread(context, plan);
+    plan.waiting_on.extend_from_slice(&target.waiting_on);
+    context.tls = tls::transition(&context, plan);
+    context.memory_hold = target.memory.update_hold;
+    let is_switching = standby::is_switching(cluster, observed);
+    for concern in CONCERNS {
+        match concern {
+            UnlessSwitching(_) if is_switching => {}
+            Always(add) | UnlessSwitching(add) => add(&context, plan),
+        }
     }
+}
+
+/// Advances the two state machines whose stage is stored in the status.
+pub(crate) fn advance_stages(cluster: &ValidatedCluster, observed: &Observed, plan: &mut Plan) {
+    let carried = carried_after(observed, &plan.steps);
+    if let Some(cluster_id) = carried.cluster_id.clone() {
+        plan.bootstrap = bootstrap::next(cluster, observed, &cluster_id, plan);
+        plan.standby = role::next(cluster, observed, &cluster_id).map(Box::new);
+    }
+}
+
+/// What the status carries over once these steps are done.
+pub(crate) fn carried_after<'a>(observed: &'a Observed, steps: &'a [Step]) -> &'a Carried {
+    let recorded = steps.iter().rev().find_map(|step| match step {
+        Step::Record(carried) => Some(carried),
+        _ => None,
+    });
+    recorded.unwrap_or(&observed.carried)
 }
 
 /// The plan for an invalid spec: only failover, of the backup agent too, the repair of the voters,
 /// and deletion. A mistyped option must not leave a cluster without a primary.
 pub fn plan_for_invalid_spec(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     let mut plan = Plan::default();
-    if cluster.paused || observed.deleting && deletion::delete(cluster, observed, &mut plan) {
+    if is_paused_or_deleted(cluster, observed, &mut plan) {
         return plan;
     }
     if let Some(context) = Context::new(cluster, observed) {
         failover::failover(&context, &mut plan);
         plan.steps.retain(|step| matches!(step, Step::DeclareDead { .. } | Step::Failover { .. }));
-        if context.voting.voters.newest().arbiters.is_some() {
-            arbiters::change_voters(&context, true, &mut plan);
-        }
+        arbiters::repair_voters(&context, &mut plan);
     }
     backup::release_stranded_agent(observed, &mut plan);
-    standby::release_stranded_agent(&cluster.name, observed, &mut plan);
+    standby::release_stranded_agent(observed, &mut plan);
     plan
 }

@@ -6,7 +6,6 @@
 //! durability in force, whether a backfill began in a ready cluster, and figures that every client
 //! command changes. Small changes of those figures are written only together with another change.
 
-mod agreement;
 mod autoscaling;
 mod backup;
 mod bootstrap;
@@ -27,8 +26,6 @@ mod migration;
 mod operation;
 mod phase;
 mod placement;
-mod promotion_risk;
-mod role;
 mod standby;
 mod tls;
 mod verdict;
@@ -43,17 +40,17 @@ pub(crate) use standby::needs_user as standby_needs_user;
 
 use holdfast_wire::slot::SLOTS;
 use holdfast_wire::state::ClientMode;
-use k8s_openapi::jiff::Timestamp;
 
-use crate::api::conditions::ConditionType;
 use crate::api::quantity;
 use crate::api::{
     Binding, Endpoints, GatewayStatus, RedisCluster, RedisClusterStatus, ReplicaStatus, SecretKey,
-    ShardStatus, SlotCounts,
+    ShardStatus, SlotCounts, date,
 };
+use crate::internal::conditions::ConditionType;
 use crate::internal::facts::{GatewayFact, Observed};
+use crate::internal::plan::role::Role;
 use crate::internal::plan::topology::{Leader, Member, Topology};
-use crate::internal::plan::{Plan, Step, memory, slots_text};
+use crate::internal::plan::{Plan, Step, Target, carried_after, memory, slots_text};
 use crate::internal::resources::{
     CLIENT_PORT, Kind, SENTINEL_PORT, TLS_PORT, connection_name, gateway_name, replicas_name,
     revision, sentinel_name,
@@ -61,7 +58,6 @@ use crate::internal::resources::{
 use crate::internal::validate::{InvalidSpec, ValidatedCluster, image};
 use conditions::Facts;
 use incidents::IncidentLog;
-use role::Role;
 use standby::Standing;
 
 /// The maximum number of shards that a status lists individually.
@@ -94,19 +90,14 @@ pub fn report(
     outcome: &Outcome,
 ) -> Report {
     let standing = object.status.clone().unwrap_or_default();
-    let cluster = &*crate::internal::plan::passwords::with_recorded_source(cluster, observed);
-    let cluster = &*crate::internal::plan::tls::for_pods(cluster, observed);
-    let cluster = &*crate::internal::plan::mode::for_nodes(cluster, observed).0;
-    let cluster = &*crate::internal::plan::durability::for_nodes(cluster, observed).0;
-    let carried = carried_after(observed, outcome);
+    let Target { with_desired_memory: cluster, memory, .. } = &Target::of(cluster, observed);
+    let carried = carried_after(observed, &outcome.done).clone();
     let cluster_id = carried.cluster_id.clone().unwrap_or_default();
     let topology = Topology::new(&cluster.name, &cluster_id, observed);
-    let memory = memory::settings(cluster, observed);
     let history = IncidentLog::new(object, observed, &topology, plan);
-    let facts = Facts::new(&memory, &history, observed, plan, outcome, &topology, carried.formed);
+    let facts = Facts::new(memory, &history, observed, plan, outcome, &topology, carried.formed);
     let role = Role { cluster, observed, topology: &topology, cluster_id: &cluster_id };
-    let standby = role.next().map(|status| Standing::new(&role, status));
-    let facts = facts.awaiting_backfills(&standing).with_standby(standby);
+    let facts = facts.awaiting_backfills(&standing).with_standby(Standing::after(plan, &role));
     let facts = Facts { overdue: facts.overdue_wait(&standing), ..facts };
     let mut status = RedisClusterStatus {
         observed_generation: cluster.generation,
@@ -224,11 +215,6 @@ fn volume_size(cluster: &ValidatedCluster, observed: &Observed) -> String {
     largest.map(quantity::of_bytes).unwrap_or_default()
 }
 
-/// Formats a time as RFC 3339.
-fn date(at_ms: i64) -> String {
-    Timestamp::from_millisecond(at_ms).map(|at| at.to_string()).unwrap_or_default()
-}
-
 /// Builds the report for a cluster with an invalid spec: the validation errors, and the health
 /// conditions that alerts depend on.
 pub fn report_invalid(
@@ -257,7 +243,7 @@ pub fn report_invalid(
     let pending = status.config.take().unwrap_or_default().pending_restart;
     status.config = in_force::config_status(pending, options);
     let summary = gitops::of_invalid_spec(&ready);
-    let (mut verdicts, mut incidents, mut standby) = (vec![ready], Vec::new(), None);
+    let (mut verdicts, mut incidents) = (vec![ready], Vec::new());
     verdicts.extend(summary);
     if standing.formed {
         let topology = Topology::new(&cluster.name, &standing.cluster_id, observed);
@@ -275,7 +261,6 @@ pub fn report_invalid(
             Role { cluster, observed, topology: &topology, cluster_id: &standing.cluster_id };
         let facts = facts.with_standby(role.measured().map(|it| Standing::new(&role, it)));
         status.standby = facts.standby.as_ref().map(|standby| standby.status.clone());
-        standby = facts.standby_condition(&standing.conditions);
         verdicts.extend(conditions::OF_HEALTH.map(|kind| facts.judge(kind)));
         // This plan does not check every risk, so finding none must not clear the condition.
         verdicts.extend(Some(facts.judge(ConditionType::DataLossRisk)).filter(|risk| risk.holds));
@@ -283,6 +268,7 @@ pub fn report_invalid(
             verdicts.push(facts.judge(ConditionType::Durable));
             status.durability = facts.durability_status();
         }
+        verdicts.extend(facts.standby.is_some().then(|| facts.judge(ConditionType::Standby)));
         status.slots = slot_counts(&topology);
         status.indexing = facts.indexing(&standing);
         status.gateway = observed.gateway().map(GatewayFact::counts);
@@ -290,22 +276,12 @@ pub fn report_invalid(
         incidents = history.write(&mut status);
     }
     // The other conditions depend on the spec, and keep their values from the last valid one.
-    let mut judged = conditions::merge(&standing.conditions, &verdicts, generation, observed.at_ms);
-    judged.extend(standby);
+    let judged = conditions::merge(&standing.conditions, &verdicts, generation, observed.at_ms);
     status.conditions.retain(|old| judged.iter().all(|new| new.type_ != old.type_));
     status.conditions.splice(0..0, judged);
     keep_volatile_figures(&standing, &mut status);
     let events = [events::events(&standing, &status, outcome), incidents].concat();
     Report { status, events }
-}
-
-/// What the status carries over, with what was recorded in this pass.
-fn carried_after(observed: &Observed, outcome: &Outcome) -> crate::api::Carried {
-    let recorded = outcome.done.iter().rev().find_map(|step| match step {
-        Step::Record(carried) => Some(carried.clone()),
-        _ => None,
-    });
-    recorded.unwrap_or_else(|| observed.carried.clone())
 }
 
 fn current_epoch(topology: &Topology<'_>) -> i64 {
@@ -458,7 +434,7 @@ fn keep_volatile_figures(standing: &RedisClusterStatus, status: &mut RedisCluste
         }
     }
     if let Some((old, new)) = standing.standby.as_ref().zip(kept.standby.as_mut()) {
-        role::keep_volatile_figures(old, new);
+        standby::keep_volatile_figures(old, new);
     }
     if kept == *standing {
         *status = kept;

@@ -59,15 +59,14 @@ use std::collections::BTreeMap;
 use holdfast_wire::id::ClusterId;
 use serde_json::{Value, json};
 
-use crate::api::{DeletionPolicy, LABEL_CLUSTER, LABEL_SHARD, Metadata};
+use crate::api::{DeletionPolicy, LABEL_CLUSTER, LABEL_SHARD, Metadata, SecretPurpose};
 use crate::internal::validate::ValidatedCluster;
-
-#[doc(hidden)]
-pub use crate::compat::resources::*;
 
 /// The version of these templates. A cluster records the version that its pods were created with. A
 /// change that would restart pods needs a new version alongside the old one.
 pub const TEMPLATE_VERSION: u32 = 1;
+
+pub(crate) const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 
 /// Port for clients.
 pub const CLIENT_PORT: u16 = 6379;
@@ -169,11 +168,8 @@ pub fn is_child_name(cluster: &str, kind: Kind, name: &str) -> bool {
                 || pod.is_some()
                 || is_optional_service(cluster, name)
         }
-        Kind::NetworkPolicy | Kind::PodDisruptionBudget | Kind::DEPLOYMENT
-            if name == gateway_name(cluster) =>
-        {
-            true
-        }
+        Kind::Deployment => name == gateway_name(cluster),
+        Kind::NetworkPolicy | Kind::PodDisruptionBudget if name == gateway_name(cluster) => true,
         Kind::NetworkPolicy | Kind::StatefulSet
             if agent_names(cluster).iter().any(|own| own == name)
                 || name == standby_agent_name(cluster) =>

@@ -11,21 +11,22 @@ use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 
 use crate::api::quantity::{self, Amount, text_of};
 use crate::api::{
-    ANNOTATION_APPROVED, ANNOTATION_CHOSEN, ANNOTATION_FAILOVER, ANNOTATION_REBALANCE,
-    ANNOTATION_RESTART, Carried, DataLossPolicy, DeletionPolicy, External, Failback, Image,
-    IpFamily, Persistence, PodMonitor, PodTemplate, PrimaryUpdate, PullPolicy, QuorumLoss,
-    RebalancePolicy, RedisCluster, RedisClusterSpec, Resources, Scheduling, SecretKey,
-    SecretPurpose, Storage, Tls, Update, User, violated_rules,
+    ANNOTATION_APPROVED, ANNOTATION_CHOSEN, ANNOTATION_FAILOVER, ANNOTATION_RESTART,
+    DataLossPolicy, DeletionPolicy, External, Failback, IpFamily, Persistence, PodMonitor,
+    PodTemplate, PrimaryUpdate, PullPolicy, QuorumLoss, RedisCluster, RedisClusterSpec, Resources,
+    Scheduling, SecretKey, SecretPurpose, Storage, Tls, Update, User, violated_rules,
 };
 
 mod arbiters;
 mod backup;
 mod durability;
 mod gateway;
+mod image;
 mod metadata;
 mod options;
 mod passwords;
 mod pod_template;
+mod rebalance;
 mod sizes;
 mod standby;
 mod users;
@@ -37,13 +38,14 @@ pub(crate) use backup::cutover;
 pub(crate) use backup::stage as bootstrap_stage;
 pub use durability::DurabilitySettings;
 pub(crate) use durability::DurabilityStage;
+pub use image::DefaultImage;
+pub(crate) use image::image;
 pub use metadata::ObjectSettings;
 pub use options::EngineOptions;
 pub use passwords::{PasswordSource, PasswordSources};
+pub use rebalance::RebalanceSettings;
 pub use standby::StandbySettings;
 
-#[doc(hidden)]
-pub use crate::compat::validate::*;
 pub(crate) use sizes::{AUTO_PERCENT, SAFE_PERCENT, percent_of};
 
 /// The operator's startup defaults for what a spec may omit.
@@ -57,16 +59,6 @@ pub struct Defaults {
     pub operator_namespace: Option<String>,
     /// Clients can look up the names of pods.
     pub has_dns: bool,
-}
-
-/// The default images, as `repository:tag`, for a spec that names none. An operator upgrade brings
-/// a new default but must not replace pods by itself. Only a requested restart picks it up.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DefaultImage {
-    /// The image that the pods were created with.
-    pub now: String,
-    /// The image that a restart would use.
-    pub after_restart: String,
 }
 
 /// A validated spec, with all defaults filled in.
@@ -176,16 +168,8 @@ pub struct ValidatedCluster {
     pub spread_attempt: Option<crate::api::SpreadAttempt>,
     /// What happens to the pods of a lost Kubernetes node.
     pub lost_node: crate::api::LostNode,
-    /// When slots are rebalanced among the desired shards.
-    pub rebalance: RebalancePolicy,
-    /// How far a shard may be from an even share, in percent of it.
-    pub tolerance_percent: u8,
-    /// A user has requested a rebalance.
-    pub rebalance_asked: bool,
-    /// The maximum number of concurrent migrations.
-    pub max_concurrent_migrations: usize,
-    /// The bytes per second that a node may send in migrations. `None` for no limit.
-    pub migration_rate: Option<u64>,
+    /// When and how fast slots move.
+    pub rebalance: RebalanceSettings,
     /// Milliseconds of silence after which the nodes suspect a node.
     pub node_timeout_ms: u32,
     /// Who promotes when the nodes cannot elect.
@@ -200,12 +184,14 @@ pub struct ValidatedCluster {
     pub hibernate: bool,
     /// Backups, and the restore or import.
     pub backups: BackupSettings,
+    /// `spec.standby`.
+    pub standby: StandbySettings,
 }
 
 impl ValidatedCluster {
     /// A hash that represents the restart request in the status. Empty if there is none.
     pub fn restart_mark(&self) -> String {
-        mark_of(&self.restart)
+        image::mark_of(&self.restart)
     }
 
     /// Bytes of memory that a node's container may take; `None` without a limit.
@@ -327,17 +313,14 @@ fn filled(object: &RedisCluster, defaults: &Defaults, faults: &mut Faults) -> Va
         failback: spec.failover.failback,
         spread_attempt: crate::api::SpreadAttempt::of(object),
         lost_node: spec.failover.lost_node,
-        rebalance: backup::rebalance_policy(object),
-        tolerance_percent: spec.rebalance.tolerance_percent,
-        rebalance_asked: !annotation(object, ANNOTATION_REBALANCE).is_empty(),
-        max_concurrent_migrations: usize::from(spec.rebalance.max_concurrent.max(1)),
-        migration_rate: sizes::migration_rate(spec, faults),
+        rebalance: rebalance::check(object, faults),
         node_timeout_ms: spec.failover.node_timeout_ms,
         quorum_loss: spec.failover.quorum_loss,
         data_loss_policy: data_loss_policy(spec),
         deletion_policy: spec.deletion_policy,
         paused: spec.paused,
         hibernate: spec.hibernate,
+        standby: standby::check(object, faults),
         backups: backup::check(object, faults),
     }
 }
@@ -447,35 +430,6 @@ fn amounts(
             (resource.clone(), amount)
         })
         .collect()
-}
-
-impl DefaultImage {
-    fn of(object: &RedisCluster, defaults: &Defaults) -> Self {
-        let after_restart = format!("{}:{}", defaults.node_repository, defaults.node_tag);
-        let carried = Carried::from_status(object.status.as_ref());
-        let is_asked = carried.restart != mark_of(&annotation(object, ANNOTATION_RESTART));
-        let pinned = carried.node_image.filter(|_| !is_asked);
-        Self { now: pinned.unwrap_or_else(|| after_restart.clone()), after_restart }
-    }
-}
-
-/// A fixed-length hash of an annotation, for the status. Empty for an empty annotation.
-fn mark_of(annotation: &str) -> String {
-    if annotation.is_empty() {
-        String::new()
-    } else {
-        format!("{:016x}", fnv64(annotation.as_bytes()))
-    }
-}
-
-/// The desired image; `open` stands in for what the spec leaves out.
-pub(crate) fn image(requested: &Image, open: &str) -> String {
-    let (repository, tag) = open.rsplit_once(':').unwrap_or((open, "latest"));
-    let repository = requested.repository.as_deref().unwrap_or(repository);
-    match &requested.digest {
-        Some(digest) => format!("{repository}@{digest}"),
-        None => format!("{repository}:{}", requested.tag.as_deref().unwrap_or(tag)),
-    }
 }
 
 /// The ID of a new cluster: the hex digits of the object's UID, padded to 40. It is deterministic,

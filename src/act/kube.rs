@@ -10,20 +10,18 @@ mod backup;
 use std::time::Duration;
 
 use ::kube::api::{
-    ApiResource, DeleteParams, DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams,
-    Preconditions,
+    ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions,
 };
-use ::kube::core::GroupVersion;
 use ::kube::{Api, Resource, ResourceExt};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
 use tokio::time::timeout;
 
-use super::effect::Deleted;
+use super::effect::{finalizers, recorded};
 use super::{ActError, Effect};
-use crate::api::{FIELD_MANAGER, LABEL_ROLE, RedisCluster, SecretPurpose};
+use crate::api::{FIELD_MANAGER, LABEL_ROLE, RedisCluster, RedisClusterStatus, SecretPurpose};
 use crate::internal::observe::{Observation, connection};
 use crate::internal::plan::hibernation::pod_that_must_save;
-use crate::internal::plan::{MetadataPatch, SetPatch};
+use crate::internal::plan::{MetadataPatch, Resize, ResizeStage, SetPatch, Step};
 use crate::internal::resources::{Connection, Kind, Object, owners, ownership_patch, secret};
 use crate::internal::validate::validate;
 use crate::runtime::OperatorContext;
@@ -39,72 +37,118 @@ const LAST_SAVE_SECONDS: u64 = 3600;
 /// Random bytes in a password; it has twice as many characters.
 const PASSWORD_BYTES: usize = 24;
 
+#[derive(Clone, Copy)]
+enum Deleted {
+    Rendered(Kind),
+    /// With these seconds of grace, instead of the pod's own.
+    Pod(Option<u32>),
+    Volume,
+    /// A StatefulSet, but not its pods.
+    StatefulSetOnly,
+}
+
+/// Carries out a step that is not for nodes. The match is exhaustive, so that no step is forgotten.
 pub(super) async fn perform(
     ctx: &OperatorContext,
     observation: &Observation,
-    effect: &Effect,
+    step: &Step,
 ) -> Result<(), ActError> {
-    let (key, cluster, client) = (&observation.key, &observation.object, &ctx.client);
-    let what = || effect.in_prose();
-    match effect {
-        Effect::Apply(object) => apply_rendered(ctx, key, object, &what).await,
-        Effect::Connection(secret) => apply_connection(ctx, key, secret, &what).await,
-        Effect::Status(status) => {
-            let manifest = serde_json::json!({
-                "apiVersion": RedisCluster::api_version(&()),
-                "kind": RedisCluster::kind(&()),
-                "metadata": { "name": key.name, "uid": cluster.uid() },
-                "status": status,
-            });
-            let resource = ApiResource::erase::<RedisCluster>(&());
-            let written =
-                apply(ctx, key, &resource, &key.name, &manifest, Some("status"), &what).await?;
-            put(&ctx.shelves.clusters, key, written);
-            Ok(())
+    let (key, cluster, what) = (&observation.key, &observation.object, || step.to_string());
+    let delete = |kind, name, uid| delete(ctx, key, kind, name, uid, &what);
+    match step {
+        Step::Record(carried) => write_status(ctx, observation, &recorded(cluster, carried)).await,
+        Step::Apply(object) => apply_rendered(ctx, key, object, &what).await,
+        Step::ApplyConnection(secret) => apply_connection(ctx, key, secret, &what).await,
+        Step::LabelRole { pod, uid, role } => label(ctx, key, pod, uid, role, &what).await,
+        Step::PatchMetadata(patch) => patch_child(ctx, key, patch, &what).await.map(drop),
+        Step::Resize(change) => resize(ctx, key, change, &what).await,
+        Step::RefreshMounts { pod, uid, attempt } => {
+            refresh(ctx, key, pod, uid, attempt, &what).await
         }
-        Effect::Label { pod, uid, role } => label(ctx, key, pod, uid, role, &what).await,
-        Effect::Metadata(patch) => patch_child(ctx, key, patch, &what).await,
-        Effect::Refresh { pod, uid, attempt } => refresh(ctx, key, pod, uid, attempt, &what).await,
-        Effect::CreateSecret(purpose) => {
-            create_secret(ctx, observation, key, *purpose, &what).await
-        }
-        Effect::Owner { kind, name, uid, is_owned } => {
+        Step::CreateSecret(purpose) => create_secret(ctx, observation, key, *purpose, &what).await,
+        Step::SetOwner { kind, name, uid, is_owned } => {
             let owners = is_owned.then(|| owners(&key.name, &cluster.uid().unwrap_or_default()));
             let mut patch = serde_json::json!({"metadata": ownership_patch(owners)});
             patch["metadata"]["uid"] = uid.as_str().into();
-            let resource = kind.resource_for(name);
-            let api = Api::namespaced_with(ctx.client.clone(), &key.namespace, &resource);
-            let patched = within(&what, api.patch(name, &merging(), &Patch::Merge(&patch))).await?;
-            update_cache(ctx, key, *kind, patched);
-            Ok(())
+            patch_rendered(ctx, key, *kind, name, patch, &what).await
         }
-        Effect::Grow { claim, uid, size } => {
-            let spec = serde_json::json!({ "resources": { "requests": { "storage": size } } });
-            let patch = serde_json::json!({ "metadata": { "uid": uid }, "spec": spec });
-            let api = Api::<PersistentVolumeClaim>::namespaced(ctx.client.clone(), &key.namespace);
-            let grown = within(&what, api.patch(claim, &merging(), &Patch::Merge(&patch))).await?;
-            ctx.shelves.volumes.put(key, grown);
-            Ok(())
-        }
-        Effect::Delete { what: kind, name, uid } => {
-            delete(ctx, key, *kind, name, uid, None, &what).await
-        }
-        Effect::PatchSet(patch) => {
+        Step::GrowVolume { name, uid, size } => grow(ctx, key, name, uid, size, &what).await,
+        Step::PatchStatefulSet(patch) => {
             allow_last_save(ctx, observation, patch, &what).await?;
-            patch_set(ctx, key, patch, &what).await
+            patch_rendered(ctx, key, Kind::StatefulSet, &patch.name, patch.body(), &what).await
         }
-        Effect::Finalizers(names) => {
-            let finalizers = serde_json::json!({ "finalizers": names });
+        Step::AddFinalizer | Step::RemoveFinalizer => {
+            let finalizers = serde_json::json!({ "finalizers": finalizers(cluster, step) });
             patch_metadata(ctx, observation, key, finalizers, &what).await
         }
-        Effect::Annotate(name, value) => {
+        Step::Annotate { name, value } => {
             let annotations = serde_json::json!({ "annotations": { *name: value } });
             patch_metadata(ctx, observation, key, annotations, &what).await
         }
-        Effect::Publish(note) => within(&what, ctx.events.publish(client, cluster, note)).await,
-        Effect::Backup(step) => backup::perform(ctx, observation, step).await,
-        Effect::Order(_) => Ok(()),
+        Step::DeleteObject { kind, name, uid } => delete(Deleted::Rendered(*kind), name, uid).await,
+        Step::DeleteStatefulSet { name, uid } => {
+            delete(Deleted::Rendered(Kind::StatefulSet), name, uid).await
+        }
+        Step::OrphanPods { name, uid } => delete(Deleted::StatefulSetOnly, name, uid).await,
+        Step::DeletePod { name, uid, .. } => delete(Deleted::Pod(None), name, uid).await,
+        Step::ForceDeletePod { name, uid, .. } => delete(Deleted::Pod(Some(0)), name, uid).await,
+        Step::DeleteVolume { name, uid } => delete(Deleted::Volume, name, uid).await,
+        Step::Backup(step) => backup::perform(ctx, observation, step).await,
+        Step::Adopt { .. }
+        | Step::Meet { .. }
+        | Step::Forget { .. }
+        | Step::GiveUp { .. }
+        | Step::FreeSlots { .. }
+        | Step::Abandon { .. }
+        | Step::AcceptLoss { .. }
+        | Step::Seal { .. }
+        | Step::Promote { .. }
+        | Step::SetVoters { .. }
+        | Step::SetConfigEpoch { .. }
+        | Step::AddSlots { .. }
+        | Step::Replicate { .. }
+        | Step::Failover { .. }
+        | Step::DeclareDead { .. }
+        | Step::SetZone { .. }
+        | Step::TellExternal { .. }
+        | Step::MigrateSlots { .. }
+        | Step::RepairSlots { .. }
+        | Step::CancelMigrations { .. } => Err(ActError::Unreachable { what: what() }),
     }
+}
+
+pub(super) async fn write_status(
+    ctx: &OperatorContext,
+    Observation { key, object, .. }: &Observation,
+    status: &RedisClusterStatus,
+) -> Result<(), ActError> {
+    let manifest = serde_json::json!({
+        "apiVersion": RedisCluster::api_version(&()),
+        "kind": RedisCluster::kind(&()),
+        "metadata": { "name": key.name, "uid": object.uid() },
+        "status": status,
+    });
+    let resource = ApiResource::erase::<RedisCluster>(&());
+    let what = || Effect::Status(status).to_string();
+    let written = apply(ctx, key, &resource, &key.name, &manifest, Some("status"), &what).await?;
+    put(&ctx.shelves.clusters, key, written);
+    Ok(())
+}
+
+async fn grow(
+    ctx: &OperatorContext,
+    key: &ClusterKey,
+    claim: &str,
+    uid: &str,
+    size: &str,
+    what: &impl Fn() -> String,
+) -> Result<(), ActError> {
+    let spec = serde_json::json!({ "resources": { "requests": { "storage": size } } });
+    let patch = serde_json::json!({ "metadata": { "uid": uid }, "spec": spec });
+    let api = Api::<PersistentVolumeClaim>::namespaced(ctx.client.clone(), &key.namespace);
+    let grown = within(what, api.patch(claim, &merging(), &Patch::Merge(&patch))).await?;
+    ctx.shelves.volumes.put(key, grown);
+    Ok(())
 }
 
 async fn label(
@@ -150,7 +194,7 @@ async fn apply_rendered(
     object: &Object,
     what: &impl Fn() -> String,
 ) -> Result<(), ActError> {
-    let resource = object.kind.resource_for(&object.name);
+    let resource = object.kind.resource();
     let applied = apply(ctx, key, &resource, &object.name, &object.manifest, None, what).await;
     match (applied, object.kind.comes_with()) {
         (Err(e), Some(add_on)) if code_of(&e) == Some(404) => {
@@ -185,16 +229,16 @@ async fn apply_connection(
     apply_rendered(ctx, key, &object, what).await
 }
 
-async fn patch_set(
+async fn patch_rendered(
     ctx: &OperatorContext,
     key: &ClusterKey,
-    patch: &SetPatch,
+    kind: Kind,
+    name: &str,
+    patch: serde_json::Value,
     what: &impl Fn() -> String,
 ) -> Result<(), ActError> {
-    let kind = Kind::StatefulSet;
     let api = Api::namespaced_with(ctx.client.clone(), &key.namespace, &kind.resource());
-    let body = Patch::Merge(patch.body());
-    let patched = within(what, api.patch(&patch.name, &merging(), &body)).await?;
+    let patched = within(what, api.patch(name, &merging(), &Patch::Merge(patch))).await?;
     update_cache(ctx, key, kind, patched);
     Ok(())
 }
@@ -258,7 +302,7 @@ async fn allow_last_save(
 ) -> Result<(), ActError> {
     let Some(pod) = pod_that_must_save(patch, &observation.observed) else { return Ok(()) };
     let grace_seconds = u32::try_from(pod.grace_seconds.max(LAST_SAVE_SECONDS)).ok();
-    delete(ctx, &observation.key, Deleted::Pod, &pod.name, &pod.uid, grace_seconds, what).await
+    delete(ctx, &observation.key, Deleted::Pod(grace_seconds), &pod.name, &pod.uid, what).await
 }
 
 async fn delete(
@@ -267,24 +311,21 @@ async fn delete(
     kind: Deleted,
     name: &str,
     uid: &str,
-    grace_seconds: Option<u32>,
     what: &impl Fn() -> String,
 ) -> Result<(), ActError> {
-    let version = kind.api_version().parse().unwrap_or_else(|_| GroupVersion::gv("", "v1"));
-    let gvk = GroupVersionKind::gvk(&version.group, &version.version, kind.kind());
-    let resource = match kind {
-        Deleted::Rendered(kind) => kind.resource_for(name),
-        _ => ApiResource::from_gvk_with_plural(&gvk, kind.plural()),
+    let usual = DeleteParams::background();
+    let (resource, params) = match kind {
+        Deleted::Rendered(kind) => (kind.resource(), usual),
+        Deleted::Pod(grace_period_seconds) => {
+            (ApiResource::erase::<Pod>(&()), DeleteParams { grace_period_seconds, ..usual })
+        }
+        Deleted::Volume => (ApiResource::erase::<PersistentVolumeClaim>(&()), usual),
+        Deleted::StatefulSetOnly => (Kind::StatefulSet.resource(), DeleteParams::orphan()),
     };
     let api: Api<DynamicObject> =
         Api::namespaced_with(ctx.client.clone(), &key.namespace, &resource);
     let preconditions = Preconditions { uid: Some(uid.to_owned()), resource_version: None };
-    let params = match kind {
-        Deleted::StatefulSetOnly => DeleteParams::orphan(),
-        _ => DeleteParams::background(),
-    };
-    let mut params = params.preconditions(preconditions);
-    params.grace_period_seconds = (kind == Deleted::ForcedPod).then_some(0).or(grace_seconds);
+    let params = params.preconditions(preconditions);
     if matches!(kind, Deleted::Rendered(kind) if kind.comes_with().is_some()) {
         ctx.shelves.note_written(key);
     }
@@ -315,32 +356,46 @@ async fn patch_metadata(
     Ok(())
 }
 
-/// Patches the labels and annotations of the pod or claim with this uid. If they record a request
-/// to resize the pod, that follows, unless the pod has changed in between.
+/// Patches the labels and annotations of the pod or claim with this uid. Returns a pod's version.
 async fn patch_child(
     ctx: &OperatorContext,
     key: &ClusterKey,
     change: &MetadataPatch,
     what: &impl Fn() -> String,
-) -> Result<(), ActError> {
+) -> Result<Option<String>, ActError> {
     let MetadataPatch { is_claim, name, uid, labels, annotations } = change;
     let metadata = serde_json::json!({"uid": uid, "labels": labels, "annotations": annotations});
     let (params, patch) = (merging(), Patch::Merge(serde_json::json!({ "metadata": metadata })));
     if *is_claim {
         let api = Api::<PersistentVolumeClaim>::namespaced(ctx.client.clone(), &key.namespace);
         ctx.shelves.volumes.put(key, within(what, api.patch(name, &params, &patch)).await?);
+        Ok(None)
     } else {
         let api = Api::<Pod>::namespaced(ctx.client.clone(), &key.namespace);
         let pod = within(what, api.patch(name, &params, &patch)).await?;
         let version = pod.resource_version();
         ctx.shelves.pods.put(key, pod);
-        if let Some(mut request) = change.resize_request() {
-            request["metadata"] = serde_json::json!({ "resourceVersion": version });
-            let request = Patch::Strategic(request);
-            let resized = api.patch_subresource("resize", name, &params, &request);
-            ctx.shelves.pods.put(key, within(what, resized).await?);
-        }
+        Ok(version)
     }
+}
+
+/// Records the stage on the pod. A request follows, unless the pod has changed in between.
+async fn resize(
+    ctx: &OperatorContext,
+    key: &ClusterKey,
+    Resize { stage, patch }: &Resize,
+    what: &impl Fn() -> String,
+) -> Result<(), ActError> {
+    let version = patch_child(ctx, key, patch, what).await?;
+    let ResizeStage::Request(resources) = stage else { return Ok(()) };
+    let request = Patch::Strategic(serde_json::json!({
+        "metadata": {"resourceVersion": version},
+        "spec": {"containers": [{"name": "node", "resources": resources}]},
+    }));
+    let api = Api::<Pod>::namespaced(ctx.client.clone(), &key.namespace);
+    let pod =
+        within(what, api.patch_subresource("resize", &patch.name, &merging(), &request)).await?;
+    ctx.shelves.pods.put(key, pod);
     Ok(())
 }
 
@@ -357,7 +412,7 @@ fn update_cache(ctx: &OperatorContext, key: &ClusterKey, kind: Kind, object: Dyn
         Kind::Service => put(&caches.services, key, object),
         Kind::NetworkPolicy => put(&caches.network_policies, key, object),
         Kind::PodDisruptionBudget => put(&caches.budgets, key, object),
-        _ if kind.is_deployment(&object.name_any()) => put(&caches.deployments, key, object),
+        Kind::Deployment => put(&caches.deployments, key, object),
         Kind::StatefulSet => put(&caches.stateful_sets, key, object),
         Kind::Secret | Kind::Certificate | Kind::PodMonitor => caches.note_written(key),
     }
@@ -370,7 +425,7 @@ fn put<K: Cacheable>(cache: &Cache<K>, key: &ClusterKey, object: DynamicObject) 
     }
 }
 
-async fn within<T>(
+pub(super) async fn within<T>(
     what: &impl Fn() -> String,
     call: impl Future<Output = ::kube::Result<T>>,
 ) -> Result<T, ActError> {

@@ -1,7 +1,7 @@
 //! Sends a command to a node, with the fencing token and after checking which process answers.
 
+use super::ActError;
 use super::effect::NodeCommand;
-use super::{ActError, Effect};
 use crate::internal::observe::{Observation, endpoint};
 use crate::runtime::OperatorContext;
 use crate::runtime::link::LinkError;
@@ -14,7 +14,7 @@ pub(super) async fn send(
     observation: &Observation,
     command: &NodeCommand,
 ) -> Result<(), ActError> {
-    let what = || Effect::Order(command.clone()).in_prose();
+    let what = || command.describe();
     // The plan names a pod and a node id; the address must still be that of the pod observed.
     let pod = observation
         .observed

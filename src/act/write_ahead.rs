@@ -19,7 +19,7 @@ use super::{Effect, PublishState, perform};
 use crate::api::{ANNOTATION_EVICT, Incidents, LastServed, RedisCluster, RedisClusterStatus};
 use crate::internal::facts::Observed;
 use crate::internal::observe::Observation;
-use crate::internal::plan::{Plan, plan};
+use crate::internal::plan::{Plan, Step, plan};
 use crate::internal::report::{RECENT_MAX, unrecorded_losses};
 use crate::internal::validate::ValidatedCluster;
 use crate::runtime::OperatorContext;
@@ -40,7 +40,7 @@ struct Unreported {
 }
 
 /// Adds the losses in the annotation to the status.
-pub(crate) fn restore_losses(object: &mut Arc<RedisCluster>) {
+fn restore_losses(object: &mut Arc<RedisCluster>) {
     if let Some(text) = object.annotations().get(ANNOTATION)
         && let Ok(unreported) = serde_json::from_str::<Unreported>(text)
         && unreported.uid == object.metadata.uid
@@ -54,39 +54,47 @@ pub(crate) fn restore_losses(object: &mut Arc<RedisCluster>) {
 }
 
 impl PublishState {
-    /// The plan without the steps whose loss the `stored` object does not record yet.
-    pub(crate) fn withhold_losses(
+    /// Adds the incidents and used consents of a failed write to the object, because they may never
+    /// be observed again. Returns the object with only those that the API server has stored.
+    pub(crate) fn restore_unwritten(&self, object: &mut Arc<RedisCluster>) -> Arc<RedisCluster> {
+        restore_losses(object);
+        let stored = Arc::clone(object);
+        if let Some((uid, unwritten)) = &self.unwritten
+            && *uid == object.metadata.uid
+            && let Some(status) = &mut Arc::make_mut(object).status
+        {
+            status.last_served.clone_from(&unwritten.last_served);
+            status.data_losses.clone_from(&unwritten.data_losses);
+            status.oom_kills.clone_from(&unwritten.oom_kills);
+            status.used_consents.clone_from(&unwritten.used_consents);
+        }
+        stored
+    }
+
+    /// The steps whose loss or consent the `stored` object does not record yet.
+    pub(crate) fn withheld_steps(
         &mut self,
         stored: &RedisCluster,
+        valid_spec: Option<&ValidatedCluster>,
         observed: &Observed,
         planned: &Plan,
-    ) -> Plan {
-        let mut steps = planned.steps.clone();
-        let losses = unrecorded_losses(stored, observed, planned);
-        if losses.is_empty() {
+    ) -> Vec<Step> {
+        let mut steps = unrecorded_losses(stored, observed, planned);
+        if steps.is_empty() {
             self.withheld_since = None;
-        } else if self.withheld_since.get_or_insert_with(Instant::now).elapsed() < WITHHELD_MAX {
-            steps.retain(|step| !losses.contains(step));
+        } else if self.withheld_since.get_or_insert_with(Instant::now).elapsed() >= WITHHELD_MAX {
+            steps.clear();
         }
-        Plan { steps, waiting_on: Vec::new() }
-    }
-}
-
-/// Removes the steps that need a consent to evict, until the `stored` object binds it to a
-/// generation.
-pub(crate) fn withhold_eviction(
-    stored: &RedisCluster,
-    cluster: &ValidatedCluster,
-    observed: &Observed,
-    permitted: &mut Plan,
-) {
-    let consent = stored.annotations().get(ANNOTATION_EVICT).filter(|it| !it.contains('@'));
-    if consent.is_some_and(|size| stored.used_consent(ANNOTATION_EVICT, size.trim()).is_none())
-        && !permitted.steps.is_empty()
-    {
-        let cluster = ValidatedCluster { evict_down_to_bytes: None, ..cluster.clone() };
-        let without = plan(&cluster, observed).steps;
-        permitted.steps.retain(|step| without.contains(step));
+        // A consent to evict must be bound to a generation first.
+        let consent = stored.annotations().get(ANNOTATION_EVICT).filter(|it| !it.contains('@'));
+        if consent.is_some_and(|size| stored.used_consent(ANNOTATION_EVICT, size.trim()).is_none())
+            && let Some(spec) = valid_spec.filter(|_| !planned.steps.is_empty())
+        {
+            let spec = ValidatedCluster { evict_down_to_bytes: None, ..spec.clone() };
+            let without = plan(&spec, observed).steps;
+            steps.extend(planned.steps.iter().filter(|step| !without.contains(step)).cloned());
+        }
+        steps
     }
 }
 
@@ -106,8 +114,8 @@ pub(super) async fn annotate_losses(
     if former.map(|former| former.data_losses) != losses {
         let (uid, last_served) = (stored.uid(), status.last_served.clone());
         let value = losses.map(|data_losses| json!(Unreported { uid, data_losses, last_served }));
-        let effect = Effect::Annotate(ANNOTATION, value.map(|value| value.to_string()));
-        let _ = perform(ctx, observation, &effect).await;
+        let step = Step::Annotate { name: ANNOTATION, value: value.map(|value| value.to_string()) };
+        let _ = perform(ctx, observation, &Effect::Step(&step)).await;
     }
 }
 

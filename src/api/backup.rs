@@ -300,6 +300,12 @@ pub struct BootstrapStatus {
     pub spec_hash: Option<String>,
 }
 
+/// A Unix time as RFC 3339.
+pub(crate) fn date(at_ms: i64) -> String {
+    let time = k8s_openapi::jiff::Timestamp::from_millisecond(at_ms);
+    time.map(|at| at.to_string()).unwrap_or_default()
+}
+
 /// A Unix time as RFC 3339, in whole seconds.
 pub(crate) fn second_of(at_ms: i64) -> String {
     k8s_openapi::jiff::Timestamp::from_second(at_ms / 1000).unwrap_or_default().to_string()

@@ -26,9 +26,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::api::RedisCluster;
-use crate::api::conditions::{ConditionType, STANDBY};
-use crate::controller::reconcile::{Pass, ReconcileError, reconcile_with_policy};
+use crate::controller::reconcile::{ReconcileError, Reconciled, reconcile_once};
 use crate::internal::act::PublishState;
+use crate::internal::conditions::ConditionType;
 use crate::internal::observe::ClusterHistory;
 use crate::internal::plan::Plan;
 use crate::internal::report::standby_needs_user;
@@ -129,7 +129,7 @@ async fn reconcile_loop(
             Priority::None => turns.take().await,
         };
         let started = Instant::now();
-        let pass = reconcile_with_policy(&ctx, &certificates, &key, &mut history, &mut published);
+        let pass = reconcile_once(&ctx, &certificates, &key, &mut history, &mut published);
         let result = in_turn(turn, Box::pin(pass)).await;
         count(&ctx, &key, &result, started.elapsed());
         let wait = match result {
@@ -219,7 +219,7 @@ struct Backoff {
 
 impl Backoff {
     /// Time to the next reconcile, if nothing wakes the cluster before.
-    fn after(&mut self, pass: &Pass, soon: bool, now: Instant) -> Duration {
+    fn after(&mut self, pass: &Reconciled, soon: bool, now: Instant) -> Duration {
         self.errors_since = None;
         let plan = &pass.plan;
         if *plan == Plan::default() && !pass.is_under_way {
@@ -259,7 +259,7 @@ fn labels(key: &ClusterKey) -> ClusterLabels {
 fn count(
     ctx: &OperatorContext,
     key: &ClusterKey,
-    result: &Result<Option<Pass>, ReconcileError>,
+    result: &Result<Option<Reconciled>, ReconcileError>,
     took: Duration,
 ) {
     let (metrics, cluster) = (&ctx.metrics, labels(key));
@@ -311,7 +311,7 @@ fn count(
     }
     count_standby(ctx, &cluster, &object);
     // An alert must end when its feature is turned off.
-    for kind in ConditionType::ALL.map(ConditionType::as_str).into_iter().chain([STANDBY]) {
+    for kind in ConditionType::ALL.map(ConditionType::as_str) {
         if status.conditions.iter().all(|condition| condition.type_ != kind) {
             metrics.conditions.remove(&condition_labels(key, kind));
         }
@@ -328,8 +328,9 @@ fn count(
 
 fn count_standby(ctx: &OperatorContext, cluster: &ClusterLabels, object: &RedisCluster) {
     let (metrics, settings) = (&ctx.metrics, StandbySettings::of(object));
-    let mut conditions = object.status.iter().flat_map(|status| &status.conditions);
-    let reason = conditions.find(|one| one.type_ == STANDBY).map_or("", |one| &one.reason);
+    let condition =
+        object.status.as_ref().and_then(|it| ConditionType::Standby.find(&it.conditions));
+    let reason = condition.map_or("", |one| &one.reason);
     let status = settings.recorded.as_ref();
     let lag = status.and_then(|status| status.lag_seconds);
     let lag = lag.filter(|_| settings.followed().is_some() && !object.spec.hibernate);
@@ -365,26 +366,29 @@ mod tests {
     use super::*;
     use crate::internal::plan::{Step, Waiting, WaitingFor};
 
-    fn waiting(message: &str) -> Pass {
+    fn waiting(message: &str) -> Reconciled {
         let waiting = Waiting {
             reason: WaitingFor::Sync,
             about: "cache-0-1".into(),
             message: message.into(),
         };
-        Pass { plan: Plan { steps: Vec::new(), waiting_on: vec![waiting] }, ..Pass::default() }
+        Reconciled {
+            plan: Plan { waiting_on: vec![waiting], ..Plan::default() },
+            ..Reconciled::default()
+        }
     }
 
     /// When only gossip is outstanding, Ready must not be reported 15 s late.
     #[test]
     fn nodes_that_have_yet_to_agree_are_observed_again_soon() {
-        let pass = Pass { is_under_way: true, ..Pass::default() };
+        let pass = Reconciled { is_under_way: true, ..Reconciled::default() };
         assert_eq!(Backoff::default().after(&pass, false, Instant::now()), SOON);
     }
 
     #[test]
     fn at_rest_a_cluster_is_left_in_peace() {
         let mut backoff = Backoff::default();
-        assert_eq!(backoff.after(&Pass::default(), false, Instant::now()), AT_REST);
+        assert_eq!(backoff.after(&Reconciled::default(), false, Instant::now()), AT_REST);
     }
 
     #[test]
@@ -399,9 +403,9 @@ mod tests {
 
     #[test]
     fn a_step_brings_the_next_reconcile_soon() {
-        let plan = Pass {
-            plan: Plan { steps: vec![Step::AddFinalizer], waiting_on: Vec::new() },
-            ..Pass::default()
+        let plan = Reconciled {
+            plan: Plan { steps: vec![Step::AddFinalizer], ..Plan::default() },
+            ..Reconciled::default()
         };
         assert_eq!(Backoff::default().after(&plan, false, Instant::now()), SOON);
     }
@@ -409,13 +413,13 @@ mod tests {
     #[test]
     fn commands_that_are_given_in_turns_in_vain_grow_rarer_even_when_events_come() {
         let (mut backoff, start) = (Backoff::default(), Instant::now());
-        let one = Pass {
-            plan: Plan { steps: vec![Step::AddFinalizer], waiting_on: Vec::new() },
-            ..Pass::default()
+        let one = Reconciled {
+            plan: Plan { steps: vec![Step::AddFinalizer], ..Plan::default() },
+            ..Reconciled::default()
         };
-        let other = Pass {
-            plan: Plan { steps: vec![Step::RemoveFinalizer], waiting_on: Vec::new() },
-            ..Pass::default()
+        let other = Reconciled {
+            plan: Plan { steps: vec![Step::RemoveFinalizer], ..Plan::default() },
+            ..Reconciled::default()
         };
         backoff.after(&one, false, start);
         backoff.after(&other, false, start);
@@ -432,7 +436,7 @@ mod tests {
     fn what_comes_after_a_rest_is_new() {
         let (mut backoff, start) = (Backoff::default(), Instant::now());
         backoff.after(&waiting("no answer"), false, start);
-        backoff.after(&Pass::default(), false, start);
+        backoff.after(&Reconciled::default(), false, start);
         let later = start + Duration::from_secs(3600);
         assert_eq!(backoff.after(&waiting("no answer"), false, later), SOON);
     }
@@ -442,7 +446,7 @@ mod tests {
         let (mut backoff, start) = (Backoff::default(), Instant::now());
         assert_eq!(backoff.after_error(start), SOON);
         assert_eq!(backoff.after_error(start + Duration::from_secs(100)), LATER);
-        backoff.after(&Pass::default(), false, start);
+        backoff.after(&Reconciled::default(), false, start);
         assert_eq!(backoff.after_error(start + Duration::from_secs(200)), SOON);
     }
 }

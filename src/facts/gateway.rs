@@ -4,18 +4,25 @@ use serde_json::Value;
 
 use super::{ObjectFact, Observed};
 use crate::api::GatewayStatus;
+use crate::internal::resources::Kind;
 
-/// The field that the observe stage adds to the live Deployment, with what only its pods show:
-/// `draining`, their number, and `obstacle`, Kubernetes' reason why one does not run.
-pub(crate) const GATEWAY_PODS: &str = "pods";
+/// What the Deployment's status does not show.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GatewayPods {
+    /// The number of terminating pods that may still have clients.
+    pub draining: usize,
+    /// Kubernetes' reason why a pod does not run.
+    pub obstacle: Option<String>,
+}
 
 /// The gateway's Deployment.
 #[derive(Clone, Copy)]
-pub(crate) struct GatewayFact<'a>(pub(crate) &'a ObjectFact);
+pub(crate) struct GatewayFact<'a>(pub(crate) &'a ObjectFact, &'a GatewayPods);
 
 impl Observed {
     pub(crate) fn gateway(&self) -> Option<GatewayFact<'_>> {
-        self.objects.iter().find(|fact| fact.kind.is_deployment(&fact.name)).map(GatewayFact)
+        let deployment = self.objects.iter().find(|fact| fact.kind == Kind::Deployment)?;
+        Some(GatewayFact(deployment, &self.gateway_pods))
     }
 }
 
@@ -39,7 +46,7 @@ impl<'a> GatewayFact<'a> {
 
     /// Whether every process that may have clients is of the present template.
     pub(crate) fn is_uniform(self) -> bool {
-        !self.is_rolling_out() && self.0.live[GATEWAY_PODS]["draining"].as_u64().unwrap_or(0) == 0
+        !self.is_rolling_out() && self.1.draining == 0
     }
 
     /// Kubernetes' reason why a pod is not created or does not run.
@@ -48,7 +55,7 @@ impl<'a> GatewayFact<'a> {
         let refusal =
             conditions.find(|it| it["type"] == "ReplicaFailure" && it["status"] == "True");
         let refusal = refusal.and_then(|condition| condition["message"].as_str());
-        refusal.or(self.0.live[GATEWAY_PODS]["obstacle"].as_str())
+        refusal.or(self.1.obstacle.as_deref())
     }
 
     /// The spec of its pod template.

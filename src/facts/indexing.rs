@@ -22,12 +22,13 @@ type Work = (u64, Reverse<u8>, Reverse<u64>, u64);
 
 /// By boot ID, the least work that each building node has had left, and since when.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct IndexingHistory {
+pub struct IndexingHistory {
     lows: BTreeMap<String, (Work, i64)>,
 }
 
 impl IndexingHistory {
-    pub(super) fn update(&mut self, observed: &Observed) {
+    /// Records an observation.
+    pub fn update(&mut self, observed: &Observed) {
         let mut former = std::mem::take(&mut self.lows);
         for pod in &observed.pods {
             let Some(state) = pod.view.state() else {
@@ -47,7 +48,7 @@ impl Observed {
     /// The node's indexes, if it is building them and has not stalled. A build that lacks
     /// memory has: waiting for it would hold up the change that adds some.
     pub(crate) fn index_build<'s>(&self, state: &'s NodeState) -> Option<&'s SearchState> {
-        let low = self.placement.history.indexing.lows.get(&state.boot_id);
+        let low = self.indexing.lows.get(&state.boot_id);
         building(state)
             .filter(|search| !search.lacks_memory)
             .filter(|_| low.is_none_or(|(_, at_ms)| self.at_ms - at_ms < STALL_MS))

@@ -20,7 +20,8 @@ pub struct IrregularSlots {
 
 impl IrregularSlots {
     /// Takes in a new observation.
-    pub fn update(&mut self, observed: &Observed) {
+    #[doc(hidden)]
+    pub fn record(&mut self, observed: &Observed) {
         let mut now = irregular(observed);
         self.since_ms.retain_mut(|(_, slots)| {
             *slots = slots.intersection(&now);

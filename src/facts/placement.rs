@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::indexing::IndexingHistory;
 use super::{Observed, PodFact, VolumeFact};
 
 /// The most Kubernetes nodes that are remembered after their last pod has left.
@@ -67,8 +66,6 @@ pub struct PlacementHistory {
     used: BTreeMap<String, String>,
     /// Since when the cluster has had no data pods.
     without_pods_since_ms: Option<i64>,
-    /// It is here because `Observed` is public and cannot gain a field.
-    pub(super) indexing: IndexingHistory,
 }
 
 /// A lost Kubernetes node that a pod is bound to, directly or through its volume.
@@ -118,7 +115,6 @@ impl Observed {
 impl PlacementHistory {
     /// Records an observation.
     pub fn update(&mut self, observed: &Observed) {
-        self.indexing.update(observed);
         let since_ms = self.without_pods_since_ms.unwrap_or(i64::MAX).min(observed.at_ms);
         self.without_pods_since_ms = observed.pods.is_empty().then_some(since_ms);
         let scheduled = || observed.pods.iter().filter(|pod| !pod.machine.is_empty());

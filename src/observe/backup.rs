@@ -10,9 +10,7 @@ use super::Observation;
 use super::kube::pod_fact_in;
 use super::obstacles::{Obstacles, Suspect};
 use crate::api::{BootstrapStage, LABEL_REVISION};
-use crate::internal::facts::{
-    AgentFact, BackupFacts, Obstacle, ObstacleKind, STANDBY_AGENT, too_old,
-};
+use crate::internal::facts::{AgentFact, BackupFacts, Obstacle, ObstacleKind, too_old};
 use crate::internal::resources::{Kind, agent_names, standby_agent_name};
 use crate::internal::validate::bootstrap_stage;
 use crate::runtime::{OperatorContext, agent};
@@ -65,8 +63,8 @@ impl BackupHistory {
         BackupFacts { agent, obstacle, ..facts }
     }
 
-    /// Adds the agent of a standby to the fact of its StatefulSet. It is asked during a promotion
-    /// too, but briefly: it may need instructions to reach the token.
+    /// The agent of a standby is asked during a promotion too, but briefly: it may need
+    /// instructions to reach the token.
     pub(super) async fn observe_standby(
         &mut self,
         ctx: &OperatorContext,
@@ -75,16 +73,12 @@ impl BackupHistory {
         is_failing: bool,
     ) {
         let name = standby_agent_name(&observation.key.name);
-        let mut objects = observation.observed.objects.iter();
-        let Some(index) = objects.position(|one| one.kind == Kind::StatefulSet && one.name == name)
-        else {
+        if observation.observed.object(Kind::StatefulSet, &name).is_none() {
             return;
-        };
+        }
         let timeout = (!is_failing).then_some(if has_time { Duration::MAX } else { BRIEF_TIMEOUT });
-        let facts = self.agent(ctx, observation, &name, has_time, timeout).await;
-        let obstacle = facts.obstacle.map(|obstacle| (obstacle.about, obstacle.reason));
-        observation.observed.objects[index].live[STANDBY_AGENT] =
-            serde_json::json!({"pod": facts.agent, "obstacle": obstacle});
+        observation.observed.standby_agent =
+            self.agent(ctx, observation, &name, has_time, timeout).await;
     }
 
     /// The pod of the StatefulSet `name`, and its obstacle. Without a timeout it is not asked.
@@ -98,8 +92,7 @@ impl BackupHistory {
     ) -> BackupFacts {
         let Observation { key, object, observed, control_password } = observation;
         let mut facts = BackupFacts::default();
-        let set =
-            observed.objects.iter().find(|one| one.kind == Kind::StatefulSet && one.name == name);
+        let set = observed.object(Kind::StatefulSet, name);
         let live = ctx.shelves.pods.get(key, &format!("{name}-0"));
         let pod = live.as_ref().and_then(|pod| pod_fact_in(pod, 0));
         let suspect = match &pod {

@@ -1,29 +1,28 @@
 //! Observes the gateway: its Deployment, and what only its pods show.
 
-use serde_json::json;
-
 use super::ClusterHistory;
 use super::kube::fact;
 use super::obstacles::Suspect;
 use super::ownership::is_own;
 use crate::api::RedisCluster;
-use crate::internal::facts::{GATEWAY_PODS, ObjectFact};
+use crate::internal::facts::{GatewayPods, Observed};
 use crate::internal::resources::{Kind, gateway_name, is_gateway_pod};
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::{OperatorContext, now_ms};
 
-/// `None` without a Deployment. Without `may_read`, no request is sent.
+/// Without `may_read`, no request is sent.
 pub(super) async fn observe(
     ctx: &OperatorContext,
     key: &ClusterKey,
     cluster: &RedisCluster,
     history: &mut ClusterHistory,
+    observed: &mut Observed,
     may_read: bool,
-) -> Option<ObjectFact> {
-    let deployment = ctx.shelves.deployments.get(key, &gateway_name(&key.name))?;
-    if !is_own(Kind::DEPLOYMENT, &*deployment, cluster) {
-        return None;
-    }
+) {
+    let deployment = ctx.shelves.deployments.get(key, &gateway_name(&key.name));
+    let Some(deployment) = deployment.filter(|it| is_own(Kind::Deployment, &**it, cluster)) else {
+        return;
+    };
     let mut pods = ctx.shelves.pods.of(key);
     pods.retain(|pod| is_gateway_pod(&**pod));
     // The timestamp is the end of the grace period. A pod that outlasts it is on a lost node.
@@ -32,7 +31,6 @@ pub(super) async fn observe(
     let stuck = pods.iter().filter_map(|pod| Suspect::of_live_pod(pod)).collect();
     let obstacles = history.gateway_obstacles.refresh(ctx, key, stuck, may_read).await;
     let obstacle = obstacles.first().map(ToString::to_string);
-    let mut fact = fact(Kind::DEPLOYMENT, &*deployment);
-    fact.live[GATEWAY_PODS] = json!({"draining": draining, "obstacle": obstacle});
-    Some(fact)
+    observed.objects.push(fact(Kind::Deployment, &*deployment));
+    observed.gateway_pods = GatewayPods { draining, obstacle };
 }

@@ -24,7 +24,7 @@ use super::placement::PlacementCache;
 use super::references::SecretFacts;
 use crate::api::{LastServed, SecretPurpose};
 use crate::internal::facts::{
-    Incarnation, IrregularSlots, NodeView, ObjectFact, Observed, PodFact,
+    Incarnation, IndexingHistory, IrregularSlots, NodeView, ObjectFact, Observed, PodFact,
 };
 use crate::internal::report::{ClosedClientLog, EventNote};
 
@@ -92,6 +92,7 @@ pub struct ClusterHistory {
     /// The zone of each Kubernetes node. Empty for one without a zone.
     pub(super) zones: BTreeMap<String, String>,
     irregular_slots: IrregularSlots,
+    indexing: IndexingHistory,
     late: LateAnswers,
     settling: bool,
 }
@@ -217,7 +218,9 @@ impl ClusterHistory {
         }
         self.forget_settled(observed);
         observed.departed = self.departed(observed);
-        self.irregular_slots.update(observed);
+        self.indexing.update(observed);
+        observed.indexing = self.indexing.clone();
+        self.irregular_slots.record(observed);
         observed.irregular_slots = self.irregular_slots.clone();
         observed.served = self.served.values().flatten().cloned().collect();
     }

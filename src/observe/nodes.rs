@@ -16,15 +16,13 @@ use tokio::sync::Semaphore;
 
 use super::history::{ClusterHistory, LateAnswers};
 use crate::internal::facts::{NodeView, PodFact};
+use crate::internal::resources::CONTROL_PORT;
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::link::{Endpoint, LinkError, Links};
 
 /// The released log target, which `--log-level` filters may name.
 const LOG: &str = "holdfast::observe::nodes";
-
-/// Control port of every pod.
-const CONTROL_PORT: u16 = 16380;
 
 /// How long a node that was silent before is waited for.
 const SILENT_NODE_TIMEOUT: Duration = Duration::from_millis(150);

@@ -2,7 +2,7 @@
 //!
 //! The watches see only objects with the cluster's label, and server-side apply takes over any
 //! object with the same name. So a name is looked up before its object is first applied.
-//! `plan/objects.rs` handles conflicts.
+//! `plan/names.rs` handles conflicts.
 
 use ::kube::api::{DynamicObject, ListParams};
 use ::kube::{Api, ResourceExt};
@@ -11,8 +11,8 @@ use futures::stream::{self, StreamExt};
 use super::kube::{SECRET_DEADLINE, within};
 use super::{Observation, ObserveError};
 use crate::api::{ANNOTATION_APPLIED, LABEL_CLUSTER, RedisCluster};
-use crate::internal::facts::{Observed, TakenName};
-use crate::internal::plan::{Plan, Step};
+use crate::internal::facts::Observed;
+use crate::internal::plan::{Plan, Step, TakenName};
 use crate::internal::resources::{
     Kind, gateway_name, is_child_name, sentinel_name, standby_agent_name,
 };
@@ -43,13 +43,12 @@ pub(super) fn is_own(kind: Kind, object: &impl ResourceExt, cluster: &RedisClust
     (is_owned || is_marked) && is_child_name(&name, kind, &object.name_any())
 }
 
-/// Looks up the names of the objects that a plan would create, and adds the taken ones to the
-/// observation. Returns true if there are any, in which case the caller must plan again.
-pub async fn check_names(
+/// Looks up the names of the objects that a plan would create, and returns those that are not free.
+pub(crate) async fn taken_names(
     ctx: &OperatorContext,
-    observation: &mut Observation,
+    observation: &Observation,
     plan: &Plan,
-) -> bool {
+) -> Vec<TakenName> {
     let mut lookups = Vec::new();
     for step in &plan.steps {
         match step {
@@ -78,13 +77,12 @@ pub async fn check_names(
         Some(TakenName { kind, name, why, is_certain })
     });
     let answers: Vec<_> = answers.buffered(LOOKUPS_AT_ONCE).collect().await;
-    observation.observed.taken_names = answers.into_iter().flatten().collect();
-    !observation.observed.taken_names.is_empty()
+    answers.into_iter().flatten().collect()
 }
 
 fn is_observed(observed: &Observed, kind: Kind, name: &str) -> bool {
     kind == Kind::StatefulSet && observed.stateful_sets.iter().any(|set| set.name == name)
-        || observed.objects.iter().any(|fact| fact.kind == kind && fact.name == name)
+        || observed.object(kind, name).is_some()
 }
 
 /// Why the name is not free. `secret` is the one that cert-manager would write for a Certificate.
@@ -119,7 +117,7 @@ async fn find(
 ) -> Result<Option<DynamicObject>, ObserveError> {
     let namespace = cluster.namespace().unwrap_or_default();
     let api: Api<DynamicObject> =
-        Api::namespaced_with(ctx.client.clone(), &namespace, &kind.resource_for(name));
+        Api::namespaced_with(ctx.client.clone(), &namespace, &kind.resource());
     let lookup = async {
         if kind == Kind::Secret || kind.comes_with().is_some() {
             return match api.get(name).await {
@@ -130,7 +128,7 @@ async fn find(
         let named = ListParams::default().fields(&format!("metadata.name={name}"));
         Ok(api.list(&named).await?.items.pop())
     };
-    within(SECRET_DEADLINE, &format!("{} {name}", kind.as_str_for(name)), lookup).await
+    within(SECRET_DEADLINE, &format!("{} {name}", kind.as_str()), lookup).await
 }
 
 #[cfg(test)]

@@ -6,20 +6,15 @@ use std::sync::Arc;
 use ::kube::ResourceExt;
 use k8s_openapi::api::core::v1::{Pod, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use serde_json::json;
 
 use super::kube::CONTAINER;
 use crate::api::{ANNOTATION_RESOURCES, quantity};
-use crate::internal::facts::{Amounts, ObjectFact, POD_RESOURCES, PodResources};
-use crate::internal::resources::Kind;
+use crate::internal::facts::{Amounts, PodResources};
 use crate::runtime::cache::entry::RESIZE_CONDITIONS;
 
-/// Adds the facts to the live ConfigMap.
-pub(super) fn add(pods: Vec<Arc<Pod>>, objects: &mut [ObjectFact]) {
-    if let Some(config_map) = objects.iter_mut().find(|fact| fact.kind == Kind::ConfigMap) {
-        let all = pods.into_iter().filter_map(|pod| Some((pod.uid()?, of(&pod)?)));
-        config_map.live[POD_RESOURCES] = json!(all.collect::<BTreeMap<_, _>>());
-    }
+/// The facts by pod uid.
+pub(super) fn of_pods(pods: Vec<Arc<Pod>>) -> BTreeMap<String, PodResources> {
+    pods.into_iter().filter_map(|pod| Some((pod.uid()?, of(&pod)?))).collect()
 }
 
 /// The memory limit that the kubelet reports for the node's container.
@@ -44,11 +39,13 @@ fn of(pod: &Pod) -> Option<PodResources> {
             (reason, _) => reason.clone().unwrap_or_else(|| "InProgress".to_owned()),
         }),
     };
+    let reason = condition.and_then(|condition| condition.reason.as_deref());
     Some(PodResources {
         record: pod.annotations().get(ANNOTATION_RESOURCES).cloned().unwrap_or_default(),
         requested: amounts(node.resources.as_ref()?),
         enacted: amounts(enacted(pod)?),
         pending,
+        is_infeasible: !is_stale && reason == Some("Infeasible"),
     })
 }
 
@@ -66,6 +63,8 @@ fn amounts(resources: &ResourceRequirements) -> Amounts {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -86,6 +85,7 @@ mod tests {
         };
         assert_eq!(of(&pod(3)).unwrap().pending.unwrap(), "Infeasible: too large");
         assert!(of(&pod(2)).unwrap().pending.unwrap().contains("has not seen"));
+        assert_eq!([2, 3].map(|seen| of(&pod(seen)).unwrap().is_infeasible), [false, true]);
         let fact = super::super::kube::pod_fact_in;
         let mut named = pod(3);
         (named.metadata.name, named.metadata.uid) = (Some("a-0-0".into()), Some("u".into()));

@@ -172,6 +172,13 @@ pub(super) fn arbiters(context: &Context<'_>, plan: &mut Plan) {
     }
 }
 
+/// Replaces lost arbiters among the voters, whatever the spec says.
+pub(super) fn repair_voters(context: &Context<'_>, plan: &mut Plan) {
+    if context.voting.voters.newest().arbiters.is_some() {
+        change_voters(context, true, plan);
+    }
+}
+
 /// Plans the commands that make the running arbiters the voters, or else the primaries.
 pub(super) fn change_voters(context: &Context<'_>, to_arbiters: bool, plan: &mut Plan) {
     if to_arbiters {

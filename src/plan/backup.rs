@@ -18,7 +18,7 @@ use super::hibernation::{Stage, stage};
 use super::topology::Member;
 use super::{Context, Plan, Step, WaitingFor};
 use crate::api::{BootstrapStage, RedisBackup, RedisBackupStatus};
-use crate::internal::facts::{ObjectFact, Observed};
+use crate::internal::facts::Observed;
 use crate::internal::resources::{
     Kind, Object, agent_client_port, agent_name_with_nodes, agent_names, agent_objects_keeping,
 };
@@ -66,19 +66,16 @@ impl From<BackupStep> for Step {
 
 pub(super) fn objects(context: &Context<'_>) -> Vec<Object> {
     let (cluster, observed) = (context.cluster, context.observed);
-    let live = agent_name_with_nodes(cluster).and_then(|name| set_named(observed, &name));
+    let live =
+        agent_name_with_nodes(cluster).and_then(|name| observed.object(Kind::StatefulSet, &name));
     let (origin, live) = (observed.backups.origin.as_deref(), live.map(|set| &set.live));
     agent_objects_keeping(cluster, context.cluster_id, origin, live.unwrap_or(&Value::Null))
-}
-
-fn set_named<'a>(observed: &'a Observed, name: &str) -> Option<&'a ObjectFact> {
-    observed.objects.iter().find(|one| one.kind == Kind::StatefulSet && one.name == name)
 }
 
 /// Whether the agent of `spec.backup` has a StatefulSet, or any agent has a pod.
 pub(crate) fn has_agent(cluster: &ValidatedCluster, observed: &Observed) -> bool {
     let [_, name] = agent_names(&cluster.name);
-    observed.backups.agent.is_some() || set_named(observed, &name).is_some()
+    observed.backups.agent.is_some() || observed.object(Kind::StatefulSet, &name).is_some()
 }
 
 /// Stops the agent of a hibernating cluster, whose nodes are gone.
@@ -93,7 +90,7 @@ pub(super) fn stop_agent(context: &Context<'_>, plan: &mut Plan) {
     if archives && observed.without_pods_ms() < LAST_UPLOAD_MS {
         return;
     }
-    if let Some(set) = set_named(observed, &name) {
+    if let Some(set) = observed.object(Kind::StatefulSet, &name) {
         plan.steps.push(Step::DeleteObject { kind: set.kind, name, uid: set.uid.clone() });
     }
 }
@@ -110,9 +107,7 @@ pub(super) fn backups(context: &Context<'_>, plan: &mut Plan) {
         (context.cluster, &context.observed.backups, agent_name_with_nodes(context.cluster));
     release_stranded_agent(context.observed, plan);
     // The running agent may have another destination than the spec.
-    let is_edited =
-        |step: &Step| matches!(step, Step::Apply(object) if Some(&object.name) == name.as_ref());
-    if plan.steps.iter().any(is_edited) {
+    if name.as_ref().is_some_and(|name| plan.edits(context.observed, name)) {
         return;
     }
     let mut steps = Vec::new();
@@ -148,7 +143,10 @@ pub(super) fn backups(context: &Context<'_>, plan: &mut Plan) {
 /// Keeps the RedisBackups' status true while a hibernation holds back edits of the spec.
 pub(super) fn while_hibernating(context: &Context<'_>, plan: &mut Plan) {
     let is_applied = |set: &Object| {
-        set_named(context.observed, &set.name).is_some_and(|live| live.applied_hash == set.hash)
+        context
+            .observed
+            .object(Kind::StatefulSet, &set.name)
+            .is_some_and(|live| live.applied_hash == set.hash)
     };
     if context.observed.backups.state().is_none() || objects(context).last().is_some_and(is_applied)
     {

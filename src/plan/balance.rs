@@ -94,7 +94,7 @@ pub(crate) fn unmeasured<'t, 'a>(topology: &'t Topology<'a>) -> Option<&'t Membe
 
 /// Whether the shards are balanced by bytes. If not, the policy `Memory` works like `Slots`.
 pub(crate) fn applies(cluster: &ValidatedCluster, topology: &Topology<'_>) -> bool {
-    cluster.rebalance == RebalancePolicy::Memory && unmeasured(topology).is_none()
+    cluster.rebalance.policy == RebalancePolicy::Memory && unmeasured(topology).is_none()
 }
 
 /// The measured ranges that the member still owns. Implausible ones are left out.
@@ -166,7 +166,7 @@ pub(super) fn balance(context: &Context<'_>, primaries: &[(&Member<'_>, bool)], 
         );
         return plan.wait(WaitingFor::NoRoom, &shard.member.pod.name, message);
     }
-    let is_asked = context.cluster.rebalance_asked;
+    let is_asked = context.cluster.rebalance.is_requested;
     let sizes = primaries.iter().filter_map(|(member, _)| member.state.slot_sizes.as_ref());
     let is_recent = sizes.filter_map(|sizes| sizes.moved_ago_ms).any(|ms| ms < IN_PROGRESS_MS);
     plan_round(context, &mut shards, is_asked || is_recent, plan);
@@ -201,11 +201,11 @@ fn plan_round(
         let source = &shards[from];
         // A shard below its share gives only when the larger ones cannot.
         let must_wait = is_draining || source.takes || has_work && source.weight <= share;
-        if planned == cluster.max_concurrent_migrations || source.stays && must_wait {
+        if planned == cluster.rebalance.max_concurrent || source.stays && must_wait {
             continue;
         }
         let is_target = |to: &usize| {
-            let (target, tolerance) = (&shards[*to], cluster.tolerance_percent);
+            let (target, tolerance) = (&shards[*to], cluster.rebalance.tolerance_percent);
             let is_smaller = differ(source.weight, target.weight, tolerance, continues);
             target.stays && !target.gives && (is_smaller || !source.stays)
         };

@@ -20,7 +20,7 @@ pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
             .is_none_or(|digest| ["", digest].contains(&state.password_digest.as_str()));
         has_password && state.certificate.is_some() == cluster.tls.is_some()
     };
-    let live = observed.objects.iter().find(|fact| fact.kind == Kind::Secret && fact.name == *name);
+    let live = observed.object(Kind::Secret, name);
     let is_due = live.is_none_or(|fact| {
         let is_intact = is_within(entries, &fact.live["stringData"]);
         (fact.applied_hash != desired.object.hash || !is_intact)

@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use holdfast_wire::id::ClusterId;
 
 use super::arbiters::Voting;
+use super::memory::UpdateHold;
 use super::step::Step;
 use super::storage::{Change, stateful_sets::former_pods};
+use super::tls::Transition;
 use super::topology::{Member, Topology, shards_to_keep};
 use super::waiting::WaitingFor;
 use crate::api::Carried;
@@ -26,6 +28,10 @@ pub(super) struct Context<'a> {
     pub(super) revision: String,
     /// How far the volumes are from the spec.
     pub(super) storage: Change,
+    /// The stage of a change of TLS between nodes. Only the ordinary concerns get one.
+    pub(super) tls: Transition,
+    /// What the memory settings hold back of a rolling update.
+    pub(super) memory_hold: UpdateHold,
     /// Every pod's zone is known, and there are enough for a majority without any one of them.
     has_zones: bool,
 }
@@ -51,6 +57,8 @@ impl<'a> Context<'a> {
             shards,
             revision,
             storage,
+            tls: Transition::default(),
+            memory_hold: UpdateHold::Nothing,
             has_zones,
         })
     }

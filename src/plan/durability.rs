@@ -21,7 +21,7 @@ use super::tls::directive;
 use super::topology::{Member, Topology, newest_set};
 use super::{Context, Plan, Step, Waiting, WaitingFor};
 use crate::internal::facts::{Observed, PodFact};
-use crate::internal::resources::{Kind, revision, revision_in};
+use crate::internal::resources::{revision, revision_in};
 use crate::internal::validate::DurabilityStage::{self, Disabling, Off, On};
 use crate::internal::validate::ValidatedCluster;
 
@@ -113,7 +113,7 @@ fn what_prevents_enabling(
         return Some(until(format!("{} responds and is up to date", pod.name)));
     }
     let formed = observed.carried.formed;
-    let map = observed.objects.iter().find(|fact| fact.kind == Kind::ConfigMap);
+    let map = observed.config_map();
     let map = map.filter(|_| directive(observed, "appendfsync").as_deref() == Some("always"));
     let has_file = |one: &Member<'_>| {
         !one.state.owes_file

@@ -14,7 +14,6 @@
 use holdfast_wire::tls_stage::TlsStage;
 use serde_json::Value;
 
-use super::tls::Transition;
 use super::{Context, Plan, Step, WaitingFor, objects};
 use crate::api::{BootstrapStage, Gateway};
 use crate::internal::facts::{GatewayFact, Observed, PodFact};
@@ -22,14 +21,14 @@ use crate::internal::resources::{Object, gateway_deployment, gateway_name};
 use crate::internal::validate::ValidatedCluster;
 
 /// Creates, updates or deletes the Deployment.
-pub(super) fn apply(context: &Context<'_>, tls: &Transition, plan: &mut Plan) {
+pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
     if context.cluster.gateway().is_none() {
         return remove(context, plan);
     }
     let object = match context.observed.gateway() {
         None if !can_start(context) => None,
-        None => gateway_deployment(tls.before_switch().unwrap_or(context.cluster)),
-        Some(_) if tls.before_switch().is_some() => None,
+        None => gateway_deployment(context.tls.before_switch().unwrap_or(context.cluster)),
+        Some(_) if context.tls.before_switch().is_some() => None,
         Some(_) if new_field(context.cluster).is_some() && too_old(context).next().is_some() => {
             None
         }
@@ -40,7 +39,7 @@ pub(super) fn apply(context: &Context<'_>, tls: &Transition, plan: &mut Plan) {
 
 /// Deletes the Deployment, if there is one.
 pub(super) fn remove(context: &Context<'_>, plan: &mut Plan) {
-    if let Some(GatewayFact(fact)) = context.observed.gateway() {
+    if let Some(fact) = context.observed.gateway().map(|live| live.0) {
         let (name, uid) = (fact.name.clone(), fact.uid.clone());
         plan.steps.push(Step::DeleteObject { kind: fact.kind, name, uid });
     }
@@ -67,12 +66,6 @@ pub(super) fn may_lack_tls(context: &Context<'_>) -> bool {
 /// Whether the step applies one of the gateway's objects, which may be refused indefinitely.
 pub(super) fn is_its_step(context: &Context<'_>, step: &Step) -> bool {
     matches!(step, Step::Apply(object) if object.name == gateway_name(&context.cluster.name))
-}
-
-/// Whether the wait is for the name of one of the gateway's objects.
-pub(super) fn is_its_wait(context: &Context<'_>, waiting: &super::waiting::Waiting) -> bool {
-    matches!(waiting.reason, WaitingFor::NameConflict | WaitingFor::NameLookup)
-        && waiting.about.ends_with(&format!(" {}", gateway_name(&context.cluster.name)))
 }
 
 /// Adds what the gateway and Sentinel wait for.

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::api::PersistenceMode;
 use crate::internal::facts::{Observed, StatefulSetFact};
-use crate::internal::resources::{Kind, revision_in};
+use crate::internal::resources::revision_in;
 use crate::internal::validate::ValidatedCluster;
 
 /// How far hibernation has come.
@@ -94,8 +94,6 @@ pub(super) fn takes_over(context: &Context<'_>, plan: &mut Plan) -> bool {
         backup::while_hibernating(context, plan);
     }
     objects::ownership(context, plan);
-    plan.waiting_on.sort();
-    plan.waiting_on.dedup();
     true
 }
 
@@ -104,10 +102,7 @@ pub(super) fn begin(context: &Context<'_>, plan: &mut Plan) {
     let can_last = [WaitingFor::ExternalAddress, WaitingFor::Protected, WaitingFor::Resize];
     if stage(context.cluster, context.observed) != Stage::Preparing
         || plan.steps.iter().any(|step| !gateway::is_its_step(context, step))
-        || plan
-            .waiting_on
-            .iter()
-            .any(|it| !can_last.contains(&it.reason) && !gateway::is_its_wait(context, it))
+        || plan.waiting_on.iter().any(|it| !can_last.contains(&it.reason))
     {
         return;
     }
@@ -125,7 +120,7 @@ pub(super) fn begin(context: &Context<'_>, plan: &mut Plan) {
                        the image first, with spec.image or kubectl holdfast restart";
         return plan.wait(WaitingFor::NodeTooOld, &context.cluster.name, message.to_owned());
     }
-    let map = context.observed.objects.iter().find(|fact| fact.kind == Kind::ConfigMap);
+    let map = context.observed.config_map();
     let revision = map.map(|fact| revision_in(&fact.live));
     let mut members = context.topology.members.values();
     let obstacle = members.find_map(|member| {

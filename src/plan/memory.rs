@@ -22,7 +22,7 @@ use crate::api::ANNOTATION_EVICT;
 use crate::api::directives::SHRINK;
 use crate::api::quantity::{self, in_mebibytes};
 use crate::internal::facts::{MemoryResources, Observed, PodFact};
-use crate::internal::resources::{Kind, backlog_in, max_memory_in, revision, revision_in};
+use crate::internal::resources::{backlog_in, max_memory_in, revision, revision_in};
 use crate::internal::validate::{AUTO_PERCENT, SAFE_PERCENT, ValidatedCluster, percent_of};
 
 /// A full cache reports slightly more than its `maxmemory`, since some buffers are not counted.
@@ -46,12 +46,19 @@ pub(crate) struct Settings {
     pub(crate) held_back: Option<String>,
     /// The held-back value is set in the spec, so the spec is not met. False for a mere default.
     pub(crate) is_blocked: bool,
-    /// A replaced pod would be OOM-killed.
-    pub(crate) stops_rollout: bool,
-    /// An updated replica would evict once it is primary.
-    pub(crate) stops_switchovers: bool,
+    pub(crate) update_hold: UpdateHold,
     /// A check was skipped for `holdfast.dev/evict-down-to`, or that size is in force.
     pub(crate) uses_consent: bool,
+}
+
+/// How much of a rolling update must wait.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum UpdateHold {
+    Nothing,
+    /// An updated replica would evict once it is primary.
+    Switchovers,
+    /// A replaced pod would be OOM-killed.
+    Everything,
 }
 
 /// Decides the memory settings.
@@ -78,8 +85,7 @@ pub(crate) fn settings(cluster: &ValidatedCluster, observed: &Observed) -> Setti
         awaits_pods,
         held_back: None,
         is_blocked: false,
-        stops_rollout: false,
-        stops_switchovers: false,
+        update_hold: UpdateHold::Nothing,
         uses_consent: standing.is_some() && standing == cluster.evict_down_to_bytes,
     };
     if observed.carried.formed {
@@ -91,7 +97,9 @@ pub(crate) fn settings(cluster: &ValidatedCluster, observed: &Observed) -> Setti
             settings.hold_switchover(observed, &outdated, desired);
         }
     }
-    if !settings.stops_rollout && resize::any_shrinks_in_place(cluster, observed, &outdated) {
+    if settings.update_hold != UpdateHold::Everything
+        && resize::any_shrinks_in_place(cluster, observed, &outdated)
+    {
         settings.cluster.config.live.insert(SHRINK.to_owned(), "yes".to_owned());
     }
     settings.cluster.former_mode = super::persistence::former_mode(&settings.cluster, observed);
@@ -120,7 +128,9 @@ impl Settings {
         let used = answers(observed).map(|(_, state)| state.used_bytes).max().unwrap_or_default();
         match smallest_limit(&observed.pods) {
             // A LimitRange has given a new pod less than the others hold.
-            Some(limit) if used > limit => (self.is_blocked, self.stops_rollout) = (true, true),
+            Some(limit) if used > limit => {
+                (self.is_blocked, self.update_hold) = (true, UpdateHold::Everything);
+            }
             // Without a maxmemory below the limit the data would grow until the OOM kill.
             Some(limit) if is_known && is_below(Some(limit), standing) => {
                 self.cluster.max_memory_bytes = Some(used.max(percent_of(limit, AUTO_PERCENT)));
@@ -173,9 +183,11 @@ impl Settings {
             _ if is_known || larger.is_none() || self.accepts_eviction(desired) => return,
             _ => None,
         };
-        self.stops_rollout |= obstacle.is_some();
         match obstacle {
-            Some(message) => self.block(message),
+            Some(message) => {
+                self.update_hold = UpdateHold::Everything;
+                self.block(message);
+            }
             None if self.is_blocked => {}
             None => self.held_back = Some(self.until_known(&held, desired)),
         }
@@ -211,8 +223,11 @@ impl Settings {
             return;
         }
         let in_force = config_map(observed).map(revision_in).unwrap_or_default();
-        self.stops_switchovers = above(max).is_some()
-            || heavier.iter().any(|(_, state)| state.config_revision != in_force);
+        if above(max).is_some()
+            || heavier.iter().any(|(_, state)| state.config_revision != in_force)
+        {
+            self.update_hold = self.update_hold.max(UpdateHold::Switchovers);
+        }
         if let Some((pod, _)) = above(max.max(desired)) {
             let what = format!(
                 "the update is paused, because {} needs more than maxmemory ({}) for the same \
@@ -286,7 +301,7 @@ fn every_shard_answers(observed: &Observed) -> bool {
 }
 
 pub(super) fn config_map(observed: &Observed) -> Option<&serde_json::Value> {
-    Some(&observed.objects.iter().find(|fact| fact.kind == Kind::ConfigMap)?.live)
+    Some(&observed.config_map()?.live)
 }
 
 pub(crate) fn standing_max_memory(observed: &Observed) -> Option<u64> {

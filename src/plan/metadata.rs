@@ -31,14 +31,9 @@ pub struct MetadataPatch {
     pub annotations: Changes,
 }
 
-impl std::fmt::Display for MetadataPatch {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let what = match self {
-            Self { is_claim: true, .. } => "update the metadata of volume",
-            _ if self.resize_request().is_some() => "resize pod",
-            _ if self.ends_resize() => "finish the resize of pod",
-            _ => "annotate pod",
-        };
+impl MetadataPatch {
+    pub(super) fn describe(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let what = if self.is_claim { "update the metadata of volume" } else { "annotate pod" };
         write!(f, "{what} {}", self.name)
     }
 }

@@ -16,7 +16,7 @@ use holdfast_wire::state::{BootState, CertificateState, NodeState, revision_of};
 use super::{Context, Plan, Step, WaitingFor, passwords};
 use crate::api::StandbyStage;
 use crate::internal::facts::{CertificateFact, NodeView};
-use crate::internal::resources::{Kind, PasswordRecord, revision_in, users_in};
+use crate::internal::resources::{PasswordRecord, revision_in, users_in};
 use crate::internal::validate::fnv64;
 
 const ATTEMPTS_MAX: u32 = 5;
@@ -43,7 +43,7 @@ struct Files<'a> {
 impl<'a> Files<'a> {
     fn of(context: &Context<'a>) -> Self {
         let (name, observed) = (&context.cluster.name, context.observed);
-        let config = observed.objects.iter().find(|fact| fact.kind == Kind::ConfigMap);
+        let config = observed.config_map();
         let users = passwords::users_secret(name, observed).map(|fact| &fact.live);
         let version = users.and_then(|live| live["metadata"]["resourceVersion"].as_str());
         let record = passwords::stored(name, observed);
@@ -91,7 +91,7 @@ impl<'a> Files<'a> {
 pub(super) fn refresh(context: &Context<'_>, plan: &mut Plan) {
     let files = Files::of(context);
     let version = files.version();
-    let is_demoting = context.cluster.backups.standby.stage() == StandbyStage::Demoting;
+    let is_demoting = context.cluster.standby.stage() == StandbyStage::Demoting;
     let quick = if is_demoting { QUICK_ATTEMPTS } else { 0 };
     for pod in context.observed.all_pods().filter(|pod| !pod.deleting) {
         let NodeView::Answered { state, for_ms } = &pod.view else { continue };

@@ -14,10 +14,9 @@ use super::passwords::{self, apply_users, wait_for_secret};
 use super::replicas::desired_pods;
 use super::step::Step;
 use super::storage::stateful_sets::{as_it_stands, recreate};
-use super::tls::Transition;
 use super::{Context, Plan, arbiters, connection, deletion, gateway};
 use crate::api::{DeletionPolicy, ExternalKind, RetentionPolicy, SecretPurpose};
-use crate::internal::facts::{CertificateFact, ObjectFact, TakenName};
+use crate::internal::facts::{CertificateFact, ObjectFact};
 use crate::internal::resources::{
     Kind, Object, agent_name_with_nodes, foundations, is_optional_service, is_within, lacks_tls,
     pod_of_external, standby_agent_objects, stateful_set, stateful_set_at,
@@ -33,8 +32,8 @@ pub(super) fn needs_finalizer(cluster: &ValidatedCluster) -> bool {
     deletes_volumes || cluster.deletion_policy == DeletionPolicy::Protect
 }
 
-pub(super) fn objects(context: &Context<'_>, tls: &Transition, plan: &mut Plan) {
-    let observed = context.observed;
+pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
+    let (observed, tls) = (context.observed, &context.tls);
     // New pods would start with the former cluster's passwords, which are gone a moment later.
     if let Some(secret) = observed.objects.iter().find(|fact| fact.is_left_behind) {
         let message =
@@ -81,39 +80,32 @@ pub(super) fn objects(context: &Context<'_>, tls: &Transition, plan: &mut Plan) 
         _ => true,
     };
     for object in desired.iter().filter(may_apply) {
-        let fact = observed
-            .objects
-            .iter()
-            .find(|fact| (fact.kind, &fact.name) == (object.kind, &object.name));
-        if fact.is_none_or(|fact| differs(object, fact)) {
+        if observed.object(object.kind, &object.name).is_none_or(|fact| differs(object, fact)) {
             plan.steps.push(Step::Apply(Box::new(object.clone())));
         }
     }
-    gateway::apply(context, tls, plan);
+    gateway::apply(context, plan);
     apply_users(context, plan);
     connection::apply(context, plan);
-    prune(context, &desired, tls, plan);
+    prune(context, &desired, plan);
     for shard in context.shards.iter().filter(|_| !is_held) {
         apply_stateful_set(context, *shard, plan);
     }
-    respect_taken_names(context, plan);
 }
 
 /// Recreates the deleted objects without which pods cannot start or be reached. Changes no other.
 pub(super) fn recreate_missing(context: &Context<'_>, plan: &mut Plan) {
-    use super::WaitingFor::{NameConflict, NameLookup, Secret};
     let mut all = Plan::default();
-    objects(context, &Transition::default(), &mut all);
+    objects(context, &mut all);
     let is_missing = |object: &Object| {
-        let mut existing = context.observed.objects.iter();
         matches!(object.kind, Kind::ConfigMap | Kind::Secret | Kind::Service | Kind::ServiceAccount)
-            && !existing.any(|fact| (fact.kind, &fact.name) == (object.kind, &object.name))
+            && context.observed.object(object.kind, &object.name).is_none()
     };
     plan.steps.extend(all.steps.into_iter().filter(|step| match step {
         Step::Apply(object) => is_missing(object),
         step => matches!(step, Step::CreateSecret(_)),
     }));
-    all.waiting_on.retain(|waiting| matches!(waiting.reason, NameConflict | NameLookup | Secret));
+    all.waiting_on.retain(|waiting| waiting.reason == super::WaitingFor::Secret);
     plan.waiting_on.extend(all.waiting_on);
 }
 
@@ -137,31 +129,6 @@ pub(super) fn ownership(context: &Context<'_>, plan: &mut Plan) -> bool {
     true
 }
 
-/// Drops writes to objects that the cluster did not create. A new cluster gets no pods during a
-/// conflict, because they would run with a foreign ConfigMap, Secret or ServiceAccount.
-fn respect_taken_names(context: &Context<'_>, plan: &mut Plan) {
-    let (cluster, observed) = (&context.cluster.name, context.observed);
-    let is_taken = |kind: Kind, name: &str| {
-        observed.taken_names.iter().any(|taken| {
-            (taken.kind, &*taken.name) == (kind, name)
-                || kind == Kind::StatefulSet && observed.stateful_sets.is_empty()
-        })
-    };
-    plan.steps.retain(|step| match step {
-        Step::Apply(object) => !is_taken(object.kind, &object.name),
-        Step::CreateSecret(purpose) => !is_taken(Kind::Secret, &purpose.secret_name(cluster)),
-        _ => true,
-    });
-    for TakenName { kind, name, why, is_certain } in &observed.taken_names {
-        let about = format!("{} {name}", kind.as_str_for(name));
-        if *is_certain {
-            plan.wait(super::WaitingFor::NameConflict, &about, why.clone());
-        } else {
-            plan.wait(super::WaitingFor::NameLookup, &about, why.clone());
-        }
-    }
-}
-
 /// True while a cluster without TLS waits for a usable certificate. With the new configuration no
 /// node could restart, and with the new template no pod could start.
 fn waits_for_certificate(context: &Context<'_>, plan: &mut Plan) -> bool {
@@ -180,27 +147,28 @@ fn waits_for_certificate(context: &Context<'_>, plan: &mut Plan) -> bool {
 pub(super) fn differs(object: &Object, fact: &ObjectFact) -> bool {
     let is_intact = match object.kind {
         // The cache keeps only a part of a template, and the API server rewrites quantities.
-        Kind::StatefulSet => object.manifest["spec"]["replicas"] == fact.live["spec"]["replicas"],
+        Kind::StatefulSet | Kind::Deployment => {
+            object.manifest["spec"]["replicas"] == fact.live["spec"]["replicas"]
+        }
         _ => is_within(&object.manifest, &fact.live),
     };
     fact.applied_hash != object.hash || !is_intact
 }
 
 /// Deletes the budgets and external Services of removed shards, and other undesired objects.
-fn prune(context: &Context<'_>, desired: &[Object], tls: &Transition, plan: &mut Plan) {
+fn prune(context: &Context<'_>, desired: &[Object], plan: &mut Plan) {
     for fact in &context.observed.objects {
         let is_desired =
             desired.iter().any(|object| (object.kind, &object.name) == (fact.kind, &fact.name));
         let may_go = match fact.kind {
             Kind::PodDisruptionBudget | Kind::NetworkPolicy | Kind::PodMonitor => true,
-            _ if fact.kind.is_deployment(&fact.name) => false,
             // Those of the shards are not among the objects. A restore outlasts its RedisBackup.
             Kind::StatefulSet => {
                 agent_name_with_nodes(context.cluster).as_ref() != Some(&fact.name)
             }
             Kind::Service if is_optional_service(&context.cluster.name, &fact.name) => true,
             // cert-manager can be set to delete the Secret with it.
-            Kind::Certificate => !tls.holds_templates,
+            Kind::Certificate => !context.tls.holds_templates,
             // A primary's pod may keep running for a while although it is to be removed.
             Kind::Service => pod_of_external(&fact.name).is_some_and(|name| {
                 let is_desired = context.cluster.external.kind != ExternalKind::None;

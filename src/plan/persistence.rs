@@ -5,7 +5,7 @@
 
 use crate::api::PersistenceMode;
 use crate::internal::facts::Observed;
-use crate::internal::resources::{Kind, persistence::mode_in, revision};
+use crate::internal::resources::{persistence::mode_in, revision};
 use crate::internal::validate::ValidatedCluster;
 
 /// The mode that the ConfigMap must keep for now, if that is not the desired one.
@@ -13,7 +13,7 @@ pub(super) fn former_mode(
     cluster: &ValidatedCluster,
     observed: &Observed,
 ) -> Option<PersistenceMode> {
-    let Some(config_map) = observed.objects.iter().find(|fact| fact.kind == Kind::ConfigMap) else {
+    let Some(config_map) = observed.config_map() else {
         let written = super::hibernation::written_mode(observed);
         return written.filter(|mode| *mode != cluster.persistence.mode);
     };

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 use holdfast_wire::state::NodeState;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::memory::{config_map, is_below};
 use super::{Context, MetadataPatch, Plan, Step};
@@ -57,6 +57,33 @@ struct Progress {
     at_ms: i64,
 }
 
+/// One stage of a resize, with the patch of the pod that records it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Resize {
+    pub stage: ResizeStage,
+    pub patch: MetadataPatch,
+}
+
+/// The rows of the table above.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ResizeStage {
+    Record,
+    Begin,
+    /// After the patch, asks the pod's `resize` subresource for these resources.
+    Request(Amounts),
+    Finish,
+}
+
+impl std::fmt::Display for Resize {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.stage {
+            ResizeStage::Record | ResizeStage::Begin => self.patch.describe(f),
+            ResizeStage::Request(_) => write!(f, "resize pod {}", self.patch.name),
+            ResizeStage::Finish => write!(f, "finish the resize of pod {}", self.patch.name),
+        }
+    }
+}
+
 /// What an outdated pod needs.
 pub(super) enum Verdict {
     /// The resize goes on, with this step if there is one. The text describes it.
@@ -73,7 +100,7 @@ pub(super) fn record(context: &Context<'_>, plan: &mut Plan) {
     let pods = context.observed.pods.iter();
     for pod in pods.filter(|pod| pod.revision == context.revision && !pod.deleting) {
         if context.observed.resources_of(pod).is_some_and(|live| live.record != desired) {
-            plan.steps.push(patch(pod, &[], desired.clone()));
+            plan.steps.push(step(ResizeStage::Record, pod, &[], desired.clone()));
         }
     }
 }
@@ -155,7 +182,7 @@ pub(super) fn next(context: &Context<'_>, pod: &PodFact) -> Option<Verdict> {
         let set = context.stateful_set(pod.shard).filter(|set| !set.template.is_empty());
         let step = set.map(|set| {
             let labels = [(LABEL_REVISION, &*context.revision), (LABEL_TEMPLATE, &*set.template)];
-            patch(pod, &labels, record_text(context, None))
+            step(ResizeStage::Finish, pod, &labels, record_text(context, None))
         });
         return Some(Verdict::Resize(step, "the pod has its new resources".to_owned()));
     }
@@ -164,7 +191,9 @@ pub(super) fn next(context: &Context<'_>, pod: &PodFact) -> Option<Verdict> {
     let waited_ms = progress.map_or(0, |progress| observed.at_ms.abs_diff(progress.at_ms));
     let mark = |attempts| {
         let text = record_text(context, Some(Progress { attempts, at_ms: observed.at_ms }));
-        patch(pod, &[(LABEL_REVISION, RESIZING)], text)
+        let stage =
+            if attempts == 0 { ResizeStage::Begin } else { ResizeStage::Request(desired.clone()) };
+        step(stage, pod, &[(LABEL_REVISION, RESIZING)], text)
     };
     let wait = |why: String| match waited_ms {
         TIMEOUT_MS.. => Verdict::Replace(why),
@@ -172,7 +201,7 @@ pub(super) fn next(context: &Context<'_>, pod: &PodFact) -> Option<Verdict> {
     };
     if is_requested {
         return Some(match live.pending {
-            Some(why) if why.starts_with("Infeasible") => Verdict::Replace(why),
+            Some(why) if live.is_infeasible => Verdict::Replace(why),
             why => wait(why.unwrap_or_else(|| "the kubelet has not applied it".to_owned())),
         });
     }
@@ -233,31 +262,6 @@ pub(crate) fn obstacle(former: &ValidatedCluster, next: &ValidatedCluster) -> Op
     }
 }
 
-impl MetadataPatch {
-    /// The strategic merge patch for the pod's `resize` subresource that follows this patch.
-    pub(crate) fn resize_request(&self) -> Option<Value> {
-        let record = self.record()?;
-        record.resize.filter(|progress| progress.attempts > 0)?;
-        let node = json!({"name": "node", "resources": effective(&record.resources)});
-        Some(json!({"spec": {"containers": [node]}}))
-    }
-
-    /// It only annotates a pod that is up to date.
-    pub(crate) fn only_records_resources(&self) -> bool {
-        self.labels.is_empty() && self.record().is_some()
-    }
-
-    /// It ends a resize.
-    pub(crate) fn ends_resize(&self) -> bool {
-        !self.labels.is_empty() && self.record().is_some_and(|record| record.resize.is_none())
-    }
-
-    fn record(&self) -> Option<Record> {
-        let text = self.annotations.get(ANNOTATION_RESOURCES).filter(|_| !self.is_claim)?;
-        serde_json::from_str(text.as_ref()?).ok()
-    }
-}
-
 /// The pod's facts, its record and the spec that it was made for, if that differs from this one in
 /// nothing but its resources.
 fn recorded(
@@ -277,7 +281,7 @@ fn recorded(
     let mut former = effective(&record.resources);
     former.requests.retain(|name, _| live.requested.requests.contains_key(name));
     former.limits.retain(|name, _| live.requested.limits.contains_key(name));
-    is_valid.then(|| (live, record, spec_with(former)))
+    is_valid.then(|| (live.clone(), record, spec_with(former)))
 }
 
 fn record_text(context: &Context<'_>, resize: Option<Progress>) -> String {
@@ -285,15 +289,16 @@ fn record_text(context: &Context<'_>, resize: Option<Progress>) -> String {
     json!(Record { revision, resources, resize }).to_string()
 }
 
-fn patch(pod: &PodFact, labels: &[(&str, &str)], record: String) -> Step {
+fn step(stage: ResizeStage, pod: &PodFact, labels: &[(&str, &str)], record: String) -> Step {
     let labels = labels.iter().map(|&(name, value)| (name.to_owned(), Some(value.to_owned())));
-    Step::PatchMetadata(Box::new(MetadataPatch {
+    let patch = MetadataPatch {
         is_claim: false,
         name: pod.name.clone(),
         uid: pod.uid.clone(),
         labels: labels.collect(),
         annotations: [(ANNOTATION_RESOURCES.to_owned(), Some(record))].into(),
-    }))
+    };
+    Step::Resize(Box::new(Resize { stage, patch }))
 }
 
 fn amounts(cluster: &ValidatedCluster) -> Amounts {
@@ -301,7 +306,7 @@ fn amounts(cluster: &ValidatedCluster) -> Amounts {
 }
 
 /// What a new pod would get: a limit stands in for a missing request.
-fn effective(Amounts { requests, limits }: &Amounts) -> Amounts {
+pub(crate) fn effective(Amounts { requests, limits }: &Amounts) -> Amounts {
     let requests = limits.clone().into_iter().chain(requests.clone()).collect();
     Amounts { requests, limits: limits.clone() }
 }

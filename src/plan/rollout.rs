@@ -17,13 +17,14 @@
 
 use holdfast_wire::state::BootState;
 
+use super::memory::UpdateHold;
 use super::resize::{self, Verdict};
 use super::restore::may_be_restoring;
 use super::step::{FailoverMode, Step};
 use super::storage::claims;
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
-use super::{Context, Plan, indexes, switchover};
+use super::{Context, Plan, databases, indexes, standby, switchover};
 use crate::api::{ANNOTATION_APPROVED, NoReplica};
 use crate::internal::facts::{CertificateFact, PodFact};
 use crate::internal::resources::shard_name;
@@ -31,7 +32,14 @@ use crate::internal::resources::shard_name;
 /// How long a newly started node gets to catch up.
 const CATCHING_UP_MS: u64 = 10_000;
 
-pub(super) fn rollout(context: &Context<'_>, may_switch_over: bool, plan: &mut Plan) {
+pub(super) fn rollout(context: &Context<'_>, plan: &mut Plan) {
+    if context.memory_hold == UpdateHold::Everything
+        || context.tls.stops_rollout
+        || databases::stops_rollout(context.cluster, context.observed)
+        || standby::stops_rollout(context)
+    {
+        return;
+    }
     let misplaced = context.observed.pods.iter().filter(|pod| waits_by_a_former_rule(context, pod));
     let why = "a pod of its shard is unscheduled and this one has outdated scheduling rules";
     plan.steps.extend(misplaced.map(|pod| delete(pod, why)));
@@ -80,16 +88,12 @@ pub(super) fn rollout(context: &Context<'_>, may_switch_over: bool, plan: &mut P
         plan.wait(WaitingFor::Update, &context.cluster.name, message);
         return;
     }
-    replace_next(context, &outdated, may_switch_over, plan);
+    replace_next(context, &outdated, plan);
 }
 
 /// Takes the next steps of the update in a healthy cluster.
-fn replace_next(
-    context: &Context<'_>,
-    outdated: &[&PodFact],
-    may_switch_over: bool,
-    plan: &mut Plan,
-) {
+fn replace_next(context: &Context<'_>, outdated: &[&PodFact], plan: &mut Plan) {
+    let may_switch_over = context.memory_hold == UpdateHold::Nothing;
     let urgency = |pod: &PodFact| (claims::has_lost_claim(context, pod), pod.is_held_up);
     let highest = outdated.iter().map(|pod| urgency(pod)).max();
     let first: Vec<_> = outdated.iter().filter(|pod| Some(urgency(pod)) == highest).collect();

@@ -82,10 +82,10 @@ pub(super) fn slots(context: &Context<'_>, plan: &mut Plan) {
         if !is_draining {
             explain_empty_shards(context, &holders, plan);
         }
-    } else if context.cluster.rebalance_asked && running == 0 && is_even(&holders) {
+    } else if context.cluster.rebalance.is_requested && running == 0 && is_even(&holders) {
         plan.steps.push(Step::Annotate { name: ANNOTATION_REBALANCE, value: None });
     }
-    let free = context.cluster.max_concurrent_migrations.saturating_sub(running);
+    let free = context.cluster.rebalance.max_concurrent.saturating_sub(running);
     plan_moves(context, &holders, free, plan);
 }
 
@@ -199,7 +199,8 @@ fn evens_out(context: &Context<'_>, holders: &[Holder<'_, '_>]) -> bool {
     let desired = context.cluster;
     let staying = holders.iter().filter(|holder| holder.stays);
     let counts = staying.map(|holder| (holder.count, holder.share));
-    desired.rebalance_asked || are_too_uneven(desired.rebalance, desired.tolerance_percent, counts)
+    desired.rebalance.is_requested
+        || are_too_uneven(desired.rebalance.policy, desired.rebalance.tolerance_percent, counts)
 }
 
 /// Whether a remaining shard is further from its share than the spec tolerates. `counts` yields

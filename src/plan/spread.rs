@@ -28,7 +28,7 @@ pub(super) fn spread(context: &Context<'_>, plan: &mut Plan) {
     // An add-on can also be missing indefinitely.
     let is_aside = |step: &Step| matches!(step, Step::Apply(o) if o.kind.comes_with().is_some());
     let is_at_rest = plan.steps.iter().all(|it| is_aside(it) || gateway::is_its_step(context, it))
-        && plan.waiting_on.iter().all(|it| is_idle(it) || gateway::is_its_wait(context, it));
+        && plan.waiting_on.iter().all(is_idle);
     if context.cluster.failback == Failback::Never || !is_at_rest {
         return;
     }

@@ -1,4 +1,4 @@
-//! Carries out the recorded stage of a standby. `report/role.rs` decides that stage.
+//! Carries out the recorded stage of a standby. `role.rs` decides that stage.
 //!
 //! ```text
 //!               holdfast-standby   agent   command to the primaries
@@ -13,27 +13,15 @@ use holdfast_wire::standby::{StandbyState, first_term, parse_token};
 
 use super::tls::directive;
 use super::topology::Topology;
-use super::{Address, BackupStep, Context, Plan, Step, backup};
+use super::{BackupStep, Context, Plan, Step, backup};
 use crate::api::{StandbyStage, StandbyStatus};
 use crate::internal::facts::{Observed, PodFact};
 use crate::internal::resources::{Kind, config_map_with_term, standby_agent_name};
 use crate::internal::validate::ValidatedCluster;
 
-/// `HOLDFAST SEAL` or `HOLDFAST PROMOTE`. The released enum [`Step`] cannot grow.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct RoleCommand {
-    /// The primary that gets it.
-    pub on: Address,
-    /// `SEAL` or `PROMOTE`.
-    pub name: &'static str,
-    /// Its argument.
-    pub term: String,
-}
-
-/// The commands to send before the steps of the plan, and only for a valid spec.
-pub fn role_commands(cluster: &ValidatedCluster, observed: &Observed) -> Vec<RoleCommand> {
-    let recorded = cluster.backups.standby.recorded.as_ref().filter(|_| !cluster.paused);
+/// Seals or promotes the primaries that the stage has yet to reach.
+pub(crate) fn role_steps(cluster: &ValidatedCluster, observed: &Observed) -> Vec<Step> {
+    let recorded = cluster.standby.recorded.as_ref().filter(|_| !cluster.paused);
     let (Some(StandbyStatus { stage, term: Some(term), .. }), Some(cluster_id)) =
         (recorded, &observed.carried.cluster_id)
     else {
@@ -41,21 +29,18 @@ pub fn role_commands(cluster: &ValidatedCluster, observed: &Observed) -> Vec<Rol
     };
     let topology = Topology::new(&cluster.name, cluster_id, observed);
     let is_final = || what_delays_demotion(term, observed, &topology).is_none();
-    let name = match stage {
-        StandbyStage::Promoting => "PROMOTE",
-        StandbyStage::Demoting | StandbyStage::Standby
-            if parse_token(term).is_some() && is_final() =>
-        {
-            "SEAL"
-        }
-        _ => return Vec::new(),
-    };
-    let is_due = |state: &StandbyState| {
-        state.term.as_ref() == Some(term) && !(name == "SEAL" && state.is_sealed)
-    };
+    let is_demoted = matches!(stage, StandbyStage::Demoting | StandbyStage::Standby);
+    let may_seal = is_demoted && parse_token(term).is_some() && is_final();
     let primaries = topology.members.values().filter(|member| member.is_serving_primary());
-    let due = primaries.filter(|member| state_of(member.pod).is_some_and(is_due));
-    due.map(|member| RoleCommand { on: member.address(), name, term: term.clone() }).collect()
+    let steps = primaries.filter_map(|primary| {
+        let state = state_of(primary.pod).filter(|state| state.term.as_ref() == Some(term))?;
+        let (on, term) = (primary.address(), term.clone());
+        match stage {
+            StandbyStage::Promoting => Some(Step::Promote { on, term }),
+            _ => (may_seal && !state.is_sealed).then_some(Step::Seal { on, term }),
+        }
+    });
+    steps.collect()
 }
 
 /// Why a write may still be accepted in spite of this term.
@@ -100,7 +85,7 @@ pub(crate) fn unrecorded_term(
     cluster_id: &str,
     observed: &Observed,
 ) -> Option<String> {
-    let settings = &cluster.backups.standby;
+    let settings = &cluster.standby;
     if settings.recorded.is_some() {
         return None;
     }
@@ -122,11 +107,11 @@ pub(crate) fn unrecorded_term(
 
 /// Whether no update or migration may begin, because it could prolong the pause of the writers.
 pub(super) fn is_switching(cluster: &ValidatedCluster, observed: &Observed) -> bool {
-    cluster.backups.standby.is_switching(observed.at_ms) || is_demoted_next(cluster, observed)
+    cluster.standby.is_switching(observed.at_ms) || is_demoted_next(cluster, observed)
 }
 
 fn is_demoted_next(cluster: &ValidatedCluster, observed: &Observed) -> bool {
-    let settings = &cluster.backups.standby;
+    let settings = &cluster.standby;
     settings.is_enabled()
         && settings.stage() == StandbyStage::Primary
         && too_old(observed).is_none()
@@ -136,25 +121,24 @@ fn is_demoted_next(cluster: &ValidatedCluster, observed: &Observed) -> bool {
 pub(super) fn stops_rollout(context: &Context<'_>) -> bool {
     let is_old = |pod: &&PodFact| pod.view.state().is_some_and(|state| state.standby.is_none());
     let mut old = context.observed.pods.iter().filter(is_old);
-    context.cluster.backups.standby.term().is_some()
-        && old.any(|pod| pod.revision == context.revision)
+    context.cluster.standby.term().is_some() && old.any(|pod| pod.revision == context.revision)
 }
 
 /// A cluster that was demoted during its hibernation must start read-only, although other edits
 /// wait. Returns true while no pod may start.
 pub(super) fn delays_waking(context: &Context<'_>, plan: &mut Plan) -> bool {
     let (cluster, observed) = (context.cluster, context.observed);
-    let live = observed.objects.iter().find(|fact| fact.kind == Kind::ConfigMap);
+    let live = observed.config_map();
     let written = written_term(observed);
-    let term = cluster.backups.standby.term().filter(|term| Some(*term) != written.as_deref());
+    let term = cluster.standby.term().filter(|term| Some(*term) != written.as_deref());
     let Some((live, term)) = live.zip(term) else { return is_demoted_next(cluster, observed) };
     plan.steps.push(Step::Apply(Box::new(config_map_with_term(cluster, &live.live, term))));
     true
 }
 
 /// The nodes accept one agent at a time, so this needs no proof of death.
-pub(super) fn release_stranded_agent(cluster: &str, observed: &Observed, plan: &mut Plan) {
-    let agent = observed.standby_agent(cluster).agent;
+pub(super) fn release_stranded_agent(observed: &Observed, plan: &mut Plan) {
+    let agent = observed.standby_agent.agent.clone();
     if let Some(agent) = agent.filter(|it| observed.placement.overdue_pods.contains(&it.uid)) {
         plan.steps.push(BackupStep::ReplaceAgent(agent.name, agent.uid).into());
     }
@@ -163,16 +147,15 @@ pub(super) fn release_stranded_agent(cluster: &str, observed: &Observed, plan: &
 /// Replaces or instructs the agent.
 pub(super) fn agent(context: &Context<'_>, plan: &mut Plan) {
     let (cluster, observed) = (context.cluster, context.observed);
-    release_stranded_agent(&cluster.name, observed, plan);
-    let Some(spec) = cluster.backups.standby.followed().filter(|_| !cluster.hibernate) else {
+    release_stranded_agent(observed, plan);
+    let Some(spec) = cluster.standby.followed().filter(|_| !cluster.hibernate) else {
         return;
     };
     // The running agent may have another source than the spec.
-    let name = standby_agent_name(&cluster.name);
-    if plan.steps.iter().any(|step| matches!(step, Step::Apply(object) if object.name == name)) {
+    if plan.edits(observed, &standby_agent_name(&cluster.name)) {
         return;
     }
-    let Some(agent) = observed.standby_agent(&cluster.name).agent else { return };
+    let Some(agent) = observed.standby_agent.agent.clone() else { return };
     let desired = Instructions {
         seeds: backup::seeds(context),
         load: observed.carried.formed,

@@ -11,7 +11,7 @@ use holdfast_wire::slot::SlotSet;
 use serde::Serialize;
 
 use crate::api::{Carried, SecretPurpose};
-use crate::internal::resources::{Connection, Object};
+use crate::internal::resources::{Connection, Kind, Object};
 
 /// A node's address, and the node ID expected there.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -130,7 +130,7 @@ impl fmt::Display for SlotRepair {
     }
 }
 
-/// One effect.
+/// One action. `on` is the node that gets a command. Only an object with the `uid` is changed.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     /// Write these values to the status, and continue only once they are durable.
@@ -141,7 +141,6 @@ pub enum Step {
     RemoveFinalizer,
     /// Set or remove an annotation of the RedisCluster.
     Annotate {
-        /// Its name.
         name: &'static str,
         /// The new value. `None` removes the annotation, once its request is fulfilled.
         value: Option<String>,
@@ -154,108 +153,72 @@ pub enum Step {
     CreateSecret(SecretPurpose),
     /// Add or remove the owner reference of a rendered object.
     SetOwner {
-        /// Its kind.
-        kind: crate::internal::resources::Kind,
-        /// Its name.
+        kind: Kind,
         name: String,
-        /// Its uid.
         uid: String,
         /// Whether it is garbage-collected with the RedisCluster.
         is_owned: bool,
     },
     /// Delete a rendered object that is no longer wanted.
-    DeleteObject {
-        /// Its kind.
-        kind: crate::internal::resources::Kind,
-        /// Its name.
-        name: String,
-        /// Its uid.
-        uid: String,
-    },
+    DeleteObject { kind: Kind, name: String, uid: String },
     /// Delete a pod; its StatefulSet makes a new one.
     DeletePod {
-        /// Name of the pod.
         name: String,
-        /// Its uid.
         uid: String,
         /// Why, in a sentence for an event.
         why: String,
     },
     /// Delete a pod without waiting for its kubelet, which is lost.
     ForceDeletePod {
-        /// Name of the pod.
         name: String,
-        /// Its uid.
         uid: String,
         /// Why, in a sentence for an event.
         why: String,
     },
     /// Set a pod's `holdfast.dev/role` label, which users and autoscalers select on.
     LabelRole {
-        /// Name of the pod.
         pod: String,
-        /// Its uid.
         uid: String,
         /// `primary`, `replica`, or `starting` for a pod that starts slowly.
         role: &'static str,
     },
     /// Change the labels and annotations of a pod or a volume claim.
     PatchMetadata(Box<super::MetadataPatch>),
+    /// A stage in the resize of a pod.
+    Resize(Box<super::Resize>),
     /// A step about backups.
     Backup(Box<super::BackupStep>),
     /// Annotate a pod, so that the kubelet refreshes its mounted files.
     RefreshMounts {
-        /// Name of the pod.
         pod: String,
-        /// Its uid.
         uid: String,
         /// The annotation's value, without the time that is appended to it.
         attempt: String,
     },
     /// Delete a StatefulSet and with it its pods.
-    DeleteStatefulSet {
-        /// Its name.
-        name: String,
-        /// Its uid.
-        uid: String,
-    },
+    DeleteStatefulSet { name: String, uid: String },
     /// Delete a StatefulSet but not its pods, so that it can be created with other volumes.
-    OrphanPods {
-        /// Name of the StatefulSet.
-        name: String,
-        /// Its uid.
-        uid: String,
-    },
+    OrphanPods { name: String, uid: String },
     /// Change a StatefulSet's metadata or its number of pods.
     PatchStatefulSet(Box<super::SetPatch>),
     /// Ask for a larger volume.
     GrowVolume {
-        /// Name of the claim.
         name: String,
-        /// Its uid.
         uid: String,
         /// The new size, as a Kubernetes quantity.
         size: String,
     },
     /// Delete a volume claim.
-    DeleteVolume {
-        /// Its name.
-        name: String,
-        /// Its uid.
-        uid: String,
-    },
+    DeleteVolume { name: String, uid: String },
     /// `HOLDFAST ADOPT`: the node joins with the volume retained from an earlier cluster.
     Adopt {
-        /// The node that gets the command.
         on: Address,
         /// The cluster that the volume must belong to.
         former: String,
     },
     /// `CLUSTER MEET`: `on` learns where `other` is.
     Meet {
-        /// The node that gets the command.
         on: Address,
-        /// The node to meet.
         other: Address,
         /// Client port of the other.
         port: u16,
@@ -263,17 +226,10 @@ pub enum Step {
         bus_port: u16,
     },
     /// `CLUSTER FORGET`.
-    Forget {
-        /// The node that gets the command.
-        on: Address,
-        /// The node to forget.
-        node_id: NodeId,
-    },
+    Forget { on: Address, node_id: NodeId },
     /// `CLUSTER FORGET` of a dead owner whose slots have no copy left. The slots become unowned.
     GiveUp {
-        /// The node that gets the command.
         on: Address,
-        /// The node to forget.
         node_id: NodeId,
         /// Why it is known to be dead.
         proof: Proof,
@@ -282,11 +238,9 @@ pub enum Step {
     /// `CLUSTER FLUSHSLOTS`, which it refuses if it has keys after all. Other nodes get
     /// `CLUSTER DELSLOTSRANGE`.
     FreeSlots {
-        /// The node that gets the command.
         on: Address,
         /// The owner of the slots.
         node_id: NodeId,
-        /// The slots.
         slots: SlotSet,
     },
     /// `HOLDFAST SUPERSEDE`, then forget a stopped node that lost arbiters may have elected.
@@ -301,50 +255,39 @@ pub enum Step {
         /// The node that becomes the primary and the only in-sync copy of its shard.
         on: Address,
     },
+    /// `HOLDFAST SEAL`: a primary of a demoted cluster marks the end of its writes.
+    Seal { on: Address, term: String },
+    /// `HOLDFAST PROMOTE`: a primary of a standby ends this term, and accepts writes.
+    Promote { on: Address, term: String },
     /// `HOLDFAST VOTERS`. The nodes complete the change by themselves.
     SetVoters {
-        /// The node that gets the command.
         on: Address,
         /// The arbiters, or `None` for the primaries.
         arbiters: Option<[NodeId; 3]>,
     },
     /// `CLUSTER SET-CONFIG-EPOCH`, on a node that has no peers yet.
-    SetConfigEpoch {
-        /// The node that gets the command.
-        on: Address,
-        /// The epoch.
-        epoch: u64,
-    },
+    SetConfigEpoch { on: Address, epoch: u64 },
     /// `CLUSTER ADDSLOTSRANGE`, of slots that have no owner.
     AddSlots {
-        /// The node that gets the command.
         on: Address,
-        /// The slots.
         slots: SlotSet,
         /// They had an owner once, and no copy of them is left.
         lost: bool,
     },
     /// `CLUSTER REPLICATE`.
-    Replicate {
-        /// The node that gets the command.
-        on: Address,
-        /// The primary to follow.
-        primary_id: NodeId,
-    },
+    Replicate { on: Address, primary_id: NodeId },
     /// `CLUSTER FAILOVER`, on a replica.
     Failover {
         /// The replica to promote.
         on: Address,
         /// The primary that it replaces.
         primary_id: NodeId,
-        /// The failover mode.
         mode: FailoverMode,
         /// Why the primary is known to be dead; always there with [`FailoverMode::Takeover`].
         proof: Option<Proof>,
     },
     /// `HOLDFAST DEAD`, sent to all the listed nodes concurrently.
     DeclareDead {
-        /// The nodes that get the command.
         on: Vec<Address>,
         /// The dead node.
         node_id: NodeId,
@@ -357,14 +300,12 @@ pub enum Step {
     },
     /// `HOLDFAST ZONE`: the zone that the node reports to clients.
     SetZone {
-        /// The node that gets the command.
         on: Address,
         /// The zone of its Kubernetes node.
         zone: String,
     },
     /// `HOLDFAST EXTERNAL`: where clients from outside reach the node.
     TellExternal {
-        /// The node that gets the command.
         on: Address,
         /// `host:port`, or empty to clear the address.
         address: String,
@@ -375,23 +316,23 @@ pub enum Step {
         source: Address,
         /// The node that receives them.
         target: NodeId,
-        /// The slots.
         slots: SlotSet,
     },
     /// A stage in the repair of manually changed slots.
-    RepairSlots {
-        /// The node that gets the command.
-        on: Address,
-        /// The slots.
-        slots: SlotSet,
-        /// What it does.
-        action: SlotRepair,
-    },
+    RepairSlots { on: Address, slots: SlotSet, action: SlotRepair },
     /// `CLUSTER CANCELSLOTMIGRATIONS`, on the source.
-    CancelMigrations {
-        /// The node that gets the command.
-        source: Address,
-    },
+    CancelMigrations { source: Address },
+}
+
+impl Step {
+    /// It concerns an agent or a standby's role, and so affects neither `Ready` nor the backoff.
+    pub(crate) fn has_own_condition(&self) -> bool {
+        matches!(self, Self::Backup(_)) || self.changes_role()
+    }
+
+    pub(crate) fn changes_role(&self) -> bool {
+        matches!(self, Self::Seal { .. } | Self::Promote { .. })
+    }
 }
 
 /// Formats slots as ranges: `0-5460,5500`.

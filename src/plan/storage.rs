@@ -78,7 +78,7 @@ impl Change {
     }
 
     /// Reports the progress, and a size that is held back.
-    pub(super) fn report(&self, cluster: &str, plan: &mut Plan) {
+    pub(super) fn wait(&self, cluster: &str, plan: &mut Plan) {
         if let Some(message) = &self.held_back {
             plan.wait(WaitingFor::VolumeTooSmall, cluster, message.clone());
         }

@@ -144,7 +144,7 @@ fn current_stage(observed: &Observed, target: TlsStage) -> TlsStage {
 
 /// The value of a directive in the cluster's ConfigMap.
 pub(super) fn directive(observed: &Observed, name: &str) -> Option<String> {
-    let config_map = observed.objects.iter().find(|fact| fact.kind == Kind::ConfigMap)?;
+    let config_map = observed.config_map()?;
     directive_in(&config_map.live, name)
 }
 

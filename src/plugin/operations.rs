@@ -29,7 +29,7 @@ const FIRST_STATUS_TIMEOUT: Duration = Duration::from_secs(30);
 const EDITS: usize = 8;
 
 /// How long a cluster must stay blocked to count. It may be so briefly while a pod is replaced.
-const BLOCKED_FOR: Duration = Duration::from_secs(10);
+pub(super) const BLOCKED_FOR: Duration = Duration::from_secs(10);
 
 /// Makes a pod the primary of its shard.
 pub(super) async fn failover(

@@ -13,6 +13,7 @@ use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
+use super::operations::BLOCKED_FOR;
 use super::operations::{edit, follow};
 use super::{GlobalOptions, PluginError, Session, Wait, api_error};
 use crate::api::{PromotionStatus, RedisCluster, RedisClusterSpec, StandbyStage, StandbyStatus};
@@ -22,9 +23,6 @@ use checks::{is_current, standby_of};
 
 /// Short, because writers are waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// How long a cluster must stay blocked to count.
-const BLOCKED_FOR: Duration = Duration::from_secs(10);
 
 #[derive(clap::Args)]
 pub(super) struct Promote {

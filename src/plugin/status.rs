@@ -8,8 +8,8 @@ use kube::ResourceExt;
 
 use super::figures::{Current, has_figures};
 use super::table::{Cell, Tone, bar, bytes, cell, paint, plain, table};
-use crate::api::conditions::ConditionType;
 use crate::api::{Endpoints, Operation, RedisCluster, RedisClusterStatus, ShardStatus};
+use crate::internal::conditions::ConditionType;
 
 /// The tone of `status.phase`.
 fn of_phase(phase: &str) -> Tone {
@@ -218,7 +218,8 @@ fn conditions(status: &RedisClusterStatus, verbose: bool, colours: bool) -> Stri
         let is_good = ConditionType::ALL
             .iter()
             .find(|kind| kind.as_str() == condition.type_)
-            .is_none_or(|kind| kind.is_good_when_true() == (condition.status == "True"));
+            .and_then(|kind| kind.healthy_status())
+            .is_none_or(|healthy| healthy == (condition.status == "True"));
         let is_good = is_good && condition.reason != "NoSpareCopy";
         // These two mostly repeat the message of another condition.
         let is_summary = matches!(&*condition.type_, "Reconciling" | "Stalled")

@@ -61,7 +61,7 @@ impl Facts<'_, '_> {
             _ if self.cluster.backups.stage != BootstrapStage::Completed => {
                 Some(no("Starting", "backups begin when the restore or the import is complete"))
             }
-            _ if self.cluster.backups.standby.lacks_first_copy() => {
+            _ if self.cluster.standby.lacks_first_copy() => {
                 Some(no("Starting", "backups begin when the standby's first copy is complete"))
             }
             None => Some((false, "AgentUnavailable", facts.silence())),
@@ -92,7 +92,7 @@ impl Facts<'_, '_> {
         new: Verdict,
         standing: &[Condition],
     ) -> Verdict {
-        let old = standing.iter().find(|old| old.type_ == new.kind.as_str());
+        let old = new.kind.find(standing);
         let is_gone = self.is_stopping() && !has_agent(self.cluster, self.observed);
         let is_silent = self.is_stopping() && self.observed.backups.state().is_none();
         match old.filter(|_| new.kind == ConditionType::ContinuousArchiving && is_silent) {

@@ -1,19 +1,13 @@
-//! Advances and reports the stage of a restore or an import (ADR 47).
-//!
-//! ```text
-//!   Pending ── converged and empty ──> Loading ── the agent is done ──> Opening ──> Completed
-//! ```
-//!
-//! The planner acts on a stage only after this report has been stored.
+//! `status.bootstrap` and the condition `Bootstrapped`. `plan/bootstrap.rs` decides the stage.
 
-use holdfast_wire::backup_agent::{Progress, State};
+use holdfast_wire::backup_agent::State;
 
 use super::backup::{LASTING, failed};
 use super::conditions::{Facts, Judgement, no, yes};
 use crate::api::{BackupPhase, BootstrapStage, BootstrapStatus, RequestResult, TransferProgress};
 use crate::internal::facts::{Observed, too_old};
-use crate::internal::plan::{Plan, Step, WaitingFor};
-use crate::internal::resources::{Kind, agent_name};
+use crate::internal::plan::Plan;
+use crate::internal::plan::bootstrap::{has_keys, what_delays_opening};
 use crate::internal::validate::{BackupSettings, ValidatedCluster};
 
 const EDIT_IGNORED: &str = "spec.bootstrap was edited after its data was loaded, which has no \
@@ -30,47 +24,38 @@ fn data_present(name: &str) -> String {
     )
 }
 
-/// The next stage and the `Bootstrapped` condition. `difference` is why the nodes are not ready.
-pub(super) fn advance(
+/// The stage and the `Bootstrapped` condition. `difference` is why the nodes are not ready.
+pub(super) fn judge(
     cluster: &ValidatedCluster,
     observed: &Observed,
     plan: &Plan,
     difference: Option<&String>,
 ) -> (BootstrapStage, Judgement) {
     use BootstrapStage::{Completed, Loading, Opening, Pending};
-    let (stage, facts) = (cluster.backups.stage, &observed.backups);
-    let has_keys =
-        || observed.pods.iter().filter_map(|pod| pod.view.state()).any(|node| node.keys > 0);
-    let done = || (Completed, yes("Completed", "the data is loaded, and clients are admitted"));
-    let opening = || (Opening, no("Opening", "the data is loaded; admitting clients"));
+    let (recorded, facts) = (cluster.backups.stage, &observed.backups);
+    let stage = plan.bootstrap.unwrap_or(recorded);
+    let opening = || no("Opening", "the data is loaded; admitting clients");
     let judgement = match (stage, facts.state()) {
-        (Completed, _) if cluster.backups.is_edited_late => yes("EditIgnored", EDIT_IGNORED),
-        (Completed, _) => return done(),
-        (Opening, Some(state)) if state.is_open => return done(),
-        // Data was lost or no longer fits. The agent waits for this stage before it starts again.
-        (Opening, Some(State { load: Progress { failure: Some(failure), .. }, .. })) => {
-            return (Loading, failed(failure));
+        _ if recorded == Completed && cluster.backups.is_edited_late => {
+            yes("EditIgnored", EDIT_IGNORED)
         }
-        (Opening, Some(state)) => state.failures.values().next().map_or(opening().1, failed),
-        (Pending, _) if has_keys() => (false, "DataPresent", data_present(&cluster.name)),
+        (Completed, _) => yes("Completed", "the data is loaded, and clients are admitted"),
+        (Opening, _) if recorded == Loading => opening(),
+        (Opening, Some(state)) => state.failures.values().next().map_or(opening(), failed),
+        (Pending, _) if has_keys(observed) => (false, "DataPresent", data_present(&cluster.name)),
         (_, None) => missing_origin(cluster, observed).unwrap_or((
             false,
             "AgentUnavailable",
             facts.silence(),
         )),
-        (Pending, Some(_)) => match difference {
-            Some(difference) => (false, "Starting", difference.clone()),
-            None => return (Loading, no("Loading", "starting")),
-        },
+        (Pending, Some(_)) => no("Starting", difference.map_or("writing the Secrets", |it| it)),
+        (Loading, _) if recorded == Pending => no("Loading", "starting"),
         (Loading, Some(state)) => match &state.load.failure {
             Some(failure) => failed(failure),
-            None if state.load.is_finished && is_reconfiguring(plan) => {
-                no("Loading", "waiting for the nodes to load their changed configuration")
-            }
-            None if state.load.is_finished && replaces_agent(cluster, plan) => {
-                no("Loading", "starting again with the edited spec")
-            }
-            None if state.load.is_finished => return opening(),
+            None if state.load.is_finished => no(
+                "Loading",
+                what_delays_opening(cluster, observed, plan).unwrap_or(&state.load.step),
+            ),
             None if state.lag.is_some() => {
                 let name = &cluster.name;
                 (
@@ -84,19 +69,6 @@ pub(super) fn advance(
         },
     };
     (stage, judgement)
-}
-
-/// The agent checks that the data fits before it opens the nodes, so they need their `maxmemory`.
-fn is_reconfiguring(plan: &Plan) -> bool {
-    let is_config = |step: &Step| matches!(step, Step::Apply(one) if one.kind == Kind::ConfigMap);
-    plan.steps.iter().any(is_config)
-        || plan.waiting_on.iter().any(|wait| wait.reason == WaitingFor::MountedFiles)
-}
-
-/// What the running agent has loaded may then not be what the spec asks for.
-fn replaces_agent(cluster: &ValidatedCluster, plan: &Plan) -> bool {
-    let name = agent_name(cluster).unwrap_or_default();
-    plan.steps.iter().any(|step| matches!(step, Step::Apply(one) if one.name == name))
 }
 
 /// The answers to the last requests for a cutover and for a new copy.

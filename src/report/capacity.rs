@@ -5,14 +5,12 @@ use holdfast_wire::state::VolumeState;
 use super::conditions::{Facts, Judgement, no};
 use crate::api::quantity::in_mebibytes;
 use crate::internal::facts::ObstacleKind;
-use crate::internal::plan::topology::{Member, Topology};
+use crate::internal::plan::convergence::{DISK_REMEDY, disk_fault};
 use crate::internal::plan::{Step, WaitingFor};
 use crate::internal::validate::SAFE_PERCENT;
 
 /// A volume with a smaller share free is nearly full.
 const FREE_PERCENT_MIN: u64 = 15;
-
-const DISK_REMEDY: &str = "raise spec.storage.size or delete keys";
 
 impl Facts<'_, '_> {
     pub(super) fn memory_safe(&self) -> Judgement {
@@ -92,15 +90,4 @@ impl Facts<'_, '_> {
         };
         (true, reason, obstacle.to_string())
     }
-}
-
-/// The first of these nodes that cannot write to its disk, with the error and the remedy.
-pub(super) fn disk_fault(
-    topology: &Topology<'_>,
-    counts: impl Fn(&Member<'_>) -> bool,
-) -> Option<String> {
-    let failing = topology.members.values().filter(|member| !member.state.disk_fault.is_empty());
-    let member = failing.filter(|member| counts(member)).min_by_key(|member| &member.pod.name)?;
-    let (pod, fault) = (&member.pod.name, &member.state.disk_fault);
-    Some(format!("{pod} {fault}. If its volume is full, {DISK_REMEDY}"))
 }

@@ -8,17 +8,16 @@ use holdfast_wire::state::{ClientMode, NodeState, revision_of};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::Outcome;
-use super::agreement::first_difference;
-use super::capacity::disk_fault;
 use super::durability::write_failure;
 use super::incidents::IncidentLog;
 pub(super) use super::verdict::{Verdict, merge};
-use crate::api::conditions::ConditionType;
+use crate::internal::conditions::ConditionType;
 use crate::internal::facts::Observed;
+use crate::internal::plan::convergence::{difference, disk_fault};
 use crate::internal::plan::memory::Settings;
 use crate::internal::plan::topology::{Leader, Member, Topology};
-use crate::internal::plan::{Plan, Step, Waiting, WaitingFor, gateway};
-use crate::internal::resources::{Kind, configuration};
+use crate::internal::plan::{Plan, Waiting, WaitingFor, gateway};
+use crate::internal::resources::configuration;
 use crate::internal::validate::ValidatedCluster;
 
 /// The inputs from which the conditions are computed.
@@ -50,31 +49,9 @@ impl<'f, 'a> Facts<'f, 'a> {
         topology: &'f Topology<'a>,
         formed: bool,
     ) -> Self {
-        // Without a load balancer controller an external address never arrives, but the cluster
-        // still serves. Mounted files have conditions of their own.
-        let aside = [WaitingFor::ExternalAddress, WaitingFor::MountedFiles];
-        let matters = |waiting: &&Waiting| !aside.contains(&waiting.reason);
-        let is_pending = |step: &&Step| match step {
-            Step::RefreshMounts { .. } | Step::ApplyConnection(_) | Step::Backup(_) => false,
-            Step::Apply(object) => object.kind != Kind::Secret,
-            Step::PatchMetadata(patch) => !patch.only_records_resources(),
-            _ => true,
-        };
         let cluster = &memory.cluster;
-        let failure = |(step, why): &(Step, String)| format!("failed to {step}: {why}");
-        let is_apply = |(step, _): &&(Step, String)| matches!(step, Step::Apply(_));
-        let is_about_nodes = |(step, _): &&(Step, String)| !matches!(step, Step::Backup(_));
-        // A cause says more than the missing pods and slots that follow from it.
-        let difference = (observed.obstacles.first().map(ToString::to_string))
-            .or_else(|| outcome.failed.iter().find(is_apply).map(failure))
-            .or_else(|| disk_fault(topology, |_| true))
-            .or_else(|| first_difference(cluster, observed, topology))
-            .or_else(|| plan.waiting_on.iter().find(matters).map(ToString::to_string))
-            .or_else(|| cluster.durability.pending.clone())
-            .or_else(|| write_failure(topology).map(|(_, _, message)| message))
-            .or_else(|| outcome.failed.iter().find(is_about_nodes).map(failure))
-            .or_else(|| plan.steps.iter().find(is_pending).map(|step| format!("next: {step}")));
-        let bootstrap = super::bootstrap::advance(cluster, observed, plan, difference.as_ref());
+        let difference = difference(cluster, observed, topology, plan, &outcome.failed);
+        let bootstrap = super::bootstrap::judge(cluster, observed, plan, difference.as_ref());
         let (is_loaded, _, message) = &bootstrap.1;
         let difference = difference.or_else(|| (!is_loaded).then(|| message.clone()));
         let difference = difference.or_else(|| gateway::what_is_missing(cluster, observed));
@@ -104,6 +81,7 @@ impl<'f, 'a> Facts<'f, 'a> {
             }
             ConditionType::Bootstrapped => self.cluster.backups.bootstrap.is_some(),
             ConditionType::Durable => self.cluster.durability.is_in_use(),
+            ConditionType::Standby => self.standby.is_some(),
             _ => true,
         };
         let judge = |kind: &ConditionType| {
@@ -111,9 +89,7 @@ impl<'f, 'a> Facts<'f, 'a> {
             self.unless_archive_is_incomplete(verdict, standing)
         };
         let verdicts: Vec<Verdict> = ConditionType::ALL.iter().filter(applies).map(judge).collect();
-        let mut all = merge(standing, &verdicts, self.cluster.generation, self.observed.at_ms);
-        all.extend(self.standby_condition(standing));
-        all
+        merge(standing, &verdicts, self.cluster.generation, self.observed.at_ms)
     }
 
     pub(super) fn judge(&self, kind: ConditionType) -> Verdict {
@@ -153,6 +129,9 @@ impl<'f, 'a> Facts<'f, 'a> {
             ConditionType::PodsStranded => self.pods_stranded(),
             ConditionType::DataLost => self.history.data_lost(),
             ConditionType::OOMKilled => self.history.oom_killed(),
+            ConditionType::Standby => {
+                self.standby.as_ref().map(|it| it.judgement.clone()).unwrap_or_default()
+            }
         };
         Verdict { kind, holds, reason, message }
     }

@@ -25,7 +25,7 @@ pub(super) fn write(object: &RedisCluster, facts: &Facts<'_, '_>, status: &mut R
 }
 
 fn of_promotions(facts: &Facts<'_, '_>, status: &mut RedisClusterStatus) {
-    let (settings, next) = (&facts.cluster.backups.standby, status.standby.clone());
+    let (settings, next) = (&facts.cluster.standby, status.standby.clone());
     // A primary's manifest with the flag must not undo the next demotion either.
     if settings.requests_force() && next.as_ref().is_some_and(|next| !next.is_read_only()) {
         status.record_consent(FORCE_PROMOTION, "true");

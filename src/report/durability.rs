@@ -9,6 +9,7 @@ use super::conditions::{Facts, Judgement, no};
 use super::date;
 use crate::api::{DurabilityMode, DurabilityStatus, OutageStatus};
 use crate::internal::plan::arbiters::Voting;
+use crate::internal::plan::convergence::lack_of_copies;
 use crate::internal::plan::durability::outage::{Outage, outages};
 use crate::internal::plan::topology::{Member, Topology};
 use crate::internal::resources::shard_name;
@@ -18,21 +19,9 @@ use crate::internal::validate::DurabilityStage;
 pub(super) const WARNINGS: [&str; 4] =
     ["NoInSyncCopy", "VotersUnreachable", "TooFewCopies", "NoSpareCopy"];
 
-/// Why a primary with an in-sync set does not accept writes.
 pub(super) fn write_failure(topology: &Topology<'_>) -> Option<Judgement> {
-    topology.owners().find_map(|primary| {
-        let (name, needed) = (&primary.pod.name, primary.min_copies());
-        let copies = primary.copies().filter(|copies| *copies < needed)?;
-        if copies == 0 {
-            let message = format!("{name} does not serve until it is confirmed as the primary");
-            return Some((false, "NoPrimary", message));
-        }
-        let message = format!(
-            "writes to {name} fail with NOREPLICAS: it has {copies} of the {needed} in-sync copies \
-             that it needs. Bring its replicas back, or lower spec.durability.minCopies"
-        );
-        Some((false, "TooFewCopies", message))
-    })
+    let (copies, message) = lack_of_copies(topology)?;
+    Some((false, if copies == 0 { "NoPrimary" } else { "TooFewCopies" }, message))
 }
 
 impl<'f, 'a> Facts<'f, 'a> {

@@ -5,9 +5,9 @@
 
 use super::Outcome;
 use crate::api::RedisClusterStatus;
-use crate::api::conditions::ConditionType;
+use crate::internal::conditions::ConditionType;
 use crate::internal::facts::Observed;
-use crate::internal::plan::{FailoverMode, Step, slots_text};
+use crate::internal::plan::{FailoverMode, ResizeStage, Step, slots_text};
 
 /// One event.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,8 +97,8 @@ fn of_step(step: &Step) -> Option<EventNote> {
         Step::DeletePod { name, why, .. } => {
             note(false, "PodReplaced", format!("deleted pod {name}: {why}"))
         }
-        Step::PatchMetadata(patch) if patch.ends_resize() => {
-            note(false, "PodResized", format!("resized pod {} in place", patch.name))
+        Step::Resize(resize) if resize.stage == ResizeStage::Finish => {
+            note(false, "PodResized", format!("resized pod {} in place", resize.patch.name))
         }
         Step::ForceDeletePod { name, why, .. } => {
             note(true, "PodForceDeleted", format!("force-deleted pod {name}: {why}"))

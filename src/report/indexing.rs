@@ -7,8 +7,8 @@
 
 use super::conditions::Facts;
 use super::is_much_the_same;
-use crate::api::conditions::ConditionType;
 use crate::api::{IndexingStatus, RedisClusterStatus};
+use crate::internal::conditions::ConditionType;
 use crate::internal::facts::{BACKLOG_TOLERATED, building, describe_build};
 use crate::internal::plan::topology::Member;
 
@@ -28,9 +28,7 @@ impl Facts<'_, '_> {
 
     /// Keeps a cluster that is otherwise ready from becoming so while a primary has a backfill.
     pub(super) fn awaiting_backfills(self, standing: &RedisClusterStatus) -> Self {
-        let mut conditions = standing.conditions.iter();
-        let was_ready = conditions
-            .any(|old| old.type_ == ConditionType::Ready.as_str() && old.status == "True");
+        let was_ready = ConditionType::Ready.is_true(&standing.conditions);
         let backfill = self.topology.owners().find_map(|owner| {
             if let Some(search) = building(owner.state).filter(|search| search.lacks_memory) {
                 return Some(format!("{} {}", owner.pod.name, describe_build(search)));

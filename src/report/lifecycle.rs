@@ -2,7 +2,7 @@
 
 use super::conditions::{Facts, Judgement, NEEDS_A_PERSON, no};
 use super::events::{EventNote, note};
-use crate::api::conditions::ConditionType;
+use crate::internal::conditions::ConditionType;
 use crate::internal::plan::hibernation::{Stage, stage};
 use crate::internal::plan::{EditCause, SetChange, SetPatch};
 

@@ -23,7 +23,7 @@ impl Facts<'_, '_> {
         let is_draining = self.observed.stateful_sets.iter().any(|set| goes(set.shard));
         let is_between_rounds = !is_draining && self.waiting(&[WaitingFor::SlotSizes]).is_some();
         let remains = if away { is_draining } else { is_between_rounds };
-        let by_memory = self.cluster.rebalance == RebalancePolicy::Memory;
+        let by_memory = self.cluster.rebalance.policy == RebalancePolicy::Memory;
         match (planned || running || remains, away) {
             (true, true) => {
                 (true, "ShardsGoing", "shards are being drained and removed".to_owned())

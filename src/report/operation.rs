@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 use holdfast_wire::slot::{SLOTS, SlotSet};
 use k8s_openapi::jiff::Timestamp;
 
-use super::capacity::disk_fault;
 use super::conditions::{Facts, NEEDS_A_PERSON};
 use super::placement::STRANDED;
 use super::{Outcome, date};
 use crate::api::{Operation, RedisClusterStatus};
+use crate::internal::plan::convergence::disk_fault;
 use crate::internal::plan::topology::{Member, Topology};
 use crate::internal::plan::{WaitingFor, balance, even_shares};
 

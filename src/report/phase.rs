@@ -2,7 +2,7 @@
 
 use super::conditions::{Facts, NEEDS_A_PERSON};
 use crate::api::RedisClusterStatus;
-use crate::api::conditions::ConditionType;
+use crate::internal::conditions::ConditionType;
 use crate::internal::plan::topology::Leader;
 use crate::internal::plan::{FailoverMode, Step, WaitingFor};
 
@@ -54,8 +54,7 @@ impl Facts<'_, '_> {
     /// Whether a shard has lacked its primary or a replica for a while with no repair in progress,
     /// because a pod or its Kubernetes node must come back first.
     fn lacks_a_copy_for_long(&self, standing: &RedisClusterStatus) -> bool {
-        let degraded = ConditionType::Degraded.as_str();
-        let turned = standing.conditions.iter().find(|old| old.type_ == degraded);
+        let turned = ConditionType::Degraded.find(&standing.conditions);
         let for_ms = turned.filter(|old| old.status == "True").map_or(0, |old| {
             self.observed.at_ms.saturating_sub(old.last_transition_time.0.as_millisecond())
         });

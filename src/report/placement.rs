@@ -5,7 +5,7 @@ use holdfast_wire::voters::ARBITERS;
 use super::conditions::{Facts, Judgement, no};
 use super::events::{EventNote, note};
 use crate::api::RedisClusterStatus;
-use crate::api::conditions::ConditionType;
+use crate::internal::conditions::ConditionType;
 use crate::internal::facts::{Domain, PodFact, Voters};
 use crate::internal::plan::arbiters::{Voting, are_enabled, data_pod_without_room};
 use crate::internal::plan::{Distribution, WaitingFor};

@@ -5,18 +5,16 @@
 
 use holdfast_wire::backup_agent::{Failure, State};
 use holdfast_wire::standby::parse_token;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::backup::{LASTING, failed};
 use super::conditions::{Facts, Judgement, no, yes};
 use super::events::{EventNote, note};
-use super::role::Role;
-use super::verdict::condition;
-use crate::api::conditions::STANDBY;
 use crate::api::{RedisClusterStatus, StandbyStage, StandbyStatus, ms_of};
+use crate::internal::conditions::ConditionType;
 use crate::internal::facts::too_old;
 use crate::internal::plan::hibernation::{Stage, stage};
-use crate::internal::plan::standby;
+use crate::internal::plan::role::Role;
+use crate::internal::plan::{Plan, standby};
 
 /// The reasons that need the user, apart from those that an import has too.
 const BLOCKED: [&str; 6] = [
@@ -34,12 +32,17 @@ const NOTICE_MS: i64 = 5000;
 /// How long after a token's time its source may have accepted writes, by another clock.
 const DEMOTION_MS_MAX: i64 = 60_000;
 
+/// How far `completeUntil` or the lag may move before that alone is written.
+const FIGURES_MS: u64 = 10_000;
+
 /// The status of a cluster with the feature, and its condition.
 pub(super) struct Standing {
     pub(super) status: StandbyStatus,
     pub(super) judgement: Judgement,
     /// The plan may have left work out: it is that of the previous stage, or writers are waiting.
     is_held: bool,
+    /// Nothing else keeps the cluster from being Ready.
+    is_only_difference: bool,
 }
 
 /// Whether this reason of the condition `Standby` needs the user.
@@ -50,12 +53,25 @@ pub(crate) fn needs_user(reason: &str, status: &StandbyStatus) -> bool {
 }
 
 impl Standing {
+    /// The status that the plan has decided, or else the recorded one with the present figures.
+    /// `None` for a cluster without the feature.
+    pub(super) fn after(plan: &Plan, role: &Role<'_, '_>) -> Option<Self> {
+        let settings = &role.cluster.standby;
+        if role.cluster_id.is_empty() {
+            return Some(Self::new(role, settings.recorded.clone()?));
+        }
+        let status =
+            plan.standby.as_deref().cloned().or_else(|| role.measured()).unwrap_or_default();
+        (settings.spec.is_some() || status != StandbyStatus::default())
+            .then(|| Self::new(role, status))
+    }
+
     pub(super) fn new(role: &Role<'_, '_>, mut status: StandbyStatus) -> Self {
         let judgement = role.judge(&status);
         status.message.clone_from(&judgement.2);
-        let is_held = status.stage != role.cluster.backups.standby.stage()
+        let is_held = status.stage != role.cluster.standby.stage()
             || status.is_switching(role.observed.at_ms);
-        Self { status, judgement, is_held }
+        Self { status, judgement, is_held, is_only_difference: false }
     }
 
     pub(super) fn blocker(&self) -> Option<String> {
@@ -87,28 +103,26 @@ impl Standing {
 }
 
 impl Facts<'_, '_> {
-    pub(super) fn with_standby(self, standby: Option<Standing>) -> Self {
-        let difference = self.difference.or_else(|| standby.as_ref()?.difference());
-        Self { difference, standby, ..self }
-    }
-
-    pub(super) fn standby_condition(&self, standing: &[Condition]) -> Option<Condition> {
-        let judgement = self.standby.as_ref()?.judgement.clone();
-        Some(condition(standing, STANDBY, judgement, self.cluster.generation, self.observed.at_ms))
+    pub(super) fn with_standby(mut self, mut standby: Option<Standing>) -> Self {
+        if let Some(standby) = standby.as_mut().filter(|_| self.difference.is_none()) {
+            self.difference = standby.difference();
+            standby.is_only_difference = self.difference.is_some();
+        }
+        Self { standby, ..self }
     }
 
     /// The operation of a standby, if the nodes need no other.
     pub(super) fn standby_operation(&self) -> Option<&'static str> {
         let standby = self.standby.as_ref().filter(|standby| standby.blocker().is_none())?;
-        let is_only = self.difference.as_ref() == Some(&standby.status.message);
-        let is_copying = is_only && standby.status.stage == StandbyStage::Standby;
+        let is_copying =
+            standby.is_only_difference && standby.status.stage == StandbyStage::Standby;
         standby.switch().or(is_copying.then_some("Copy"))
     }
 }
 
 impl Role<'_, '_> {
     fn judge(&self, status: &StandbyStatus) -> Judgement {
-        let settings = &self.cluster.backups.standby;
+        let settings = &self.cluster.standby;
         let is_enabled = settings.is_enabled();
         if let Some(pod) = standby::too_old(self.observed)
             && (is_enabled || status.is_read_only())
@@ -151,8 +165,8 @@ impl Role<'_, '_> {
     }
 
     fn judge_standby(&self, status: &StandbyStatus) -> Judgement {
-        let facts = self.observed.standby_agent(&self.cluster.name);
-        let following = match (self.cluster.backups.standby.spec.as_ref(), facts.state()) {
+        let facts = &self.observed.standby_agent;
+        let following = match (self.cluster.standby.spec.as_ref(), facts.state()) {
             (spec, _) if spec.is_none_or(|spec| !spec.has_source()) => no(
                 "NoSource",
                 "the cluster refuses writes and follows nothing; to follow a cluster, set \
@@ -161,7 +175,7 @@ impl Role<'_, '_> {
             (_, None) => (false, "AgentUnavailable", facts.silence()),
             (_, Some(state)) => self.judge_agent(status, state),
         };
-        let Some(token) = self.cluster.backups.standby.token() else { return following };
+        let Some(token) = self.cluster.standby.token() else { return following };
         if let Some(why) = self.what_is_wrong_with(token, status, facts.state()) {
             let message = format!(
                 "spec.standby.promotionToken {why}. The cluster stays a standby; use the source's \
@@ -183,7 +197,7 @@ impl Role<'_, '_> {
     }
 
     fn judge_agent(&self, status: &StandbyStatus, state: &State) -> Judgement {
-        let lag_ms_max = self.cluster.backups.standby.lag_ms_max();
+        let lag_ms_max = self.cluster.standby.lag_ms_max();
         let step =
             if state.load.step.is_empty() { "checking the source" } else { &state.load.step };
         match (&state.load.failure, status.lag_seconds) {
@@ -222,7 +236,7 @@ impl Role<'_, '_> {
         if issuer == self.cluster_id {
             return Some("is this cluster's own; only forcePromotion undoes a demotion".to_owned());
         }
-        if self.cluster.backups.standby.is_token_used {
+        if self.cluster.standby.is_token_used {
             return Some("is old: it has promoted this cluster before".to_owned());
         }
         if let Some(source) = status.source_cluster.as_ref().filter(|source| *source != issuer) {
@@ -238,7 +252,7 @@ impl Role<'_, '_> {
         if terms.any(|(cluster, at_ms)| cluster == issuer && at_ms > issued_ms) {
             return Some("is old: the source was demoted again later".to_owned());
         }
-        let spec = self.cluster.backups.standby.spec.as_ref();
+        let spec = self.cluster.standby.spec.as_ref();
         let complete_ms = status.complete_until.as_deref().and_then(ms_of)?;
         let asked_ms = status.switching_since.as_deref().and_then(ms_of)?;
         let is_passed = if spec.is_some_and(|spec| spec.source.is_some()) {
@@ -253,8 +267,7 @@ impl Role<'_, '_> {
 /// The events for a changed stage, and for a new reason that needs the user.
 pub(super) fn events(standing: &RedisClusterStatus, new: &Standing) -> Vec<EventNote> {
     let old = standing.standby.as_ref();
-    let old_reason =
-        standing.conditions.iter().find(|it| it.type_ == STANDBY).map(|it| &*it.reason);
+    let old_reason = ConditionType::Standby.find(&standing.conditions).map(|it| &*it.reason);
     let (status, reason) = (&new.status, new.judgement.1);
     let is_changed = old.map(|old| old.stage).unwrap_or_default() != status.stage;
     let of_stage = match (status.stage, &status.promotion) {
@@ -278,4 +291,23 @@ pub(super) fn events(standing: &RedisClusterStatus, new: &Standing) -> Vec<Event
     let is_new = old_reason != Some(reason) && reason != "SourceLostData";
     let blocker = new.blocker().filter(|_| is_new).map(|message| note(true, reason, message));
     of_stage.into_iter().chain(blocker).collect()
+}
+
+/// Puts the old figures back, unless they have moved far enough to be worth a write.
+pub(super) fn keep_volatile_figures(old: &StandbyStatus, new: &mut StandbyStatus) {
+    let until_ms = |status: &StandbyStatus| status.complete_until.as_deref().and_then(ms_of);
+    let Some(((old_ms, new_ms), (old_lag, new_lag))) =
+        until_ms(old).zip(until_ms(new)).zip(old.lag_seconds.zip(new.lag_seconds))
+    else {
+        return;
+    };
+    let grain = (old_lag.unsigned_abs() / 4).clamp(1, FIGURES_MS / 1000);
+    // A time that went back is no longer true.
+    if old_ms <= new_ms
+        && old_ms.abs_diff(new_ms) < FIGURES_MS
+        && old_lag.abs_diff(new_lag) <= grain
+    {
+        new.complete_until.clone_from(&old.complete_until);
+        (new.lag_seconds, new.streamed_bytes) = (old.lag_seconds, old.streamed_bytes);
+    }
 }

@@ -3,7 +3,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::conditions::{Facts, Verdict};
-use crate::api::conditions::ConditionType;
+use crate::internal::conditions::ConditionType;
 use crate::internal::facts::{CertificateFact, PodFact};
 use crate::internal::plan::{WaitingFor, tls};
 use crate::internal::resources::revision;

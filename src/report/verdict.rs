@@ -3,7 +3,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 
-use crate::api::conditions::ConditionType;
+use crate::internal::conditions::ConditionType;
 
 /// One condition's verdict.
 pub(super) struct Verdict {
@@ -20,31 +20,20 @@ pub(super) fn merge(
     generation: i64,
     at_ms: i64,
 ) -> Vec<Condition> {
-    let convert = |Verdict { kind, holds, reason, message }: &Verdict| {
-        condition(standing, kind.as_str(), (*holds, reason, message.clone()), generation, at_ms)
-    };
-    verdicts.iter().map(convert).collect()
-}
-
-/// The same for one condition of any type.
-pub(super) fn condition(
-    standing: &[Condition],
-    type_: &str,
-    (holds, reason, message): (bool, &str, String),
-    generation: i64,
-    at_ms: i64,
-) -> Condition {
     let now = Timestamp::from_millisecond(at_ms).unwrap_or_default();
     // Kubernetes keeps whole seconds.
     let now = Timestamp::from_second(now.as_second()).unwrap_or(now);
-    let status = if holds { "True" } else { "False" };
-    let same = standing.iter().find(|old| old.type_ == type_ && old.status == status);
-    Condition {
-        type_: type_.to_owned(),
-        status: status.to_owned(),
-        reason: reason.to_owned(),
-        message,
-        observed_generation: Some(generation),
-        last_transition_time: same.map_or(Time(now), |old| old.last_transition_time.clone()),
-    }
+    let convert = |Verdict { kind, holds, reason, message }: &Verdict| {
+        let status = if *holds { "True" } else { "False" };
+        let same = kind.find(standing).filter(|old| old.status == status);
+        Condition {
+            type_: kind.as_str().to_owned(),
+            status: status.to_owned(),
+            reason: (*reason).to_owned(),
+            message: message.clone(),
+            observed_generation: Some(generation),
+            last_transition_time: same.map_or(Time(now), |old| old.last_transition_time.clone()),
+        }
+    };
+    verdicts.iter().map(convert).collect()
 }

@@ -51,7 +51,7 @@ pub fn agent_name(cluster: &ValidatedCluster) -> Option<String> {
 pub(crate) fn agent_name_with_nodes(cluster: &ValidatedCluster) -> Option<String> {
     let [bootstrap, backup] = agent_names(&cluster.name);
     match cluster.backups.stage {
-        BootstrapStage::Completed if cluster.backups.standby.lacks_first_copy() => None,
+        BootstrapStage::Completed if cluster.standby.lacks_first_copy() => None,
         BootstrapStage::Completed => cluster.backups.backup.as_ref().map(|_| backup),
         _ => (!cluster.hibernate).then_some(bootstrap),
     }
@@ -110,7 +110,7 @@ pub(crate) fn standby_agent_name(cluster: &str) -> String {
 
 /// The objects of the agent that follows a source, while the cluster needs one.
 pub(crate) fn standby_agent_objects(cluster: &ValidatedCluster, id: ClusterId) -> Vec<Object> {
-    let settings = &cluster.backups.standby;
+    let settings = &cluster.standby;
     let Some(spec) = settings.followed().filter(|_| !cluster.hibernate) else { return Vec::new() };
     let (name, mut mounts) = (standby_agent_name(&cluster.name), Mounts::default());
     let standby = Some(job::standby(spec, settings.delay_ms().unwrap_or(0), &mut mounts));

@@ -125,7 +125,7 @@ fn in_use(cluster: &ValidatedCluster) -> String {
     let mut text = String::new();
     let mut line = |name: &str, value: &str| line(&mut text, name, value);
     line("cluster-node-timeout", &cluster.node_timeout_ms.to_string());
-    if let Some(bytes) = cluster.migration_rate {
+    if let Some(bytes) = cluster.rebalance.bytes_per_second {
         line("holdfast-migration-rate", &bytes.to_string());
     }
     if let Some(seconds) = cluster.password_sources.grace_seconds {
@@ -192,7 +192,7 @@ fn agent_directives(cluster: &ValidatedCluster, line: &mut impl FnMut(&str, &str
         line("holdfast-bootstrap", "yes");
     }
     // The operator publishes no token while a node ignores this line.
-    if let Some(term) = cluster.backups.standby.term() {
+    if let Some(term) = cluster.standby.term() {
         line(&format!("{prefix}holdfast-standby"), &quoted(term));
     }
 }

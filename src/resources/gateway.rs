@@ -77,7 +77,7 @@ pub fn gateway_deployment(cluster: &ValidatedCluster) -> Option<Object> {
     if let Some(seconds @ 1..) = gateway.drain_seconds {
         manifest["spec"]["minReadySeconds"] = json!(seconds);
     }
-    Some(Object::new(Kind::DEPLOYMENT, name, manifest))
+    Some(Object::new(Kind::Deployment, name, manifest))
 }
 
 /// The longest time from SIGTERM to the exit.

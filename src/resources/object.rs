@@ -1,14 +1,13 @@
 //! A rendered object that is ready to be applied, and the kinds that it can have.
 
 use kube::core::{ApiResource, GroupVersionKind};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::api::ANNOTATION_APPLIED;
 use crate::internal::validate::fnv64;
 
 /// The kinds that the operator renders.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// `v1` ServiceAccount.
     ServiceAccount,
@@ -22,8 +21,10 @@ pub enum Kind {
     NetworkPolicy,
     /// `policy/v1` PodDisruptionBudget.
     PodDisruptionBudget,
-    /// `apps/v1` StatefulSet. Under the name `<cluster>-gateway`, an `apps/v1` Deployment.
+    /// `apps/v1` StatefulSet.
     StatefulSet,
+    /// `apps/v1` Deployment.
+    Deployment,
     /// `cert-manager.io/v1` Certificate.
     Certificate,
     /// `monitoring.coreos.com/v1` PodMonitor.
@@ -31,36 +32,13 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The kind of the gateway's Deployment. This enum is released and cannot grow, so the name
-    /// distinguishes the two kinds of `apps/v1`. No StatefulSet's name ends like the gateway's.
-    pub(crate) const DEPLOYMENT: Self = Self::StatefulSet;
-
-    /// Whether the object of this kind and name is a Deployment.
-    pub(crate) fn is_deployment(self, name: &str) -> bool {
-        self == Self::DEPLOYMENT && name.ends_with("-gateway")
-    }
-
-    /// [`Self::as_str`] for the object of this name.
-    pub(crate) fn as_str_for(self, name: &str) -> &'static str {
-        if self.is_deployment(name) { "Deployment" } else { self.as_str() }
-    }
-
-    /// [`Self::resource`] for the object of this name.
-    #[cfg(feature = "client")]
-    pub(crate) fn resource_for(self, name: &str) -> ApiResource {
-        if self.is_deployment(name) {
-            return ApiResource::erase::<k8s_openapi::api::apps::v1::Deployment>(&());
-        }
-        self.resource()
-    }
-
     /// `apiVersion` of the kind.
     pub fn api_version(self) -> &'static str {
         match self {
             Self::ServiceAccount | Self::Secret | Self::ConfigMap | Self::Service => "v1",
             Self::NetworkPolicy => "networking.k8s.io/v1",
             Self::PodDisruptionBudget => "policy/v1",
-            Self::StatefulSet => "apps/v1",
+            Self::StatefulSet | Self::Deployment => "apps/v1",
             Self::Certificate => "cert-manager.io/v1",
             Self::PodMonitor => "monitoring.coreos.com/v1",
         }
@@ -76,6 +54,7 @@ impl Kind {
             Self::NetworkPolicy => "NetworkPolicy",
             Self::PodDisruptionBudget => "PodDisruptionBudget",
             Self::StatefulSet => "StatefulSet",
+            Self::Deployment => "Deployment",
             Self::Certificate => "Certificate",
             Self::PodMonitor => "PodMonitor",
         }
@@ -107,6 +86,7 @@ impl Kind {
             Self::NetworkPolicy => "networkpolicies",
             Self::PodDisruptionBudget => "poddisruptionbudgets",
             Self::StatefulSet => "statefulsets",
+            Self::Deployment => "deployments",
             Self::Certificate => "certificates",
             Self::PodMonitor => "podmonitors",
         }
@@ -131,7 +111,7 @@ impl Object {
     pub(super) fn new(kind: Kind, name: String, mut manifest: Value) -> Self {
         if let Some(fields) = manifest.as_object_mut() {
             fields.insert("apiVersion".to_owned(), kind.api_version().into());
-            fields.insert("kind".to_owned(), kind.as_str_for(&name).into());
+            fields.insert("kind".to_owned(), kind.as_str().into());
         }
         let hash = hash(&manifest);
         if let Some(metadata) = manifest.get_mut("metadata").and_then(Value::as_object_mut) {

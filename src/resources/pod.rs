@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use holdfast_wire::id::ClusterId;
 use serde_json::{Value, json};
 
+use super::HOSTNAME_LABEL;
 use super::object::hash;
 use super::{
     ADMIN_PORT, BUS_PORT, CONTROL_PORT, client_ports, common_labels, config_map, selector_labels,
@@ -108,8 +109,6 @@ pub(super) fn spec(cluster: &ValidatedCluster, shard: Option<u16>) -> Value {
     }
     spec
 }
-
-const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 
 /// Spreads the pods with these labels over Kubernetes nodes and zones, so that one failure loses
 /// only one of them.

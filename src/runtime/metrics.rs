@@ -16,7 +16,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-use crate::api::conditions::{ConditionType, STANDBY};
+use crate::internal::conditions::ConditionType;
 
 /// Which cluster a value belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -275,8 +275,7 @@ impl Metrics {
         self.archive_lag.remove(cluster);
         self.last_success.remove(cluster);
         self.of_standbys().iter().for_each(|(.., family)| _ = family.remove(cluster));
-        for condition in ConditionType::ALL.map(ConditionType::as_str).into_iter().chain([STANDBY])
-        {
+        for condition in ConditionType::ALL.map(ConditionType::as_str) {
             self.conditions.remove(&ConditionLabels {
                 namespace: cluster.namespace.clone(),
                 name: cluster.name.clone(),

@@ -6,14 +6,14 @@ mod schedule;
 use holdfast_wire::backup_agent::Cutover;
 
 use super::metadata::is_dns_name;
-use super::{Faults, StandbySettings, annotation, fnv64};
+use super::{Faults, annotation, fnv64};
 use crate::api::{
-    ANNOTATION_CUTOVER, ANNOTATION_REIMPORT, Backup, Bootstrap, BootstrapStage, Import,
-    RebalancePolicy, Recovery, RedisCluster, StoreLocation, ms_of,
+    ANNOTATION_CUTOVER, ANNOTATION_REIMPORT, Backup, Bootstrap, BootstrapStage, Import, Recovery,
+    RedisCluster, StoreLocation, ms_of,
 };
 use schedule::Schedule;
 
-/// Both sections and `spec.standby`, with what the status has recorded about them.
+/// Both sections, with what the status has recorded about them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BackupSettings {
     /// `spec.backup`.
@@ -32,8 +32,6 @@ pub struct BackupSettings {
     pub loaded_keys: Option<u64>,
     /// The name of the last RedisBackup of the schedule.
     pub scheduled: Option<String>,
-    /// `spec.standby`.
-    pub standby: StandbySettings,
 }
 
 impl BackupSettings {
@@ -65,16 +63,6 @@ pub(crate) fn stage(object: &RedisCluster) -> BootstrapStage {
     }
 }
 
-/// A slot migration restarts a load, so the loaded data must not cause one.
-pub(super) fn rebalance_policy(object: &RedisCluster) -> RebalancePolicy {
-    let is_loading = stage(object) != BootstrapStage::Completed
-        || StandbySettings::of(object).lacks_first_copy();
-    match object.spec.rebalance.policy {
-        RebalancePolicy::Memory if is_loading => RebalancePolicy::default(),
-        policy => policy,
-    }
-}
-
 pub(crate) fn cutover(text: &str) -> Cutover {
     let pause =
         text.split_whitespace().find_map(|token| token.strip_prefix("pause=")?.parse().ok());
@@ -99,7 +87,6 @@ pub(super) fn check(object: &RedisCluster, faults: &mut Faults) -> BackupSetting
         is_edited_late: false,
         loaded_keys: load.and_then(|load| load.keys),
         scheduled: status.and_then(|status| status.last_scheduled.clone()),
-        standby: super::standby::check(object, faults),
     };
     let loaded = load.and_then(|load| load.spec_hash.as_ref());
     settings.is_edited_late = loaded.is_some_and(|hash| *hash != settings.bootstrap_hash());

@@ -122,8 +122,12 @@ fn every_byte_field_takes_the_units_of_redis_and_of_kubernetes() {
         });
         let cluster = validate(&object(spec), &defaults()).unwrap();
         let claim = quantity::bytes(&text_of(&cluster.storage.unwrap().size));
-        let read =
-            [cluster.max_memory_bytes, Some(cluster.max_lag_bytes), cluster.migration_rate, claim];
+        let read = [
+            cluster.max_memory_bytes,
+            Some(cluster.max_lag_bytes),
+            cluster.rebalance.bytes_per_second,
+            claim,
+        ];
         assert_eq!(read, [Some(bytes); 4], "{text}");
         let option = &cluster.config.live["proto-max-bulk-len"];
         assert!(!option.contains('i') && quantity::size(option) == Some(bytes), "{option}");

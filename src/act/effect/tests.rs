@@ -6,23 +6,18 @@ fn address(pod: &str) -> Address {
     Address { pod: pod.into(), ip: "10.0.0.1".into(), node_id: "a".repeat(40).parse().unwrap() }
 }
 
-fn object() -> Arc<RedisCluster> {
+fn object() -> RedisCluster {
     let object = serde_json::json!({
         "apiVersion": "holdfast.dev/v1alpha1", "kind": "RedisCluster",
         "metadata": {"name": "cache", "finalizers": ["other/one"]},
         "spec": {"shards": 3},
         "status": {"phase": "Ready", "clusterId": "old"},
     });
-    Arc::new(serde_json::from_value(object).unwrap())
+    serde_json::from_value(object).unwrap()
 }
 
 fn args_of(step: &Step) -> Vec<String> {
-    let effects = effects_of(step, &object());
-    let command = |e: &Effect| match e {
-        Effect::Order(command) => format!("{}: {}", command.at.pod, command.words.join(" ")),
-        other => other.in_prose(),
-    };
-    effects.iter().map(command).collect()
+    node_commands(step).iter().map(|it| format!("{}: {}", it.at.pod, it.words.join(" "))).collect()
 }
 
 #[test]
@@ -76,16 +71,14 @@ fn a_death_is_reported_to_everybody_at_once() {
 fn a_node_that_has_forgotten_already_is_as_desired() {
     let node_id = "b".repeat(40).parse().unwrap();
     let step = Step::Forget { on: address("cache-0-0"), node_id };
-    let effects = effects_of(&step, &object());
-    let Some(Effect::Order(command)) = effects.first() else { unreachable!("{effects:?}") };
+    let command = node_commands(&step).remove(0);
     assert_eq!(command.already, ["ERR Unknown node"]);
 }
 
 #[test]
 fn a_node_that_has_met_others_needs_no_first_epoch_any_more() {
     let step = Step::SetConfigEpoch { on: address("cache-0-0"), epoch: 1 };
-    let effects = effects_of(&step, &object());
-    let Some(Effect::Order(command)) = effects.first() else { unreachable!("{effects:?}") };
+    let command = node_commands(&step).remove(0);
     let refusal = "ERR The user can assign a config epoch only when the node does not know any \
                    other node.";
     assert!(command.already.iter().any(|already| refusal.starts_with(already)));
@@ -94,16 +87,12 @@ fn a_node_that_has_met_others_needs_no_first_epoch_any_more() {
 #[test]
 fn a_record_changes_nothing_else_in_the_status() {
     let carried = Carried { cluster_id: Some("new".into()), ..Carried::default() };
-    let effects = effects_of(&Step::Record(carried), &object());
-    let Some(Effect::Status(status)) = effects.first() else { unreachable!("{effects:?}") };
+    let status = recorded(&object(), &carried);
     assert_eq!((status.phase.as_str(), status.cluster_id.as_str()), ("Ready", "new"));
 }
 
 #[test]
 fn the_finalizers_of_others_stay() {
-    let with = effects_of(&Step::AddFinalizer, &object());
-    let both = vec!["other/one".to_owned(), FINALIZER.to_owned()];
-    assert_eq!(with, [Effect::Finalizers(both)]);
-    let without = effects_of(&Step::RemoveFinalizer, &object());
-    assert_eq!(without, [Effect::Finalizers(vec!["other/one".to_owned()])]);
+    assert_eq!(finalizers(&object(), &Step::AddFinalizer), ["other/one", FINALIZER]);
+    assert_eq!(finalizers(&object(), &Step::RemoveFinalizer), ["other/one"]);
 }

@@ -24,8 +24,8 @@ pub(super) async fn perform(
         }
         BackupStep::ReplaceAgent(name, uid) => {
             let is_stranded = observation.observed.placement.overdue_pods.contains(uid);
-            let how = if is_stranded { Deleted::ForcedPod } else { Deleted::Pod };
-            return delete(ctx, key, how, name, uid, None, &what).await;
+            let how = Deleted::Pod(is_stranded.then_some(0));
+            return delete(ctx, key, how, name, uid, &what).await;
         }
         BackupStep::Delete(name, uid) => {
             let api = Api::<RedisBackup>::namespaced(ctx.client.clone(), &key.namespace);

@@ -9,8 +9,7 @@ use kube::ResourceExt;
 
 use crate::api::Scheduling;
 use crate::internal::facts::HostHealth;
-
-const HOSTNAME: &str = "kubernetes.io/hostname";
+use crate::internal::resources::HOSTNAME_LABEL;
 
 /// The only key that `matchFields` allows.
 pub(super) const NAME_FIELD: &str = "metadata.name";
@@ -100,7 +99,7 @@ pub(super) fn only_node(
     match_fields.iter().chain(match_expressions).flatten().find_map(|rule| {
         let [value] = rule.values.as_deref()? else { return None };
         let names_node =
-            [HOSTNAME, NAME_FIELD].contains(&&*rule.key) || provisioned_for == Some(value);
+            [HOSTNAME_LABEL, NAME_FIELD].contains(&&*rule.key) || provisioned_for == Some(value);
         (rule.operator == "In" && names_node).then(|| (rule.key.clone(), value.clone()))
     })
 }
@@ -122,10 +121,10 @@ mod tests {
             only_node(&from_value(selector(key, "In", values)).unwrap(), Some("a.example"))
                 .is_some()
         };
-        assert!(is_local(HOSTNAME, &["a"]));
+        assert!(is_local(HOSTNAME_LABEL, &["a"]));
         assert!(is_local("topology.topolvm.io/node", &["a.example"]));
         assert!(!is_local("topology.kubernetes.io/zone", &["zone-a"]));
-        assert!(!is_local(HOSTNAME, &["a", "b"]));
+        assert!(!is_local(HOSTNAME_LABEL, &["a", "b"]));
     }
 
     #[test]

@@ -61,7 +61,7 @@ fn progressed(context: &Context<'_>, backup: &RedisBackup) -> RedisBackupStatus 
         (_, None) if context.cluster.hibernate => {
             return pending("the cluster is hibernated".to_owned());
         }
-        (_, None) if context.cluster.backups.standby.lacks_first_copy() => {
+        (_, None) if context.cluster.standby.lacks_first_copy() => {
             return pending("waiting until the standby's first copy is complete".to_owned());
         }
         (_, None) => return pending(facts.silence()),

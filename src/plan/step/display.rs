@@ -22,23 +22,24 @@ impl fmt::Display for Step {
             }
             Self::RemoveFinalizer => f.write_str("remove finalizer"),
             Self::Apply(object) => {
-                write!(f, "apply {} {}", object.kind.as_str_for(&object.name), object.name)
+                write!(f, "apply {} {}", object.kind.as_str(), object.name)
             }
             Self::ApplyConnection(secret) => write!(f, "apply Secret {}", secret.object.name),
             Self::CreateSecret(purpose) => write!(f, "create secret for {purpose:?}"),
             Self::SetOwner { kind, name, is_owned, .. } => {
                 let verb = if *is_owned { "own" } else { "disown" };
-                write!(f, "{verb} {} {name}", kind.as_str_for(name))
+                write!(f, "{verb} {} {name}", kind.as_str())
             }
             Self::DeleteObject { kind, name, .. } => {
-                write!(f, "delete {} {name}", kind.as_str_for(name))
+                write!(f, "delete {} {name}", kind.as_str())
             }
             Self::DeletePod { name, why, .. } => write!(f, "delete pod {name}: {why}"),
             Self::RefreshMounts { pod, .. } => write!(f, "refresh the files of pod {pod}"),
             Self::ForceDeletePod { name, why, .. } => write!(f, "force-delete pod {name}: {why}"),
             Self::LabelRole { pod, role, .. } => write!(f, "label pod {pod} as {role}"),
             Self::Backup(step) => step.fmt(f),
-            Self::PatchMetadata(patch) => patch.fmt(f),
+            Self::Resize(resize) => resize.fmt(f),
+            Self::PatchMetadata(patch) => patch.describe(f),
             Self::DeleteStatefulSet { name, .. } => write!(f, "delete StatefulSet {name}"),
             Self::OrphanPods { name, .. } => write!(f, "recreate StatefulSet {name}"),
             Self::PatchStatefulSet(patch) => patch.fmt(f),
@@ -58,6 +59,8 @@ impl Step {
             Self::Meet { on, other, .. } => write!(f, "make {on} meet {other} at {}", other.ip),
             Self::Abandon { on, node_id } => write!(f, "make {on} abandon {node_id}"),
             Self::AcceptLoss { on } => write!(f, "promote {on} and accept the data loss"),
+            Self::Seal { on, .. } => write!(f, "seal the demoted primary {on}"),
+            Self::Promote { on, .. } => write!(f, "make {on} accept writes"),
             Self::Forget { on, node_id } => write!(f, "make {on} forget {node_id}"),
             Self::GiveUp { on, node_id, proof } => {
                 write!(f, "make {on} forget {node_id} and free its slots, because {proof}")

@@ -3,8 +3,8 @@
 use k8s_openapi::jiff::Timestamp;
 
 use super::{Outcome, follow, progress_line, refuse};
-use crate::api::conditions::ConditionType;
 use crate::api::{ANNOTATION_CUTOVER, ANNOTATION_REIMPORT, BootstrapStage, BootstrapStatus};
+use crate::internal::conditions::ConditionType;
 use crate::plugin::operations::annotate;
 use crate::plugin::{PluginError, Session, Wait};
 
@@ -14,9 +14,8 @@ async fn read(session: &Session, name: &str) -> Result<(BootstrapStatus, String)
     let Some(load) = status.bootstrap else {
         return refuse(format!("RedisCluster {name} is not importing; see spec.bootstrap.import"));
     };
-    let mut conditions = status.conditions.into_iter();
-    let condition = conditions.find(|one| one.type_ == ConditionType::Bootstrapped.as_str());
-    Ok((load, condition.map(|one| one.reason).unwrap_or_default()))
+    let condition = ConditionType::Bootstrapped.find(&status.conditions);
+    Ok((load, condition.map(|one| one.reason.clone()).unwrap_or_default()))
 }
 
 /// Whether the cluster is loading from a server, and not from a store.

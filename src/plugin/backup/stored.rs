@@ -1,8 +1,8 @@
 //! `keep-backup` and `delete-backup`.
 
 use super::{Outcome, follow, refuse};
-use crate::api::conditions::ConditionType;
 use crate::api::{ANNOTATION_DELETE_BACKUP, ANNOTATION_KEEP, BackupPhase, RedisBackup};
+use crate::internal::conditions::ConditionType;
 use crate::plugin::{PluginError, Session, Wait, api_error};
 
 pub(super) async fn keep(

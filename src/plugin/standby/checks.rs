@@ -3,8 +3,8 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
 
-use crate::api::conditions::STANDBY;
 use crate::api::{Mode, RedisCluster, StandbyStatus, ms_of};
+use crate::internal::conditions::ConditionType;
 use crate::internal::report::standby_needs_user;
 use crate::internal::validate::StandbySettings;
 
@@ -26,12 +26,12 @@ pub(super) fn is_current(cluster: &RedisCluster) -> bool {
     cluster.status.as_ref().map(|status| status.observed_generation) == cluster.metadata.generation
 }
 
-fn condition<'a>(cluster: &'a RedisCluster, kind: &str) -> Option<&'a Condition> {
-    cluster.status.as_ref()?.conditions.iter().find(|condition| condition.type_ == kind)
+fn condition(cluster: &RedisCluster, kind: ConditionType) -> Option<&Condition> {
+    kind.find(&cluster.status.as_ref()?.conditions)
 }
 
 pub(super) fn is_following(cluster: &RedisCluster) -> bool {
-    condition(cluster, STANDBY).is_some_and(|condition| condition.status == "True")
+    condition(cluster, ConditionType::Standby).is_some_and(|condition| condition.status == "True")
 }
 
 /// Whether a change of roles needs the user, and what it waits for.
@@ -40,14 +40,16 @@ pub(super) fn progress(cluster: &RedisCluster) -> (bool, String) {
         return (true, why);
     }
     let status = standby_of(cluster);
-    let reason = condition(cluster, STANDBY).map_or("", |condition| &condition.reason);
+    let reason =
+        condition(cluster, ConditionType::Standby).map_or("", |condition| &condition.reason);
     (standby_needs_user(reason, &status), status.message)
 }
 
 /// The error says why the operator would not change the cluster's role.
 fn is_active(cluster: &RedisCluster) -> Result<(), String> {
     let name = cluster.name_any();
-    let invalid = condition(cluster, "Ready").filter(|ready| ready.reason == "InvalidSpec");
+    let invalid =
+        condition(cluster, ConditionType::Ready).filter(|ready| ready.reason == "InvalidSpec");
     if cluster.spec.paused {
         Err(format!("{name} is paused; run kubectl holdfast resume {name}"))
     } else if cluster.spec.hibernate {
@@ -143,13 +145,16 @@ pub(super) fn can_switch_over(
 fn lacks_archive(follower: &RedisCluster, source: &RedisCluster) -> bool {
     let spec = follower.spec.standby.as_ref();
     spec.is_some_and(|spec| spec.source.is_none() && spec.archive.is_some())
-        && condition(source, "ContinuousArchiving").is_none_or(|it| it.status != "True")
+        && condition(source, ConditionType::ContinuousArchiving)
+            .is_none_or(|it| it.status != "True")
 }
 
 /// The error says why `standby` would not serve as `primary` does, or could not be followed by it.
 fn can_replace(standby: &RedisCluster, primary: &RedisCluster) -> Result<(), String> {
     let (name, from) = (standby.name_any(), primary.name_any());
-    if let Some(outage) = condition(standby, "Available").filter(|it| it.status != "True") {
+    if let Some(outage) =
+        condition(standby, ConditionType::Available).filter(|it| it.status != "True")
+    {
         return Err(format!("{name} could not accept writes: {}", outage.message));
     }
     if let Some(risk) = standby_of(standby).promotion_risk {

@@ -27,7 +27,7 @@ impl Default for CertificatePolicy {
 
 impl CertificatePolicy {
     /// The fields of the spec that ask for more than this allows.
-    pub fn violations(&self, cluster: &ValidatedCluster) -> Vec<InvalidSpec> {
+    pub(crate) fn check(&self, cluster: &ValidatedCluster) -> Vec<InvalidSpec> {
         let mut faults = Vec::new();
         let Some(tls) = &cluster.tls else { return Vec::new() };
         let Some(issuer) = &tls.issuer_ref else { return Vec::new() };
@@ -119,13 +119,13 @@ mod tests {
         ] {
             let mut spec = json!({"shards": 1, "tls": {"issuerRef": {"name": "own"}}});
             spec["tls"][field] = value;
-            let found = policy.violations(&cluster(spec.clone()));
+            let found = policy.check(&cluster(spec.clone()));
             assert_eq!(found.first().map(|fault| &*fault.path), refused, "{spec}");
-            assert_eq!(CertificatePolicy::default().violations(&cluster(spec)), []);
+            assert_eq!(CertificatePolicy::default().check(&cluster(spec)), []);
         }
         let networking = json!({"external": {"type": "NodePort", "domain": "example.com"}});
         let spec =
             json!({"shards": 1, "tls": {"issuerRef": {"name": "a"}}, "networking": networking});
-        assert_eq!(policy.violations(&cluster(spec))[0].path, "spec.networking.external.domain");
+        assert_eq!(policy.check(&cluster(spec))[0].path, "spec.networking.external.domain");
     }
 }

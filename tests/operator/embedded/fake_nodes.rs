@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use holdfast::internal::resources::{BUS_PORT, CLIENT_PORT, CONTROL_PORT};
 use holdfast::local::api::Api;
 use holdfast::local::kubeconfig::Credentials;
 use holdfast::local::{bootstrap, http, stateful_set};
-use holdfast::resources::{BUS_PORT, CLIENT_PORT, CONTROL_PORT};
 use holdfast_api_store::object::{self, text};
 use holdfast_api_store::patch::Patch;
 use holdfast_api_store::{ApiStore, Context, Target, TypeId};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast::api::conditions::{ConditionType, STANDBY};
+use holdfast::internal::conditions::ConditionType;
 
 use crate::files::{path, read};
 
@@ -29,7 +29,7 @@ fn reported_names() -> BTreeSet<String> {
 fn every_condition_type_has_a_section() {
     let page = read(PAGE);
     let sections: Vec<_> = page.lines().filter_map(|line| line.strip_prefix("### ")).collect();
-    assert_eq!(sections, [&ConditionType::ALL.map(ConditionType::as_str)[..], &[STANDBY]].concat());
+    assert_eq!(sections, ConditionType::ALL.map(ConditionType::as_str));
 }
 
 #[test]

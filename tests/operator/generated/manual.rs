@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use holdfast::api::{RedisCluster, crd};
-use holdfast::validate::{Defaults, validate};
+use holdfast::internal::validate::{Defaults, validate};
 use holdfast_api_store::schema;
 use serde_json::Value;
 

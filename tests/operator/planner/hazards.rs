@@ -1,10 +1,10 @@
 //! How the plan and the status handle data losses, full volumes, stuck pods and foreign objects.
 
 use holdfast::api::{LastServed, RedisClusterStatus};
-use holdfast::facts::*;
-use holdfast::plan::{Plan, Step, plan};
-use holdfast::report::{EventNote, Outcome, report};
-use holdfast::resources::{AGAINST_PRUNING, Kind, max_memory_in};
+use holdfast::internal::facts::*;
+use holdfast::internal::plan::{Plan, Step, TakenName, plan};
+use holdfast::internal::report::{EventNote, Outcome, report};
+use holdfast::internal::resources::{AGAINST_PRUNING, Kind, max_memory_in};
 use holdfast_wire::state::{MigrationState, NodeState, VolumeState};
 use serde_json::{Value, json};
 
@@ -31,13 +31,18 @@ impl Watched {
 
     /// Runs one reconcile, after applying `change` to the observation.
     fn reconcile(&mut self, change: impl Fn(&mut Observed)) -> Plan {
+        self.reconcile_beside(&[], change)
+    }
+
+    fn reconcile_beside(&mut self, taken: &[TakenName], change: impl Fn(&mut Observed)) -> Plan {
         let world = &mut self.world;
         world.agent.status.used_consents.clone_from(&self.status.used_consents);
         let (mut object, cluster, mut observed) =
             (world.object(), world.cluster(), world.observe());
         change(&mut observed);
         object.status = Some(self.status.clone());
-        let plan = plan(&cluster, &observed);
+        let mut plan = plan(&cluster, &observed);
+        plan.skip_taken_names(taken, "cache", &observed);
         let done = plan.steps.iter().filter(|step| world.carry_out(step).is_ok()).cloned();
         let outcome = Outcome { done: done.collect(), failed: Vec::new() };
         let report = report(&object, &cluster, &observed, &plan, &outcome);
@@ -272,7 +277,7 @@ fn a_taken_name_is_not_written_to_and_keeps_a_new_cluster_without_pods() {
         let taken = TakenName { kind: Kind::ConfigMap, name: name.clone(), why, is_certain };
         cluster.reconcile(|_| ());
         for _ in 0..3 {
-            cluster.reconcile(|observed| observed.taken_names = vec![taken.clone()]);
+            cluster.reconcile_beside(std::slice::from_ref(&taken), |_| ());
         }
         let world = &cluster.world;
         assert!(world.sets.is_empty() && !world.objects.contains_key(&(Kind::ConfigMap, name)));

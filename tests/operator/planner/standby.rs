@@ -1,9 +1,9 @@
 //! Tests of a standby's stages, of what keeps it read-only, and of what its status claims.
 
 use holdfast::api::{Carried, StandbyStatus};
-use holdfast::plan::{Plan, plan, plan_for_invalid_spec, role_commands};
-use holdfast::report::{Outcome, report, report_invalid};
-use holdfast::resources::Kind;
+use holdfast::internal::plan::{Plan, Step, plan, plan_for_invalid_spec};
+use holdfast::internal::report::{Outcome, report, report_invalid};
+use holdfast::internal::resources::Kind;
 use holdfast_wire::standby::token;
 use serde_json::{Value, json};
 
@@ -23,12 +23,11 @@ fn run(world: &mut World, passes: usize) -> Done {
         let (mut object, (cluster, faults)) = (world.object(), world.sifted());
         object.status = Some(world.agent.status.clone());
         let (observed, is_valid) = (world.observe(), faults.is_empty());
-        for command in role_commands(&cluster, &observed).iter().filter(|_| is_valid) {
-            world.send(command).unwrap();
-            done.steps.push(format!("{} {}", command.name, command.on.pod));
-        }
         let plan = if is_valid { plan } else { plan_for_invalid_spec }(&cluster, &observed);
-        plan.steps.iter().for_each(|step| drop(world.carry_out(step)));
+        for step in &plan.steps {
+            let must_succeed = matches!(step, Step::Seal { .. } | Step::Promote { .. });
+            assert!(world.carry_out(step).is_ok() || !must_succeed, "{step}");
+        }
         let outcome = Outcome { done: plan.steps.clone(), failed: Vec::new() };
         let report = if is_valid {
             report(&object, &cluster, &observed, &plan, &outcome)
@@ -44,6 +43,12 @@ fn run(world: &mut World, passes: usize) -> Done {
     }
     assert_eq!(world.violations, [""; 0]);
     done
+}
+
+fn promote_one_shard(world: &mut World) {
+    let step = plan(&world.cluster(), &world.observe()).steps.remove(0);
+    assert!(matches!(step, Step::Promote { .. }), "{step}");
+    world.carry_out(&step).unwrap();
 }
 
 pub(crate) fn following() -> Value {
@@ -300,8 +305,7 @@ fn a_demotion_waits_for_a_promotion_that_is_half_done_and_has_a_new_term() {
     let first = status(&world).term;
     promote_by_force(&mut world);
     run(&mut world, 1);
-    let command = role_commands(&world.cluster(), &world.observe()).remove(0);
-    world.send(&command).unwrap();
+    promote_one_shard(&mut world);
     world.spec["standby"] = following();
     let events = run(&mut world, 12).events;
     assert_eq!(events[..3], ["Promoted", "Demoting", "Demoted"]);
@@ -353,8 +357,7 @@ fn a_promotion_that_loses_its_status_half_way_is_finished() {
     let mut world = settled(following());
     demote_source(&mut world);
     run(&mut world, 2);
-    let command = role_commands(&world.cluster(), &world.observe()).remove(0);
-    world.send(&command).unwrap();
+    promote_one_shard(&mut world);
     (world.agent.status, world.carried) = Default::default();
     run(&mut world, 8);
     assert_role(&world, "Primary False Promoted");

@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use holdfast::api::{BootstrapStage, Carried, RedisClusterStatus};
-use holdfast::facts::{NodeView, Observed};
-use holdfast::plan::{RoleCommand, Step, plan, role_commands};
-use holdfast::report::{Outcome, report};
-use holdfast::resources::agent_name;
+use holdfast::internal::facts::{NodeView, Observed};
+use holdfast::internal::plan::{Step, plan};
+use holdfast::internal::report::{Outcome, report};
+use holdfast::internal::resources::agent_name;
 
 use super::scenarios::Scenario;
 use crate::model::World;
@@ -63,7 +63,6 @@ impl Trouble {
 #[derive(Clone, Debug)]
 enum Effect {
     Step(Step),
-    Role(RoleCommand),
     Status(Box<RedisClusterStatus>),
 }
 
@@ -175,11 +174,6 @@ impl Operator {
         if let Some(effect) = self.late.take() {
             let _ = self.carry_out(&effect);
         }
-        for command in role_commands(&cluster, &observed) {
-            if matches!(self.perform(&Effect::Role(command)), Seen::Dead) {
-                return false;
-            }
-        }
         let mut outcome = Outcome::default();
         for step in &plan.steps {
             let mut failed = None;
@@ -270,7 +264,6 @@ impl Operator {
                     self.status.formed = carried.formed;
                 }
             }
-            Effect::Role(command) => self.world.send(command)?,
             Effect::Status(status) => {
                 self.status = (**status).clone();
                 self.world.agent.status = self.status.clone();
@@ -338,7 +331,8 @@ fn hide_events(observed: &mut Observed, mut old: Observed) {
         pod.view = same.map_or(NodeView::Silent { for_ms: 0 }, |now| now.view.clone());
     }
     let Observed { pods, arbiters, departed, stateful_sets, volumes, objects, .. } = old;
-    let now = observed.clone();
+    let Observed { standby_agent, gateway_pods, pod_resources, .. } = old;
+    let now = Observed { standby_agent, gateway_pods, pod_resources, ..observed.clone() };
     *observed = Observed { pods, arbiters, departed, stateful_sets, volumes, objects, ..now };
 }
 

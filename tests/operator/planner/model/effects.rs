@@ -3,8 +3,8 @@
 use std::rc::Rc;
 
 use holdfast::api::SecretPurpose;
-use holdfast::plan::{Address, FailoverMode, Proof, Step};
-use holdfast::resources::{Kind, Object, owners, ownership_patch, secret};
+use holdfast::internal::plan::{Address, FailoverMode, Proof, Step};
+use holdfast::internal::resources::{Kind, Object, owners, ownership_patch, secret};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 use serde_json::{Value, json};
@@ -63,10 +63,9 @@ impl World {
             }
             Step::Backup(step) if self.carry_out_on_standby_agent(step) => {}
             Step::Backup(step) => self.carry_out_backup(step)?,
-            Step::PatchMetadata(patch) => {
-                self.patch_metadata(patch);
-                self.resize(patch)?;
-            }
+            Step::PatchMetadata(patch) => self.patch_metadata(patch),
+            Step::Resize(resize) => self.resize(resize)?,
+            Step::Seal { .. } | Step::Promote { .. } => self.change_role(step)?,
             Step::RefreshMounts { uid, attempt, .. } => self.refresh_mounts(uid, attempt),
             Step::DeletePod { name, uid, .. } => self.delete_pod(name, uid)?,
             Step::ForceDeletePod { name, uid, .. } => self.force_delete_lost(name, uid)?,
@@ -167,7 +166,7 @@ impl World {
         if object.kind != Kind::StatefulSet || !object.name.ends_with(char::is_numeric) {
             let mut live = object.manifest.clone();
             live["metadata"]["resourceVersion"] = json!(object.hash);
-            if live["kind"] == "Deployment" {
+            if object.kind == Kind::Deployment {
                 self.keep_deployment_status(&mut live);
             }
             if live["spec"]["type"] == "NodePort" {
@@ -191,7 +190,7 @@ impl World {
             template: Rc::default(),
             volume_size: size.clone(),
             volume_class: class_in(spec).to_owned(),
-            state: holdfast::facts::SetState::default(),
+            state: holdfast::internal::facts::SetState::default(),
             deleting: false,
             has_owner: false,
         });
@@ -210,7 +209,7 @@ impl World {
         labels["holdfast.dev/revision"].as_str().unwrap().clone_into(&mut set.revision);
     }
 
-    fn patch_metadata(&mut self, patch: &holdfast::plan::MetadataPatch) {
+    pub(super) fn patch_metadata(&mut self, patch: &holdfast::internal::plan::MetadataPatch) {
         let live = self.patched.entry(patch.uid.clone()).or_default();
         for (live, changes) in
             [(&mut live.labels, &patch.labels), (&mut live.annotations, &patch.annotations)]

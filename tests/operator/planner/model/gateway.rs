@@ -1,6 +1,7 @@
 //! The gateway's Deployment and pods. One pod a tick is replaced, and then drains for a while.
 
-use holdfast::resources::Kind;
+use holdfast::internal::facts::GatewayPods;
+use holdfast::internal::resources::Kind;
 use holdfast_wire::tls_stage::TlsStage;
 use serde_json::{Value, json};
 
@@ -18,10 +19,11 @@ pub(crate) struct Gateway {
     pub(crate) stopped: usize,
     /// New pods cannot be scheduled.
     pub(crate) has_no_room: bool,
+    pub(super) seen: GatewayPods,
 }
 
 fn key() -> (Kind, String) {
-    (Kind::StatefulSet, "cache-gateway".to_owned())
+    (Kind::Deployment, "cache-gateway".to_owned())
 }
 
 fn uses_tls(template: &Value) -> bool {
@@ -34,13 +36,14 @@ impl World {
         let former = self.objects.get(&key()).unwrap_or(&Value::Null);
         let generation = former["metadata"]["generation"].as_u64().unwrap_or(0);
         live["metadata"]["generation"] = json!(generation + 1);
-        (live["status"], live["pods"]) = (former["status"].clone(), former["pods"].clone());
+        live["status"] = former["status"].clone();
     }
 
     pub(super) fn gateway_tick(&mut self) {
-        let Gateway { pods, draining, stopped, has_no_room } = &mut self.gateway;
+        let Gateway { pods, draining, stopped, has_no_room, seen } = &mut self.gateway;
         let Some(live) = self.objects.get_mut(&key()) else {
             *stopped += std::mem::take(pods).len();
+            *seen = GatewayPods::default();
             return draining.clear();
         };
         draining.retain_mut(|(_, ticks)| std::mem::replace(ticks, ticks.saturating_sub(1)) > 1);
@@ -63,7 +66,7 @@ impl World {
             "readyReplicas": pods.len(),
         });
         let obstacle = (pending > 0).then_some("Pod cache-gateway-a: Unschedulable");
-        live["pods"] = json!({"draining": draining.len(), "obstacle": obstacle});
+        *seen = GatewayPods { draining: draining.len(), obstacle: obstacle.map(str::to_owned) };
         self.check_gateway_links();
     }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use holdfast::api::{ANNOTATION_EVICTABLE_VOLUMES, ANNOTATION_OPTIONS, SecretKey, quantity};
-use holdfast::facts::*;
-use holdfast::resources::{AGAINST_PRUNING, Kind};
+use holdfast::internal::facts::*;
+use holdfast::internal::resources::{AGAINST_PRUNING, Kind};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::state::{
     BootState, CertificateState, MigrationState, NodeRole, NodeState, OpenSlots, PeerState,
@@ -83,8 +83,12 @@ impl World {
         };
         self.observe_resources(&mut observed);
         observed.outdate_edited_pods();
-        self.memory.irregular_slots.update(&observed);
+        self.memory.irregular_slots.record(&observed);
         observed.irregular_slots = self.memory.irregular_slots.clone();
+        observed.standby_agent.agent = self.standby_agent();
+        observed.gateway_pods = self.gateway.seen.clone();
+        self.memory.indexing.update(&observed);
+        observed.indexing = self.memory.indexing.clone();
         self.observe_placement(&mut observed);
         observed
     }
@@ -348,7 +352,7 @@ impl World {
                 Kind::Secret => vec![live["key"].as_str().unwrap_or_default().to_owned()],
                 _ => Vec::new(),
             },
-            live: self.with_standby_agent(name, live.clone()),
+            live: live.clone(),
         });
         facts.collect()
     }

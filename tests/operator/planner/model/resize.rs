@@ -7,9 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use holdfast::api::{LABEL_REVISION, quantity};
-use holdfast::facts::Observed;
-use holdfast::plan::MetadataPatch;
-use holdfast::resources::Kind;
+use holdfast::internal::facts::{Observed, PodResources};
+use holdfast::internal::plan::{Resize, ResizeStage};
 use serde_json::{Value, json};
 
 use super::{Node, Pod, TICK_MS, World};
@@ -59,18 +58,15 @@ fn limit_in(resources: &Value) -> Option<u64> {
 }
 
 impl World {
-    /// The relabelling of a pod, and the request that its record calls for.
-    pub(super) fn resize(&mut self, patch: &MetadataPatch) -> Result<(), String> {
+    /// The relabelling of a pod, and the request that its stage calls for.
+    pub(super) fn resize(&mut self, Resize { stage, patch }: &Resize) -> Result<(), String> {
+        self.patch_metadata(patch);
         let Some(Some(revision)) = patch.labels.get(LABEL_REVISION) else { return Ok(()) };
         let pod = self.pods.get_mut(&patch.name).filter(|pod| pod.uid == patch.uid);
         let pod = pod.ok_or("no such pod")?;
         pod.revision.clone_from(revision);
         let (shard, uid) = (pod.shard, pod.uid.clone());
-        let mut record: Value =
-            serde_json::from_str(patch.annotations[RECORD].as_ref().unwrap()).unwrap();
-        if record["resize"]["attempts"].as_u64().unwrap_or(0) == 0 {
-            return Ok(());
-        }
+        let ResizeStage::Request(resources) = stage else { return Ok(()) };
         self.resizes.requests += 1;
         if self.resizes.kubernetes == Resizing::Refused {
             return Err("403".into());
@@ -79,8 +75,7 @@ impl World {
         if others.any(|pod| self.resizes.pending.contains_key(&pod.uid)) {
             self.violations.push(format!("two pods of shard {shard} are resized at once"));
         }
-        with_requests(&mut record["resources"]);
-        self.resizes.pending.insert(uid, (record["resources"].take(), self.now_ms));
+        self.resizes.pending.insert(uid, (json!(resources), self.now_ms));
         Ok(())
     }
 
@@ -128,8 +123,6 @@ impl World {
     }
 
     pub(super) fn observe_resources(&self, observed: &mut Observed) {
-        let config_map = observed.objects.iter_mut().find(|fact| fact.kind == Kind::ConfigMap);
-        let Some(config_map) = config_map else { return };
         let condition = match self.resizes.kubernetes {
             Resizing::Unsupported => return,
             Resizing::Stuck(condition) => condition,
@@ -141,12 +134,15 @@ impl World {
                 continue;
             }
             let record = self.patched.get(&pod.uid).and_then(|live| live.annotations.get(RECORD));
-            config_map.live["podResources"][&pod.uid] = json!({
-                "record": record.cloned().unwrap_or_default(),
-                "requested": pending.map_or(&enacted, |(resources, _)| resources),
-                "enacted": enacted,
-                "pending": pending.map(|_| condition),
-            });
+            let amounts = |all: &Value| serde_json::from_value(all.clone()).unwrap();
+            let resources = PodResources {
+                record: record.cloned().unwrap_or_default(),
+                requested: amounts(pending.map_or(&enacted, |(resources, _)| resources)),
+                enacted: amounts(&enacted),
+                pending: pending.map(|_| condition.to_owned()),
+                is_infeasible: pending.is_some() && condition.starts_with("Infeasible"),
+            };
+            observed.pod_resources.insert(pod.uid.clone(), resources);
         }
     }
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use holdfast::api::{LABEL_REVISION, StandbyStage};
-use holdfast::facts::AgentFact;
-use holdfast::plan::{BackupStep, RoleCommand};
-use holdfast::resources::Kind;
+use holdfast::internal::facts::AgentFact;
+use holdfast::internal::plan::{BackupStep, Step};
+use holdfast::internal::resources::Kind;
 use holdfast_wire::backup_agent::{Failure, REVISION, State};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::standby::{FollowerState, StandbyState, parse_token};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::World;
 
@@ -115,14 +115,14 @@ impl World {
         }
     }
 
-    pub(crate) fn send(&mut self, command: &RoleCommand) -> Result<(), String> {
-        let id = self.at(&command.on)?;
-        let (pod, term) = (&command.on.pod, command.term.clone());
+    pub(super) fn change_role(&mut self, step: &Step) -> Result<(), String> {
+        let (Step::Seal { on, term } | Step::Promote { on, term }) = step else { unreachable!() };
+        let (id, pod, term) = (self.at(on)?, &on.pod, term.clone());
         if self.nodes[&id].primary.is_some() || self.term_in(pod).as_ref() != Some(&term) {
             return Err("it is no primary with that term".into());
         }
         let stage = self.agent.status.standby.as_ref().map(|status| status.stage);
-        if command.name == "SEAL" {
+        if matches!(step, Step::Seal { .. }) {
             if !self.open_pods().is_empty() {
                 self.violations.push(format!("{pod} is sealed beside an open node"));
             }
@@ -136,16 +136,12 @@ impl World {
         Ok(())
     }
 
-    /// What the observe stage adds to the agent's StatefulSet.
-    pub(super) fn with_standby_agent(&self, name: &str, mut live: Value) -> Value {
-        if let Some((own, state)) = self.standby.process.as_ref().filter(|_| name == AGENT) {
-            let is_outdated = self.standby_revision() != Some(own);
-            let [name, uid, ip] = [AGENT; 3].map(str::to_owned);
-            let state = (!is_outdated).then(|| state.clone());
-            let pod = AgentFact { name, uid, ip, is_outdated, state, is_fresh: !is_outdated };
-            live["agent"] = json!({ "pod": pod });
-        }
-        live
+    pub(super) fn standby_agent(&self) -> Option<AgentFact> {
+        let (own, state) = self.standby.process.as_ref()?;
+        let is_outdated = self.standby_revision()? != own;
+        let [name, uid, ip] = [AGENT; 3].map(str::to_owned);
+        let state = (!is_outdated).then(|| state.clone());
+        Some(AgentFact { name, uid, ip, is_outdated, state, is_fresh: !is_outdated })
     }
 
     /// False if the step is not for the standby's agent.

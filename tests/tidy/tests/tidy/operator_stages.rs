@@ -3,7 +3,7 @@
 use crate::imports::assert_imports_point_down;
 
 /// A module may import only from those that follow it.
-const STAGES: [&str; 13] = [
+const STAGES: [&str; 14] = [
     "local",
     "plugin",
     "controller",
@@ -15,6 +15,7 @@ const STAGES: [&str; 13] = [
     "facts",
     "resources",
     "validate",
+    "conditions",
     "api",
     "heap",
 ];

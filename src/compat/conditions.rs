@@ -1,10 +1,9 @@
-//! Condition types and reasons, which people and scripts match on.
+//! The condition types of release 0.3.0, for programs that read a status.
 //!
 //! Polarity follows Kubernetes: conditions such as `Ready` are healthy when True, and those such as
 //! `Degraded` when False. The `report` module decides their values.
 
 /// The type of the condition that is True while a standby follows its source with a complete copy.
-/// It is not a [`ConditionType`], because that released enum cannot grow.
 pub const STANDBY: &str = "Standby";
 
 /// A condition's type.

@@ -9,13 +9,77 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, SlotSet};
 use holdfast_wire::state::{BootState, PeerState};
 
+use super::topology::{Member, Topology};
+use super::{Plan, ResizeStage, Step, Waiting, WaitingFor};
 use crate::internal::facts::{Observed, building, describe_build};
-use crate::internal::plan::topology::{Member, Topology};
-use crate::internal::resources::pod_name;
+use crate::internal::resources::{Kind, pod_name};
 use crate::internal::validate::ValidatedCluster;
 
+pub(crate) const DISK_REMEDY: &str = "raise spec.storage.size or delete keys";
+
+/// Why the cluster has not converged, apart from its initial data, its role and its gateway.
+pub(crate) fn difference(
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+    topology: &Topology<'_>,
+    plan: &Plan,
+    failed: &[(Step, String)],
+) -> Option<String> {
+    // Without a load balancer controller an external address never arrives, but the cluster
+    // still serves. Mounted files have conditions of their own.
+    let aside = [WaitingFor::ExternalAddress, WaitingFor::MountedFiles];
+    let matters = |waiting: &&Waiting| !aside.contains(&waiting.reason);
+    let is_pending = |step: &&Step| match step {
+        Step::RefreshMounts { .. } | Step::ApplyConnection(_) => false,
+        Step::Apply(object) => object.kind != Kind::Secret,
+        Step::Resize(resize) => resize.stage != ResizeStage::Record,
+        _ => !step.has_own_condition(),
+    };
+    let failure = |(step, why): &(Step, String)| format!("failed to {step}: {why}");
+    let is_apply = |(step, _): &&(Step, String)| matches!(step, Step::Apply(_));
+    let is_about_nodes = |(step, _): &&(Step, String)| !step.has_own_condition();
+    // A cause says more than the missing pods and slots that follow from it.
+    (observed.obstacles.first().map(ToString::to_string))
+        .or_else(|| failed.iter().find(is_apply).map(failure))
+        .or_else(|| disk_fault(topology, |_| true))
+        .or_else(|| first_difference(cluster, observed, topology))
+        .or_else(|| plan.waiting_on.iter().find(matters).map(ToString::to_string))
+        .or_else(|| cluster.durability.pending.clone())
+        .or_else(|| lack_of_copies(topology).map(|(_, message)| message))
+        .or_else(|| failed.iter().find(is_about_nodes).map(failure))
+        .or_else(|| plan.steps.iter().find(is_pending).map(|step| format!("next: {step}")))
+}
+
+/// The first of these nodes that cannot write to its disk, with the error and the remedy.
+pub(crate) fn disk_fault(
+    topology: &Topology<'_>,
+    counts: impl Fn(&Member<'_>) -> bool,
+) -> Option<String> {
+    let failing = topology.members.values().filter(|member| !member.state.disk_fault.is_empty());
+    let member = failing.filter(|member| counts(member)).min_by_key(|member| &member.pod.name)?;
+    let (pod, fault) = (&member.pod.name, &member.state.disk_fault);
+    Some(format!("{pod} {fault}. If its volume is full, {DISK_REMEDY}"))
+}
+
+/// Why a primary with an in-sync set does not accept writes, and the copies that it has.
+pub(crate) fn lack_of_copies(topology: &Topology<'_>) -> Option<(u32, String)> {
+    topology.owners().find_map(|primary| {
+        let (name, needed) = (&primary.pod.name, primary.min_copies());
+        let copies = primary.copies().filter(|copies| *copies < needed)?;
+        if copies == 0 {
+            let message = format!("{name} does not serve until it is confirmed as the primary");
+            return Some((copies, message));
+        }
+        let message = format!(
+            "writes to {name} fail with NOREPLICAS: it has {copies} of the {needed} in-sync copies \
+             that it needs. Bring its replicas back, or lower spec.durability.minCopies"
+        );
+        Some((copies, message))
+    })
+}
+
 /// The first difference between the nodes and the spec, or among the nodes.
-pub(super) fn first_difference(
+fn first_difference(
     cluster: &ValidatedCluster,
     observed: &Observed,
     topology: &Topology<'_>,

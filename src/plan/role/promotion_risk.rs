@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::role::{Role, incomplete_slots_of};
+use super::{Role, incomplete_slots_of};
 use crate::api::StandbyStatus;
 use crate::api::quantity::in_mebibytes;
 use crate::internal::plan::memory::{exceeds, standing_max_memory};

@@ -6,58 +6,62 @@
 //!      └─ every node is open ─┴──────────> Promoting <───────────────┘
 //! ```
 //!
-//! The planner acts on a stage only after this report has been stored. A promotion cannot be taken
+//! `standby.rs` acts on a stage only after it is stored in the status. A promotion cannot be taken
 //! back, because some shard may have accepted writes: a later demotion waits for its end, and has
 //! a new term. A demotion is undone only by force, because its token may have been used.
+
+mod promotion_risk;
 
 use holdfast_wire::slot::SLOTS;
 use holdfast_wire::standby::{StandbyState, first_term, parse_token, token};
 
-use super::date;
-use crate::api::{PromotionStatus, StandbyStage, StandbyStatus, ms_of};
+use super::hibernation::{Stage, stage};
+use super::standby::{self, state_of, term_of, too_old, unrecorded_term, written_term};
+use super::topology::{Member, Topology};
+use crate::api::{PromotionStatus, StandbyStage, StandbyStatus, date, ms_of};
 use crate::internal::facts::Observed;
-use crate::internal::plan::hibernation::{Stage, stage};
-use crate::internal::plan::standby::{
-    self, state_of, term_of, too_old, unrecorded_term, written_term,
-};
-use crate::internal::plan::topology::{Member, Topology};
 use crate::internal::validate::ValidatedCluster;
-
-/// How far `completeUntil` or the lag may move before that alone is written.
-const FIGURES_MS: u64 = 10_000;
 
 /// The agent renews the time of an idle source's positions more often than this.
 const HEARTBEAT_MS: i64 = 1000;
 
 /// What the stage depends on.
-pub(super) struct Role<'f, 'a> {
-    pub(super) cluster: &'f ValidatedCluster,
-    pub(super) observed: &'f Observed,
-    pub(super) topology: &'f Topology<'a>,
-    pub(super) cluster_id: &'f str,
+pub(crate) struct Role<'f, 'a> {
+    pub(crate) cluster: &'f ValidatedCluster,
+    pub(crate) observed: &'f Observed,
+    pub(crate) topology: &'f Topology<'a>,
+    pub(crate) cluster_id: &'f str,
+}
+
+/// The next status, if more than its figures change.
+pub(super) fn next(
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+    cluster_id: &str,
+) -> Option<StandbyStatus> {
+    let unrecorded = unrecorded_term(cluster, cluster_id, observed);
+    if unrecorded.is_none() && cluster.standby.spec.is_none() && cluster.standby.recorded.is_none()
+    {
+        return None;
+    }
+    let topology = &Topology::new(&cluster.name, cluster_id, observed);
+    let role = Role { cluster, observed, topology, cluster_id };
+    if let Some(term) = unrecorded {
+        return Some(role.recovered(term));
+    }
+    if cluster.paused || matches!(stage(cluster, observed), Stage::Stopping | Stage::Down) {
+        return None;
+    }
+    let present = role.measured().unwrap_or_default();
+    let mut next = present.clone();
+    role.advance(&mut next);
+    (next != present).then_some(next)
 }
 
 impl Role<'_, '_> {
-    /// The next status. `None` for a cluster without the feature.
-    pub(super) fn next(&self) -> Option<StandbyStatus> {
-        let settings = &self.cluster.backups.standby;
-        if self.cluster_id.is_empty() {
-            return settings.recorded.clone();
-        }
-        if let Some(term) = unrecorded_term(self.cluster, self.cluster_id, self.observed) {
-            return Some(self.recovered(term));
-        }
-        let mut status = self.measured().unwrap_or_default();
-        let is_down = matches!(stage(self.cluster, self.observed), Stage::Stopping | Stage::Down);
-        if !self.cluster.paused && !is_down {
-            self.advance(&mut status);
-        }
-        (settings.spec.is_some() || status != StandbyStatus::default()).then_some(status)
-    }
-
     /// The recorded stage, with the present figures.
-    pub(super) fn measured(&self) -> Option<StandbyStatus> {
-        let mut status = self.cluster.backups.standby.recorded.clone()?;
+    pub(crate) fn measured(&self) -> Option<StandbyStatus> {
+        let mut status = self.cluster.standby.recorded.clone()?;
         (status.message, status.data_loss_id, status.promotion_risk) = (String::new(), None, None);
         if status.is_read_only() {
             self.measure(&mut status);
@@ -73,7 +77,7 @@ impl Role<'_, '_> {
         let (stage, term) = (StandbyStage::Demoting, Some(term));
         let mut status = StandbyStatus { stage, term, incomplete_slots, ..Default::default() };
         let was_promoted = |it: &StandbyState| it.term.is_none() && it.complete_ms.is_some();
-        let requested = self.cluster.backups.standby.token();
+        let requested = self.cluster.standby.token();
         let is_reached = |it: &StandbyState| it.source_token.as_deref() == requested;
         if requested.is_some()
             && self.primaries().any(was_promoted)
@@ -86,7 +90,7 @@ impl Role<'_, '_> {
     }
 
     fn advance(&self, status: &mut StandbyStatus) {
-        let settings = &self.cluster.backups.standby;
+        let settings = &self.cluster.standby;
         match status.stage {
             StandbyStage::Primary if settings.is_enabled() && too_old(self.observed).is_none() => {
                 self.demote(status);
@@ -126,7 +130,7 @@ impl Role<'_, '_> {
         };
     }
 
-    pub(super) fn what_delays_demotion(&self, status: &StandbyStatus) -> Option<String> {
+    pub(crate) fn what_delays_demotion(&self, status: &StandbyStatus) -> Option<String> {
         let term = status.term.as_deref().unwrap_or_default();
         standby::what_delays_demotion(term, self.observed, self.topology)
     }
@@ -136,7 +140,7 @@ impl Role<'_, '_> {
     }
 
     fn await_token(&self, status: &mut StandbyStatus) {
-        let settings = &self.cluster.backups.standby;
+        let settings = &self.cluster.standby;
         let requested = settings.token();
         let is_due = |token| self.has_reached(token) && !settings.is_token_used;
         if requested.is_some_and(is_due) && self.is_confirmed(status) {
@@ -153,7 +157,7 @@ impl Role<'_, '_> {
     /// Whether a live source was still demoted when its token was given. A cluster that is cut off
     /// from it would not know that the demotion was undone. An idle archive is too slow for this.
     fn is_confirmed(&self, status: &StandbyStatus) -> bool {
-        let settings = &self.cluster.backups.standby;
+        let settings = &self.cluster.standby;
         let is_awaited = status.awaited_token.as_deref() == settings.token();
         let asked_ms = status.switching_since.as_deref().filter(|_| is_awaited).and_then(ms_of);
         let since_ms = asked_ms.unwrap_or(self.observed.at_ms) - HEARTBEAT_MS;
@@ -189,7 +193,7 @@ impl Role<'_, '_> {
     }
 
     /// Why a write may still be refused.
-    pub(super) fn what_delays_promotion(&self) -> Option<String> {
+    pub(crate) fn what_delays_promotion(&self) -> Option<String> {
         if let Some(pod) = self.observed.pods.iter().find(|pod| term_of(pod).is_some()) {
             return Some(format!("waiting for {} to accept writes", pod.name));
         }
@@ -247,7 +251,7 @@ impl Role<'_, '_> {
         if status.has_first_term() && status.incomplete_slots == 0 && until.is_some() {
             status.first_copy_time.get_or_insert_with(|| date(now_ms));
         }
-        let facts = self.observed.standby_agent(&self.cluster.name);
+        let facts = &self.observed.standby_agent;
         if let Some(agent) = facts.state().and_then(|state| state.standby.as_ref()) {
             [status.streamed_bytes, status.copied_bytes, status.recopied_bytes] =
                 [agent.streamed_bytes, agent.copied_bytes, agent.recopied_bytes]
@@ -259,30 +263,11 @@ impl Role<'_, '_> {
 
 /// A demoted node takes slots without a position for its own final data. Once the cluster has
 /// followed, they are those of a lost shard instead.
-pub(super) fn incomplete_slots_of(primary: &Member<'_>, status: &StandbyStatus) -> i32 {
+fn incomplete_slots_of(primary: &Member<'_>, status: &StandbyStatus) -> i32 {
     let Some(state) = state_of(primary.pod) else { return 0 };
     let has_followed = !status.has_first_term()
         && (status.complete_until.is_some() || status.incomplete_slots > 0);
     let is_lost = has_followed && state.complete_ms.is_none();
     let lost = primary.slots.len().saturating_sub(state.following_slots);
     i32::from(state.incomplete_slots) + if is_lost { lost.into() } else { 0 }
-}
-
-/// Puts the old figures back, unless they have moved far enough to be worth a write.
-pub(super) fn keep_volatile_figures(old: &StandbyStatus, new: &mut StandbyStatus) {
-    let until_ms = |status: &StandbyStatus| status.complete_until.as_deref().and_then(ms_of);
-    let Some(((old_ms, new_ms), (old_lag, new_lag))) =
-        until_ms(old).zip(until_ms(new)).zip(old.lag_seconds.zip(new.lag_seconds))
-    else {
-        return;
-    };
-    let grain = (old_lag.unsigned_abs() / 4).clamp(1, FIGURES_MS / 1000);
-    // A time that went back is no longer true.
-    if old_ms <= new_ms
-        && old_ms.abs_diff(new_ms) < FIGURES_MS
-        && old_lag.abs_diff(new_lag) <= grain
-    {
-        new.complete_until.clone_from(&old.complete_until);
-        (new.lag_seconds, new.streamed_bytes) = (old.lag_seconds, old.streamed_bytes);
-    }
 }

@@ -1,0 +1,51 @@
+//! The released `holdfast::observe`.
+
+use std::sync::Arc;
+
+use super::facts::{Observed, TakenName};
+use super::plan::Plan;
+use crate::api::RedisCluster;
+use crate::internal::observe as now;
+use crate::runtime::OperatorContext;
+use crate::runtime::cache::ClusterKey;
+pub use Observation as Seen;
+pub use now::{ClusterHistory, ClusterHistory as Memory, ObserveError, endpoint};
+
+/// Now `runtime::cache`.
+pub mod watch {
+    pub use crate::runtime::cache::{Cache as Shelf, Caches as Shelves, *};
+}
+
+mirror_struct! {
+    #[derive()]
+    Observation { key: ClusterKey, object: Arc<RedisCluster>, control_password: Option<String>, }
+    except |new| { observed: Observed = Observed::of(new.observed), }
+    current |old| { observed: old.observed.current() }
+}
+
+impl Observation {
+    pub fn highest_token(&self) -> u64 {
+        self.current().highest_token()
+    }
+
+    pub fn silent_nodes(&self) -> i64 {
+        self.current().silent_nodes()
+    }
+}
+
+#[deprecated]
+pub async fn observe(
+    ctx: &OperatorContext,
+    key: &ClusterKey,
+    history: &mut ClusterHistory,
+) -> Result<Option<Observation>, ObserveError> {
+    Ok(now::observe(ctx, key, history).await?.map(Observation::of))
+}
+
+/// True if the plan needs a name that is taken. The caller must then plan again.
+#[deprecated]
+pub async fn check_names(ctx: &OperatorContext, seen: &mut Observation, plan: &Plan) -> bool {
+    let taken = now::taken_names(ctx, &seen.current(), &plan.current()).await;
+    seen.observed.taken_names = taken.into_iter().map(TakenName::of).collect();
+    !seen.observed.taken_names.is_empty()
+}
