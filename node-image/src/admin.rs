@@ -31,8 +31,8 @@ use crate::messages::shared::report::Report;
 use crate::net::listen::listen_at;
 
 pub use self::health::Health;
-pub use self::metrics::render as metrics_text;
 pub(crate) use self::metrics::{MetricsText, render_metrics};
+pub use crate::compat::admin::*;
 
 /// Connections served at the same time; more are closed at once.
 const CONNECTIONS_MAX: usize = 64;
@@ -42,8 +42,7 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A snapshot of everything that the endpoints report.
 #[derive(Debug, Clone, Default)]
-#[allow(missing_docs, reason = "each field is one metric, described where it is rendered")]
-pub struct Facts {
+pub(crate) struct NodeFacts {
     pub health: Health,
     pub uptime_s: u64,
     pub used_bytes: u64,
@@ -83,25 +82,17 @@ pub struct Facts {
     pub resident_bytes: u64,
     pub system_bytes: u64,
     pub report: Arc<Report>,
-}
-
-impl Facts {
-    fn is_replica(&self) -> bool {
-        self.health.role == NodeRole::Replica
-    }
-}
-
-/// [`Facts`], which is public and cannot gain a field, and the rest.
-#[derive(Debug, Clone, Default)]
-struct AllFacts {
-    node: Facts,
     search: SearchFacts,
     standby: standby::StandbyFacts,
 }
 
-impl AllFacts {
+impl NodeFacts {
+    fn is_replica(&self) -> bool {
+        self.health.role == NodeRole::Replica
+    }
+
     fn ready(&self) -> Verdict {
-        self.node.health.ready().and_then(|()| self.search.ready())
+        self.health.ready().and_then(|()| self.search.ready())
     }
 }
 
@@ -112,7 +103,7 @@ type Routes = dyn Fn(&str) -> Option<Response<Full<Bytes>>> + Send + Sync;
 pub fn start_for(shared: &Arc<Shared>) -> std::io::Result<()> {
     let (config, shared) = (shared.config.load(), Arc::clone(shared));
     let first_build = Mutex::default();
-    serve(&config, move |path| route(path, &|| facts::all(&shared, &first_build)))
+    serve(&config, move |path| route(path, &|| facts::of(&shared, &first_build)))
 }
 
 /// The same with other routes.
@@ -179,16 +170,16 @@ fn answer(request: &Request<Incoming>, routes: &Routes) -> Response<Full<Bytes>>
     routes(request.uri().path()).unwrap_or_else(not_found)
 }
 
-fn route(path: &str, facts: &impl Fn() -> AllFacts) -> Option<Response<Full<Bytes>>> {
+fn route(path: &str, facts: &impl Fn() -> NodeFacts) -> Option<Response<Full<Bytes>>> {
     Some(match path {
         "/metrics" => metrics_response(render_metrics(facts())),
-        "/livez" => verdict(facts().node.health.alive()),
+        "/livez" => verdict(facts().health.alive()),
         "/readyz" => readiness(&facts()),
         "/readyz/writes" => {
             let facts = facts();
-            verdict(facts.ready().and_then(|()| facts.node.health.ready_for_writes()))
+            verdict(facts.ready().and_then(|()| facts.health.ready_for_writes()))
         }
-        "/startupz" => verdict(facts().node.health.started()),
+        "/startupz" => verdict(facts().health.started()),
         _ => return None,
     })
 }
@@ -208,8 +199,8 @@ pub(crate) fn metrics_response(text: Result<String, std::fmt::Error>) -> Respons
     }
 }
 
-fn readiness(facts: &AllFacts) -> Response<Full<Bytes>> {
-    match (facts.ready(), facts.node.health.degraded()) {
+fn readiness(facts: &NodeFacts) -> Response<Full<Bytes>> {
+    match (facts.ready(), facts.health.degraded()) {
         (Ok(()), Some(reason)) => plain(StatusCode::OK, format!("degraded: {reason}\n")),
         (ready, _) => verdict(ready),
     }
@@ -249,8 +240,8 @@ mod tests {
     fn each_path_answers_with_its_verdict_and_the_reason() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let mut facts = AllFacts::default();
-        facts.node.health.boot = BootState::Lame;
+        let mut facts = NodeFacts::default();
+        facts.health.boot = BootState::Lame;
         start(listener, Arc::new(move |path| route(path, &|| facts.clone()))).unwrap();
         assert!(get(address, "/livez").starts_with("HTTP/1.1 200 "));
         assert!(get(address, "/startupz").starts_with("HTTP/1.1 200 "));
@@ -266,8 +257,8 @@ mod tests {
 
     #[test]
     fn a_replica_that_builds_its_indexes_is_in_sync_but_not_ready() {
-        let mut facts = AllFacts::default();
-        let health = &mut facts.node.health;
+        let mut facts = NodeFacts::default();
+        let health = &mut facts.health;
         (health.boot, health.role) = (BootState::Ready, NodeRole::Replica);
         (health.cluster_enabled, health.replica_in_sync) = (true, true);
         assert_eq!(facts.ready(), Ok(()));

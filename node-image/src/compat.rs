@@ -1,9 +1,13 @@
-//! The public paths of release 0.1.0, as aliases of today's.
+//! The public paths of release 0.1.0, as aliases of today's, and adapters for released items.
 //!
 //! Each module below holds the names that one of today's modules has lost; that module re-exports
 //! them. Code in this repository uses today's paths.
 
 #![allow(missing_docs, reason = "aliases are documented at their targets")]
+#![allow(deprecated, reason = "the adapters name each other")]
+
+pub(crate) mod admin;
+pub(crate) mod notify;
 
 pub(crate) mod root {
     pub use crate::base::{clock, effect_log, stats};

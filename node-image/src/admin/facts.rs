@@ -8,7 +8,7 @@ use holdfast_wire::state::{BootState, ClientMode, NodeRole, NodeState};
 
 use super::search::{FirstBuild, SearchFacts};
 use super::standby::StandbyFacts;
-use super::{AllFacts, Facts, Health};
+use super::{Health, NodeFacts};
 use crate::base::clock::unix_ms;
 use crate::base::proc_file::{kernel_bytes, system_bytes};
 use crate::base::stats::Gauge;
@@ -16,27 +16,20 @@ use crate::config::Name;
 use crate::messages::shared::Shared;
 
 /// Collects the current values.
-pub(super) fn all(shared: &Shared, first_build: &Mutex<FirstBuild>) -> AllFacts {
-    // In this order, because the indexes of new data are published before the link is reported up.
-    let node = of(shared);
-    let summary = Summary::clone(&shared.search.summary.load());
-    let mut first_build = first_build.lock().unwrap_or_else(PoisonError::into_inner);
-    let is_awaited = first_build.update(&node.health, &summary, shared.clock.now_ms());
-    let cursors = u64::try_from(shared.search.cursors.get()).unwrap_or(0);
-    let standby = StandbyFacts {
-        state: (**shared.standby.load()).clone(),
-        unix_ms: crate::base::clock::unix_ms() as i64,
-    };
-    AllFacts { node, search: SearchFacts { summary, cursors, is_awaited }, standby }
-}
-
-fn of(shared: &Shared) -> Facts {
+pub(super) fn of(shared: &Shared, first_build: &Mutex<FirstBuild>) -> NodeFacts {
     let (stats, now_ms) = (&shared.stats, unix_ms());
     let size = |gauge: &Gauge| u64::try_from(gauge.get()).unwrap_or(0);
     let state = shared.bus.state();
     let (packets_sent, packets_read, packets_refused) = shared.bus.packets();
-    Facts {
-        health: health(shared, &state, now_ms),
+    // In this order, because the indexes of new data are published before the link is reported up.
+    let health = health(shared, &state, now_ms);
+    let summary = Summary::clone(&shared.search.summary.load());
+    let mut first_build = first_build.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_awaited = first_build.update(&health, &summary, shared.clock.now_ms());
+    NodeFacts {
+        health,
+        search: SearchFacts { summary, cursors: size(&shared.search.cursors), is_awaited },
+        standby: StandbyFacts { state: (**shared.standby.load()).clone(), unix_ms: now_ms as i64 },
         uptime_s: now_ms.saturating_sub(shared.started_ms) / 1000,
         used_bytes: size(&stats.used_bytes),
         max_bytes: size(&stats.maxmemory_bytes),

@@ -13,14 +13,9 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
-use crate::admin::search::SearchFacts;
-use crate::admin::{AllFacts, Facts};
+use crate::admin::NodeFacts;
 
 /// Renders all metrics as OpenMetrics text.
-pub fn render(facts: Facts) -> Result<String, fmt::Error> {
-    render_metrics(facts)
-}
-
 pub(crate) fn render_metrics(collector: impl Collector) -> Result<String, fmt::Error> {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(collector));
@@ -74,34 +69,26 @@ fn metric_type(metric: &impl EncodeMetric) -> prometheus_client::metrics::Metric
     metric.metric_type()
 }
 
-impl Collector for Facts {
-    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        self.encode_with(&SearchFacts::default(), &mut MetricsText(encoder))
-    }
-}
-
-impl Collector for AllFacts {
+impl Collector for NodeFacts {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let sheet = &mut MetricsText(encoder);
-        self.node.encode_with(&self.search, sheet)?;
-        self.standby.encode(sheet)
-    }
-}
-
-impl Facts {
-    fn encode_with(&self, search: &SearchFacts, sheet: &mut MetricsText<'_>) -> fmt::Result {
-        self.server(search, sheet)?;
+        self.server(sheet)?;
         self.memory(sheet)?;
         self.traffic(sheet)?;
         self.keyspace(sheet)?;
         self.disk(sheet)?;
         self.replication(sheet)?;
-        search.encode(sheet)?;
+        self.search.encode(sheet)?;
         report::encode(&self.report, sheet)?;
-        if self.health.cluster_enabled { self.cluster(sheet) } else { Ok(()) }
+        if self.health.cluster_enabled {
+            self.cluster(sheet)?;
+        }
+        self.standby.encode(sheet)
     }
+}
 
-    fn server(&self, search: &SearchFacts, sheet: &mut MetricsText<'_>) -> fmt::Result {
+impl NodeFacts {
+    fn server(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
         let is_up = u64::from(self.health.alive().is_ok());
         sheet.gauge("redis_up", "1 if the node responds, 0 if /livez finds it stuck", is_up)?;
         let version = env!("CARGO_PKG_VERSION").to_owned();
@@ -129,7 +116,7 @@ impl Facts {
             "1 while the dataset is being loaded from disk",
             u64::from(loading),
         )?;
-        let ready = self.health.ready().is_ok() && !search.is_awaited;
+        let ready = self.health.ready().is_ok() && !self.search.is_awaited;
         sheet.gauge("holdfast_ready", "1 if /readyz reports the node as ready", u64::from(ready))
     }
 
@@ -302,10 +289,10 @@ mod tests {
 
     #[test]
     fn known_dashboards_find_their_names() {
-        let mut facts = Facts { keys: 12, commands: 34, ..Facts::default() };
+        let mut facts = NodeFacts { keys: 12, commands: 34, ..NodeFacts::default() };
         facts.health.cluster_enabled = true;
         facts.health.cluster_ok = true;
-        let text = render(facts).unwrap();
+        let text = render_metrics(facts).unwrap();
         for line in [
             "redis_up 1",
             "redis_db_keys{db=\"db0\"} 12",
@@ -320,13 +307,13 @@ mod tests {
 
     #[test]
     fn a_stuck_node_is_not_up() {
-        let mut facts = Facts::default();
+        let mut facts = NodeFacts::default();
         facts.health.core_idle_ms = 3_600_000;
-        assert!(render(facts).unwrap().contains("\nredis_up 0\n"));
+        assert!(render_metrics(facts).unwrap().contains("\nredis_up 0\n"));
     }
 
     #[test]
     fn a_node_without_a_cluster_reports_nothing_about_one() {
-        assert!(!render(Facts::default()).unwrap().contains("redis_cluster_"));
+        assert!(!render_metrics(NodeFacts::default()).unwrap().contains("redis_cluster_"));
     }
 }

@@ -20,7 +20,7 @@ use crate::engine::cluster::facts;
 use crate::engine::core::Core;
 use crate::engine::databases;
 use crate::engine::dispatch::spec::KeyUse;
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 use crate::messages::bus::{Asker, ToBus};
 use crate::messages::migration;
 
@@ -393,7 +393,7 @@ fn flush_slot(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError
             if ctx.keys().remove(&key) {
                 ctx.touched(&key);
                 ctx.effect(&[&b"DEL"[..], &key]);
-                ctx.notify(EventClass::Generic, "del", &key);
+                ctx.emit(Class::Generic, "del", &key);
             }
         }
     }

@@ -9,7 +9,7 @@ use super::{Command, CommandError, Ctx, Flags, Group, KeySpec};
 use crate::config::Name;
 use crate::engine::dispatch::spec::KeyUse;
 use crate::engine::keyspace::access::{CommandResult, DONE};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 /// The commands of this file.
 pub const COMMANDS: &[Command] = &[
@@ -124,12 +124,12 @@ pub(super) fn set_or_delete(ctx: &mut Ctx<'_>, key: &[u8], at_ms: i64) {
         ctx.touched(key);
         ctx.effect_removal(key, Name::LazyfreeLazyExpire);
         ctx.core.shared.stats.expired_keys.add(1);
-        ctx.notify(EventClass::Generic, "del", key);
+        ctx.emit(Class::Generic, "del", key);
     } else {
         ctx.keys().set_expiry(key, Some(at_ms));
         ctx.touched(key);
         ctx.effect(&[&b"PEXPIREAT"[..], key, &IntText::new(at_ms)]);
-        ctx.notify(EventClass::Generic, "expire", key);
+        ctx.emit(Class::Generic, "expire", key);
     }
 }
 
@@ -266,7 +266,7 @@ fn persist(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let expires = matches!(ctx.keys().expiry_ms(key), Some(Some(_)));
     if expires {
         ctx.keys().set_expiry(key, None);
-        ctx.changed_by(EventClass::Generic, "persist", key);
+        ctx.changed_by(Class::Generic, "persist", key);
     }
     ctx.reply.integer(i64::from(expires));
     DONE

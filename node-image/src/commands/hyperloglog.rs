@@ -11,7 +11,7 @@ use crate::config::Name;
 use crate::engine::dispatch::context::Origin;
 use crate::engine::dispatch::spec::KeyUse;
 use crate::engine::keyspace::access::{CommandResult, DONE};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 use crate::engine::persistence;
 
 const HYPERLOGLOG: Command = Command { group: Group::HyperLogLog, ..Command::BLANK };
@@ -136,7 +136,7 @@ fn pfadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         Ok(changed)
     })?;
     if created || changed {
-        ctx.changed_by(EventClass::String, "pfadd", key);
+        ctx.changed_by(Class::String, "pfadd", key);
     }
     ctx.reply.integer(i64::from(created || changed));
     DONE
@@ -205,7 +205,7 @@ fn pfmerge(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         hll::forget_cached(bytes);
         Ok(())
     })?;
-    ctx.changed_by(EventClass::String, "pfadd", target);
+    ctx.changed_by(Class::String, "pfadd", target);
     ctx.reply.ok();
     DONE
 }

@@ -8,12 +8,13 @@ use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::slot::key_slot;
 
 use super::generic::shard_keys;
-use super::{Categories, Command, CommandError, Ctx, Flags, KeySpec, KeyUse, table};
+use super::{Command, CommandError, Ctx, Flags, KeySpec, KeyUse, table};
 use crate::engine::acl;
+use crate::engine::dispatch::data_type::Definition;
 use crate::engine::durability::dependencies;
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::memory::account::{has_room_for, host_has, purge_near_limit};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 use crate::engine::replication::features::{self, Feature};
 
 /// A smaller allocation is treated like any other write, which may exceed `maxmemory` once.
@@ -21,13 +22,10 @@ const RESERVE_FROM_BYTES: usize = 1 << 20;
 
 /// The entries of all types.
 pub(super) fn commands() -> Vec<Command> {
-    let of_types = TYPES.iter().enumerate().flat_map(|(index, data_type)| {
-        data_type.commands.iter().map(move |command| entry(index, command))
-    });
-    of_types.collect()
+    TYPES.iter().flat_map(|data_type| data_type.commands).map(entry).collect()
 }
 
-fn entry(type_index: usize, command: &types::Command) -> Command {
+fn entry(command: &types::Command) -> Command {
     let when = |holds: bool, flags: Flags| if holds { flags } else { Flags::NONE };
     let access = match command.access {
         Access::Read => Flags::READONLY,
@@ -39,7 +37,6 @@ fn entry(type_index: usize, command: &types::Command) -> Command {
         name: command.name,
         arity: command.arity,
         flags: access | when(command.is_fast, Flags::FAST) | when(is_counted, Flags::MOVABLEKEYS),
-        extra_categories: Categories::of_type(type_index),
         keys: command.keys.iter().map(key_spec).collect::<Vec<_>>().leak(),
         since: command.since,
         summary: command.summary,
@@ -64,18 +61,18 @@ fn key_spec(keys: &KeyArgs) -> KeySpec {
 }
 
 /// The types' own entries, by [`Command::place`].
-static ENTRIES: LazyLock<Vec<Option<&types::Command>>> = LazyLock::new(|| {
+static ENTRIES: LazyLock<Vec<Option<Definition>>> = LazyLock::new(|| {
     let mut entries = vec![None; table::get().with_subcommands().count()];
-    for command in TYPES.iter().flat_map(|data_type| data_type.commands) {
-        if let Some(found) = table::find(command.name.as_bytes()) {
-            entries[found.place] = Some(command);
-        }
+    for command in table::get().all() {
+        entries[command.place] = command.definition();
     }
     entries
 });
 
 fn run(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let command = ENTRIES.get(ctx.command.place).copied().flatten().ok_or(CommandError::SYNTAX)?;
+    let Some(&Some((_, command))) = ENTRIES.get(ctx.command.place) else {
+        return Err(CommandError::SYNTAX);
+    };
     if command.access != Access::Read {
         features::check_types(ctx)?;
     }
@@ -230,10 +227,10 @@ impl types::Keyspace for Keyspace<'_> {
         ctx.touched(key);
         dependencies::note_key(ctx.core, key);
         invalidate_linked(ctx, key);
-        match ctx.command.data_type() {
+        match ENTRIES.get(ctx.command.place) {
             _ if event.is_empty() => return,
-            Some(data_type) if data_type.module.is_none() => ctx.notify_array(event, key),
-            _ => ctx.notify(EventClass::Module, event, key),
+            Some(Some((owner, _))) if owner.module.is_none() => ctx.emit(Class::Array, event, key),
+            _ => ctx.emit(Class::Module, event, key),
         }
         ctx.notify_if_gone(key);
     }

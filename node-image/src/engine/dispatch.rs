@@ -14,7 +14,7 @@ mod carried;
 mod checks;
 pub mod command_table;
 pub mod context;
-mod data_type;
+pub(crate) mod data_type;
 mod exhaustion;
 mod fast_path;
 pub mod from_script;

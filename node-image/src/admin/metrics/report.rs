@@ -112,6 +112,7 @@ impl MetricsText<'_> {
 }
 
 #[cfg(test)]
+#[allow(deprecated, reason = "they cover the released adapter too")]
 mod tests {
     use std::sync::Arc;
 

@@ -8,7 +8,7 @@ use super::offset;
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 /// `SETBIT key offset value`
 pub(super) fn setbit(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
@@ -28,7 +28,7 @@ pub(super) fn setbit(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         was = bits::set(bytes, at, on);
     })?;
     if len < len_wanted || was != on {
-        ctx.changed_by(EventClass::String, "setbit", key);
+        ctx.changed_by(Class::String, "setbit", key);
     }
     ctx.reply.integer(i64::from(was));
     DONE

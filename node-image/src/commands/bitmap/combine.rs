@@ -5,7 +5,7 @@ use holdfast_store::bits::{self, BitOp};
 
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 use crate::engine::replication::features::Feature;
 
 /// Starts with the first source, and combines each further one into it.
@@ -105,9 +105,9 @@ pub(super) fn bitop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let len = result.len();
     if len > 0 {
         ctx.keys().set(target, StringValue::raw(result), None);
-        ctx.changed_by(EventClass::String, "set", target);
+        ctx.changed_by(Class::String, "set", target);
     } else if ctx.keys().remove(target) {
-        ctx.changed_by(EventClass::Generic, "del", target);
+        ctx.changed_by(Class::Generic, "del", target);
     }
     ctx.reply.integer(len as i64);
     DONE

@@ -8,7 +8,7 @@ use super::{BAD_OFFSET, offset};
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx, KeyUse};
 use crate::engine::keyspace::access::{CommandResult, DONE};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 /// One subcommand.
 struct Step {
@@ -150,7 +150,7 @@ fn change(ctx: &mut Ctx<'_>, key: &[u8], steps: &[Step], len_wanted: usize) -> C
         }
     })?;
     if changed {
-        ctx.changed_by(EventClass::String, "setbit", key);
+        ctx.changed_by(Class::String, "setbit", key);
     }
     ctx.reply.array(answers.len());
     for answer in answers {

@@ -4,7 +4,7 @@ use super::shard_keys;
 use crate::commands::parse::{integer_32, integer_or, is_keyword};
 use crate::commands::{CommandError, Ctx, connection, types};
 use crate::engine::keyspace::access::{CommandResult, DONE};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 const SAME_OBJECT: CommandError =
     CommandError::new("ERR source and destination objects are the same");
@@ -15,7 +15,7 @@ pub(super) fn del(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     for key in args.iter().skip(1) {
         if ctx.keys().remove(key) {
             ctx.touched(key);
-            ctx.notify(EventClass::Generic, "del", key);
+            ctx.emit(Class::Generic, "del", key);
             removed += 1;
         }
     }
@@ -98,8 +98,8 @@ fn rename_to(
         ctx.touched(from);
         ctx.touched(to);
         ctx.effect_verbatim();
-        ctx.notify(EventClass::Generic, "rename_from", from);
-        ctx.notify(EventClass::Generic, "rename_to", to);
+        ctx.emit(Class::Generic, "rename_from", from);
+        ctx.emit(Class::Generic, "rename_to", to);
     }
     Ok(true)
 }
@@ -142,9 +142,9 @@ pub(super) fn move_key(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         ctx.touched(key);
         ctx.touched_in(target, key);
         ctx.effect_verbatim();
-        ctx.notify_in(target, EventClass::New, "new", key);
-        ctx.notify(EventClass::Generic, "move_from", key);
-        ctx.notify_in(target, EventClass::Generic, "move_to", key);
+        ctx.emit_in(target, Class::New, "new", key);
+        ctx.emit(Class::Generic, "move_from", key);
+        ctx.emit_in(target, Class::Generic, "move_to", key);
     }
     ctx.reply.integer(i64::from(moved));
     DONE
@@ -215,8 +215,8 @@ pub(super) fn copy(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     types::arrived(ctx, target_db, target, None);
     ctx.touched_in(target_db, target);
     ctx.effect_verbatim();
-    ctx.notify_in(target_db, EventClass::New, "new", target);
-    ctx.notify_in(target_db, EventClass::Generic, "copy_to", target);
+    ctx.emit_in(target_db, Class::New, "new", target);
+    ctx.emit_in(target_db, Class::Generic, "copy_to", target);
     ctx.reply.integer(1);
     DONE
 }

@@ -11,7 +11,7 @@ use crate::commands::{CommandError, Ctx, types};
 use crate::config::Name;
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::memory::account::UNCHECKED_BYTES;
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 use crate::engine::replication::features::{self, Feature};
 
 /// `DUMP key`
@@ -151,7 +151,7 @@ pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         if existed {
             ctx.touched(key);
             ctx.effect_removal(key, Name::LazyfreeLazyServerDel);
-            ctx.notify(EventClass::Generic, "del", key);
+            ctx.emit(Class::Generic, "del", key);
         }
         ctx.reply.ok();
         return DONE;
@@ -183,7 +183,7 @@ pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         argv.push(b"ABSTTL");
     }
     ctx.effect(&argv);
-    ctx.notify(EventClass::Generic, "restore", key);
+    ctx.emit(Class::Generic, "restore", key);
     ctx.reply.ok();
     DONE
 }

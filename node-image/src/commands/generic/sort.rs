@@ -17,7 +17,7 @@ use crate::engine::dispatch::reserve::ELEMENT_BYTES;
 use crate::engine::gateway::admission::with_remedy;
 use crate::engine::keyspace::access::{CommandResult, DONE, Keyspace};
 use crate::engine::keyspace::memory::account::Reservation;
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 /// Finds the source key and the key after the last STORE. Keys read through BY and GET are not
 /// reported, because they depend on the elements.
@@ -320,10 +320,10 @@ fn store(
         ctx.touched(target);
         if output.is_empty() {
             ctx.effect(&[&b"DEL"[..], target]);
-            ctx.notify(EventClass::Generic, "del", target);
+            ctx.emit(Class::Generic, "del", target);
         } else {
             effect(ctx, target, output);
-            ctx.notify(EventClass::List, "sortstore", target);
+            ctx.emit(Class::List, "sortstore", target);
         }
     }
     ctx.reply.integer(output.len() as i64);

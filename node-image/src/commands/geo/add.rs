@@ -8,7 +8,7 @@ use crate::commands::parse::is_keyword;
 use crate::commands::sorted_set::write::{Conditions, set_scores};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 /// A point from two arguments.
 pub(super) fn point(longitude: &[u8], latitude: &[u8]) -> Result<Point, CommandError> {
@@ -60,7 +60,7 @@ pub(super) fn geoadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             effect.push(member.to_vec());
         }
         ctx.effect(&effect);
-        ctx.notify(EventClass::SortedSet, "zadd", key);
+        ctx.emit(Class::SortedSet, "zadd", key);
     }
     ctx.reply.integer(tally.count(conditions));
     DONE

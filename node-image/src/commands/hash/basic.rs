@@ -10,7 +10,7 @@ use holdfast_store::number::{IntText, parse_i64};
 use crate::commands::parse::integer;
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing, answer_text};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 /// Sets the field-value pairs after the key. Returns the number of new fields.
 fn set_pairs(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<i64, CommandError> {
@@ -29,7 +29,7 @@ fn set_pairs(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<i64, CommandError> {
         pairs.iter().filter(set).count()
     })?;
     ctx.notify_fields_over(over, args[1]);
-    ctx.changed_by(EventClass::Hash, "hset", args[1]);
+    ctx.changed_by(Class::Hash, "hset", args[1]);
     Ok(new.unwrap_or(0) as i64)
 }
 
@@ -38,7 +38,7 @@ impl Ctx<'_> {
     pub(super) fn notify_fields_over(&mut self, count: usize, key: &[u8]) {
         if count > 0 {
             self.core.shared.stats.expired_fields.add(count as u64);
-            self.notify(EventClass::Hash, "hexpired", key);
+            self.emit(Class::Hash, "hexpired", key);
         }
     }
 
@@ -68,7 +68,7 @@ impl Ctx<'_> {
         } else {
             self.effect(&[&b"HSET"[..], key, field, sum]);
         }
-        self.notify(EventClass::Hash, event, key);
+        self.emit(Class::Hash, event, key);
         Ok(())
     }
 }
@@ -97,7 +97,7 @@ pub(super) fn hsetnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         ctx.notify_fields_over(usize::from(over == Some(true)), args[1]);
         ctx.touched(args[1]);
         ctx.effect(&[&b"HSET"[..], args[1], args[2], args[3]]);
-        ctx.notify(EventClass::Hash, "hset", args[1]);
+        ctx.emit(Class::Hash, "hset", args[1]);
     }
     ctx.reply.integer(i64::from(!exists));
     DONE
@@ -161,7 +161,7 @@ pub(super) fn hdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         } else {
             ctx.effect_verbatim();
         }
-        ctx.notify(EventClass::Hash, "hdel", args[1]);
+        ctx.emit(Class::Hash, "hdel", args[1]);
         ctx.notify_if_gone(args[1]);
     }
     if met_over {

@@ -11,7 +11,7 @@ use super::ends::{end, end_name, notify_taken, pop_name, push_event};
 use crate::commands::parse::{count_from_one, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 use crate::engine::replication::features::Feature;
 
 /// The most elements in one replicated push.
@@ -93,9 +93,9 @@ impl<'a> MoveMany<'a> {
         if source == target {
             // Unlike LMOVE, Redis reports the pop first here.
             notify_taken(ctx, source, from);
-            ctx.notify(EventClass::List, push_event(to), target);
+            ctx.emit(Class::List, push_event(to), target);
         } else {
-            ctx.notify(EventClass::List, push_event(to), target);
+            ctx.emit(Class::List, push_event(to), target);
             notify_taken(ctx, source, from);
         }
         ctx.reply.array(batch.len());

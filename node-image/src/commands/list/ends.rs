@@ -10,7 +10,7 @@ use holdfast_store::number::IntText;
 use crate::commands::parse::{count, is_keyword, pop_many};
 use crate::commands::{CommandError, Ctx, Outcome};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 /// Parses LEFT or RIGHT.
 pub(in crate::commands) fn end(arg: &[u8]) -> Result<End, CommandError> {
@@ -37,7 +37,7 @@ fn push(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End, missing: Missing) -> Comman
         list.len()
     })?;
     if len.is_some() {
-        ctx.changed_by(EventClass::List, push_event(end), args[1]);
+        ctx.changed_by(Class::List, push_event(end), args[1]);
     }
     ctx.reply.integer(len.unwrap_or(0) as i64);
     DONE
@@ -104,7 +104,7 @@ pub(in crate::commands) fn notify_taken(ctx: &mut Ctx<'_>, key: &[u8], end: End)
         End::Left => "lpop",
         End::Right => "rpop",
     };
-    ctx.notify(EventClass::List, event, key);
+    ctx.emit(Class::List, event, key);
     ctx.notify_if_gone(key);
 }
 
@@ -238,7 +238,7 @@ pub(in crate::commands) fn move_element(
     } else {
         ctx.effect(&[&b"LMOVE"[..], source, target, end_name(from), end_name(to)]);
     }
-    ctx.notify(EventClass::List, push_event(to), target);
+    ctx.emit(Class::List, push_event(to), target);
     notify_taken(ctx, source, from);
     ctx.reply.bulk(&element);
     Ok(true)

@@ -5,7 +5,7 @@ use holdfast_store::list::{End, List};
 use crate::commands::parse::{integer, integer_or, is_keyword, range};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing, answer_element};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 /// Resolves an index. Negative ones count from the end.
 fn index(position: i64, len: usize) -> Option<usize> {
@@ -39,7 +39,7 @@ pub(super) fn lset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     if set != Some(true) {
         return Err(CommandError::INDEX_OUT_OF_RANGE);
     }
-    ctx.changed_by(EventClass::List, "lset", args[1]);
+    ctx.changed_by(Class::List, "lset", args[1]);
     ctx.reply.ok();
     DONE
 }
@@ -66,7 +66,7 @@ pub(super) fn linsert(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         list.insert(index + behind, args[4], limits);
         list.len()
     })?;
-    ctx.changed_by(EventClass::List, "linsert", args[1]);
+    ctx.changed_by(Class::List, "linsert", args[1]);
     ctx.reply.integer(len.unwrap_or(0) as i64);
     DONE
 }
@@ -99,7 +99,7 @@ pub(super) fn ltrim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         ctx.changed(args[1]);
     }
     if trimmed.is_some() {
-        ctx.notify(EventClass::List, "ltrim", args[1]);
+        ctx.emit(Class::List, "ltrim", args[1]);
         ctx.notify_if_gone(args[1]);
     }
     ctx.reply.ok();
@@ -116,7 +116,7 @@ pub(super) fn lrem(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     })?;
     let removed = removed.unwrap_or(0);
     if removed > 0 {
-        ctx.changed_by(EventClass::List, "lrem", args[1]);
+        ctx.changed_by(Class::List, "lrem", args[1]);
         ctx.notify_if_gone(args[1]);
     }
     ctx.reply.integer(removed as i64);

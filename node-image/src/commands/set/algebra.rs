@@ -13,7 +13,7 @@ use crate::commands::{CommandError, Ctx};
 use crate::engine::dispatch::reserve::ELEMENT_BYTES;
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::memory::account::Reservation;
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 type Args<'a> = &'a [&'a [u8]];
 
@@ -130,7 +130,7 @@ fn store(ctx: &mut Ctx<'_>, args: &[&[u8]], operation: Operation) -> CommandResu
     if keys.put(target, (len > 0).then_some(result)) {
         ctx.changed(target);
         if len > 0 {
-            ctx.notify(EventClass::Set, ctx.command.name, target);
+            ctx.emit(Class::Set, ctx.command.name, target);
         }
         ctx.notify_if_gone(target);
     }

@@ -10,7 +10,7 @@ use crate::commands::sample::{distinct, parse_count};
 use crate::commands::{CommandError, Ctx};
 use crate::config::Name;
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 /// The maximum number of members in one propagated SREM.
 const SREM_MEMBERS_MAX: usize = 1024;
@@ -43,7 +43,7 @@ pub(super) fn spop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let taken = taken.unwrap_or_default();
     if !taken.is_empty() {
         ctx.touched(key);
-        ctx.notify(EventClass::Set, "spop", key);
+        ctx.emit(Class::Set, "spop", key);
         ctx.notify_if_gone(key);
     }
     for members in taken.chunks(SREM_MEMBERS_MAX) {
@@ -83,7 +83,7 @@ fn take_all(ctx: &mut Ctx<'_>, key: &[u8]) -> CommandResult {
     keys.remove(key);
     ctx.touched(key);
     ctx.effect_removal(key, Name::LazyfreeLazyServerDel);
-    ctx.notify(EventClass::Set, "spop", key);
+    ctx.emit(Class::Set, "spop", key);
     ctx.notify_if_gone(key);
     DONE
 }

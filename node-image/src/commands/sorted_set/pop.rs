@@ -10,7 +10,7 @@ use holdfast_wire::resp::ReplyBuf;
 use crate::commands::parse::{count, is_keyword, pop_many};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 /// The most that a score takes in a reply.
 const SCORE_BYTES: usize = 32;
@@ -85,7 +85,7 @@ pub(in crate::commands) fn take(
     })?;
     if taken.is_some() {
         ctx.touched(key);
-        ctx.notify(EventClass::SortedSet, end.event(), key);
+        ctx.emit(Class::SortedSet, end.event(), key);
         ctx.notify_if_gone(key);
     }
     Ok(taken)

@@ -8,7 +8,7 @@ use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::memory::account::Reservation;
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 /// The options that a command accepts, and its defaults.
 #[derive(Debug, Clone, Copy)]
@@ -171,7 +171,7 @@ pub(in crate::commands) fn store(
     if keys.put(target, (len > 0).then_some(result)) {
         ctx.changed(target);
         if len > 0 {
-            ctx.notify(EventClass::SortedSet, event, target);
+            ctx.emit(Class::SortedSet, event, target);
         }
         ctx.notify_if_gone(target);
     }
@@ -206,7 +206,7 @@ fn remove(ctx: &mut Ctx<'_>, args: &[&[u8]], by: By) -> CommandResult {
     let removed = removed.unwrap_or(0);
     if removed > 0 {
         ctx.changed(args[1]);
-        ctx.notify(EventClass::SortedSet, ctx.command.name, args[1]);
+        ctx.emit(Class::SortedSet, ctx.command.name, args[1]);
         ctx.notify_if_gone(args[1]);
     }
     ctx.reply.integer(removed as i64);

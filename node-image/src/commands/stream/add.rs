@@ -13,7 +13,7 @@ use super::ids::{self, NewId};
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx, Origin};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 use crate::engine::replication::features::Feature;
 
 const LIMIT_WITHOUT_TILDE: CommandError =
@@ -267,9 +267,9 @@ pub(super) fn xadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         ctx.effect_needs(Feature::Redis8);
     }
     options.propagate(ctx, &id, &trimmed);
-    ctx.notify(EventClass::Stream, "xadd", key);
+    ctx.emit(Class::Stream, "xadd", key);
     if trimmed.count > 0 {
-        ctx.notify(EventClass::Stream, "xtrim", key);
+        ctx.emit(Class::Stream, "xtrim", key);
     }
     ctx.reply.bulk(id.as_bytes());
     DONE
@@ -284,7 +284,7 @@ pub(super) fn xtrim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     if trimmed.count > 0 {
         ctx.touched(key);
         options.propagate(ctx, "", &trimmed);
-        ctx.notify(EventClass::Stream, "xtrim", key);
+        ctx.emit(Class::Stream, "xtrim", key);
     }
     ctx.reply.integer(trimmed.count as i64);
     DONE

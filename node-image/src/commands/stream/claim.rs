@@ -13,7 +13,7 @@ use super::propagate::Claims;
 use crate::commands::parse::{integer_or, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 /// XAUTOCLAIM examines up to this many entries for each one that it may claim.
 const ATTEMPTS_PER_CLAIM: usize = 10;
@@ -105,7 +105,7 @@ impl Changes {
             if !self.has_assigned {
                 ctx.effect_consumer(key, group, consumer);
             }
-            ctx.notify(EventClass::Stream, "xgroup-createconsumer", key);
+            ctx.emit(Class::Stream, "xgroup-createconsumer", key);
         }
         self.claimed.propagate(ctx, (key, group), Some(self.last_id));
         if let Some(position) = self.position {

@@ -10,7 +10,7 @@ use super::range::id_list;
 use crate::commands::parse::{count_from_one, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 use crate::engine::replication::features::Feature;
 
 const NOT_FOUND: i64 = -1;
@@ -89,7 +89,7 @@ impl<'a> Changes<'a> {
         if !self.deleted.is_empty() {
             ctx.effect(&[&[b"XDEL", key], &self.deleted[..]].concat());
             ctx.touched(key);
-            ctx.notify(EventClass::Stream, "xdel", key);
+            ctx.emit(Class::Stream, "xdel", key);
         }
     }
 }

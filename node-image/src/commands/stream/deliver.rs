@@ -12,7 +12,7 @@ use super::propagate::Claims;
 use super::read::After;
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::Missing;
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 /// The part of a request that concerns one stream.
 pub(super) struct Delivery<'a> {
@@ -162,7 +162,7 @@ impl Delivery<'_> {
                 // Otherwise the propagated XCLAIM creates the consumer.
                 ctx.effect_consumer(key, group, consumer);
             }
-            ctx.notify(EventClass::Stream, "xgroup-createconsumer", key);
+            ctx.emit(Class::Stream, "xgroup-createconsumer", key);
         }
         changes.claimed.propagate(ctx, (key, group), Some(StreamId::MIN));
         changes.assigned.propagate(ctx, (key, group), None);

@@ -9,7 +9,7 @@ use crate::commands::client::write_help;
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 const HELP: &[&str] = &[
     "XGROUP <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -122,7 +122,7 @@ pub(super) fn create(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     } else {
         ctx.changed_inside(key);
     }
-    ctx.notify(EventClass::Stream, "xgroup-create", key);
+    ctx.emit(Class::Stream, "xgroup-create", key);
     ctx.reply.ok();
     DONE
 }
@@ -145,7 +145,7 @@ pub(super) fn set_id(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             group.entries_read = options.entries_read;
         })
     })?;
-    ctx.changed_inside_by(EventClass::Stream, "xgroup-setid", key);
+    ctx.changed_inside_by(Class::Stream, "xgroup-setid", key);
     ctx.reply.ok();
     DONE
 }
@@ -156,7 +156,7 @@ pub(super) fn destroy(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     check(ctx, args, false)?;
     let gone = ctx.keys().change_stream(key, Missing::Skip, |s, _| s.groups.remove(name))?;
     if gone == Some(true) {
-        ctx.changed_inside_by(EventClass::Stream, "xgroup-destroy", key);
+        ctx.changed_inside_by(Class::Stream, "xgroup-destroy", key);
     }
     ctx.reply.integer(i64::from(gone == Some(true)));
     DONE
@@ -171,7 +171,7 @@ pub(super) fn create_consumer(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResul
     })?;
     let added = added.flatten() == Some(true);
     if added {
-        ctx.changed_inside_by(EventClass::Stream, "xgroup-createconsumer", key);
+        ctx.changed_inside_by(Class::Stream, "xgroup-createconsumer", key);
     }
     ctx.reply.integer(i64::from(added));
     DONE
@@ -186,7 +186,7 @@ pub(super) fn delete_consumer(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResul
     })?;
     let pending = pending.flatten().flatten();
     if pending.is_some() {
-        ctx.changed_inside_by(EventClass::Stream, "xgroup-delconsumer", key);
+        ctx.changed_inside_by(Class::Stream, "xgroup-delconsumer", key);
     }
     ctx.reply.integer(pending.unwrap_or(0) as i64);
     DONE

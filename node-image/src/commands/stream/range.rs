@@ -8,7 +8,7 @@ use super::ids;
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 /// `XLEN key`
 pub(super) fn xlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
@@ -99,7 +99,7 @@ pub(super) fn xdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     })?;
     let gone = gone.unwrap_or(0);
     if gone > 0 {
-        ctx.changed_by(EventClass::Stream, "xdel", key);
+        ctx.changed_by(Class::Stream, "xdel", key);
     }
     ctx.reply.integer(gone as i64);
     DONE
@@ -180,7 +180,7 @@ pub(super) fn xsetid(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             log.max_deleted_id = position.max_deleted_id;
         }
     })?;
-    ctx.changed_inside_by(EventClass::Stream, "xsetid", key);
+    ctx.changed_inside_by(Class::Stream, "xsetid", key);
     ctx.reply.ok();
     DONE
 }

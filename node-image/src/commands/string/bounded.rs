@@ -8,7 +8,7 @@ use super::basic::{Expiry, ExpiryOption, delete};
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 const CROSSED_BOUNDS: CommandError = CommandError::new("ERR LBOUND can't be greater than UBOUND");
 const OVERFLOW: CommandError = CommandError::new("ERR applied increment would overflow");
@@ -150,11 +150,11 @@ pub(super) fn increx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         Some(at_ms) => ctx.effect(&[b"SET", key, &new, b"PXAT", &IntText::new(at_ms)]),
         None => ctx.effect(&[b"SET", key, &new]),
     }
-    ctx.notify(EventClass::String, event, key);
+    ctx.emit(Class::String, event, key);
     if wanted_ms.is_some() {
-        ctx.notify(EventClass::Generic, "expire", key);
+        ctx.emit(Class::Generic, "expire", key);
     } else if at_ms != old_ms {
-        ctx.notify(EventClass::Generic, "persist", key);
+        ctx.emit(Class::Generic, "persist", key);
     }
     DONE
 }

@@ -8,7 +8,7 @@ use crate::commands::parse::{integer, range};
 use crate::commands::{CommandError, Ctx};
 use crate::config::Name;
 use crate::engine::keyspace::access::{CommandResult, DONE};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 
 /// Rejects a string that would exceed `proto-max-bulk-len`.
 fn check_len(ctx: &Ctx<'_>, len: usize) -> Result<(), CommandError> {
@@ -27,7 +27,7 @@ pub(super) fn append(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         Some(string) => string.len(),
         None => {
             ctx.keys().set(key, StringValue::new(more), None);
-            ctx.changed_by(EventClass::String, "append", key);
+            ctx.changed_by(Class::String, "append", key);
             ctx.reply.integer(more.len() as i64);
             return DONE;
         }
@@ -38,7 +38,7 @@ pub(super) fn append(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         bytes.truncate(len);
         bytes.extend_from_slice(more);
     })?;
-    ctx.changed_by(EventClass::String, "append", key);
+    ctx.changed_by(Class::String, "append", key);
     ctx.reply.integer(len as i64);
     DONE
 }
@@ -61,7 +61,7 @@ pub(super) fn setrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             part.copy_from_slice(value);
         }
     })?;
-    ctx.changed_by(EventClass::String, "setrange", key);
+    ctx.changed_by(Class::String, "setrange", key);
     ctx.reply.integer(len as i64);
     DONE
 }
@@ -89,7 +89,7 @@ pub(super) fn getrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 fn add(ctx: &mut Ctx<'_>, key: &[u8], amount: i64) -> CommandResult {
     const OVERFLOW: CommandError = CommandError::new("ERR increment or decrement would overflow");
     let sum = ctx.keys().change_number(key, |old| old.checked_add(amount).ok_or(OVERFLOW))?;
-    ctx.changed_by(EventClass::String, "incrby", key);
+    ctx.changed_by(Class::String, "incrby", key);
     ctx.reply.integer(sum);
     DONE
 }
@@ -131,7 +131,7 @@ pub(super) fn incrbyfloat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     ctx.keys().set_keeping_expiry(key, StringValue::verbatim(&sum));
     ctx.touched(key);
     ctx.effect(&[&b"SET"[..], key, &sum, b"KEEPTTL"]);
-    ctx.notify(EventClass::String, "incrbyfloat", key);
+    ctx.emit(Class::String, "incrbyfloat", key);
     ctx.reply.bulk(&sum);
     DONE
 }

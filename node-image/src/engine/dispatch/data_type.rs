@@ -1,18 +1,23 @@
-//! Which type of `holdfast-types` a command belongs to. [`Command`] is released and cannot gain a
-//! field, so the index is kept above the bits of its categories.
+//! Which type of `holdfast-types` a command belongs to. Each type lists its commands by name.
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
 
 use holdfast_types::{DataType, Module, TYPES};
 
-use super::spec::{Categories, Command};
+use super::spec::{Categories, Command, Group};
+
+/// A type, and its own definition of one of its commands.
+pub(crate) type Definition = (&'static DataType, &'static holdfast_types::Command);
+
+static BY_NAME: LazyLock<HashMap<&str, Definition>> = LazyLock::new(|| {
+    let of_type = |it: &'static DataType| it.commands.iter().map(move |own| (own.name, (it, own)));
+    TYPES.into_iter().flat_map(of_type).collect()
+});
 
 impl Categories {
     /// `@search`, instead of the group's.
     pub(crate) const SEARCH: Categories = Categories(1 << 5);
-
-    /// The category of an entry of [`TYPES`], instead of the group's.
-    pub(crate) const fn of_type(index: usize) -> Categories {
-        Categories((index as u32 + 1) << 8)
-    }
 }
 
 impl Command {
@@ -22,22 +27,22 @@ impl Command {
 
     /// The category that it has instead of its group's.
     pub(crate) fn own_category(&self) -> Option<&'static str> {
-        self.is_search().then_some("@search").or_else(|| Some(self.data_type()?.category))
+        self.is_search().then_some("@search").or_else(|| Some(self.definition()?.0.category))
     }
 
     /// The module that has it in Redis.
     pub(crate) fn module(&self) -> Option<Module> {
-        self.is_search().then_some(Module::SEARCH).or_else(|| self.data_type()?.module)
+        self.is_search().then_some(Module::SEARCH).or_else(|| self.definition()?.0.module)
     }
 
-    /// The entry of [`TYPES`] that it belongs to.
-    pub(crate) fn data_type(&self) -> Option<&'static DataType> {
-        TYPES.get((self.extra_categories.0 as usize >> 8).checked_sub(1)?).copied()
+    /// Its entry in [`TYPES`]. The commands of those have no group of their own.
+    pub(crate) fn definition(&self) -> Option<Definition> {
+        let may_have_one = self.group == Group::Generic && self.container.is_empty();
+        may_have_one.then(|| BY_NAME.get(self.name).copied())?
     }
 
     /// Whether it is a type's command that may use keys which its arguments do not name.
     pub(crate) fn uses_linked_keys(&self) -> bool {
-        let own = self.data_type().map_or(&[][..], |data_type| data_type.commands);
-        own.iter().any(|command| command.uses_other_keys && command.name == self.name)
+        self.definition().is_some_and(|(_, own)| own.uses_other_keys)
     }
 }

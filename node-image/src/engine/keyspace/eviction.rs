@@ -15,7 +15,7 @@ use std::time::Instant;
 use holdfast_store::Victim;
 
 use super::memory::resident;
-use super::notify::EventClass;
+use super::notify::Class;
 use crate::base::latency_event::Event;
 use crate::config::Name;
 use crate::engine::core::Core;
@@ -220,7 +220,7 @@ fn remove(core: &mut Core, db: usize, key: &[u8]) -> bool {
         core.record_own_effect(db, key, &[verb.as_bytes(), key]);
     }
     core.gone(db, key);
-    core.notify(db, EventClass::Evicted, "evicted", key);
+    core.emit(db, Class::Evicted, "evicted", key);
     true
 }
 

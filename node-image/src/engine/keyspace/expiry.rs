@@ -6,7 +6,7 @@
 use holdfast_store::store::Expired;
 
 use super::eviction;
-use super::notify::EventClass;
+use super::notify::Class;
 use crate::config::Name;
 use crate::engine::core::Core;
 
@@ -36,16 +36,16 @@ impl Core {
             self.shared.stats.expired_keys.add(1);
             let verb = eviction::removal_verb(self, Name::LazyfreeLazyExpire);
             self.record_own_effect(*db, key, &[verb.as_bytes(), &**key]);
-            self.notify(*db, EventClass::Expired, "expired", key);
+            self.emit(*db, Class::Expired, "expired", key);
             return;
         };
         self.shared.stats.expired_fields.add(fields.len() as u64);
         let fields = fields.iter().map(|field| &**field);
         let args: Vec<&[u8]> = [&b"HDEL"[..], key].into_iter().chain(fields).collect();
         self.record_own_effect(*db, key, &args);
-        self.notify(*db, EventClass::Hash, "hexpired", key);
+        self.emit(*db, Class::Hash, "hexpired", key);
         if self.store.entry_bytes(*db, key).is_none() {
-            self.notify(*db, EventClass::Generic, "del", key);
+            self.emit(*db, Class::Generic, "del", key);
         }
     }
 }

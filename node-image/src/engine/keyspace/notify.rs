@@ -1,6 +1,6 @@
 //! Keyspace notifications.
 //!
-//! After a change, a handler calls `ctx.notify(EventClass::Set, "sadd", key)` with the event name
+//! After a change, a handler calls `ctx.emit(Class::Set, "sadd", key)` with the event name
 //! that Redis documents. If it may have removed the last element, it then calls
 //! `ctx.notify_if_gone(key)`, which adds a `del` event if the key is gone. Handlers do not emit
 //! `expired`, `evicted`, `new` or `keymiss`; expiry, eviction and keyspace access do.
@@ -19,10 +19,12 @@ use holdfast_wire::slot::key_slot;
 use crate::engine::clients::pubsub::Publisher;
 use crate::engine::core::Core;
 
+pub use crate::compat::notify::*;
+
 /// The family of an event, as a letter of `notify-keyspace-events` selects it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u16)]
-pub enum EventClass {
+pub(crate) enum Class {
     /// `g`: commands of any type, such as `del`, `expire`, `rename_from`.
     Generic = 1,
     /// `$`: strings.
@@ -47,28 +49,28 @@ pub enum EventClass {
     KeyMiss = 1 << 10,
     /// `n`: a key was created; not in `A`.
     New = 1 << 11,
+    /// `a`: arrays.
+    Array = 1 << 14,
 }
 
 const KEYSPACE: u16 = 1 << 12;
 const KEYEVENT: u16 = 1 << 13;
-/// `a`: arrays. [`EventClass`] is released, and cannot grow.
-const ARRAY: u16 = 1 << 14;
 
 const LETTERS: &[(char, u16)] = &[
-    ('A', ((1 << 10) - 1) | ARRAY),
-    ('a', ARRAY),
-    ('g', EventClass::Generic as u16),
-    ('$', EventClass::String as u16),
-    ('l', EventClass::List as u16),
-    ('s', EventClass::Set as u16),
-    ('h', EventClass::Hash as u16),
-    ('z', EventClass::SortedSet as u16),
-    ('x', EventClass::Expired as u16),
-    ('e', EventClass::Evicted as u16),
-    ('t', EventClass::Stream as u16),
-    ('d', EventClass::Module as u16),
-    ('m', EventClass::KeyMiss as u16),
-    ('n', EventClass::New as u16),
+    ('A', ((1 << 10) - 1) | Class::Array as u16),
+    ('a', Class::Array as u16),
+    ('g', Class::Generic as u16),
+    ('$', Class::String as u16),
+    ('l', Class::List as u16),
+    ('s', Class::Set as u16),
+    ('h', Class::Hash as u16),
+    ('z', Class::SortedSet as u16),
+    ('x', Class::Expired as u16),
+    ('e', Class::Evicted as u16),
+    ('t', Class::Stream as u16),
+    ('d', Class::Module as u16),
+    ('m', Class::KeyMiss as u16),
+    ('n', Class::New as u16),
     ('K', KEYSPACE),
     ('E', KEYEVENT),
 ];
@@ -85,7 +87,7 @@ impl Events {
     }
 
     /// True if events of this class are published to at least one kind of channel.
-    pub fn wants(self, class: EventClass) -> bool {
+    pub(crate) fn selects(self, class: Class) -> bool {
         self.0 & class as u16 != 0 && self.0 & (KEYSPACE | KEYEVENT) != 0
     }
 }
@@ -94,15 +96,8 @@ impl Core {
     /// Publishes a keyspace event to local subscribers; see the module documentation of
     /// [`crate::engine::keyspace::notify`].
     #[inline]
-    pub fn notify(&mut self, db: usize, class: EventClass, event: &str, key: &[u8]) {
-        if self.events.wants(class) {
-            self.publish_event(db, event, key);
-        }
-    }
-
-    /// Like [`Core::notify`], for the class of arrays.
-    pub(crate) fn notify_array(&mut self, db: usize, event: &str, key: &[u8]) {
-        if self.events.0 & ARRAY != 0 {
+    pub(crate) fn emit(&mut self, db: usize, class: Class, event: &str, key: &[u8]) {
+        if self.events.selects(class) {
             self.publish_event(db, event, key);
         }
     }
@@ -131,19 +126,18 @@ mod tests {
     #[test]
     fn all_is_every_class_but_misses_and_new_keys() {
         let events = Events::parse("AKE");
-        for class in [EventClass::Generic, EventClass::Set, EventClass::Stream, EventClass::Module]
-        {
-            assert!(events.wants(class));
+        for class in [Class::Generic, Class::Set, Class::Stream, Class::Module] {
+            assert!(events.selects(class));
         }
-        assert!(!events.wants(EventClass::KeyMiss));
-        assert!(!events.wants(EventClass::New));
-        assert!(Events::parse("En").wants(EventClass::New));
+        assert!(!events.selects(Class::KeyMiss));
+        assert!(!events.selects(Class::New));
+        assert!(Events::parse("En").selects(Class::New));
     }
 
     #[test]
     fn a_class_without_a_kind_of_channel_is_reported_to_nobody() {
-        assert!(!Events::parse("A").wants(EventClass::Generic));
-        assert!(!Events::parse("KE").wants(EventClass::Generic));
-        assert!(!Events::parse("").wants(EventClass::Generic));
+        assert!(!Events::parse("A").selects(Class::Generic));
+        assert!(!Events::parse("KE").selects(Class::Generic));
+        assert!(!Events::parse("").selects(Class::Generic));
     }
 }

@@ -25,7 +25,7 @@ use crate::engine::dispatch::{backpressure, write_lease};
 use crate::engine::gateway;
 use crate::engine::keyspace::eviction::removal_verb;
 use crate::engine::keyspace::memory::{account, resident};
-use crate::engine::keyspace::notify::EventClass;
+use crate::engine::keyspace::notify::Class;
 use crate::engine::persistence::{self, boot};
 use crate::engine::replication::{self, features};
 use crate::messages::ToCore;
@@ -301,7 +301,7 @@ fn delete(core: &mut Core, origin: Origin, db: usize, key: &[u8]) {
         core.record_effect(origin, db, &[verb.as_bytes(), key]);
         core.current_slot = former;
         core.touched(db, key);
-        core.notify(db, EventClass::Generic, "del", key);
+        core.emit(db, Class::Generic, "del", key);
     }
 }
 
