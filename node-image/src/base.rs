@@ -6,6 +6,7 @@ pub mod client_id;
 pub mod clock;
 pub mod durable;
 pub mod effect_log;
+pub(crate) mod error_reply;
 pub mod latency_event;
 pub(crate) mod proc_file;
 pub(crate) mod reply_text;

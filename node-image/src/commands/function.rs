@@ -7,6 +7,7 @@ use holdfast_store::glob;
 use holdfast_store::rdb::{Problem, libraries_payload, payload_libraries};
 
 use super::client::write_help;
+use super::parse::integer_or;
 use super::scripting::{CALL, CALL_READ_ONLY, keys_and_arguments};
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::engine::persistence::snapshot;
@@ -155,11 +156,8 @@ fn call(ctx: &mut Ctx<'_>, args: &[&[u8]], read_only: bool) -> Result<Outcome, C
     let name = args.get(1).copied().unwrap_or_default();
     let found = ctx.core.functions.find(name)?;
     let found = found.ok_or(CommandError::new("ERR Function not found"))?;
-    let split = keys_and_arguments(args);
-    if split == Err(CommandError::NOT_AN_INTEGER) {
-        return Err(CommandError::new("ERR Bad number of keys provided"));
-    }
-    let (keys, argv) = split?;
+    let count = integer_or(args[2], "ERR Bad number of keys provided")?;
+    let (keys, argv) = keys_and_arguments(args, count)?;
     let program = Program {
         engine: found.engine,
         function: found.code,

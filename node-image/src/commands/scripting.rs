@@ -161,9 +161,8 @@ type Arguments<'a> = &'a [&'a [u8]];
 /// Splits the arguments after `numkeys` (argument 2) into keys and other arguments.
 pub(super) fn keys_and_arguments<'a>(
     args: &'a [&'a [u8]],
+    count: i64,
 ) -> Result<(Arguments<'a>, Arguments<'a>), CommandError> {
-    let count = args.get(2).copied().unwrap_or_default();
-    let count = integer(count)?;
     let rest = args.get(3..).unwrap_or_default();
     let Ok(count) = usize::try_from(count) else {
         return Err(CommandError::new("ERR Number of keys can't be negative"));
@@ -173,7 +172,7 @@ pub(super) fn keys_and_arguments<'a>(
 }
 
 fn eval_text(ctx: &mut Ctx<'_>, read_only: bool, args: &[&[u8]]) -> Result<Outcome, CommandError> {
-    let (keys, argv) = keys_and_arguments(args)?;
+    let (keys, argv) = keys_and_arguments(args, integer(args[2])?)?;
     let body = args.get(1).copied().unwrap_or_default();
     let program = ctx.core.scripts.evaluate(&ctx.core.config, body)?;
     session::run(ctx, &program, read_only, keys, argv)
@@ -184,7 +183,7 @@ fn eval_known(ctx: &mut Ctx<'_>, read_only: bool, args: &[&[u8]]) -> Result<Outc
     if sha.len() != SHA1_DIGITS {
         return Err(NO_SCRIPT);
     }
-    let (keys, argv) = keys_and_arguments(args)?;
+    let (keys, argv) = keys_and_arguments(args, integer(args[2])?)?;
     let program = match ctx.core.scripts.find(sha)? {
         Some(program) => program,
         None => {

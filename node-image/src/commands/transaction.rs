@@ -7,6 +7,7 @@ use holdfast_wire::resp::request::encoded_len;
 use holdfast_wire::slot::key_slot;
 
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Origin, Outcome};
+use crate::base::error_reply::ReplyKind;
 use crate::engine::acl;
 use crate::engine::clients::{ClientId, Multi, watch};
 use crate::engine::core::Core;
@@ -134,8 +135,8 @@ fn exec(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
         run_queued(ctx, command, &args);
         if command.is_write() || backpressure::runs_a_script(command) {
             // As in Redis, the error of `maxmemory` itself stops nothing.
-            let error = ctx.reply.since(mark).strip_prefix(b"-OOM ");
-            is_stopped |= error.is_some_and(|text| !text.starts_with(b"command not allowed"));
+            let error = ReplyKind::of_encoded(ctx.reply.since(mark));
+            is_stopped |= error == Some(ReplyKind::LacksMemory);
         }
         if command.is_write() {
             large_unit::after_queued(ctx.core);

@@ -254,9 +254,7 @@ fn refuse(
     }
     let is_exec = command.is_some_and(|command| command_table::full_name(command) == ("", "exec"));
     // A redirect applies to the whole transaction. Any other refusal of EXEC becomes EXECABORT.
-    let redirects = ["MOVED ", "ASK ", "CLUSTERDOWN ", "TRYAGAIN ", "CROSSSLOT ", "REDIRECT "];
-    let ends_here = is_exec && !redirects.iter().any(|code| error.as_str().starts_with(code));
-    let text = if ends_here {
+    let text = if is_exec && !error.kind().is_redirect() {
         let why = error.as_str();
         let why = why.strip_prefix("ERR ").unwrap_or(why);
         format!("EXECABORT Transaction discarded because of: {why}")

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use crate::base::error_reply::ReplyKind;
+
 /// Identifies a deferred reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct AnswerToken(pub u64);
@@ -52,18 +54,8 @@ impl CommandError {
         Self::text(format!("ERR wrong number of arguments for '{name}' command"))
     }
 
-    /// What this node lacks, if that is the cause. Replies pass through scripts as RESP, so their
-    /// start is all that identifies them. These starts are part of Redis's protocol.
-    pub(crate) fn unsupported(&self) -> Option<Unsupported> {
-        let starts = [
-            (Self::new("ERR unknown"), Unsupported::Command),
-            (Self::SYNTAX, Unsupported::Argument),
-            (Self::BAD_UNIT, Unsupported::Argument),
-            (Self::BAD_PAYLOAD, Unsupported::Format),
-            (Self::BAD_FORMAT, Unsupported::Format),
-            (Self::DB_OUT_OF_RANGE, Unsupported::Database),
-        ];
-        starts.iter().find(|(start, _)| self.0.starts_with(start.as_str())).map(|(_, what)| *what)
+    pub(crate) fn kind(&self) -> ReplyKind {
+        ReplyKind::of(self.0.as_bytes())
     }
 
     /// The whole text.
@@ -72,33 +64,30 @@ impl CommandError {
     }
 }
 
-/// What a request needs and this node lacks, whatever its data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Unsupported {
-    Command,
-    Argument,
-    Format,
-    Database,
-}
-
 #[cfg(test)]
 mod tests {
-    use super::Unsupported::{Argument, Command, Database, Format};
+    use super::ReplyKind::*;
     use super::*;
 
     #[test]
-    fn the_replies_of_redis_say_what_is_unsupported() {
+    fn the_text_of_a_reply_gives_its_kind() {
         for (reply, what) in [
-            ("ERR unknown command 'x', with args beginning with: ", Some(Command)),
-            ("ERR unknown subcommand 'x'. Try XGROUP HELP.", Some(Command)),
-            ("ERR syntax error script: on @user_script:1.", Some(Argument)),
-            ("ERR unsupported unit provided. please use M, KM, FT, MI", Some(Argument)),
-            ("ERR DUMP payload version or checksum are wrong", Some(Format)),
-            ("ERR Bad data format", Some(Format)),
-            ("ERR DB index is out of range", Some(Database)),
-            ("ERR no such key", None),
+            ("ERR unknown command 'x', with args beginning with: ", UnknownCommand),
+            ("ERR unknown subcommand 'x'. Try XGROUP HELP.", UnknownCommand),
+            ("ERR syntax error script: on @user_script:1.", UnknownForm),
+            ("ERR unsupported unit provided. please use M, KM, FT, MI", UnknownForm),
+            ("ERR DUMP payload version or checksum are wrong", UnknownForm),
+            ("ERR Bad data format", UnknownForm),
+            ("ERR DB index is out of range", UnknownDatabase),
+            ("ERR no such key", Other),
+            (CommandError::OOM.as_str(), OverMaxmemory),
+            ("OOM The script's writes have reached the memory limit", LacksMemory),
+            (crate::engine::standby::READONLY, Standby),
+            ("READONLY You can't write against a read only replica.", Unavailable),
+            (crate::messages::migration::UNSURE, ClaimOpen),
+            ("ERR Library one already exists", NameTaken),
         ] {
-            assert_eq!(CommandError::new(reply).unsupported(), what, "{reply}");
+            assert_eq!(CommandError::text(reply).kind(), what, "{reply}");
         }
     }
 }

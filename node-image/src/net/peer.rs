@@ -12,6 +12,7 @@ use holdfast_wire::resp::{Client, Value};
 use rustls::{ClientConnection, StreamOwned};
 
 use super::tls::{Contexts, server_name};
+use crate::base::error_reply::ReplyKind;
 
 /// Credentials for AUTH.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
@@ -39,8 +40,15 @@ pub(crate) enum PeerError {
     #[error("failed to communicate with the target: {0}")]
     Broken(String),
     /// The target replied with an error.
-    #[error("the target replied with an error: {0}")]
-    Refused(String),
+    #[error("the target replied with an error: {1}")]
+    Refused(ReplyKind, String),
+}
+
+impl PeerError {
+    pub(crate) fn refused(text: impl AsRef<[u8]>) -> Self {
+        let text = text.as_ref();
+        Self::Refused(ReplyKind::of(text), String::from_utf8_lossy(text).into_owned())
+    }
 }
 
 /// A plaintext or TLS socket.
@@ -140,7 +148,7 @@ impl Peer {
         }
         args.push(password);
         match (self.call(&args), &credentials.second) {
-            (Err(PeerError::Refused(_)), Some(second)) => self.call(&[&b"AUTH"[..], second]),
+            (Err(PeerError::Refused(..)), Some(second)) => self.call(&[&b"AUTH"[..], second]),
             (answer, _) => answer,
         }
         .map(drop)
@@ -167,7 +175,7 @@ impl Peer {
         encode_into(&mut bytes, args);
         self.send(&bytes)?;
         match self.answer()? {
-            Value::Error(text) => Err(PeerError::Refused(String::from_utf8_lossy(&text).into())),
+            Value::Error(text) => Err(PeerError::refused(text)),
             value => Ok(value),
         }
     }
@@ -211,11 +219,6 @@ impl Peer {
             }
         }
     }
-}
-
-/// True when the error reply says that the peer lacks the command, or forbids it by an ACL.
-pub(crate) fn is_disabled(error: &str) -> bool {
-    error.starts_with("NOPERM") || error.starts_with("ERR unknown")
 }
 
 fn address_of(host: &str, port: u16) -> io::Result<SocketAddr> {

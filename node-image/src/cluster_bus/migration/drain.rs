@@ -75,7 +75,7 @@ fn send(
     deleted: &[Vec<u8>],
 ) -> Result<(), JobError> {
     peer.select(db).map_err(|error| match error {
-        PeerError::Refused(reason) => JobError::Refused {
+        PeerError::Refused(_, reason) => JobError::Refused {
             what: "select a database on the target",
             reason: format!("database {db}: {reason}"),
         },

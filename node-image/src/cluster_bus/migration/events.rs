@@ -22,7 +22,7 @@ pub(super) fn add_to_target(job: &Job, road: &Channels) -> Result<(), JobError> 
         return Ok(());
     }
     match connect(road, job.target, TIMEOUT).and_then(|mut peer| add(&mut peer, &classes)) {
-        Err(PeerError::Refused(reason)) => {
+        Err(PeerError::Refused(_, reason)) => {
             let (name, target) = (&job.name, job.target);
             tracing::warn!(
                 "Slot migration {name}: failed to set {DIRECTIVE} on {target}: {reason}"

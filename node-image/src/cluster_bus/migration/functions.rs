@@ -16,9 +16,10 @@ use holdfast_wire::resp::request::encode_into;
 
 use super::job::{Channels, JobError, connect};
 use super::stream::TIMEOUT;
+use crate::base::error_reply::ReplyKind;
 use crate::messages::migration::progress::Job;
 use crate::messages::migration::{LIBRARY_COPY, Libraries};
-use crate::net::peer::{Peer, PeerError, is_disabled};
+use crate::net::peer::{Peer, PeerError};
 
 /// The state of one job's copy. It outlives the job's attempts.
 #[derive(Debug, Default)]
@@ -46,13 +47,13 @@ impl LibraryCopy {
         match connect(road, job.target, TIMEOUT).and_then(|mut peer| self.send(job, &mut peer)) {
             Ok(()) => {}
             // A retry would not help, and this must not block the migration.
-            Err(PeerError::Refused(reason)) if is_disabled(&reason) => tracing::warn!(
+            Err(PeerError::Refused(kind, reason)) if kind.is_disabled() => tracing::warn!(
                 "Slot migration {}: node {} does not let this node copy its function libraries \
                  ({reason}). Load them there with FUNCTION LOAD.",
                 job.name,
                 job.target
             ),
-            Err(PeerError::Refused(reason)) => {
+            Err(PeerError::Refused(_, reason)) => {
                 return Err(JobError::Refused { what: "copy the function libraries", reason });
             }
             Err(error) => return Err(error.into()),
@@ -63,7 +64,7 @@ impl LibraryCopy {
 
     fn send(&mut self, job: &Job, peer: &mut Peer) -> Result<(), PeerError> {
         match peer.call(&[b"CLIENT", &b"SETNAME"[..], LIBRARY_COPY]) {
-            Ok(_) | Err(PeerError::Refused(_)) => {}
+            Ok(_) | Err(PeerError::Refused(..)) => {}
             Err(error) => return Err(error),
         }
         let target = Libraries::parse(&peer.call(&["FUNCTION", "LIST", "WITHCODE"])?);
@@ -102,10 +103,10 @@ impl LibraryCopy {
             };
             self.loaded.0.remove(name);
             let text = String::from_utf8_lossy(&text);
-            if text.ends_with("already exists") {
+            if ReplyKind::of(text.as_bytes()) == ReplyKind::NameTaken {
                 report_conflict(job, name, &text);
             } else {
-                result = Err(PeerError::Refused(format!("library '{name}': {text}")));
+                result = Err(PeerError::refused(format!("library '{name}': {text}")));
             }
         }
         result
@@ -124,7 +125,7 @@ fn transact(peer: &mut Peer, requests: &[[&[u8]; 3]]) -> Result<Vec<Value>, Peer
     peer.send(&bytes)?;
     for _ in requests {
         if let Value::Error(text) = peer.answer()? {
-            return Err(PeerError::Refused(String::from_utf8_lossy(&text).into_owned()));
+            return Err(PeerError::refused(text));
         }
     }
     match peer.call(&["EXEC"])? {
@@ -134,7 +135,7 @@ fn transact(peer: &mut Peer, requests: &[[&[u8]; 3]]) -> Result<Vec<Value>, Peer
 }
 
 fn unexpected(command: &str) -> PeerError {
-    PeerError::Refused(format!("unexpected reply to {command}"))
+    PeerError::refused(format!("unexpected reply to {command}"))
 }
 
 fn report_conflict(job: &Job, library: &str, reason: &str) {

@@ -77,7 +77,7 @@ impl JobError {
     /// True if a retry may succeed.
     fn may_pass(&self) -> bool {
         match self {
-            Self::Peer(PeerError::Refused(_)) | Self::Refused { .. } => false,
+            Self::Peer(PeerError::Refused(..)) | Self::Refused { .. } => false,
             Self::Cancelled | Self::Deaf | Self::NotClean(_) | Self::Replaced => false,
             Self::LargeValue { may_pass, .. } => *may_pass,
             Self::Peer(_) | Self::Spoilt(_) | Self::NotTaken => true,

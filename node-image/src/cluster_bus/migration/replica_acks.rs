@@ -22,7 +22,7 @@ use holdfast_wire::slot::SlotSet;
 
 use super::job::{Channels, JobError, POLL_INTERVAL, connect};
 use crate::messages::migration::{KeyRequest, ReplicaAcks};
-use crate::net::peer::{Peer, PeerError, is_disabled};
+use crate::net::peer::{Peer, PeerError};
 
 /// How long replicas may make no progress before the job fails.
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -169,8 +169,8 @@ fn await_replica(
                 (before, since) = (offsets, Instant::now());
             }
             Ok(ReplicaStatus::Offsets(_)) => {}
-            Err(PeerError::Refused(text))
-                if counting == Counting::Members && is_disabled(&text) =>
+            Err(PeerError::Refused(kind, _))
+                if counting == Counting::Members && kind.is_disabled() =>
             {
                 counting = Counting::Connections;
             }

@@ -10,7 +10,7 @@ use super::job::{Channels, JobError, connect};
 use super::stream::TIMEOUT;
 use crate::messages::migration::progress::Job;
 use crate::messages::shared::runtime_catalog;
-use crate::net::peer::{PeerError, is_disabled};
+use crate::net::peer::PeerError;
 
 /// What the target has got. It outlives the job's attempts.
 #[derive(Debug, Default)]
@@ -42,8 +42,9 @@ impl StateCopy {
         match peer.and_then(|mut peer| peer.call(&Catalog::command(&encoded, false))) {
             Ok(_) => {}
             // An older node can do without the marks of removed indexes.
-            Err(PeerError::Refused(why)) if is_disabled(&why) && !catalog.has_definitions() => {}
-            Err(PeerError::Refused(reason)) => {
+            Err(PeerError::Refused(kind, _))
+                if kind.is_disabled() && !catalog.has_definitions() => {}
+            Err(PeerError::Refused(_, reason)) => {
                 return Err(JobError::Refused { what: "copy the search definitions", reason });
             }
             Err(error) => return Err(error.into()),
@@ -60,7 +61,7 @@ fn send_runtime_catalog(job: &Job, road: &Channels) -> Result<(), JobError> {
             return Ok(());
         }
         match runtime_catalog::send(&road.shared, job.target, catalog.digest(), &catalog) {
-            Err(PeerError::Refused(reason)) if is_disabled(&reason) => {}
+            Err(PeerError::Refused(kind, _)) if kind.is_disabled() => {}
             result => return Ok(result.map(drop)?),
         }
     }

@@ -222,7 +222,7 @@ impl<'a> MigrationStream<'a> {
                     return Ok(());
                 }
                 // The target restarted, dropped the import, or runs an older version.
-                Err(PeerError::Refused(_)) => break,
+                Err(PeerError::Refused(..)) => break,
                 Err(_) => {}
             }
         }
@@ -235,7 +235,7 @@ impl<'a> MigrationStream<'a> {
         let mut positions = self.unanswered.iter().map(|sent| sent.from).chain([self.end]);
         let run = positions.position(|ours| theirs.as_bytes() == Some(ours.to_string().as_bytes()));
         let run = run.ok_or_else(|| {
-            PeerError::Refused("the target's position in the stream does not match".to_owned())
+            PeerError::refused("the target's position in the stream does not match")
         })?;
         (0..run).for_each(|_| self.taken());
         self.peer.set_timeout(TIMEOUT);
@@ -255,7 +255,7 @@ impl<'a> MigrationStream<'a> {
     fn heard(&mut self, answer: &Value) -> Result<(), PeerError> {
         if let Value::Error(text) = answer {
             self.unanswered.pop_front();
-            return Err(PeerError::Refused(String::from_utf8_lossy(text).into_owned()));
+            return Err(PeerError::refused(text));
         }
         self.flow.is_throttled.store(answer.as_bytes() == Some(THROTTLED.as_bytes()), Relaxed);
         self.taken();

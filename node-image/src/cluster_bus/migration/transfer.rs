@@ -28,6 +28,7 @@ use super::state::StateCopy;
 use super::stream::{MigrationStream, TIMEOUT};
 use crate::base::buffer_budget::PAYLOAD_FACTOR_MAX;
 use crate::base::clock::unix_ms;
+use crate::base::error_reply::ReplyKind;
 use crate::config::allocator;
 use crate::messages::disk::SnapshotEntry;
 use crate::messages::migration::flow_control::Flow;
@@ -35,7 +36,7 @@ use crate::messages::migration::progress::Job;
 use crate::messages::migration::{ExportChunk, KeyRequest, Libraries};
 use crate::messages::shared::migration_held_at;
 use crate::net::key_commands::{self, Groups};
-use crate::net::peer::{Peer, PeerError, is_disabled};
+use crate::net::peer::{Peer, PeerError};
 
 /// While keys remain to be sent, changes are not urgent and are batched for this long, because each
 /// FEED wakes the target and its replicas.
@@ -358,7 +359,7 @@ impl<'a> Transfer<'a> {
             self.line.peer.answer()?;
         }
         match self.line.peer.answer()? {
-            Value::Error(text) if text.starts_with(b"NOTNOW") => {
+            Value::Error(text) if ReplyKind::of(&text) == ReplyKind::ClaimRefused => {
                 let reason = String::from_utf8_lossy(&text).into_owned();
                 self.serve_again(SourceEvent::NotNow, &reason);
                 self.try_later();
@@ -442,7 +443,7 @@ fn build(
 /// A target of 0.2.0 or earlier would refuse a note of the ledger.
 fn keeps_ledger(peer: &mut Peer) -> Result<bool, PeerError> {
     match peer.call(&["HOLDFAST", "LINEAGE"]) {
-        Err(PeerError::Refused(reason)) if is_disabled(&reason) => Ok(false),
+        Err(PeerError::Refused(kind, _)) if kind.is_disabled() => Ok(false),
         answer => answer.map(|_| true),
     }
 }
@@ -455,17 +456,17 @@ fn take_in(job: &Job, peer: &mut Peer, slots: &SlotSet) -> Result<(), JobError> 
     args.extend(["JOB".to_owned(), job.name.clone()]);
     loop {
         match peer.call(&args) {
-            Err(PeerError::Refused(text)) if text.starts_with("TRYAGAIN") => {
+            Err(error @ PeerError::Refused(ReplyKind::TryAgain, _)) => {
                 if job.is_cancelled() {
                     return Err(JobError::Cancelled);
                 }
                 if began.elapsed() >= CLEANING_TIMEOUT {
-                    return Err(PeerError::Refused(text).into());
+                    return Err(error.into());
                 }
                 std::thread::sleep(POLL_INTERVAL);
             }
             // An older target parses the job name as a slot range.
-            Err(PeerError::Refused(_)) if args.len() > unnamed => args.truncate(unnamed),
+            Err(PeerError::Refused(..)) if args.len() > unnamed => args.truncate(unnamed),
             answer => return Ok(answer.map(drop)?),
         }
     }

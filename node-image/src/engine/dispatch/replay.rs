@@ -53,7 +53,7 @@ fn may_change_data(args: &[&[u8]]) -> bool {
 
 /// Whether a request failed because this node lacks something, and not because of its data.
 fn is_unsupported(name: &[u8], error: &CommandError) -> bool {
-    error.unsupported().is_some()
+    error.kind().is_unsupported()
         || name.eq_ignore_ascii_case(b"function")
         || name.eq_ignore_ascii_case(b"exec")
 }

@@ -14,6 +14,7 @@ use holdfast_wire::slot::key_slot;
 
 use super::context::{Origin, Outcome};
 use super::{Call, backpressure, close_reply, open_reply, run, write_timeout_reply};
+use crate::base::error_reply::ReplyKind;
 use crate::engine::clients::ClientId;
 use crate::engine::clients::blocked::demand::Demand;
 use crate::engine::clients::turns::is_half_full;
@@ -309,7 +310,7 @@ pub fn unblock(core: &mut Core, id: ClientId, error: Option<&CommandError>) -> b
     let mut reply = open_reply(core, id);
     let mark = reply.mark();
     let count = core.observed.of(blocked.command);
-    if error.is_some_and(|error| error.as_str().starts_with("NOPERM")) {
+    if error.is_some_and(|error| error.kind() == ReplyKind::Forbidden) {
         count.rejected += 1;
     } else {
         count.calls += 1;

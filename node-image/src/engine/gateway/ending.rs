@@ -12,6 +12,7 @@ use holdfast_cluster::SlotMap;
 use holdfast_wire::gateway::{End, Frame};
 use holdfast_wire::slot::Slot;
 
+use crate::base::error_reply::ReplyKind;
 use crate::engine::clients::{Client, ClientId};
 use crate::engine::core::Core;
 use crate::engine::dispatch::{self, write_lease};
@@ -21,11 +22,6 @@ pub(super) const STOPPED: &str = "TRYAGAIN The gateway has stopped the request";
 pub(crate) const DEMOTED: &str = "CLUSTERDOWN The node is no longer the primary";
 const LOST: &str = "The node cannot confirm its latest writes";
 const CLOSED: &str = "The node has closed the connection";
-
-/// The codes of refusals that another node, or a later attempt, may not give. A gateway sends keys
-/// of several slots only if it has missed a change of the mode.
-const TRANSIENT: [&str; 8] =
-    ["CROSSSLOT", "MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "READONLY", "MASTERDOWN"];
 
 impl Core {
     /// Closes a connection whose replies must not be sent. A gateway keeps its client.
@@ -74,16 +70,12 @@ fn end_after_replies(core: &mut Core, id: ClientId, end: End, message: &str) {
 /// Ends a stream in place of an error for the node's state. False if the error must be sent. Only
 /// for a request that has had no effect.
 pub(crate) fn instead_of(core: &mut Core, id: ClientId, error: &CommandError) -> bool {
-    if error.as_str() == crate::engine::standby::READONLY {
+    // A gateway sends keys of several slots only if it has missed a change of the mode.
+    if !core.is_stream(id) || !error.kind().is_transient() {
         return false;
     }
-    let mut parts = error.as_str().split(' ');
-    let code = parts.next().unwrap_or_default();
-    if !core.is_stream(id) || !TRANSIENT.contains(&code) {
-        return false;
-    }
-    let slot = parts.next().filter(|_| code == "ASK").and_then(|slot| slot.parse().ok());
-    let target = slot.and_then(|slot| core.routing.migrating_to(Slot(slot)));
+    let slot = error.as_str().split(' ').nth(1).filter(|_| error.kind() == ReplyKind::Ask);
+    let target = slot.and_then(|slot| core.routing.migrating_to(Slot(slot.parse().ok()?)));
     end_after_replies(core, id, target.map_or(End::Retry, End::Ask), error.as_str());
     true
 }

@@ -32,6 +32,7 @@ use holdfast_wire::resp::request::Parser;
 use holdfast_wire::slot::SlotSet;
 
 use super::{announcements, lost_slots};
+use crate::base::error_reply::ReplyKind;
 use crate::cluster_bus::migration::stream::{RESUME_FOR, StreamPosition, THROTTLED};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
@@ -40,7 +41,6 @@ use crate::engine::persistence;
 use crate::engine::stats::latency::Stopwatch;
 use crate::engine::time_budget::{self, TimeBudget};
 use crate::messages::bus::{Asker, ToBus};
-use crate::messages::migration::UNSURE;
 use crate::messages::migration::progress::{Job, JobState};
 use crate::messages::reply::{AnswerToken, CommandError};
 use crate::messages::shared::migration_held_at;
@@ -332,7 +332,8 @@ pub(super) fn on_claimed(core: &mut Core, client: ClientId, result: Result<(), S
     // The new slot map may have arrived first, and the source has then been answered.
     let Some(import) = imports.iter_mut().find(|import| import.client == client) else { return };
     let token = import.wanted.take().map(|(token, ..)| token);
-    let is_open = result.as_ref().is_err_and(|text| text.starts_with(UNSURE));
+    let is_open =
+        result.as_ref().is_err_and(|text| ReplyKind::of(text.as_bytes()) == ReplyKind::ClaimOpen);
     if result.is_err() && !is_open {
         import.arrival.refused();
     }

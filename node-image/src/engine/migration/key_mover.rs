@@ -110,7 +110,7 @@ fn deliver(freight: MigrateRequest, kept: Option<Peer>, to_core: &Outbox<ToCore>
         Ok(Some(refusal)) => {
             (Err(format!("ERR Target instance replied with error: {refusal}")), peer)
         }
-        Err(PeerError::Refused(text)) => {
+        Err(PeerError::Refused(_, text)) => {
             (Err(format!("ERR Target instance replied with error: {text}")), None)
         }
         Err(PeerError::Connect { .. }) => {
@@ -140,7 +140,7 @@ fn connect(freight: &MigrateRequest, kept: Option<Peer>) -> Result<Peer, PeerErr
         };
         match answers {
             Ok(()) => return Ok(peer),
-            Err(refused @ PeerError::Refused(_)) => return Err(refused),
+            Err(refused @ PeerError::Refused(..)) => return Err(refused),
             // The connection was closed meanwhile; try a new one.
             Err(_) => {}
         }

@@ -17,6 +17,7 @@ use holdfast_store::aof::batch::BatchLine;
 use holdfast_store::store::LOOK_AHEAD_MAX;
 
 use super::{data_marker, held_output, names, save};
+use crate::base::error_reply::ReplyKind;
 use crate::config::Name;
 use crate::disk::aof_files::{self, AofError, AofSet};
 use crate::disk::load::read_ahead::{Part, ReadAhead};
@@ -31,7 +32,7 @@ use crate::engine::search::{self, definitions};
 use crate::engine::standby::ledger;
 use crate::engine::{durability, replication};
 use crate::messages::bus::ToBus;
-use crate::messages::reply::{CommandError, Unsupported};
+use crate::messages::reply::CommandError;
 
 pub(super) use info::append_info;
 
@@ -258,7 +259,7 @@ fn key_of(loaded: &Loaded) -> Option<&[u8]> {
 /// earlier one would leave a gap.
 fn advice(why: &ItemError, location: Option<(&Path, u64)>) -> String {
     if let ItemError::Command { error, .. } = why
-        && error.unsupported() == Some(Unsupported::Database)
+        && error.kind() == ReplyKind::UnknownDatabase
     {
         return "; check `databases` and `cluster-enabled`".to_owned();
     }

@@ -11,6 +11,7 @@
 //! Writes are paused throughout, so two nodes never accept them at once.
 
 use super::{PrimaryAddress, become_primary, feed, follow, link, wait};
+use crate::base::error_reply::ReplyKind;
 use crate::engine::core::Core;
 use crate::messages::reply::CommandError;
 
@@ -169,7 +170,7 @@ const IS_PRIMARY: &str = "ERR PSYNC FAILOVER can't be sent to a master.";
 /// True if the target has already taken over and only its reply was lost. Treating this error as a
 /// rejection would leave two primaries.
 pub(super) fn says_that_it_is_primary(line: &[u8]) -> bool {
-    line.strip_prefix(b"-") == Some(IS_PRIMARY.as_bytes())
+    ReplyKind::of_encoded(line) == Some(ReplyKind::AlreadyPrimary)
 }
 
 /// Handles PSYNC FAILOVER from this node's primary. `id` must match this node's replication ID.

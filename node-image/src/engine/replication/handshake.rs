@@ -10,6 +10,7 @@ use super::history::StreamId;
 use super::link::{PrimaryLink, Stage, begin_stream, drop_link, send, take};
 use super::receive::Receive;
 use super::{failover, feed};
+use crate::base::error_reply::ReplyKind;
 use crate::config::Name;
 use crate::config::secrets::peer_password;
 use crate::engine::core::Core;
@@ -140,9 +141,9 @@ fn greeted(core: &mut Core, line: &[u8]) -> Result<(), LinkError> {
         Some(StepKind::Relay) => core.standalone.reports.on_handshake(line.starts_with(b"+")),
         Some(StepKind::Ping) => {
             // Accept MISCONF: a primary that cannot save needs a replica all the more.
-            let fine =
-                [&b"+"[..], b"-NOAUTH", b"-NOPERM", b"-ERR operation not permitted", b"-MISCONF"];
-            if !fine.iter().any(|start| line.starts_with(start)) {
+            let fine = [ReplyKind::Unauthenticated, ReplyKind::Forbidden, ReplyKind::CannotSave];
+            if !ReplyKind::of_encoded(line).map_or(line.starts_with(b"+"), |it| fine.contains(&it))
+            {
                 return Err(LinkError::Ping(text.to_string()));
             }
             // The primary may have restarted without its catalog.

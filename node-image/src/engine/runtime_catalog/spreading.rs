@@ -13,6 +13,7 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::request::encode;
 
 use super::{RuntimeCatalog, file, is_on, merge, settings};
+use crate::base::error_reply::ReplyKind;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::replication;
@@ -157,9 +158,7 @@ fn round(
     let is_complete = own.exchange(former, nodes, |node, digest, entries| {
         match runtime_catalog::send(shared, node, digest, entries) {
             Ok(theirs) => theirs.map_or(Exchanged::Equal, Exchanged::Differs),
-            Err(PeerError::Refused(why)) if why.starts_with("ERR unknown") => {
-                Exchanged::Unsupported
-            }
+            Err(PeerError::Refused(ReplyKind::UnknownCommand, _)) => Exchanged::Unsupported,
             Err(error) => {
                 failure = format!("the exchange with node {node} fails: {error}");
                 Exchanged::Failed

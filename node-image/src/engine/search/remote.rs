@@ -18,10 +18,11 @@ use holdfast_wire::slot::SlotSet;
 use super::inline::Unfinished;
 use super::jobs::{Asker, Task};
 use crate::base::clock::unix_ms;
+use crate::base::error_reply::ReplyKind;
 use crate::engine::core::Core;
 use crate::messages::shared::{Shared, peers};
 use crate::messages::{Outbox, ToCore};
-use crate::net::peer::{Peer, PeerError, is_disabled};
+use crate::net::peer::{Peer, PeerError};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a wait for a node checks whether that node has failed or been replaced.
@@ -166,12 +167,12 @@ impl Remote {
                                 let bytes = value.as_bytes().unwrap_or_default();
                                 return Response::decode(bytes).unwrap_or_else(Response::failed);
                             };
-                            let text = String::from_utf8_lossy(text).into_owned();
-                            if text.starts_with("ERR Malformed") {
+                            let error = PeerError::refused(text);
+                            if let PeerError::Refused(ReplyKind::MalformedSearch, text) = error {
                                 // It is asked again in an older form, on the same connection.
                                 return Response::unavailable(text);
                             }
-                            break PeerError::Refused(text);
+                            break error;
                         }
                         Ok(None) if !is_late() && !is_replaced() => {}
                         Ok(None) => break PeerError::Broken("no answer".to_owned()),
@@ -187,13 +188,15 @@ impl Remote {
         // Its other connections have probably ended too.
         self.connections.lock().remove(&node);
         match error {
-            PeerError::Refused(text) if is_disabled(text) => {
+            PeerError::Refused(kind, text) if kind.is_disabled() => {
                 Response::failed(Error::text(format!(
                     "ERR Node {node} does not take part in search ({text}). Every node must run \
                  Holdfast 0.3.0 or later, and allow HOLDFAST SEARCH to the user of masteruser."
                 )))
             }
-            PeerError::Refused(reason) | PeerError::Broken(reason) => Response::unavailable(reason),
+            PeerError::Refused(_, reason) | PeerError::Broken(reason) => {
+                Response::unavailable(reason)
+            }
             PeerError::Connect { .. } => Response::unavailable(error.to_string()),
         }
     }

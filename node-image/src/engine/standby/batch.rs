@@ -14,6 +14,7 @@ use holdfast_wire::slot::{Slot, SlotSet};
 
 use super::{ledger, term};
 use crate::base::effect_log::Unit;
+use crate::base::error_reply::ReplyKind;
 use crate::config::Name;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
@@ -192,9 +193,9 @@ impl Run {
             Ok(slot) if is_write => self.unit.push(db, slot, args),
             Ok(_) => {}
             // Several shards of the source bring the same change of a library.
-            Err(error) if error.as_str().starts_with("ERR Library not found") => {}
+            Err(error) if error.kind() == ReplyKind::NoLibrary => {}
             // No new copy would help if the source's shards disagree about a library.
-            Err(error) if is_function && error.as_str().ends_with("already exists") => {
+            Err(error) if is_function && error.kind() == ReplyKind::NameTaken => {
                 tracing::warn!("A function library of the source is left out: {}", error.as_str());
             }
             Err(error) => {

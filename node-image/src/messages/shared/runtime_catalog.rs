@@ -21,5 +21,5 @@ pub(crate) fn send(
     let args: [&[u8]; 5] = [b"HOLDFAST", b"CATALOG", node.as_bytes(), &digest, &entries];
     let reply = peers::connect(shared, node, TIMEOUT)?.call(&args)?;
     let theirs = reply.as_bytes().map(Catalog::decode).transpose();
-    theirs.map_err(|error| PeerError::Refused(error.0.into_owned()))
+    theirs.map_err(|error| PeerError::refused(error.0.into_owned()))
 }
