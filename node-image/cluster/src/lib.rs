@@ -19,6 +19,9 @@
 //!   `Persisted`. All others are sent at once, in order per link, and may overtake waiting ones.
 //! - **Time.** `now` is milliseconds since the Unix epoch and never goes back. Read the wall clock
 //!   once at startup and add the monotonic clock to it.
+//!
+//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
+//! Holdfast's own crates. It can change in any release.
 
 mod claims;
 #[deny(clippy::indexing_slicing)]

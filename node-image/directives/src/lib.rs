@@ -2,6 +2,9 @@
 //!
 //! The node reads its configuration with them, and the operator checks `spec.config` with them. So
 //! the operator cannot accept a value that the node would refuse.
+//!
+//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
+//! Holdfast's own crates. It can change in any release.
 
 mod directive;
 pub mod foreign;

@@ -16,6 +16,9 @@
 //! - G3: A client that has gone takes no more jobs.
 //! - G4: A client's memory is bounded, and one that does not read delays no other.
 //! - G5: A subscriber gets each message once, and those of a slot in sequence, or it is closed.
+//!
+//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
+//! Holdfast's own crates. It can change in any release.
 
 #![deny(clippy::indexing_slicing)]
 

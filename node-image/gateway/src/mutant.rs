@@ -21,10 +21,13 @@ pub enum Mutant {
     /// Takes replies from the nodes for a client that does not read.
     GrantsEndlessCredit,
     /// Keeps a subscriber although the messages that it had not read are lost.
+    #[doc(hidden)]
     DropsUnreadOutput,
     /// Delivers the messages of a slot's new owner before the backlog on its former one.
+    #[doc(hidden)]
     OvertakesBacklog,
     /// Leaves the output of a slow client on a node that is about to exit.
+    #[doc(hidden)]
     AbandonsBacklog,
 }
 

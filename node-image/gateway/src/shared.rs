@@ -23,8 +23,10 @@ pub struct Settings {
     /// The memory of all clients. They wait for it, and above it the largest one is closed.
     pub memory_bytes_max: usize,
     /// A transaction without WATCH is divided by slot, instead of being refused.
+    #[doc(hidden)]
     pub splits_transactions: bool,
     /// A client is closed instead of getting the error `UNKNOWN` or `CLUSTERDOWN`.
+    #[doc(hidden)]
     pub closes_on_failure: bool,
     /// A deliberate bug, for the simulator.
     #[cfg(feature = "mutants")]
@@ -69,6 +71,7 @@ pub struct Stats {
     /// Clients that were closed for their memory.
     pub evicted: u64,
     /// Subscribers that were closed because they may have missed a message.
+    #[doc(hidden)]
     pub gaps: u64,
     /// Clients now.
     pub clients: u64,

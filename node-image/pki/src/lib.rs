@@ -3,6 +3,9 @@
 //! The node runs these checks whenever it loads its files, and the operator runs them on the
 //! Secret. The verdict on a chain comes from the rustls verifiers that real handshakes use; this
 //! crate adds the explanation. It does no I/O and takes the time as an argument.
+//!
+//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
+//! Holdfast's own crates. It can change in any release.
 
 mod defect;
 

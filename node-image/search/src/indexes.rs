@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use holdfast_store::store::{Change, Store};
 use holdfast_vectors::Worker;
+use holdfast_wire::internal::VECTOR_BACKLOG_MAX;
 use holdfast_wire::slot::key_slot;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -26,9 +27,6 @@ use crate::schema::Schema;
 /// The keys that one step of a backfill indexes, and the buckets that it may visit for them.
 const BACKFILL_KEYS: usize = 8;
 const BACKFILL_BUCKETS: usize = 256;
-
-/// How many vectors writers may add to the queue of one index's graphs.
-const BACKLOG_MAX: usize = 2048;
 
 /// The catalog of a node, and the indexes that it defines.
 #[derive(Default)]
@@ -113,7 +111,7 @@ impl Built {
     }
 
     fn is_crowded(&self) -> bool {
-        self.index.backlog() > self.inherited_backlog + BACKLOG_MAX
+        self.index.backlog() > self.inherited_backlog + VECTOR_BACKLOG_MAX
     }
 
     fn backfill_some(&mut self, source: &Source<'_>) {
@@ -155,12 +153,14 @@ fn covers(index: &Index, key: &[u8]) -> bool {
 
 impl Indexes {
     /// Indexes that refuse a document unless `has_room` allows the bytes that it adds.
+    #[doc(hidden)]
     pub fn within(has_room: fn(usize) -> bool) -> Self {
         Self { room: Arc::new(Room::new(has_room)), ..Self::default() }
     }
 
     /// At least the bytes that the indexes add for these contents of a key, and no more than `fits`
     /// allows. The error is a part of them that it does not allow.
+    #[doc(hidden)]
     pub fn growth(
         &self,
         (db, key): (usize, &[u8]),
@@ -238,6 +238,7 @@ impl Indexes {
     }
 
     /// Keys arrive that may be older than the indexes.
+    #[doc(hidden)]
     pub fn note_moved_keys(&mut self) {
         self.built.values_mut().for_each(|built| built.has_only_later_keys = false);
     }
@@ -254,6 +255,7 @@ impl Indexes {
     }
 
     /// Indexes some of the documents that were refused, if so many bytes are clearly enough.
+    #[doc(hidden)]
     pub fn retry(&mut self, store: &Store, now_ms: i64, room_bytes: usize) {
         let share = room_bytes / self.built.len().max(1);
         for (name, built) in &mut self.built {
@@ -264,6 +266,7 @@ impl Indexes {
 
     /// Empties the largest index, which a backfill then builds again. Returns the bytes that
     /// [`Indexes::take_dropped`] gains.
+    #[doc(hidden)]
     pub fn restart_largest(&mut self) -> usize {
         let all = self.built.iter_mut().filter(|(_, built)| !built.has_skipped);
         let Some((key, built)) = all.max_by_key(|(_, it)| it.index.heap_bytes()) else { return 0 };
@@ -293,11 +296,13 @@ impl Indexes {
     }
 
     /// Suspends or resumes the backfills. A query that needs one waits.
+    #[doc(hidden)]
     pub fn set_paused(&mut self, is_paused: bool) {
         self.is_paused = is_paused;
     }
 
     /// See [`Indexes::set_paused`].
+    #[doc(hidden)]
     pub fn is_paused(&self) -> bool {
         self.is_paused
     }

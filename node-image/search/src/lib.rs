@@ -5,6 +5,9 @@
 //!   FT.* ── command ──> tasks ── cluster ──> each shard: index ──> rows ── command ──> reply
 //!              └─> a change of the catalog ──> each shard: indexes ── the store's change feed
 //! ```
+//!
+//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
+//! Holdfast's own crates. It can change in any release.
 
 #![deny(clippy::indexing_slicing)]
 
@@ -38,3 +41,10 @@ pub use foreign::{Definitions, Replayed};
 pub use holdfast_vectors::Worker;
 pub use index::Contents;
 pub use indexes::{Indexes, Summary};
+
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::catalog::{Exchanged, Section};
+    pub use crate::cluster::serve_cursor;
+    pub use crate::index::Contents;
+}

@@ -1,4 +1,7 @@
 //! The keyspace, data types, expiry, eviction, and the RDB and AOF codecs. No I/O and no clock.
+//!
+//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
+//! Holdfast's own crates. It can change in any release.
 
 pub mod access;
 #[deny(clippy::indexing_slicing)]
@@ -47,3 +50,11 @@ pub use store::{
 };
 pub use string::StringValue;
 pub use value::{Encoding, Value, ValueType};
+
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::rdb::compressed::COMPRESSED_MAGIC;
+    pub use crate::rdb::cursor::TOO_LARGE;
+    pub use crate::rdb::payload::restore_payload_within;
+    pub use crate::rdb::writer::COMPRESS_UP_TO_BYTES;
+}

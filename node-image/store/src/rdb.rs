@@ -15,21 +15,21 @@
 //! error that names the key and the type; nothing is dropped silently.
 
 mod chunks;
-mod compressed;
-mod cursor;
+pub(crate) mod compressed;
+pub(crate) mod cursor;
 mod elements;
 mod format;
 mod legacy;
 mod modules;
 mod objects;
-mod payload;
+pub(crate) mod payload;
 mod producers;
 mod reader;
 mod scores;
 mod stream;
 mod templates;
 mod version;
-mod writer;
+pub(crate) mod writer;
 
 use thiserror::Error;
 

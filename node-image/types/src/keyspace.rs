@@ -47,12 +47,14 @@ pub trait Keyspace {
 
     /// How many bytes the command may still allocate while it runs, whether or not it keeps them.
     /// A replica has no limit. Only a command with a large need asks.
+    #[doc(hidden)]
     fn spare_bytes(&self) -> usize {
         usize::MAX
     }
 
     /// What a write calls now and then while it replaces many small blocks. The allocator may put
     /// them on other pages than those that they leave, so this returns free pages near the limit.
+    #[doc(hidden)]
     fn purge_hook(&self) -> fn() {
         || {}
     }

@@ -3,6 +3,9 @@
 //! Each type is one folder and one entry of [`TYPES`]. The store keeps its values as [`Object`]s,
 //! and the node runs its commands through [`Keyspace`], so neither names a type. The crate also has
 //! the few primitives that these types share with the store's own.
+//!
+//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
+//! Holdfast's own crates. It can change in any release.
 
 #![deny(clippy::indexing_slicing)]
 
@@ -37,6 +40,11 @@ pub use keyspace::Keyspace;
 pub use object::{DataType, Emit, Module, Object};
 pub use pages::promised_bytes;
 pub use time_series::{GroupMember, Links, RuleDefinition, reduce_groups};
+
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::pages::promised_bytes;
+}
 
 /// Every type.
 pub static TYPES: [&DataType; 10] = [

@@ -3,6 +3,9 @@
 //! A [`Space`] turns bytes into [`Vector`]s and measures between them. A [`Graph`] finds the
 //! nearest ones, and is a plain value. A [`VectorIndex`] leaves the work on its graph to a
 //! [`Worker`], which another thread can run.
+//!
+//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
+//! Holdfast's own crates. It can change in any release.
 
 mod cpu;
 mod element;

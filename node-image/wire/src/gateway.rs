@@ -15,7 +15,7 @@
 //! Invariants:
 //!
 //! - Every request on a stream gets exactly one reply, until the stream ends. Anything else on a
-//!   stream is a RESP3 push, a line of MONITOR or a [`Mark`].
+//!   stream is a RESP3 push, a line of MONITOR or a `Mark`.
 //! - A node runs nothing on a stream after a request that it has refused for its own state, such as
 //!   a moved slot. It ends the stream instead, so a retry is never overtaken.
 //! - A view is sent before any reply or [`Frame::Ended`] that depends on it.
@@ -23,7 +23,7 @@
 //!   ID is used once.
 
 mod frame;
-mod mark;
+pub(crate) mod mark;
 
 use std::net::SocketAddr;
 
@@ -31,8 +31,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::NodeId;
 
+pub use crate::internal::{CHECK_PERMISSIONS, Mark, take_command};
 pub use frame::{Frame, FrameError};
-pub use mark::Mark;
 
 /// The first bytes of a link. Those of a bus packet are `RCmb`.
 pub const MAGIC: [u8; 4] = *b"HFgw";
@@ -48,16 +48,6 @@ pub const WINDOW_BYTES: u32 = 256 * 1024;
 
 /// Each side sends some frame at least this often.
 pub const HEARTBEAT_MS: u64 = 200;
-
-/// A request that only streams have. Its arguments are commands, each after its number of
-/// arguments. It runs none, and answers `+OK` or the first `NOPERM`.
-pub const CHECK_PERMISSIONS: &[u8] = b"_permissions";
-
-/// Takes the first command from the arguments of [`CHECK_PERMISSIONS`]. `None` if it is malformed.
-pub fn take_command<'a>(args: &mut &'a [&'a [u8]]) -> Option<&'a [&'a [u8]]> {
-    let count: usize = str::from_utf8(args.split_off_first()?).ok()?.parse().ok()?;
-    args.split_off(..count).filter(|command| !command.is_empty())
-}
 
 /// How a gateway introduces itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,9 +78,11 @@ pub struct View {
     /// Whether it is in durable mode.
     pub is_durable: bool,
     /// Whether its process has been the origin of a message. `None` from release 0.3.0, which also
-    /// sends no [`Mark`].
+    /// sends no `Mark`.
+    #[doc(hidden)]
     pub has_published: Option<bool>,
     /// Above this size of the link's unanswered requests, streams should wait for their replies.
+    #[doc(hidden)]
     pub pipelined_bytes_max: Option<usize>,
 }
 
@@ -129,10 +121,12 @@ pub struct Opening {
     /// published on this node, and keyspace events only from a primary. So each arrives once, and
     /// a failover interrupts nothing.
     pub is_listener: bool,
-    /// The listener gets a [`Mark`] where one is due.
+    /// The listener gets a `Mark` where one is due.
+    #[doc(hidden)]
     pub has_marks: bool,
     /// That many requests of the listener repeat subscriptions that the client has already. If the
     /// node publishes anything before they have run, the stream ends with [`End::Lost`].
+    #[doc(hidden)]
     pub resubscriptions: u8,
 }
 

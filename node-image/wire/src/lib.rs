@@ -1,6 +1,9 @@
 //! Wire formats (RESP and the cluster bus) and shared types: node ids, slots and slot sets.
 //!
 //! No sockets, no files and no clock.
+//!
+//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
+//! Holdfast's own crates. It can change in any release.
 
 #[deny(clippy::indexing_slicing)]
 pub mod backup_agent;
@@ -12,6 +15,9 @@ pub mod durability;
 pub mod gateway;
 #[deny(clippy::indexing_slicing)]
 pub mod id;
+#[deny(clippy::indexing_slicing)]
+#[doc(hidden)]
+pub mod internal;
 #[deny(clippy::indexing_slicing)]
 pub mod ledger;
 pub mod log_mark;

@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::durability::DurabilityState;
+pub use crate::internal::ClosedClients;
 use crate::slot_sizes::SlotSizes;
 use crate::tls_stage::TlsStage;
 use crate::trust::TrustState;
@@ -241,38 +242,6 @@ pub struct SearchState {
     /// The part of that backlog that a backfill, replication or a slot import has left. Unlike the
     /// rest, it has no upper limit.
     pub inherited_backlog: u64,
-}
-
-/// The clients that a node has closed or refused since its start, or since `CONFIG RESETSTAT`.
-///
-/// It is the member `closedClients` of the reply, unless all counts are 0. It is no field of
-/// [`NodeState`], because programs may build that with a literal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-#[non_exhaustive]
-pub struct ClosedClients {
-    /// Closed at `maxmemory-clients`, or near the memory limit.
-    pub evicted: u64,
-    /// Closed for their pending output. This includes replicas.
-    pub output: u64,
-    /// Closed at `client-query-buffer-limit`.
-    pub input: u64,
-    /// Refused at `maxclients`, or for lack of memory.
-    pub refused: u64,
-}
-
-impl ClosedClients {
-    /// The whole reply of a node with this state.
-    pub fn beside(self, state: &NodeState) -> impl Serialize {
-        #[derive(Serialize)]
-        struct Reply<'a> {
-            #[serde(flatten)]
-            state: &'a NodeState,
-            #[serde(rename = "closedClients", skip_serializing_if = "Option::is_none")]
-            closed: Option<ClosedClients>,
-        }
-        Reply { state, closed: (self != Self::default()).then_some(self) }
-    }
 }
 
 /// A certificate that is in use.

@@ -14,7 +14,8 @@
 
 use std::collections::VecDeque;
 
-use holdfast_wire::gateway::{Frame, Mark};
+use holdfast_wire::gateway::Frame;
+use holdfast_wire::internal::Mark;
 
 use super::Client;
 use crate::links::Link;

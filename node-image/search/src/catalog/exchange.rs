@@ -32,6 +32,7 @@ pub enum Exchanged {
 impl Catalog {
     /// Makes a round, and returns false if it must be repeated. `partners` is a replica's primary,
     /// or else all primaries, sorted. They probably have `former` already.
+    #[doc(hidden)]
     pub fn exchange(
         &mut self,
         former: &Self,
@@ -67,7 +68,7 @@ mod tests {
     use holdfast_types::random::Random;
 
     use super::*;
-    use crate::Section;
+    use crate::catalog::Section;
 
     const SHARDS: usize = 5;
 

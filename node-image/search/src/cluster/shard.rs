@@ -122,6 +122,7 @@ impl Job {
     }
 
     /// Takes no definitions from the coordinator, which then waits until the catalogs are equal.
+    #[doc(hidden)]
     pub fn ignore_news(&mut self) {
         if let State::New(request) = &mut self.state {
             request.news = Catalog::default();

@@ -17,7 +17,7 @@ use crate::value::Value;
 const COMPRESS_FROM_BYTES: usize = 21;
 /// A longer string is not compressed: the compressed length precedes the data, so the whole output
 /// would have to be in memory at once.
-const COMPRESS_UP_TO_BYTES: usize = 16 << 20;
+pub const COMPRESS_UP_TO_BYTES: usize = 16 << 20;
 /// The minimum that compression must save.
 const COMPRESS_SAVES_BYTES: usize = 4;
 /// [`Writer::go_on`] returns once this many bytes are pending, so that the caller can drain them.

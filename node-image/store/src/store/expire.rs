@@ -139,6 +139,7 @@ impl Store {
 
     /// Sets the slots in which what has expired is only hidden, whatever the rule. Nothing may be
     /// written to them: a replica would still have the expired key.
+    #[doc(hidden)]
     pub fn suspend_expiry(&mut self, slots: SlotSet) {
         self.unexpiring = slots;
     }

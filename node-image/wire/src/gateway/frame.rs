@@ -69,12 +69,15 @@ pub enum Frame<'a> {
     /// A kind of a later release.
     Unknown,
 
-    /// From the gateway: add a [`Mark::Fence`](super::Mark) with this number to a listener.
+    /// From the gateway: add a `Mark::Fence` with this number to a listener.
+    #[doc(hidden)]
     Fence(u64, u64),
     /// From the node: every stream is ending, and output that gets no credit soon will be lost.
     /// The node may then be silent while it saves its data.
+    #[doc(hidden)]
     Leaving,
     /// From the node: the stream's user may use only some keys.
+    #[doc(hidden)]
     Restricted(u64),
 }
 

@@ -17,6 +17,9 @@
 //! Not supported: admission webhooks, RBAC, CEL (a rule is a Rust predicate), version conversion,
 //! most validation of built-in kinds, and merging of lists that [`lists`] does not name. It is not
 //! meant for production.
+//!
+//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
+//! Holdfast's own crates. It can change in any release.
 
 pub mod apply;
 pub mod defaults;

@@ -1,6 +1,7 @@
 //! Tests of what newer servers and modules write. The bytes are assembled from the layouts.
 
 use super::*;
+use crate::internal::{TOO_LARGE, restore_payload_within};
 use crate::listpack::Builder;
 
 fn block(elements: &[&str]) -> Vec<u8> {
