@@ -65,7 +65,7 @@ pub(crate) fn compare(left: &Row, right: &Row, ranking: &Ranking) -> Ordering {
         Ranking::Tuple { descending } => match (&left.sort_key, &right.sort_key) {
             (Value::List(left), Value::List(right)) => {
                 let reverses_ties = is_descending(descending, left.len().saturating_sub(1));
-                let values = compare_tuples(left, right, descending);
+                let values = compare_tuples(left.iter(), right.iter(), descending);
                 values.then_with(|| if reverses_ties { keys().reverse() } else { keys() })
             }
             (left, right) => left.compare(right),
@@ -75,10 +75,14 @@ pub(crate) fn compare(left: &Row, right: &Row, ranking: &Ranking) -> Ordering {
 }
 
 /// The order of a SORTBY with several keys. `descending` has a bit for each.
-pub(crate) fn compare_tuples(left: &[Value], right: &[Value], descending: u16) -> Ordering {
-    let pairs = left.iter().zip(right).enumerate();
+pub(crate) fn compare_tuples<'a, T>(left: T, right: T, descending: u16) -> Ordering
+where
+    T: ExactSizeIterator<Item = &'a Value>,
+{
+    let lengths = left.len().cmp(&right.len());
+    let pairs = left.zip(right).enumerate();
     let mut relations = pairs.map(|(at, (a, b))| a.sort(b, is_descending(descending, at)));
-    relations.find(|relation| relation.is_ne()).unwrap_or_else(|| left.len().cmp(&right.len()))
+    relations.find(|relation| relation.is_ne()).unwrap_or(lengths)
 }
 
 fn is_descending(bits: u16, position: usize) -> bool {

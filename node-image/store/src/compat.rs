@@ -1,4 +1,4 @@
-//! Paths that were public in 0.1.0 and are now renamed or unused. New code must not use them.
+//! Paths that were released and are now renamed or unused. New code must not use them.
 
 #![allow(missing_docs, reason = "aliases only")]
 
@@ -15,5 +15,12 @@ pub mod cut {
 impl crate::listpack::Builder {
     pub fn len_bytes(&self) -> usize {
         self.bytes.len() + 1
+    }
+}
+
+impl crate::Store {
+    #[deprecated(note = "use `take_changed_with_loans`")]
+    pub fn take_changed(&mut self, id: CutId, sink: &mut dyn FnMut(CutEntry<'_>)) -> bool {
+        self.take_changed_with_loans(id, &mut Vec::new(), sink)
     }
 }

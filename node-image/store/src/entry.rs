@@ -70,8 +70,8 @@ const LONG_TEXT: usize = 0xFF;
 const _: () = assert!(INLINE_BYTES_MAX < LONG_TEXT);
 
 const WORD: usize = 8;
-const TAG_AT: u32 = 48;
-const ADDRESS_MASK: usize = (1 << TAG_AT) - 1;
+pub(crate) const TAG_AT: u32 = 48;
+pub(crate) const ADDRESS_MASK: usize = (1 << TAG_AT) - 1;
 
 /// What an entry holds, for reading.
 #[derive(Clone, Copy, Debug)]

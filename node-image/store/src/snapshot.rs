@@ -419,16 +419,7 @@ impl Store {
     /// Emits the old values of all keys modified since the side buffer was last drained. Returns
     /// false if flushed tables are pending, which only [`Store::scan_cut`] emits. A reader that
     /// calls this before it reads the writes can follow the snapshot and the writes together: each
-    /// key's old value precedes its changes.
-    pub fn take_changed(
-        &mut self,
-        id: SnapshotId,
-        sink: &mut dyn FnMut(SnapshotEntry<'_>),
-    ) -> bool {
-        self.take_changed_with_loans(id, &mut Vec::new(), sink)
-    }
-
-    /// Like [`Store::take_changed`], for a sink that keeps clones. Appends their loans to `loans`.
+    /// key's old value precedes its changes. `loans` gets the loans of the sink's clones.
     pub fn take_changed_with_loans(
         &mut self,
         id: SnapshotId,

@@ -313,7 +313,7 @@ impl Entry {
 
 impl Ord for Entry {
     fn cmp(&self, other: &Self) -> Ordering {
-        compare_tuples(&self.rank, &other.rank, self.descending)
+        compare_tuples(self.rank.iter(), other.rank.iter(), self.descending)
     }
 }
 

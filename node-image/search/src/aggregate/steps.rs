@@ -12,12 +12,12 @@ use super::reducers::Reducer;
 use crate::command::Joining;
 use crate::command::arguments::Reader;
 use crate::expression::{COPIED_BYTES_MAX, Expression};
-use crate::rows::{Name, Row, Rows, Value, compare_keys};
+use crate::rows::{Name, Row, Rows, Value, compare_keys, compare_tuples};
 
 const SORT_KEYS_MAX: usize = 8;
 
 #[derive(Debug)]
-pub(super) enum Step {
+pub(super) enum Operation {
     Apply(Expression, Name),
     Filter(Expression),
     Window(Window),
@@ -44,7 +44,7 @@ pub(super) struct SortKey {
 #[derive(Debug)]
 pub(super) struct Ordered(pub(super) Value);
 
-impl Step {
+impl Operation {
     /// The properties that it reads.
     pub(super) fn inputs(&self) -> Vec<Name> {
         match self {
@@ -154,10 +154,9 @@ impl SortKey {
 
     /// Ties go as in [`crate::rows::compare`], so a shard can sort in its place.
     pub(super) fn compare(keys: &[Self], left: &Row, right: &Row) -> Ordering {
-        let mut relations = keys
-            .iter()
-            .map(|it| value(left, &it.name).sort(value(right, &it.name), it.is_descending));
-        relations.find(|relation| relation.is_ne()).unwrap_or_else(|| match keys.last() {
+        let values = |row| keys.iter().map(move |key| value(row, &key.name));
+        let relation = compare_tuples(values(left), values(right), Self::descending(keys));
+        relation.then_with(|| match keys.last() {
             Some(last) if last.is_descending => compare_keys(&right.key, &left.key),
             _ => compare_keys(&left.key, &right.key),
         })

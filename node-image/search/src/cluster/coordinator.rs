@@ -302,10 +302,7 @@ impl<'a> Coordinator<'a> {
                         has_progress |= self.known.get(&node) != Some(&theirs);
                         self.known.insert(node, theirs);
                     }
-                    // That is how a node of release 0.3.0 refuses.
-                    Answer::Unavailable(why)
-                        if why == MALFORMED.0 && matches!(ask, Ask::Read { .. }) =>
-                    {
+                    _ if response.rejects_encoding() && matches!(ask, Ask::Read { .. }) => {
                         (self.call.command.settings.streams, is_outdated) = (false, true);
                     }
                     Answer::Unavailable(why) => reason = format!("node {node}: {why}"),

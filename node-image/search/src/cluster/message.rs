@@ -211,6 +211,13 @@ impl Response {
         Self(Answer::Failed(error))
     }
 
+    /// Whether the node could not decode the request. A node of release 0.3.0 has only this text to
+    /// refuse a newer kind of request, so the text is part of the protocol.
+    #[doc(hidden)]
+    pub fn rejects_encoding(&self) -> bool {
+        matches!(&self.0, Answer::Unavailable(reason) if *reason == MALFORMED.0)
+    }
+
     /// The number of its rows, by which the work to encode, join or drop it grows.
     pub fn row_count(&self) -> usize {
         match &self.0 {

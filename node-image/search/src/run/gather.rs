@@ -13,7 +13,7 @@ use holdfast_vectors::{Handle, Reader};
 use roaring::RoaringBitmap;
 
 use super::Work;
-use super::matcher::{Probe, distance_work};
+use super::matcher::{LOOKUP_WORK, Probe, distance_work};
 use crate::index::{Dictionary, Id, Index, Postings, Vectors, sortable_bits};
 use crate::query::{Clause, Node, Reach, STEM_MARK};
 use crate::text::Pattern;
@@ -21,7 +21,6 @@ use crate::text::Pattern;
 /// What a part of an intersection may do in its turn.
 const TURN_WORK: usize = 64;
 
-const LOOKUP_WORK: usize = 8;
 const NUMBER_WORK: usize = 2;
 
 /// Up to this many vectors are scanned even if they are in a graph.

@@ -13,7 +13,7 @@ use crate::text::Pattern;
 /// That of FT.SPELLCHECK.
 const DISTANCE_MAX: usize = 4;
 
-const DOCUMENT_WORK: usize = 4;
+pub(super) const DOCUMENT_WORK: usize = 4;
 const ROW_WORK: usize = 16;
 
 #[derive(Debug, Default)]

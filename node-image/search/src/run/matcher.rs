@@ -12,7 +12,7 @@ use crate::query::{Clause, Node, Proximity, Query, Reach, STEM_MARK, Scope, Vect
 use crate::rows::compare_numbers;
 use crate::text::Pattern;
 
-const LOOKUP_WORK: usize = 8;
+pub(super) const LOOKUP_WORK: usize = 8;
 
 /// Matching one document cannot pause. Beyond this work it gives up, and the run must fail.
 pub(super) const MATCH_WORK_MAX: usize = 1 << 21;

@@ -17,6 +17,7 @@ use std::ptr::NonNull;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use crate::entry::{ADDRESS_MASK, TAG_AT};
 use crate::{heap, unshared};
 
 const LENGTH_AT: usize = 4;
@@ -24,8 +25,6 @@ const BYTES_AT: usize = 6;
 /// In place of a length.
 const LONG: u16 = u16::MAX;
 const LONG_AT: usize = 8;
-const TAG_AT: u32 = 48;
-const ADDRESS_MASK: usize = (1 << TAG_AT) - 1;
 
 /// The lowest hash bit in a tag. Only tables of fewer than 2^12 buckets must hash their elements
 /// again to split a bucket, and a table of 2^24 buckets still has four bits left to compare.

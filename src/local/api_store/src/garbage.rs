@@ -14,7 +14,7 @@ use crate::object::{self, text};
 use crate::resource::TypeId;
 use crate::store::{ApiStore, Context, DeleteOptions, Propagation, Target};
 
-const FOREGROUND: &str = "foregroundDeletion";
+pub(crate) const FOREGROUND: &str = "foregroundDeletion";
 
 impl ApiStore {
     /// Deletes objects whose owners are gone. Returns true if anything changed.

@@ -2,15 +2,15 @@
 
 use holdfast_types::Error;
 
-use super::{FOLDED_BYTES_PER_WORK, INSERT_WORK, Select, Stage, Step, is_full};
+use super::{FOLDED_BYTES_PER_WORK, INSERT_WORK, Select, Stage, StepInput, is_full};
 use crate::aggregate::Folded;
 use crate::index::{Document, Id};
 use crate::rows::{Ranking, Row, compare_keys};
 use crate::run::Work;
 use crate::run::best::Best;
+use crate::run::listing::DOCUMENT_WORK;
 use crate::run::repeats::Repeats;
 
-const DOCUMENT_WORK: usize = 4;
 const OFFER_WORK: usize = 5;
 
 /// A batch stops after so many keys without a row. Otherwise a shard with few matches would visit
@@ -26,7 +26,7 @@ impl Select {
     /// higher ids, so fewer rows enter the best and are loaded in vain.
     pub(super) fn visit_pending(
         &mut self,
-        step: &Step<'_>,
+        step: &StepInput<'_>,
         best: &mut Best,
         work: &mut Work,
     ) -> Result<(), Error> {
@@ -48,7 +48,7 @@ impl Select {
 
     pub(super) fn visit_batch(
         &mut self,
-        step: &Step<'_>,
+        step: &StepInput<'_>,
         best: &mut Best,
         work: &mut Work,
     ) -> Result<(), Error> {
@@ -76,7 +76,7 @@ impl Select {
     fn visit(
         &mut self,
         id: Id,
-        step: &Step<'_>,
+        step: &StepInput<'_>,
         best: &mut Best,
         work: &mut Work,
     ) -> Result<(), Error> {
@@ -99,7 +99,7 @@ impl Select {
 
     pub(super) fn fold_repeats(
         &mut self,
-        step: &Step<'_>,
+        step: &StepInput<'_>,
         best: &mut Best,
         work: &mut Work,
     ) -> Result<(), Error> {
@@ -115,7 +115,7 @@ impl Select {
         &mut self,
         (id, document, score): Match<'_>,
         times: u32,
-        step: &Step<'_>,
+        step: &StepInput<'_>,
         best: &mut Best,
         work: &mut Work,
     ) -> Result<(), Error> {
@@ -137,7 +137,7 @@ impl Select {
     fn offer(
         &mut self,
         (id, document, score): Match<'_>,
-        step: &Step<'_>,
+        step: &StepInput<'_>,
         best: &mut Best,
         work: &mut Work,
     ) -> Option<()> {

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::{ApiStore, Context, ListOptions, Target, not_found};
 use crate::failure::Failure;
+use crate::garbage::FOREGROUND;
 use crate::object::{self, set, text};
 use crate::resource::{ResourceType, TypeId};
 
@@ -38,7 +39,6 @@ pub struct DeleteOptions {
     pub resource_version: String,
 }
 
-const FOREGROUND: &str = "foregroundDeletion";
 const ORPHAN: &str = "orphan";
 
 impl ApiStore {
