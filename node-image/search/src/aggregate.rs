@@ -33,7 +33,7 @@ use fold::End;
 pub(crate) use fold::{Fold, Folded, Folding, UNFOLDABLE};
 use groups::Grouping;
 use reducers::Reducer;
-use steps::{SortKey, Step, Window};
+use steps::{Operation, SortKey, Window};
 
 /// Steps and reducers together. It also bounds how deeply lists nest.
 const STEPS_MAX: usize = 256;
@@ -42,7 +42,7 @@ const STEPS_MAX: usize = 256;
 pub(crate) struct Pipeline {
     /// What the rows have when they enter.
     pub(crate) columns: Columns,
-    steps: Vec<Step>,
+    steps: Vec<Operation>,
     /// The texts of the APPLY and FILTER steps, until the parameters are known.
     texts: Vec<Vec<u8>>,
     size: usize,
@@ -71,9 +71,9 @@ impl Pipeline {
                 let (expression, name) = (Expression::default(), String::from_utf8_lossy(text));
                 self.steps.push(match keyword {
                     "APPLY" => {
-                        Step::Apply(expression, args.alias()?.unwrap_or_else(|| name.into()))
+                        Operation::Apply(expression, args.alias()?.unwrap_or_else(|| name.into()))
                     }
-                    _ => Step::Filter(expression),
+                    _ => Operation::Filter(expression),
                 });
                 self.texts.push(text.to_vec());
             }
@@ -83,13 +83,13 @@ impl Pipeline {
                     reducers.push(Reducer::read(args)?);
                     self.size += 1;
                 }
-                self.steps.push(Step::Group(Arc::new(Grouping { keys, reducers })));
+                self.steps.push(Operation::Group(Arc::new(Grouping { keys, reducers })));
             }
             "SORTBY" => {
                 let keys = SortKey::read_list(args)?;
                 let most = args.take("MAX").then(|| args.size()).transpose()?;
                 if self.window().is_some_and(|window| !window.keys.is_empty()) {
-                    self.steps.push(Step::Window(Window::default()));
+                    self.steps.push(Operation::Window(Window::default()));
                 }
                 self.edit_window(|window| {
                     window.keys = keys;
@@ -119,7 +119,7 @@ impl Pipeline {
 
     /// Whether no step needs more than one row at a time.
     pub(crate) fn is_row_by_row(&self) -> bool {
-        self.steps.iter().all(Step::is_row_by_row)
+        self.steps.iter().all(Operation::is_row_by_row)
     }
 
     /// Ends the pipeline with the default window, unless it has one there.
@@ -136,7 +136,7 @@ impl Pipeline {
         let mut texts = std::mem::take(&mut self.texts).into_iter();
         let (mut computed, mut is_grouped) = (Vec::new(), false);
         for step in &mut self.steps {
-            if let Step::Apply(expression, _) | Step::Filter(expression) = step {
+            if let Operation::Apply(expression, _) | Operation::Filter(expression) = step {
                 *expression = Expression::parse_with(&texts.next().unwrap_or_default(), params)?;
             }
             for name in step.inputs().into_iter().filter(|name| !computed.contains(name)) {
@@ -149,8 +149,8 @@ impl Pipeline {
                 }
             }
             match step {
-                Step::Apply(_, name) => computed.push(name.clone()),
-                Step::Group(grouping) | Step::Merge(grouping) => {
+                Operation::Apply(_, name) => computed.push(name.clone()),
+                Operation::Group(grouping) | Operation::Merge(grouping) => {
                     let Grouping { keys, reducers } = &**grouping;
                     computed.clear();
                     for name in keys.iter().chain(reducers.iter().map(|it| &it.name)) {
@@ -163,7 +163,7 @@ impl Pipeline {
                     }
                     is_grouped = true;
                 }
-                Step::Filter(_) | Step::Window(_) => {}
+                Operation::Filter(_) | Operation::Window(_) => {}
             }
         }
         Ok(())
@@ -171,8 +171,8 @@ impl Pipeline {
 
     /// Whether the result depends on the documents' scores.
     pub(crate) fn reads_scores(&self) -> bool {
-        let takes_best = |step: &Step| match step {
-            Step::Group(grouping) => grouping.reducers.iter().any(Reducer::takes_first_row),
+        let takes_best = |step: &Operation| match step {
+            Operation::Group(grouping) => grouping.reducers.iter().any(Reducer::takes_first_row),
             _ => false,
         };
         self.columns.has(&Origin::Score) || self.steps.iter().any(takes_best)
@@ -183,12 +183,12 @@ impl Pipeline {
     pub(crate) fn delegate(&mut self, schema: &Schema, distances: &[Name]) -> Option<Share> {
         let mut computed = Vec::new();
         let window = self.steps.iter_mut().find_map(|step| match step {
-            Step::Apply(_, name) => {
+            Operation::Apply(_, name) => {
                 computed.push(name.clone());
                 None
             }
-            Step::Window(window) => Some(Some(window)),
-            Step::Filter(_) | Step::Group(_) | Step::Merge(_) => Some(None),
+            Operation::Window(window) => Some(Some(window)),
+            Operation::Filter(_) | Operation::Group(_) | Operation::Merge(_) => Some(None),
         })??;
         let ranking = match window.keys.as_slice() {
             [] => None,
@@ -217,19 +217,19 @@ impl Pipeline {
     /// Leaves the steps up to the first window or GROUPBY to the shards, if they reduce the rows.
     pub(crate) fn split(&mut self) -> Share {
         let at = self.steps.iter().take_while(|step| step.is_row_by_row()).count();
-        let has_filter = self.steps.iter().any(|step| matches!(step, Step::Filter(_)));
+        let has_filter = self.steps.iter().any(|step| matches!(step, Operation::Filter(_)));
         let mut share = Share::default();
         let end = match self.steps.get_mut(at) {
-            Some(Step::Window(window)) => {
+            Some(Operation::Window(window)) => {
                 let descending = SortKey::descending(&window.keys);
                 share.ranking = (!window.keys.is_empty()).then_some(Ranking::Tuple { descending });
                 share.limit = Some(window.end());
                 End::Rows(std::mem::take(&mut window.keys))
             }
             Some(step) => {
-                let Step::Group(grouping) = step else { return share };
+                let Operation::Group(grouping) = step else { return share };
                 let grouping = Arc::clone(grouping);
-                *step = Step::Merge(Arc::clone(&grouping));
+                *step = Operation::Merge(Arc::clone(&grouping));
                 End::Groups(grouping)
             }
             None if has_filter => End::Rows(Vec::new()),
@@ -254,7 +254,7 @@ impl Pipeline {
     }
 
     fn read_load(&mut self, args: &mut Reader<'_>) -> Result<(), Error> {
-        if self.steps.iter().any(|step| matches!(step, Step::Group(..))) {
+        if self.steps.iter().any(|step| matches!(step, Operation::Group(..))) {
             return Err(args.invalid("LOAD cannot be applied after projectors or reducers"));
         }
         self.has_load = true;
@@ -272,13 +272,16 @@ impl Pipeline {
     /// The last window since the last GROUPBY. As in Redis, a SORTBY and a LIMIT form one step
     /// where the first of them is, in whichever order they come.
     fn window(&mut self) -> Option<&mut Window> {
-        let steps = self.steps.iter_mut().rev().take_while(|it| !matches!(it, Step::Group(..)));
-        steps.into_iter().find_map(|it| if let Step::Window(it) = it { Some(it) } else { None })
+        let steps =
+            self.steps.iter_mut().rev().take_while(|it| !matches!(it, Operation::Group(..)));
+        steps
+            .into_iter()
+            .find_map(|it| if let Operation::Window(it) = it { Some(it) } else { None })
     }
 
     fn edit_window(&mut self, edit: impl FnOnce(&mut Window)) {
         if self.window().is_none() {
-            self.steps.push(Step::Window(Window::default()));
+            self.steps.push(Operation::Window(Window::default()));
         }
         self.window().map(edit);
     }

@@ -11,7 +11,7 @@ use holdfast_types::Error;
 use super::accumulator::Arrival;
 use super::groups::{Grouping, Groups};
 use super::reducers::Reducer;
-use super::steps::{SortKey, Step};
+use super::steps::{Operation, SortKey};
 use crate::command::columns::{Columns, Origin};
 use crate::expression::COPIES_TOO_MUCH;
 use crate::rows::{Row, Value};
@@ -26,7 +26,7 @@ const SPARE_BYTES: usize = 1 << 20;
 pub(crate) struct Fold {
     pub(super) columns: Columns,
     /// APPLY and FILTER.
-    pub(super) steps: Vec<Step>,
+    pub(super) steps: Vec<Operation>,
     pub(super) end: End,
 }
 

@@ -104,7 +104,7 @@ enum Stage {
 }
 
 /// What a step works with.
-struct Step<'a> {
+struct StepInput<'a> {
     probe: Probe<'a>,
     selection: &'a Selection,
     source: &'a Source<'a>,
@@ -201,7 +201,7 @@ impl Select {
         work: &mut Work,
     ) -> Result<Outcome, Error> {
         let probe = Probe::new(index, &selection.query, &self.targets);
-        let step = Step { probe, selection, source, slots };
+        let step = StepInput { probe, selection, source, slots };
         self.follow_rewrites(&step);
         let is_done = loop {
             match self.stage {
@@ -265,7 +265,7 @@ impl Select {
     fn load_late(
         &mut self,
         row: &mut Row,
-        step: &Step<'_>,
+        step: &StepInput<'_>,
         work: &mut Work,
     ) -> Result<bool, Error> {
         let Some(id) = step.probe.index.id(&row.key) else { return Ok(false) };
@@ -283,7 +283,7 @@ impl Select {
 
     /// A rewritten document may have moved to where the gathering or the scan has already been.
     /// This work is not counted, so that the step makes progress. The writes have cost far more.
-    fn follow_rewrites(&mut self, step: &Step<'_>) {
+    fn follow_rewrites(&mut self, step: &StepInput<'_>) {
         let index = step.probe.index;
         let seen = std::mem::replace(&mut self.rewrites_seen, index.rewrite_count());
         if let Some(rewritten) = &mut self.rewritten {
@@ -309,13 +309,19 @@ impl Select {
     }
 
     /// A document that is part of this run.
-    fn document<'a>(&self, id: Id, step: &Step<'a>) -> Option<&'a Document> {
+    fn document<'a>(&self, id: Id, step: &StepInput<'a>) -> Option<&'a Document> {
         let document = step.probe.index.document(id)?;
         (document.serial < self.serial_end && step.slots.contains(document.slot))
             .then_some(document)
     }
 
-    fn gather(&mut self, work_max: usize, beam: Option<usize>, step: &Step<'_>, work: &mut Work) {
+    fn gather(
+        &mut self,
+        work_max: usize,
+        beam: Option<usize>,
+        step: &StepInput<'_>,
+        work: &mut Work,
+    ) {
         let Probe { index, query, .. } = step.probe;
         let mut turn = Work::new(work.left().min(work_max.saturating_sub(self.gather_work)));
         let is_done = if !query.in_keys.is_empty() {
@@ -343,7 +349,7 @@ impl Select {
         }
     }
 
-    fn walk(&mut self, beam: usize, is_lax: bool, k: usize, step: &Step<'_>, work: &mut Work) {
+    fn walk(&mut self, beam: usize, is_lax: bool, k: usize, step: &StepInput<'_>, work: &mut Work) {
         let Some((_, vectors, reader)) = self.knn.and_then(|it| step.probe.vector(it)) else {
             self.stage = Stage::Done { is_exact: true };
             return;
@@ -379,7 +385,7 @@ impl Select {
         }
     }
 
-    fn scan_from(&self, next: Handle, step: &Step<'_>) -> Stage {
+    fn scan_from(&self, next: Handle, step: &StepInput<'_>) -> Stage {
         let vectors = self.knn.and_then(|position| step.probe.vector(position));
         let end = vectors.map_or(next, |(_, vectors, _)| vectors.end);
         let is_exact = next == Handle(0);
@@ -394,7 +400,7 @@ impl Select {
         &mut self,
         mut scan: Scan,
         is_exact: bool,
-        step: &Step<'_>,
+        step: &StepInput<'_>,
         best: &Best,
         work: &mut Work,
     ) {
@@ -413,7 +419,7 @@ impl Select {
         &mut self,
         document: &Document,
         scoring: Option<Scoring>,
-        step: &Step<'_>,
+        step: &StepInput<'_>,
         work: &mut Work,
     ) -> Option<f64> {
         // In Redis, the `*` before a KNN clause is no clause.

@@ -24,17 +24,17 @@ pub(super) const NOT_UTF8: Error = Error::new("Couldn't parse as UTF-8 string");
 #[derive(Debug)]
 pub(crate) struct Path<'a> {
     pub(super) text: &'a [u8],
-    pub(super) steps: Vec<Step<'a>>,
+    pub(super) steps: Vec<Selector<'a>>,
     pub(crate) is_legacy: bool,
 }
 
 /// Selects children of a value.
 #[derive(Debug)]
-pub(super) enum Step<'a> {
+pub(super) enum Selector<'a> {
     Name(Cow<'a, [u8]>),
     Index(i64),
     /// Several names, or several indexes.
-    Union(Vec<Step<'a>>),
+    Union(Vec<Selector<'a>>),
     Slice {
         start: i64,
         end: i64,
@@ -57,8 +57,8 @@ pub(super) enum Condition<'a> {
 #[derive(Debug)]
 pub(super) enum Term<'a> {
     Literal(Value),
-    Current(Vec<Step<'a>>),
-    Root(Vec<Step<'a>>),
+    Current(Vec<Selector<'a>>),
+    Root(Vec<Selector<'a>>),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,7 +99,7 @@ impl<'a> Path<'a> {
 
     /// Whether it can match at most one value.
     pub(super) fn is_static(&self) -> bool {
-        self.steps.iter().all(|step| matches!(step, Step::Name(_) | Step::Index(_)))
+        self.steps.iter().all(|step| matches!(step, Selector::Name(_) | Selector::Index(_)))
     }
 }
 
@@ -117,13 +117,13 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    fn steps(&mut self, steps: &mut Vec<Step<'a>>) -> Result<(), Expected> {
+    fn steps(&mut self, steps: &mut Vec<Selector<'a>>) -> Result<(), Expected> {
         while let Some(first @ (b'.' | b'[')) = self.peek() {
             if first == b'.' {
                 self.at += 1;
                 if self.rest().first() == Some(&b'.') {
                     self.at += 1;
-                    steps.push(Step::Descent);
+                    steps.push(Selector::Descent);
                 }
             }
             steps.push(self.child()?);
@@ -131,9 +131,9 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    fn child(&mut self) -> Result<Step<'a>, Expected> {
+    fn child(&mut self) -> Result<Selector<'a>, Expected> {
         if self.eat(b'*') {
-            return Ok(Step::Wildcard);
+            return Ok(Selector::Wildcard);
         }
         if self.eat(b'[') {
             let step = self.bracket()?;
@@ -141,40 +141,41 @@ impl<'a> Parser<'a> {
         }
         match self.take_while(is_in_name) {
             [] => Err("<string>, '*', '['"),
-            name => Ok(Step::Name(name.into())),
+            name => Ok(Selector::Name(name.into())),
         }
     }
 
-    fn bracket(&mut self) -> Result<Step<'a>, Expected> {
+    fn bracket(&mut self) -> Result<Selector<'a>, Expected> {
         if self.eat(b'*') {
-            return Ok(Step::Wildcard);
+            return Ok(Selector::Wildcard);
         }
         if self.eat(b'?') {
-            return Ok(Step::Filter(Box::new(self.condition()?)));
+            return Ok(Selector::Filter(Box::new(self.condition()?)));
         }
         if let Some(b'"' | b'\'') = self.peek() {
-            let first = Step::Name(self.string()?);
-            return self.union(first, |parser| parser.string().map(Step::Name));
+            let first = Selector::Name(self.string()?);
+            return self.union(first, |parser| parser.string().map(Selector::Name));
         }
         let start = self.integer();
         if !self.eat(b':') {
             let first = start.ok_or("'<number>', <string>, '*', ':', '?'")?;
-            let index = |parser: &mut Self| parser.integer().map(Step::Index).ok_or("'<number>'");
-            return self.union(Step::Index(first), index);
+            let index =
+                |parser: &mut Self| parser.integer().map(Selector::Index).ok_or("'<number>'");
+            return self.union(Selector::Index(first), index);
         }
         let end = self.integer().unwrap_or(i64::MAX);
         let stride = if self.eat(b':') { self.integer().unwrap_or(1) } else { 1 };
         if stride < 1 {
             return Err("a positive step");
         }
-        Ok(Step::Slice { start: start.unwrap_or(0), end, stride: stride as usize })
+        Ok(Selector::Slice { start: start.unwrap_or(0), end, stride: stride as usize })
     }
 
     fn union(
         &mut self,
-        first: Step<'a>,
-        next: impl Fn(&mut Self) -> Result<Step<'a>, Expected>,
-    ) -> Result<Step<'a>, Expected> {
+        first: Selector<'a>,
+        next: impl Fn(&mut Self) -> Result<Selector<'a>, Expected>,
+    ) -> Result<Selector<'a>, Expected> {
         if self.peek() != Some(b',') {
             return Ok(first);
         }
@@ -182,7 +183,7 @@ impl<'a> Parser<'a> {
         while self.eat(b',') {
             all.push(next(self)?);
         }
-        Ok(Step::Union(all))
+        Ok(Selector::Union(all))
     }
 
     fn condition(&mut self) -> Result<Condition<'a>, Expected> {

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use super::number::Number;
 use super::packed::Kind;
-use super::path::{Condition, Operator, Path, Step, Term};
+use super::path::{Condition, Operator, Path, Selector, Term};
 use super::pattern::Pattern;
 use super::value::{Entry, Json};
 use crate::command::Error;
@@ -288,7 +288,7 @@ struct Search<'b, 'a> {
 impl<'a> Search<'_, 'a> {
     fn walk(
         &self,
-        steps: &[Step<'_>],
+        steps: &[Selector<'_>],
         json: Json<'a>,
         trail: &Trail<'_>,
         visit: &mut Visit<'_, 'a>,
@@ -308,13 +308,15 @@ impl<'a> Search<'_, 'a> {
         };
         let mut enter = |entry: Entry<'a>| self.walk(rest, entry.value, &below(&entry), visit);
         match step {
-            Step::Name(_) | Step::Index(_) => self.child(step, json)?.map_or(Ok(false), enter),
-            Step::Union(all) => any(all.iter(), |one| {
+            Selector::Name(_) | Selector::Index(_) => {
+                self.child(step, json)?.map_or(Ok(false), enter)
+            }
+            Selector::Union(all) => any(all.iter(), |one| {
                 self.budget.spend(1)?;
                 self.child(one, json)?.map_or(Ok(false), &mut enter)
             }),
-            Step::Slice { .. } if json.kind() != Kind::Array => Ok(false),
-            Step::Slice { start, end, stride } => {
+            Selector::Slice { .. } if json.kind() != Kind::Array => Ok(false),
+            Selector::Slice { start, end, stride } => {
                 self.budget.spend(2 * LOOKUP_STEPS)?;
                 let len = json.len();
                 let range = clamp(*start, len)..clamp(*end, len);
@@ -326,20 +328,20 @@ impl<'a> Search<'_, 'a> {
                     enter(entry)
                 })
             }
-            Step::Wildcard => any(json.entries(), enter),
-            Step::Filter(condition) => any(json.entries(), |entry| {
+            Selector::Wildcard => any(json.entries(), enter),
+            Selector::Filter(condition) => any(json.entries(), |entry| {
                 Ok(self.holds(condition, entry.value, &below(&entry))? && enter(entry)?)
             }),
-            Step::Descent => Ok(self.walk(rest, json, trail, visit)?
+            Selector::Descent => Ok(self.walk(rest, json, trail, visit)?
                 || any(json.entries(), |one| self.walk(steps, one.value, &below(&one), visit))?),
         }
     }
 
     #[inline]
-    fn child(&self, step: &Step<'_>, json: Json<'a>) -> Result<Option<Entry<'a>>, Error> {
+    fn child(&self, step: &Selector<'_>, json: Json<'a>) -> Result<Option<Entry<'a>>, Error> {
         match *step {
-            Step::Name(ref name) => self.budget.member(json, name),
-            Step::Index(index) if json.kind() == Kind::Array => {
+            Selector::Name(ref name) => self.budget.member(json, name),
+            Selector::Index(index) if json.kind() == Kind::Array => {
                 self.budget.spend(LOOKUP_STEPS)?;
                 Ok(json.entry(if index < 0 { clamp(index, json.len()) } else { index as usize }))
             }

@@ -41,7 +41,7 @@ enum Operator {
 
 /// An operation on a stack of values.
 #[derive(Debug)]
-enum Step<'a> {
+enum Instruction<'a> {
     Constant(Value<'a>),
     /// An index into [`Filter::fields`].
     Field(usize),
@@ -52,7 +52,7 @@ enum Step<'a> {
 #[derive(Debug)]
 pub(super) struct Filter<'a> {
     /// In postfix order.
-    steps: Vec<Step<'a>>,
+    steps: Vec<Instruction<'a>>,
     /// Each name once.
     fields: Vec<&'a [u8]>,
     work_left: Work,
@@ -96,10 +96,10 @@ impl<'a> Filter<'a> {
         let mut stack: Vec<Cow<'_, Value<'_>>> = Vec::new();
         for step in &self.steps {
             let result = match step {
-                Step::Constant(value) => Cow::Borrowed(value),
-                Step::Field(at) => Cow::Borrowed(fields.get(*at)?),
-                Step::Not => Cow::Owned(Value::Number((!is_true(&*stack.pop()?)).into())),
-                Step::Binary(operator) => {
+                Instruction::Constant(value) => Cow::Borrowed(value),
+                Instruction::Field(at) => Cow::Borrowed(fields.get(*at)?),
+                Instruction::Not => Cow::Owned(Value::Number((!is_true(&*stack.pop()?)).into())),
+                Instruction::Binary(operator) => {
                     let (right, left) = (stack.pop()?, stack.pop()?);
                     work.spend(operator.cost(&left, &right))?;
                     Cow::Owned(Value::Number(operator.apply(&left, &right)))

@@ -23,14 +23,14 @@ pub fn keys(path: &str) -> Vec<&str> {
     path.trim_start_matches('.').split('.').filter(|key| !key.is_empty()).collect()
 }
 
-enum Step {
+enum Selector {
     Key(String),
     Index(usize),
     All,
     Where(String, String),
 }
 
-fn split(rest: &str) -> Option<(Step, &str)> {
+fn split(rest: &str) -> Option<(Selector, &str)> {
     if let Some(after) = rest.strip_prefix('[') {
         let end = after.find(']')?;
         let (inside, after) = (after.get(..end)?, after.get(end + 1..)?);
@@ -39,23 +39,23 @@ fn split(rest: &str) -> Option<(Step, &str)> {
     let name = rest.strip_prefix('.').unwrap_or(rest);
     let end = name.find(['.', '[']).unwrap_or(name.len());
     let step = match name.get(..end)? {
-        "*" => Step::All,
-        key => Step::Key(key.to_owned()),
+        "*" => Selector::All,
+        key => Selector::Key(key.to_owned()),
     };
     Some((step, name.get(end..)?))
 }
 
-fn bracket(inside: &str) -> Option<Step> {
+fn bracket(inside: &str) -> Option<Selector> {
     if inside == "*" {
-        return Some(Step::All);
+        return Some(Selector::All);
     }
     if let Some(filter) = inside.strip_prefix("?(@.").and_then(|f| f.strip_suffix(')')) {
         let (key, value) = filter.split_once("==")?;
-        return Some(Step::Where(key.trim().to_owned(), unquote(value.trim())));
+        return Some(Selector::Where(key.trim().to_owned(), unquote(value.trim())));
     }
     match inside.parse() {
-        Ok(index) => Some(Step::Index(index)),
-        Err(_) => Some(Step::Key(unquote(inside))),
+        Ok(index) => Some(Selector::Index(index)),
+        Err(_) => Some(Selector::Key(unquote(inside))),
     }
 }
 
@@ -63,13 +63,13 @@ fn unquote(text: &str) -> String {
     text.trim_matches(['\'', '"']).to_owned()
 }
 
-fn walk<'a>(value: &'a Value, step: &Step) -> Vec<&'a Value> {
+fn walk<'a>(value: &'a Value, step: &Selector) -> Vec<&'a Value> {
     let list = || value.as_array().map_or(&[][..], Vec::as_slice);
     match step {
-        Step::Key(key) => value.get(key).into_iter().collect(),
-        Step::Index(index) => list().get(*index).into_iter().collect(),
-        Step::All => list().iter().collect(),
-        Step::Where(key, wanted) => list()
+        Selector::Key(key) => value.get(key).into_iter().collect(),
+        Selector::Index(index) => list().get(*index).into_iter().collect(),
+        Selector::All => list().iter().collect(),
+        Selector::Where(key, wanted) => list()
             .iter()
             .filter(|item| item.get(key).and_then(Value::as_str) == Some(wanted))
             .collect(),

@@ -16,7 +16,7 @@ use crate::json::Document;
 use crate::json::number::Precision;
 use crate::json::packed::Kind;
 use crate::json::parse::Parsed;
-use crate::json::path::{Path, Step};
+use crate::json::path::{Path, Selector};
 use crate::json::select::Budget;
 use crate::json::value::{Json, Value};
 use crate::keyspace::Keyspace;
@@ -68,7 +68,7 @@ impl Plan {
         if mode == Mode::OnlyNew && path.first(root.json(), budget)?.is_some() {
             return Ok(Self { targets, new_name: None });
         }
-        let Some(Step::Name(name)) = path.steps.pop() else {
+        let Some(Selector::Name(name)) = path.steps.pop() else {
             return Err(Error::new("ERR array index out of range"));
         };
         let is_object = |json: Json<'_>| Ok((json.kind() == Kind::Object).then_some(0));

@@ -2,7 +2,7 @@
 
 use std::iter::Peekable;
 
-use super::{Operator, Step};
+use super::{Instruction, Operator};
 use crate::command::Error;
 use crate::vector_set::arguments::parse_like_c;
 use crate::vector_set::attributes::{Scanner, Value};
@@ -47,7 +47,7 @@ enum Token<'a> {
 }
 
 /// The steps, and the names of the fields that they use.
-pub(super) fn parse(text: &[u8]) -> Result<(Vec<Step<'_>>, Vec<&[u8]>), Error> {
+pub(super) fn parse(text: &[u8]) -> Result<(Vec<Instruction<'_>>, Vec<&[u8]>), Error> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(too_large(TEXT_BYTES_MAX, "bytes"));
     }
@@ -131,7 +131,7 @@ fn tuple<'a>(rest: &mut Scanner<'a>) -> Option<Value<'a>> {
 struct Parser<'a> {
     text: &'a [u8],
     tokens: Peekable<std::vec::IntoIter<Token<'a>>>,
-    steps: Vec<Step<'a>>,
+    steps: Vec<Instruction<'a>>,
     fields: Vec<&'a [u8]>,
 }
 
@@ -148,14 +148,14 @@ impl Parser<'_> {
             self.tokens.next();
             // Only a power groups from the right.
             self.expression(binding + u8::from(operator != Operator::Power), depth + 1)?;
-            self.steps.push(Step::Binary(operator));
+            self.steps.push(Instruction::Binary(operator));
         }
         Ok(())
     }
 
     fn operand(&mut self, depth: usize) -> Result<(), Error> {
         let step = match self.tokens.next() {
-            Some(Token::Constant(value)) => Step::Constant(value),
+            Some(Token::Constant(value)) => Instruction::Constant(value),
             Some(Token::Field(name)) => {
                 let known = self.fields.iter().position(|known| *known == name);
                 let at = known.unwrap_or(self.fields.len());
@@ -163,9 +163,9 @@ impl Parser<'_> {
                     return Err(too_large(FIELDS_MAX, "different fields"));
                 }
                 self.fields.extend(known.is_none().then_some(name));
-                Step::Field(at)
+                Instruction::Field(at)
             }
-            Some(Token::Not) => self.expression(NOT_BINDING, depth).map(|()| Step::Not)?,
+            Some(Token::Not) => self.expression(NOT_BINDING, depth).map(|()| Instruction::Not)?,
             Some(Token::Open) => {
                 self.expression(0, depth)?;
                 let close = self.tokens.next_if(|token| matches!(token, Token::Close));
