@@ -29,66 +29,46 @@ pub const COMMANDS: &[Command] = &[Command {
     ..Command::BLANK
 }];
 
-/// A section: its name, whether it is shown by default, and the function that writes it.
-struct Section {
-    name: &'static str,
-    title: &'static str,
-    default: bool,
-    write: fn(&mut Core, &mut String),
-}
+/// A section's title, and the function that writes it.
+type Section = (&'static str, fn(&mut Core, &mut String));
 
 const SECTIONS: &[Section] = &[
-    Section { name: "server", title: "Server", default: true, write: server },
-    Section { name: "clients", title: "Clients", default: true, write: clients },
-    Section { name: "memory", title: "Memory", default: true, write: memory::write },
-    Section {
-        name: "persistence",
-        title: "Persistence",
-        default: true,
-        write: |core, out| persistence::append_info(core, out),
-    },
-    Section { name: "stats", title: "Stats", default: true, write: stats::write },
-    Section {
-        name: "replication",
-        title: "Replication",
-        default: true,
-        write: |core, out| replication::append_info(core, out),
-    },
-    Section { name: "cpu", title: "CPU", default: true, write: cpu },
-    Section { name: "modules", title: "Modules", default: true, write: modules },
-    Section { name: "search", title: "Search", default: false, write: search::append_info },
-    Section { name: "commandstats", title: "Commandstats", default: false, write: stats::commands },
-    Section { name: "errorstats", title: "Errorstats", default: true, write: stats::errors },
-    Section {
-        name: "latencystats",
-        title: "Latencystats",
-        default: false,
-        write: stats::latencies,
-    },
-    Section { name: "cluster", title: "Cluster", default: true, write: cluster },
-    Section { name: "keyspace", title: "Keyspace", default: true, write: keyspace },
+    ("Server", |core, out| server(core, out)),
+    ("Clients", |core, out| clients(core, out)),
+    ("Memory", memory::write),
+    ("Persistence", |core, out| persistence::append_info(core, out)),
+    ("Stats", |core, out| stats::write(core, out)),
+    ("Replication", |core, out| replication::append_info(core, out)),
+    ("CPU", |_, out| cpu(out)),
+    ("Modules", |_, out| modules(out)),
+    ("Search", search::append_info),
+    ("Commandstats", |core, out| stats::commands(core, out)),
+    ("Errorstats", |core, out| stats::errors(core, out)),
+    ("Latencystats", |core, out| stats::latencies(core, out)),
+    ("Cluster", |core, out| cluster(core, out)),
+    ("Keyspace", |core, out| keyspace(core, out)),
 ];
+const NOT_BY_DEFAULT: [&str; 3] = ["Search", "Commandstats", "Latencystats"];
 
 fn info(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let asked = args.get(1..).unwrap_or_default();
     let is_asked = |name: &str| asked.iter().any(|arg| arg.eq_ignore_ascii_case(name.as_bytes()));
     let by_default = asked.is_empty() || is_asked("default");
     let all = is_asked("all") || is_asked("everything");
-    let wanted =
-        |section: &Section| all || (by_default && section.default) || is_asked(section.name);
+    let wanted = |title| all || (by_default && !NOT_BY_DEFAULT.contains(&title)) || is_asked(title);
     let mut text = String::new();
-    for section in SECTIONS.iter().filter(|section| wanted(section)) {
+    for (title, append) in SECTIONS.iter().filter(|(title, _)| wanted(*title)) {
         if !text.is_empty() {
             text.push_str("\r\n");
         }
-        let _ = write!(text, "# {}\r\n", section.title);
-        (section.write)(ctx.core, &mut text);
+        let _ = write!(text, "# {title}\r\n");
+        append(ctx.core, &mut text);
     }
     ctx.reply.verbatim(*b"txt", text.as_bytes());
     Ok(Outcome::Done)
 }
 
-fn modules(_: &mut Core, out: &mut String) {
+fn modules(out: &mut String) {
     for module in super::types::modules() {
         let _ = write!(
             out,
@@ -106,7 +86,7 @@ pub(super) fn lru_clock(at_ms: i64) -> i64 {
     (at_ms / 1000) & LRU_CLOCK_MAX
 }
 
-fn server(core: &mut Core, out: &mut String) {
+fn server(core: &Core, out: &mut String) {
     let shared = &core.shared;
     let uptime_s = (core.now_ms as u64).saturating_sub(shared.started_ms) / 1000;
     let mode = if core.is_sharded() && !core.answers_stream() { "cluster" } else { "standalone" };
@@ -146,7 +126,7 @@ fn server(core: &mut Core, out: &mut String) {
     }
 }
 
-fn clients(core: &mut Core, out: &mut String) {
+fn clients(core: &Core, out: &mut String) {
     let (input, output) = core.clients.iter().fold((0, 0), |(input, output), client| {
         (client.input_peak.max(input), client.output.peak_bytes().max(output))
     });
@@ -202,7 +182,7 @@ fn processor_times(file: &str) -> [f64; 4] {
     seconds
 }
 
-fn cpu(_: &mut Core, out: &mut String) {
+fn cpu(out: &mut String) {
     let own = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
     let [user, system, child_user, child_system] = processor_times("/proc/self/stat");
     let [core_user, core_system, ..] = processor_times("/proc/thread-self/stat");
@@ -220,12 +200,12 @@ fn cpu(_: &mut Core, out: &mut String) {
     );
 }
 
-fn cluster(core: &mut Core, out: &mut String) {
+fn cluster(core: &Core, out: &mut String) {
     let is_enabled = core.is_sharded() && !core.answers_stream();
     let _ = write!(out, "cluster_enabled:{}\r\n", u8::from(is_enabled));
 }
 
-fn keyspace(core: &mut Core, out: &mut String) {
+fn keyspace(core: &Core, out: &mut String) {
     for db in 0..core.store.config().databases {
         let keys = core.store.visible_len(db);
         if keys > 0 {

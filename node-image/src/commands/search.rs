@@ -105,7 +105,7 @@ pub(super) fn answer(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     if request.is_for_cursor() {
         jobs::use_cursor(ctx.core, request, token);
     } else {
-        jobs::enqueue(ctx.core, Task::new(request, false, Asker::Client(token)));
+        jobs::enqueue(&mut ctx.core.search, Task::new(request, false, Asker::Client(token)));
     }
     Ok(Outcome::Promised(token))
 }

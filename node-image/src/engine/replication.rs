@@ -416,7 +416,7 @@ pub(crate) fn append_filler(core: &mut Core, request: &[u8]) {
 pub fn on_client_closed(core: &mut Core, id: ClientId) {
     feed::on_client_closed(core, id);
     core.replication.waits.forget(id);
-    standby::on_client_closed(core, id);
+    standby::on_client_closed(&mut core.replication.standby, id);
 }
 
 /// Reports to the bus thread once the applied offset reaches `offset`.

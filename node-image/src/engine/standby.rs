@@ -161,8 +161,8 @@ pub(crate) fn on_routing(core: &mut Core) {
     refresh(core);
 }
 
-pub(crate) fn on_client_closed(core: &mut Core, id: ClientId) {
-    core.replication.standby.staged.take_if(|(client, _)| *client == id);
+pub(crate) fn on_client_closed(standby: &mut Standby, id: ClientId) {
+    standby.staged.take_if(|(client, _)| *client == id);
 }
 
 /// Whether this node may add a note to its log now.

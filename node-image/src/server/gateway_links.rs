@@ -29,7 +29,7 @@ pub(super) fn read(core: &mut Core, index: usize, ends: bool) {
 pub(super) fn read_unread(core: &mut Core) {
     link::adopt_new(core);
     for index in 0..core.gateways.link_count() {
-        if input::is_unread(core, index) {
+        if input::is_unread(&mut core.gateways, index) {
             read(core, index, true);
         }
     }

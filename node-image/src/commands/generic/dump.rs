@@ -135,7 +135,7 @@ pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     }
     let value = decode(ctx, key, payload)?;
     if ctx.core.is_sharded() && args[0].eq_ignore_ascii_case(b"restore-asking") {
-        crate::engine::search::definitions::on_moved_keys(ctx.core);
+        crate::engine::search::definitions::on_moved_keys(&mut ctx.core.search);
     }
     let is_object = matches!(value, Value::Object(_));
     if is_object {

@@ -29,7 +29,7 @@ fn traffic(core: &Core, out: &mut String) {
     }
 }
 
-pub(super) fn write(core: &mut Core, out: &mut String) {
+pub(super) fn write(core: &Core, out: &mut String) {
     traffic(core, out);
     let stats = &core.shared.stats;
     let exceeded_ms = core.memory.exceeded_since_ms.map_or(0, |since_ms| core.now_ms - since_ms);
@@ -91,7 +91,7 @@ fn append(out: &mut String, lines: &[(&str, u64)]) {
     }
 }
 
-pub(super) fn commands(core: &mut Core, out: &mut String) {
+pub(super) fn commands(core: &Core, out: &mut String) {
     for (command, count) in core.observed.commands() {
         let per_call = count.nanos as f64 / 1000.0 / count.calls.max(1) as f64;
         let _ = write!(
@@ -107,13 +107,13 @@ pub(super) fn commands(core: &mut Core, out: &mut String) {
     }
 }
 
-pub(super) fn errors(core: &mut Core, out: &mut String) {
+pub(super) fn errors(core: &Core, out: &mut String) {
     for (code, count) in core.observed.errors() {
         let _ = write!(out, "errorstat_{code}:count={count}\r\n");
     }
 }
 
-pub(super) fn latencies(core: &mut Core, out: &mut String) {
+pub(super) fn latencies(core: &Core, out: &mut String) {
     let percents: Vec<f64> = core
         .config
         .text(Name::LatencyTrackingInfoPercentiles)

@@ -271,7 +271,7 @@ fn run_again(core: &mut Core, id: ClientId) -> bool {
     if let Some(client) = core.clients.get_mut(id) {
         client.commands += 1;
     }
-    blocking::on_unblock(core, id);
+    blocking::on_unblock(&mut core.clients, id);
     core.blocked.remove(id, db, &blocked.block.keys, blocked.block.deadline_ms);
     core.to_resume.push(id);
     true
@@ -306,7 +306,7 @@ pub fn unblock(core: &mut Core, id: ClientId, error: Option<&CommandError>) -> b
     let Some(blocked) = client.blocked.take() else { return false };
     client.commands += 1;
     core.blocked.remove(id, blocked.db, &blocked.block.keys, blocked.block.deadline_ms);
-    blocking::on_unblock(core, id);
+    blocking::on_unblock(&mut core.clients, id);
     let mut reply = open_reply(core, id);
     let mark = reply.mark();
     let count = core.observed.of(blocked.command);

@@ -12,7 +12,7 @@ use holdfast_wire::gateway::{Frame, PAYLOAD_BYTES_MAX};
 use holdfast_wire::resp::request;
 
 use crate::base::clock::unix_ms;
-use crate::engine::clients::{Blocked, ClientId};
+use crate::engine::clients::{Blocked, ClientId, Clients};
 use crate::engine::core::Core;
 
 /// The blocked command of a stream.
@@ -32,18 +32,18 @@ impl Wait {
     }
 }
 
-fn wait_of(core: &mut Core, id: ClientId) -> Option<&mut Wait> {
-    Some(&mut core.clients.get_mut(id)?.stream.as_mut()?.wait)
+fn wait_of(clients: &mut Clients, id: ClientId) -> Option<&mut Wait> {
+    Some(&mut clients.get_mut(id)?.stream.as_mut()?.wait)
 }
 
-pub(super) fn set_timeout(core: &mut Core, id: ClientId, timeout_ms: u64) {
-    wait_of(core, id).into_iter().for_each(|wait| wait.timeout_ms = Some(timeout_ms));
+pub(super) fn set_timeout(clients: &mut Clients, id: ClientId, timeout_ms: u64) {
+    wait_of(clients, id).into_iter().for_each(|wait| wait.timeout_ms = Some(timeout_ms));
 }
 
 /// A client's request is about to block, with the arguments in `blocked`.
 pub(crate) fn on_block(core: &mut Core, id: ClientId, blocked: &mut Blocked, request: &[&[u8]]) {
     let now_ms = core.now_ms;
-    let Some(wait) = wait_of(core, id) else { return };
+    let Some(wait) = wait_of(&mut core.clients, id) else { return };
     if let Some(timeout_ms) = wait.timeout_ms {
         blocked.block.deadline_ms =
             (timeout_ms > 0).then(|| now_ms.saturating_add_unsigned(timeout_ms));
@@ -57,8 +57,8 @@ pub(crate) fn on_block(core: &mut Core, id: ClientId, blocked: &mut Blocked, req
 }
 
 /// A client's blocked command has its reply.
-pub(crate) fn on_unblock(core: &mut Core, id: ClientId) {
-    if let Some(wait) = wait_of(core, id) {
+pub(crate) fn on_unblock(clients: &mut Clients, id: ClientId) {
+    if let Some(wait) = wait_of(clients, id) {
         (wait.current, wait.is_announced) = (None, false);
     }
 }

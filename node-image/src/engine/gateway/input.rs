@@ -21,8 +21,8 @@ pub(crate) fn read(core: &mut Core, index: usize, ends: bool) -> bool {
 }
 
 /// Whether a link must be read without an event.
-pub(crate) fn is_unread(core: &mut Core, index: usize) -> bool {
-    core.gateways.link(Some(index)).is_some_and(|link| link.is_unread)
+pub(crate) fn is_unread(gateways: &mut super::Gateways, index: usize) -> bool {
+    gateways.link(Some(index)).is_some_and(|link| link.is_unread)
 }
 
 /// Handles frames until one gives a client something to do, and returns that client.
@@ -52,7 +52,9 @@ pub(crate) fn next_client(core: &mut Core, index: usize) -> Option<ClientId> {
                 find(stream).into_iter().for_each(|id| add_credit(core, id, bytes));
             }
             Frame::Timeout(stream, ms) => {
-                find(stream).into_iter().for_each(|id| blocking::set_timeout(core, id, ms));
+                find(stream)
+                    .into_iter()
+                    .for_each(|id| blocking::set_timeout(&mut core.clients, id, ms));
             }
             Frame::Fence(stream, number) => {
                 find(stream).into_iter().for_each(|id| listeners::mark_fence(core, id, number));

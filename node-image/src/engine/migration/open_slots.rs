@@ -69,7 +69,7 @@ fn discard_stale_keys(core: &mut Core) {
 }
 
 /// Keeps nodes.conf up to date for [`discard_stale_keys`].
-fn record_misplaced(core: &mut Core) {
+fn record_misplaced(core: &Core) {
     let slots = misplaced(core, &SlotSet::full());
     if slots != core.routing.transit.misplaced {
         let command = ClusterCommand::Transit { slots, change: TransitChange::Misplaced };

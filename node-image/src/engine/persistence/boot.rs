@@ -332,7 +332,7 @@ fn take(core: &mut Core, loaded: Loaded, over: LoadTarget) -> Result<(), ItemErr
             if let Some(loaded) = ledger::from_aux(&key, &value) {
                 ledger::replace(core, loaded);
             }
-            definitions::load_aux(core, &key, &value)
+            definitions::load_aux(&mut core.search, &key, &value)
                 .map_err(|error| ItemError::Search(error.0))?;
         }
     }

@@ -76,9 +76,9 @@ pub(crate) fn replace(core: &mut Core, origin: Origin, catalog: Catalog) {
 }
 
 /// Takes the definitions that an auxiliary field of a snapshot has, if any.
-pub(crate) fn load_aux(core: &mut Core, key: &[u8], value: &[u8]) -> Result<(), Error> {
+pub(crate) fn load_aux(search: &mut super::Search, key: &[u8], value: &[u8]) -> Result<(), Error> {
     if let Some(catalog) = read_aux(key, value) {
-        core.search.indexes.catalog_mut().merge(&catalog?);
+        search.indexes.catalog_mut().merge(&catalog?);
     }
     Ok(())
 }
@@ -129,8 +129,8 @@ pub(crate) fn on_routing(core: &mut Core, before: &SlotMap) {
 }
 
 /// Keys have come from another node, which no client has just written.
-pub(crate) fn on_moved_keys(core: &mut Core) {
-    core.search.indexes.note_moved_keys();
+pub(crate) fn on_moved_keys(search: &mut super::Search) {
+    search.indexes.note_moved_keys();
 }
 
 /// Spreads the catalog after it or the set of primaries has changed. That is the job of the owner

@@ -147,9 +147,9 @@ pub(super) fn served(core: &Core, reads_copy: bool) -> Result<SlotSet, &'static 
 }
 
 /// Answers a request, beginning at the end of this turn.
-pub(crate) fn enqueue(core: &mut Core, task: Task) {
-    core.search.jobs.is_inbox_used = true;
-    let _ = core.search.jobs.inbox.0.send(task);
+pub(crate) fn enqueue(search: &mut super::Search, task: Task) {
+    search.jobs.is_inbox_used = true;
+    let _ = search.jobs.inbox.0.send(task);
 }
 
 fn begin(core: &mut Core, task: Task) {

@@ -16,7 +16,7 @@ use super::{ledger, term};
 use crate::base::effect_log::Unit;
 use crate::base::error_reply::ReplyKind;
 use crate::config::Name;
-use crate::engine::clients::ClientId;
+use crate::engine::clients::{ClientId, Clients};
 use crate::engine::core::Core;
 use crate::engine::databases;
 use crate::engine::dispatch::context::Origin;
@@ -99,9 +99,9 @@ pub(crate) fn apply(
     let input = whole.as_deref().unwrap_or(rest);
     check(core, advance, input.len())?;
     core.migrations.bootstrap = None;
-    definitions::on_moved_keys(core);
+    definitions::on_moved_keys(&mut core.search);
     let mut run = Run::new(client, advance);
-    run.select(core, 0);
+    run.select(&mut core.clients, 0);
     core.store.set_expiry_rule(ExpiryRule::Ignore);
     core.replication.standby.is_repeating = advance.to.iter().all(|(_, to)| !to.is_partial);
     let mut at = 0;
@@ -150,8 +150,8 @@ impl Run {
         Self { client, slots, unit, positions, failed, failure: None }
     }
 
-    fn select(&self, core: &mut Core, db: usize) {
-        if let Some(client) = core.clients.get_mut(self.client) {
+    fn select(&self, clients: &mut Clients, db: usize) {
+        if let Some(client) = clients.get_mut(self.client) {
             client.db = db;
         }
     }
@@ -169,10 +169,10 @@ impl Run {
             let slots = SlotSet::from_bytes(bitmap).unwrap_or_default().intersection(&self.slots);
             let wanted = databases::filled(core).filter(|one| *one == db || !all.is_empty());
             for one in wanted.collect::<Vec<_>>() {
-                self.select(core, one);
+                self.select(&mut core.clients, one);
                 self.flush(core, one, &slots);
             }
-            return self.select(core, db);
+            return self.select(&mut core.clients, db);
         }
         let (mut is_write, mut used, own) = (false, None, &core.replication.standby.slots);
         let is = |name: &[u8]| args.first().is_some_and(|first| first.eq_ignore_ascii_case(name));
