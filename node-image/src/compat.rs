@@ -8,6 +8,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod notify;
+mod unused;
 
 pub(crate) mod root {
     pub use crate::base::{clock, effect_log, stats};
@@ -164,7 +165,12 @@ pub(crate) mod config_file {
     pub use crate::compat::wrappers::from_args;
 }
 
+pub(crate) mod acl {
+    pub use super::unused::{refusal, refusal_in_script};
+}
+
 pub(crate) mod disk {
+    pub use super::unused::{start, start_keeper};
     pub use crate::base::durable;
     pub use crate::disk::snapshot_format as form;
     pub use crate::engine::persistence::disk_events::on_message;

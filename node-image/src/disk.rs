@@ -22,7 +22,7 @@ pub mod nodes_conf;
 mod page_cache;
 pub mod snapshot_format;
 pub mod spool;
-mod start;
+pub(crate) mod start;
 pub mod status;
 pub mod thread;
 
@@ -35,7 +35,6 @@ use aof_files::{AofNames, AofSet};
 use batch_writer::Batch;
 
 pub(crate) use start::start_all;
-pub use start::{start, start_keeper};
 
 #[doc(hidden)]
 pub use crate::compat::disk::*;

@@ -27,7 +27,6 @@ pub(crate) enum ReplyKind {
     /// An argument or a payload that the node does not understand.
     UnknownForm,
     UnknownDatabase,
-    MalformedSearch,
     NoLibrary,
     NameTaken,
     /// A migration's target has not claimed the slots.
@@ -56,7 +55,6 @@ const STARTS: &[(ReplyKind, &[&str])] = &[
     (ReplyKind::UnknownForm, &["ERR syntax error", "ERR unsupported unit provided"]),
     (ReplyKind::UnknownForm, &["ERR DUMP payload version", "ERR Bad data format"]),
     (ReplyKind::UnknownDatabase, &["ERR DB index is out of range"]),
-    (ReplyKind::MalformedSearch, &["ERR Malformed"]),
     (ReplyKind::NoLibrary, &["ERR Library not found"]),
     (ReplyKind::ClaimRefused, &["NOTNOW"]),
     (ReplyKind::ClaimOpen, &["UNSURE"]),

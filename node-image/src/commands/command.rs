@@ -11,6 +11,7 @@ use super::client::write_help;
 use super::{
     Categories, Command, CommandError, Ctx, Flags, Group, KeySpec, Outcome, manual, table,
 };
+use crate::engine::acl::commands::full_name;
 use crate::engine::dispatch::spec::{Begin, Find, KeyUse};
 use crate::engine::dispatch::{command_table, keys};
 
@@ -135,13 +136,6 @@ fn info(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         }
     }
     Ok(Outcome::Done)
-}
-
-fn full_name(command: &Command) -> String {
-    match command_table::full_name(command) {
-        ("", name) => name.to_owned(),
-        (container, name) => format!("{container}|{name}"),
-    }
 }
 
 /// First key, last key and step, for clients that know no key specifications.

@@ -70,9 +70,7 @@ static ENTRIES: LazyLock<Vec<Option<Definition>>> = LazyLock::new(|| {
 });
 
 fn run(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let Some(&Some((_, command))) = ENTRIES.get(ctx.command.place) else {
-        return Err(CommandError::SYNTAX);
-    };
+    let command = ENTRIES.get(ctx.command.place).copied().flatten().ok_or(CommandError::SYNTAX)?.1;
     if command.access != Access::Read {
         features::check_types(ctx)?;
     }

@@ -1,7 +1,5 @@
 //! The released classes of keyspace events, which lack that of arrays.
 
-use crate::engine::core::Core;
-use crate::engine::dispatch::context::Ctx;
 use crate::engine::keyspace::notify::{Class, Events};
 
 macro_rules! released {
@@ -26,14 +24,14 @@ impl Events {
 }
 
 #[deprecated]
-impl Core {
+impl crate::engine::core::Core {
     pub fn notify(&mut self, db: usize, class: EventClass, event: &str, key: &[u8]) {
         self.emit(db, current(class), event, key);
     }
 }
 
 #[deprecated]
-impl Ctx<'_> {
+impl crate::commands::Ctx<'_> {
     pub fn notify(&mut self, class: EventClass, event: &str, key: &[u8]) {
         self.emit(current(class), event, key);
     }

@@ -29,12 +29,7 @@ pub(crate) fn start_all(
 }
 
 /// Starts the writer of nodes.conf, when this is a node of a cluster.
-pub fn start_keeper(config: &Config, bus: Outbox<ToBus>) -> io::Result<Outbox<ToNodesConf>> {
-    start_nodes_conf_with(config, bus, Arc::default())
-}
-
-/// The same, with the status that its faults are reported to.
-fn start_nodes_conf_with(
+pub(crate) fn start_nodes_conf_with(
     config: &Config,
     bus: Outbox<ToBus>,
     status: Arc<DiskStatus>,
@@ -47,27 +42,8 @@ fn start_nodes_conf_with(
     Ok(to_nodes_conf)
 }
 
-/// Starts the disk thread. It also sends messages to itself, so another thread forwards `requests`.
-pub fn start(
-    config: &Arc<Config>,
-    requests: Receiver<ToDisk>,
-    core: Outbox<ToCore>,
-    bus: Outbox<ToBus>,
-    conf_writer: Outbox<ToNodesConf>,
-    waiting_bytes: Arc<Gauge>,
-) -> io::Result<()> {
-    let (own, inbox) = mailbox(None);
-    start_with(config, (own.clone(), inbox), core, bus, conf_writer, waiting_bytes)?;
-    let forward = move || {
-        for request in requests {
-            own.send(request);
-        }
-    };
-    std::thread::Builder::new().name("to-disk".into()).spawn(forward).map(drop)
-}
-
 /// Starts the disk thread on both ends of its mailbox.
-fn start_with(
+pub(crate) fn start_with(
     config: &Arc<Config>,
     (own, inbox): (Outbox<ToDisk>, Receiver<ToDisk>),
     core: Outbox<ToCore>,

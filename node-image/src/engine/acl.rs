@@ -39,8 +39,9 @@ use crate::engine::dispatch::spec::Command;
 use crate::engine::gateway::permissions;
 use crate::messages::reply::CommandError;
 
+pub use crate::compat::acl::*;
+pub use denial::refusal_at_exec;
 pub(crate) use denial::{explain, refusal_for};
-pub use denial::{refusal, refusal_at_exec, refusal_in_script};
 pub(crate) use file::from_rules;
 pub use file::{FileError, load, load_at_start, save};
 pub use log::{AclLog, Entry};

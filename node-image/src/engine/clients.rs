@@ -104,11 +104,6 @@ impl Multi {
         }
         self.queued.push((command, args));
     }
-
-    /// True when a queued command may write.
-    pub fn writes(&self) -> bool {
-        self.some_have & Flags::WRITE.0 != 0
-    }
 }
 
 /// A command that waits for keys.

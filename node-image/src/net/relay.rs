@@ -140,10 +140,11 @@ impl Flow {
 }
 
 /// Writes what the kernel accepts, and returns how much that is.
-fn write_some(mut socket: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
+pub(crate) fn write_some(mut socket: impl Write, bytes: &[u8]) -> io::Result<usize> {
     let mut written = 0;
     while let Some(rest) = bytes.get(written..).filter(|rest| !rest.is_empty()) {
         match socket.write(rest) {
+            Ok(0) => break,
             Ok(count) => written += count,
             Err(error) if error.kind() == ErrorKind::WouldBlock => break,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}

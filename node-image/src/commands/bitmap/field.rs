@@ -11,7 +11,7 @@ use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::Class;
 
 /// One subcommand.
-struct Step {
+struct FieldOp {
     kind: FieldType,
     at: u64,
     what: What,
@@ -23,7 +23,7 @@ enum What {
     Add(i64, Overflow),
 }
 
-impl Step {
+impl FieldOp {
     fn writes(&self) -> bool {
         !matches!(self.what, What::Get)
     }
@@ -44,7 +44,7 @@ pub(super) fn bitfield_keys(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)
     args.len() > 1
 }
 
-fn parse(ctx: &Ctx<'_>, args: &[&[u8]]) -> Result<Vec<Step>, CommandError> {
+fn parse(ctx: &Ctx<'_>, args: &[&[u8]]) -> Result<Vec<FieldOp>, CommandError> {
     let mut steps = Vec::new();
     let mut overflow = Overflow::Wrap;
     let mut rest = args.get(2..).unwrap_or_default();
@@ -57,17 +57,17 @@ fn parse(ctx: &Ctx<'_>, args: &[&[u8]]) -> Result<Vec<Step>, CommandError> {
             }
             [option, kind, at, rest @ ..] if is_keyword(option, "get") => {
                 let (kind, at) = parse_field(ctx, kind, at)?;
-                steps.push(Step { kind, at, what: What::Get });
+                steps.push(FieldOp { kind, at, what: What::Get });
                 rest
             }
             [option, kind, at, value, rest @ ..] if is_keyword(option, "set") => {
                 let (kind, at) = parse_field(ctx, kind, at)?;
-                steps.push(Step { kind, at, what: What::Set(integer(value)?, overflow) });
+                steps.push(FieldOp { kind, at, what: What::Set(integer(value)?, overflow) });
                 rest
             }
             [option, kind, at, by, rest @ ..] if is_keyword(option, "incrby") => {
                 let (kind, at) = parse_field(ctx, kind, at)?;
-                steps.push(Step { kind, at, what: What::Add(integer(by)?, overflow) });
+                steps.push(FieldOp { kind, at, what: What::Add(integer(by)?, overflow) });
                 rest
             }
             _ => return Err(CommandError::SYNTAX),
@@ -103,7 +103,7 @@ fn parse_field(ctx: &Ctx<'_>, kind: &[u8], at: &[u8]) -> Result<(FieldType, u64)
 /// `BITFIELD key [GET type offset | [OVERFLOW how] SET type offset value | ...]`
 pub(super) fn bitfield(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let steps = parse(ctx, args)?;
-    let wanted = steps.iter().filter(|step| step.writes()).map(Step::len_wanted).max();
+    let wanted = steps.iter().filter(|step| step.writes()).map(FieldOp::len_wanted).max();
     match wanted {
         Some(len_wanted) => change(ctx, args[1], &steps, len_wanted),
         None => read(ctx, args[1], &steps),
@@ -113,13 +113,13 @@ pub(super) fn bitfield(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 /// `BITFIELD_RO key [GET type offset ...]`
 pub(super) fn bitfield_ro(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let steps = parse(ctx, args)?;
-    if steps.iter().any(Step::writes) {
+    if steps.iter().any(FieldOp::writes) {
         return Err(CommandError::new("ERR BITFIELD_RO only supports the GET subcommand"));
     }
     read(ctx, args[1], &steps)
 }
 
-fn read(ctx: &mut Ctx<'_>, key: &[u8], steps: &[Step]) -> CommandResult {
+fn read(ctx: &mut Ctx<'_>, key: &[u8], steps: &[FieldOp]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let text = keys.string(key)?.map(StringValue::text);
     let bytes = text.as_deref().unwrap_or_default();
@@ -130,13 +130,13 @@ fn read(ctx: &mut Ctx<'_>, key: &[u8], steps: &[Step]) -> CommandResult {
     DONE
 }
 
-fn change(ctx: &mut Ctx<'_>, key: &[u8], steps: &[Step], len_wanted: usize) -> CommandResult {
+fn change(ctx: &mut Ctx<'_>, key: &[u8], steps: &[FieldOp], len_wanted: usize) -> CommandResult {
     let len = ctx.keys().string(key)?.map_or(0, StringValue::len);
     ctx.reserve_string(key, len, len_wanted)?;
     let mut answers = Vec::with_capacity(steps.len());
     let mut changed = len < len_wanted;
     ctx.keys().change_bytes(key, len_wanted, |bytes| {
-        for Step { kind, at, what } in steps {
+        for FieldOp { kind, at, what } in steps {
             let (written, gives_old) = match *what {
                 What::Get => {
                     answers.push(Some(kind.read(bytes, *at)));

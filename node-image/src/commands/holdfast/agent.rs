@@ -64,15 +64,14 @@ pub(super) fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `HOLDFAST LOAD-DUMP db key`: the payload and the expiry time or -1, even of an expired key.
 pub(super) fn dump(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    /// A string of up to this size is also in the compressor's buffer.
-    const COMPRESSED_BYTES_MAX: usize = 16 << 20;
     acl::check_implied(ctx.core, ctx.client, "dump")?;
     check_closed(ctx.core)?;
     let db = database(ctx, args[2])?;
     if let Some(stored) = ctx.core.store.stored_key(db, args[3]) {
         let (value, mut reservation) = (stored.value(), ctx.reservation());
         if let Value::String(text) = value.as_ref() {
-            reservation.defer(text.len().min(COMPRESSED_BYTES_MAX))?;
+            // A string of up to this size is also in the compressor's buffer.
+            reservation.defer(text.len().min(holdfast_store::internal::COMPRESS_UP_TO_BYTES))?;
         }
         reservation.check_payload(&value, &ctx.core.store.limits(), 1)?;
     }

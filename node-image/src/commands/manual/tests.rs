@@ -2,13 +2,7 @@
 
 use super::*;
 use crate::commands::table;
-
-fn full_name(command: &Command) -> String {
-    match command_table::full_name(command) {
-        ("", name) => name.to_owned(),
-        (container, name) => format!("{container}|{name}"),
-    }
-}
+use crate::engine::acl::commands::full_name;
 
 /// Containers and their subcommands, in the order of the table.
 fn everything() -> impl Iterator<Item = &'static Command> {

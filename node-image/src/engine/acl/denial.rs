@@ -39,11 +39,6 @@ pub(crate) fn refusal_for(
     CommandError::text(format!("{code} {}", explain(&subject, denied, command, &[])))
 }
 
-/// The error for a denied request, without the name of the user.
-pub fn refusal(denied: Denied, command: &Command) -> CommandError {
-    CommandError::text(format!("NOPERM {}", explain("this user", denied, command, &[])))
-}
-
 /// The error for a request that was allowed when queued, but is denied at EXEC.
 pub fn refusal_at_exec(denied: Denied) -> CommandError {
     let reason = match denied {
@@ -58,17 +53,4 @@ pub fn refusal_at_exec(denied: Denied) -> CommandError {
         "NOPERM ACLs rules changed between the moment the transaction was accumulated and the \
          EXEC call. This command is no longer allowed for the following reason: {reason}"
     ))
-}
-
-/// The error for a denied command in a script, without the names of the user and the command.
-pub fn refusal_in_script(denied: Denied) -> CommandError {
-    let reason = match denied {
-        Denied::Database => "can't access this database",
-        Denied::Command => "can't run this command or subcommand",
-        Denied::Key(_) => {
-            "can't access at least one of the keys mentioned in the command arguments"
-        }
-        Denied::Channel(_) => "can't publish to the channel mentioned in the command",
-    };
-    CommandError::text(format!("ERR The user executing the script {reason}"))
 }

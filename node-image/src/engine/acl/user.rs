@@ -163,13 +163,8 @@ impl User {
         Err(nearest)
     }
 
-    /// Whether a request in database 0 may read keys that its arguments do not name (SORT BY).
-    pub fn reads_all_keys(&self, command: &Command, args: &[&[u8]]) -> bool {
-        self.reads_all_keys_in(0, command, args)
-    }
-
     /// The same in any database.
-    pub(super) fn reads_all_keys_in(&self, db: usize, command: &Command, args: &[&[u8]]) -> bool {
+    pub(crate) fn reads_all_keys_in(&self, db: usize, command: &Command, args: &[&[u8]]) -> bool {
         self.selectors()
             .any(|one| one.allows_db(db, command, args) && one.reads_all_keys(command, args))
     }

@@ -277,18 +277,7 @@ impl Core {
         }
     }
 
-    /// Delivers a message to a channel's local subscribers, by name and by pattern. Returns the
-    /// number of deliveries: a client gets the message once for each matching subscription.
-    pub fn deliver(&mut self, channel: &[u8], message: &[u8]) -> usize {
-        self.deliver_from(Publisher::ThisNode, false, channel, message)
-    }
-
-    /// Delivers a message to a shard channel's local subscribers. Returns their number.
-    pub fn deliver_in_shard(&mut self, channel: &[u8], message: &[u8]) -> usize {
-        self.deliver_from(Publisher::ThisNode, true, channel, message)
-    }
-
-    /// [`Core::deliver`] or [`Core::deliver_in_shard`], for a message from any node.
+    /// Delivers a message to local subscribers, once for each matching subscription, and counts.
     pub(crate) fn deliver_from(
         &mut self,
         from: Publisher,

@@ -1,11 +1,10 @@
 //! Gives a part of the effect log to an online replica.
 
-use std::io::{self, ErrorKind, Write};
 use std::ops::Range;
 
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
-use crate::net::transport::Socket;
+use crate::net::relay::write_some;
 
 /// A part of this size goes straight to the socket. A smaller one is queued, so that it can share
 /// a system call with the turn's other output.
@@ -44,21 +43,6 @@ pub(super) fn from_log(
     }
     core.want_flush(id);
     true
-}
-
-/// Writes until the socket is full.
-fn write_some(socket: &mut Socket, bytes: &[u8]) -> io::Result<usize> {
-    let mut sent = 0;
-    while let Some(rest) = bytes.get(sent..).filter(|rest| !rest.is_empty()) {
-        match socket.write(rest) {
-            Ok(0) => break,
-            Ok(count) => sent += count,
-            Err(error) if error.kind() == ErrorKind::WouldBlock => break,
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(sent)
 }
 
 #[cfg(test)]

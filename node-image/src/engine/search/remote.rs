@@ -18,7 +18,6 @@ use holdfast_wire::slot::SlotSet;
 use super::inline::Unfinished;
 use super::jobs::{Asker, Task};
 use crate::base::clock::unix_ms;
-use crate::base::error_reply::ReplyKind;
 use crate::engine::core::Core;
 use crate::messages::shared::{Shared, peers};
 use crate::messages::{Outbox, ToCore};
@@ -167,12 +166,12 @@ impl Remote {
                                 let bytes = value.as_bytes().unwrap_or_default();
                                 return Response::decode(bytes).unwrap_or_else(Response::failed);
                             };
-                            let error = PeerError::refused(text);
-                            if let PeerError::Refused(ReplyKind::MalformedSearch, text) = error {
+                            let response = Response::unavailable(String::from_utf8_lossy(text));
+                            if response.rejects_encoding() {
                                 // It is asked again in an older form, on the same connection.
-                                return Response::unavailable(text);
+                                return response;
                             }
-                            break error;
+                            break PeerError::refused(text);
                         }
                         Ok(None) if !is_late() && !is_replaced() => {}
                         Ok(None) => break PeerError::Broken("no answer".to_owned()),

@@ -112,13 +112,7 @@ impl Rates {
     }
 }
 
-/// The name of a command in INFO: `name` or `container|name`.
-pub fn full_name(command: &Command) -> String {
-    match command.container {
-        "" => command.name.to_owned(),
-        container => format!("{container}|{}", command.name),
-    }
-}
+pub use crate::engine::acl::commands::full_name;
 
 impl CommandStats {
     /// Empty statistics for these commands.
