@@ -9,7 +9,7 @@ import textwrap
 from collections.abc import Iterator
 from pathlib import Path
 
-from workspace import Crate, Item, Workspace
+from workspace import Crate, Item, Workspace, shown
 
 KEYWORDS = {"type", "match", "ref", "move", "loop", "in", "gen"}
 
@@ -45,17 +45,17 @@ def lines(workspace: Workspace, crate: Crate) -> Iterator[str]:
 
 
 def members(path: str, item: Item) -> Iterator[str]:
-    variants = item.children("variants")
+    variants = shown(item.children("variants"))
     yield from invocation("items", path, [variant.name for variant in variants])
     if is_generic(item):
         return
     if item.kind == "struct":
-        yield from invocation("fields", path, [field.name for field in item.fields()[0]])
+        yield from invocation("fields", path, [field.name for field in shown(item.fields()[0])])
     for variant in variants:
-        named = [field.name for field in variant.fields()[0] if not field.name.isdigit()]
+        named = [field.name for field in shown(variant.fields()[0]) if not field.name.isdigit()]
         yield from invocation("variant", f"{path}, {variant.name}", named)
-    inherent = [block for block in item.children("impls") if not block.body["trait"]]
-    found = [member for block in inherent for member in block.children("items")]
+    inherent = [block for block in shown(item.children("impls")) if not block.body["trait"]]
+    found = [member for block in inherent for member in shown(block.children("items"))]
     yield from invocation("members", path, sorted(m.name for m in found if not is_generic(m)))
 
 

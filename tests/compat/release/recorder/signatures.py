@@ -3,16 +3,18 @@
 A type is always written as one of its paths, and `use` lines give the others. Its members are
 `TYPE.NAME`. Aliases are expanded and type parameters are numbered. The names of arguments and
 lifetimes other than 'static are left out. An `exhaustive` line lists what a user's match, struct
-literal or trait implementation must name.
+literal or trait implementation must name, even if it is hidden. Otherwise hidden members and the
+module `internal` are left out.
 """
 
+import re
 import sys
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from itertools import groupby
 from pathlib import Path
 
-from workspace import TYPES, Crate, Item, Json, Workspace, tagged
+from workspace import TYPES, Crate, Item, Json, Workspace, shown, tagged
 
 # The compiler implements these, and users cannot name them or hardly rely on them.
 IGNORED_TRAITS = {
@@ -157,8 +159,12 @@ class Scope:
 
 
 class Api(Workspace):
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, with_hidden: bool = False) -> None:
         super().__init__(folder)
+        self.listed = list if with_hidden else shown
+        modules = [] if with_hidden else [one for crate in self.crates for one in crate.internal]
+        self.internal = {item for module in modules for _, item in self.walk("", module)}
+        self.internal -= {item for _, item in self.paths}
         self.names: dict[Item, str] = {}
         self.pending: list[Item] = []
         self.lines: set[str] = set()
@@ -208,7 +214,7 @@ class Api(Workspace):
         if item.kind == "struct":
             yield from fields(scope, path, item)
         elif item.kind == "enum":
-            for variant in item.children("variants"):
+            for variant in self.listed(item.children("variants")):
                 yield f"variant {path}.{variant.name}: {tagged(variant.body['kind'])[0]}"
                 if variant.body["kind"] != "plain":
                     yield from fields(scope, f"{path}.{variant.name}", variant)
@@ -216,18 +222,22 @@ class Api(Workspace):
                 yield exhaustive(path, item.children("variants"))
         else:
             members = item.children("items")
-            yield from (scope.line(f"{path}.{one.name}", one) for one in members)
+            yield from (scope.line(f"{path}.{one.name}", one) for one in self.listed(members))
             required = [m for m in members if not (m.body.get("has_body") or m.body.get("value"))]
             yield exhaustive(path, required)
-        for block in item.children("impls") + item.children("implementations"):
+        for block in self.listed(item.children("impls") + item.children("implementations")):
             if not block.body["blanket_impl"] and not block.body["is_negative"]:
                 yield from self.implementation(path, block)
 
     def implementation(self, path: str, block: Item) -> Iterator[str]:
+        ids = re.findall(r"'id': (\d+)", str([block.body["for"], block.body["trait"]]))
+        if any(self.find(block.crate, int(id)) in self.internal for id in ids):
+            return
         scope = Scope(self, block.crate, {}).enter(block.body["generics"])
         scope.bound["Self"] = owner = scope.type(block.body["for"])
         generics, members = scope.generics(block.body["generics"]), block.children("items")
         if not block.body["trait"]:
+            members = self.listed(members)
             yield from (scope.line(f"{path}.{one.name}", one, generics) for one in members)
         elif (trait := scope.path(block.body["trait"])) not in IGNORED_TRAITS:
             types = [one for one in members if one.kind == "assoc_type"]
@@ -237,7 +247,8 @@ class Api(Workspace):
 
 def fields(scope: Scope, path: str, item: Item) -> Iterator[str]:
     public, is_all = item.fields()
-    yield from (f"field {path}.{one.name}: {scope.type(one.body)}" for one in public)
+    for one in scope.api.listed(public):
+        yield f"field {path}.{one.name}: {scope.type(one.body)}"
     if is_all and item.is_exhaustive:
         yield exhaustive(path, public)
 

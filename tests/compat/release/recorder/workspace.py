@@ -21,6 +21,7 @@ class Item:
         self.kind, self.body = tagged(raw["inner"])
         self.is_public: bool = raw["visibility"] in ("public", "default")
         self.is_exhaustive: bool = "non_exhaustive" not in raw["attrs"]
+        self.is_hidden: bool = {"other": "#[doc(hidden)]"} in raw["attrs"]
 
     def children(self, key: str) -> list["Item"]:
         return self.crate.public(self.body.get(key, []))
@@ -33,12 +34,21 @@ class Item:
         return self.crate.public(shape["fields"]), not shape["has_stripped_fields"]
 
 
+def shown(members: list[Item]) -> list[Item]:
+    return [member for member in members if not member.is_hidden]
+
+
 class Crate:
     def __init__(self, file: Path) -> None:
         document = json.loads(file.read_text())
         own = [raw for raw in document["index"].values() if raw["crate_id"] == 0]
         self.items = {raw["id"]: Item(self, raw) for raw in own}
         self.root = self.items[document["root"]]
+        # Detached from the root, so that no public path leads through it.
+        hidden = [one for one in self.root.children("items") if one.is_hidden]
+        self.internal = [one for one in hidden if (one.kind, one.name) == ("module", "internal")]
+        for module in self.internal:
+            module.is_public = False
         # IDs differ between the files. The kind and the path of a definition do not.
         self.definitions: dict[int, tuple[str, ...]] = {
             int(id): (entry["kind"], *entry["path"]) for id, entry in document["paths"].items()
