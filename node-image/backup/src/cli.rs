@@ -10,7 +10,7 @@ use holdfast_wire::backup_agent::{Location, REVISION, RecoveryJob, Settings};
 use crate::archive::History;
 use crate::error::{Reason, Result};
 use crate::format::{Manifest, Snapshot};
-use crate::meter::{Meter, date};
+use crate::meter::{Meter, date, now_ms};
 use crate::restore::Selection;
 use crate::store::{Bucket, Store};
 use crate::{agent, restore};
@@ -112,7 +112,7 @@ fn run(command: Command) -> Result {
         Command::Verify { store, cluster, backup, target_time } => {
             let target_ms = target_time.map(jiff::Timestamp::as_millisecond);
             let job = RecoveryJob { location: store.into(), cluster, backup, target_ms };
-            let store = restore::find_cluster(&job)?;
+            let store = restore::find_cluster(&job, now_ms())?;
             let selection = restore::select(&store, job.backup.as_deref(), target_ms)?;
             println!("{}", restore::verify(&store, &selection, &Meter::default())?);
             Ok(())
@@ -120,7 +120,7 @@ fn run(command: Command) -> Result {
         Command::Delete { store, cluster, backup, force } => {
             let (location, backup) = (store.into(), Some(backup));
             let job = RecoveryJob { location, cluster, backup, target_ms: None };
-            delete(&restore::find_cluster(&job)?, job.backup.as_deref(), force)
+            delete(&restore::find_cluster(&job, now_ms())?, job.backup.as_deref(), force)
         }
         Command::Agent { settings, bind, .. } => {
             let settings: Settings = serde_json::from_str(&settings)

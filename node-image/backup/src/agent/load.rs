@@ -89,7 +89,7 @@ fn attempt(agent: &Agent, job: &Job, target: &mut Target) -> Result<String> {
     let meter = &agent.load;
     let (keys, origin) = match job {
         Job::Recovery(job) => {
-            let store = restore::find_cluster(job)?;
+            let store = restore::find_cluster(job, now_ms())?;
             let selection = restore::select(&store, job.backup.as_deref(), job.target_ms)?;
             selection.check_archived(now_ms())?;
             (restore::restore(&store, &selection, target, meter, now_ms())?, selection.to_string())

@@ -8,7 +8,7 @@ use holdfast_wire::slot::{SLOTS, SlotSet};
 use crate::archive::{ChainRange, History, SILENCE};
 use crate::error::{Reason, Result};
 use crate::format::{Manifest, SNAPSHOTS, ShardBackup};
-use crate::meter::{date, now_ms};
+use crate::meter::date;
 use crate::store::{Bucket, Store};
 
 pub(crate) enum Selection {
@@ -103,7 +103,7 @@ pub(crate) fn clusters(location: &Location) -> Result<Vec<String>> {
 }
 
 /// The store within the one directory that the job means.
-pub(crate) fn find_cluster(job: &RecoveryJob) -> Result<Bucket> {
+pub(crate) fn find_cluster(job: &RecoveryJob, now_ms: i64) -> Result<Bucket> {
     let (all, url) = (clusters(&job.location)?, &job.location.url);
     let open = |directory: &str| Ok(Bucket::new(&job.location)?.within(directory));
     let start = job.cluster.as_ref().map(|name| format!("{name}.")).unwrap_or_default();
@@ -119,7 +119,7 @@ pub(crate) fn find_cluster(job: &RecoveryJob) -> Result<Bucket> {
         [first, rest @ ..] if rest.iter().all(|other| name(other) == name(first)) => {
             let stores: Vec<Bucket> = found.iter().map(|one| open(one)).collect::<Result<_>>()?;
             let histories = found.iter().zip(&stores).map(|(name, one)| (*name, one as &dyn Store));
-            open(choose(histories.collect(), job)?)
+            open(choose(histories.collect(), job, now_ms)?)
         }
         _ => Reason::BackupNotFound.fail(format!(
             "{url} has several clusters; set cluster to one of: {}",
@@ -130,7 +130,11 @@ pub(crate) fn find_cluster(job: &RecoveryJob) -> Result<Bucket> {
 
 /// A cluster that was created again has several histories. Returns the only one that has the time
 /// or the backup. The newest is never assumed, because it may be the empty one after an accident.
-fn choose<'a>(histories: Vec<(&'a String, &dyn Store)>, job: &RecoveryJob) -> Result<&'a String> {
+fn choose<'a>(
+    histories: Vec<(&'a String, &dyn Store)>,
+    job: &RecoveryJob,
+    now_ms: i64,
+) -> Result<&'a String> {
     let (mut fitting, mut summaries, mut end_ms) = (Vec::new(), Vec::new(), None);
     for (directory, store) in histories {
         let (catalog, ids) = (History::read(store)?.history.catalog, store.backup_ids()?);
@@ -155,7 +159,7 @@ fn choose<'a>(histories: Vec<(&'a String, &dyn Store)>, job: &RecoveryJob) -> Re
     match (fitting.as_slice(), job.target_ms) {
         ([directory], _) => Ok(directory),
         ([], Some(at_ms)) => {
-            check_archived(end_ms, whole_second(at_ms), now_ms())?;
+            check_archived(end_ms, whole_second(at_ms), now_ms)?;
             Reason::OutsideWindow.fail(format!(
                 "no history of that cluster has targetTime {}; there are: {summaries}",
                 date(at_ms)

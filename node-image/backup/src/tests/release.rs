@@ -17,7 +17,7 @@ const WINDOW: (i64, i64) = (1_798_388_013_000, 1_798_388_017_000);
 fn fixture() -> Bucket {
     let url = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/format-1").to_owned();
     let location = Location { url, ..Location::default() };
-    find_cluster(&RecoveryJob { location, ..RecoveryJob::default() }).unwrap()
+    find_cluster(&RecoveryJob { location, ..RecoveryJob::default() }, 0).unwrap()
 }
 
 fn restored(store: &dyn Store, backup: Option<&str>) -> Restored {

@@ -86,7 +86,7 @@ impl Streams {
         }
         let bucket = match &mut self.bucket {
             Some(bucket) => bucket,
-            none => none.insert(find_cluster(&self.job)?),
+            none => none.insert(find_cluster(&self.job, now_ms())?),
         };
         if self.found.unreadable.is_some()
             && self.refreshed.elapsed() < RETRY
