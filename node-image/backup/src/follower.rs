@@ -34,7 +34,7 @@ use crate::error::{Error, Reason, Result};
 use crate::mutant::Mutant;
 use checkpoints::Checkpoints;
 pub(crate) use guard::Hold;
-pub(crate) use pass::Request;
+pub(crate) use pass::{BATCH_BYTES, Request};
 use route::{Gap, Leg, Next};
 pub(crate) use view::{ShardView, Size, View};
 

@@ -18,11 +18,11 @@ use crate::scratch::{is_filler, is_one_of};
 /// How much is read for one pass, unless a transaction is larger.
 pub(super) const READ_BYTES: usize = 2 << 20;
 /// A node runs a batch at once, so its readers wait for this much.
-const BATCH_BYTES: usize = 512 << 10;
+pub(crate) const BATCH_BYTES: usize = 512 << 10;
 /// A position that has only become newer is stored this often.
 const HEARTBEAT_MS: i64 = 400;
 /// A time that is further ahead is from a wrong clock, and would hide a lag after its correction.
-const CLOCK_SKEW_MS: i64 = 30_000;
+pub(super) const CLOCK_SKEW_MS: i64 = 30_000;
 
 /// A request of a stream, other than SELECT and those that delimit a transaction.
 pub(crate) struct Request<'a> {

@@ -11,7 +11,7 @@ use holdfast_wire::slot::SlotSet;
 use super::Import;
 use super::foreign::Transfer;
 use crate::error::{Reason, Result};
-use crate::follower::{Destination, Follower, Stepped};
+use crate::follower::{BATCH_BYTES, Destination, Follower, Stepped};
 use crate::meter::now_ms;
 use crate::target::{Sink, Target};
 
@@ -19,7 +19,6 @@ use crate::target::{Sink, Target};
 const STEP_INTERVAL: Duration = Duration::from_millis(20);
 /// The time that a copy gets between two steps.
 const COPY_TIME: Duration = Duration::from_millis(100);
-const BATCH_BYTES: usize = 512 << 10;
 
 #[derive(Default)]
 pub(super) struct Streams {

@@ -12,6 +12,7 @@ use holdfast_wire::standby::parse_token;
 
 use super::{Archived, is_damage, too_young};
 use crate::error::{Error, Reason, Result};
+use crate::follower::pass::CLOCK_SKEW_MS;
 use crate::follower::{Destination, ShardView, Size};
 use crate::format::Snapshot;
 use crate::import::{Keys, number};
@@ -22,7 +23,6 @@ use crate::scratch::{Scratch, is_one_of};
 use crate::target::Target;
 
 const REPLAY_BYTES: u64 = 4 << 20;
-const SKEW_MS_MAX: i64 = 30_000;
 /// A guard that holds asks at every step.
 const SIZE_KEPT: Duration = Duration::from_secs(30);
 
@@ -47,7 +47,7 @@ fn has_reached(shard: &ShardView, position: &SourcePosition) -> bool {
     let point = position.point.as_ref();
     let offset = point.and_then(|point| Some(shard.shares(&point.stream)?.min(point.offset)));
     // A time in the future is that of a clock which has been set back since.
-    let is_later = shard.time_ms >= position.time_ms || position.time_ms > now_ms() + SKEW_MS_MAX;
+    let is_later = shard.time_ms >= position.time_ms || position.time_ms > now_ms() + CLOCK_SKEW_MS;
     offset.map_or(is_later, |offset| shard.end.offset >= offset)
 }
 
