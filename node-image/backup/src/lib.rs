@@ -24,6 +24,7 @@ mod memory;
 mod meter;
 mod mutant;
 mod net;
+mod psync;
 mod restore;
 mod retention;
 mod scratch;

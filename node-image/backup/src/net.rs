@@ -4,11 +4,13 @@ mod connection;
 mod keepalive;
 mod lineage;
 mod nodes;
+mod refusal;
 pub(crate) mod topology;
 
-pub(crate) use connection::{Connection, Sockets, Tls, text};
+pub(crate) use connection::{Connection, READ_BYTES, Sockets, Tls, text};
 pub(crate) use lineage::sum_of;
 pub(crate) use nodes::{NOT_SERVING, Nodes};
+pub(crate) use refusal::Refusal;
 
 use holdfast_wire::resp::request::{Limits, Parser, Step};
 

@@ -16,6 +16,7 @@ use holdfast_wire::state::STANDALONE_DATABASES_MAX;
 
 use crate::error::{Reason, Result};
 use crate::memory::{self, STEP_BYTES};
+use crate::net::Refusal;
 
 /// The default encoding thresholds, with a hash seed that is random for each process.
 pub(crate) fn limits() -> Limits {
@@ -91,16 +92,16 @@ impl Scratch {
         self.run(args)
     }
 
-    /// Runs a script in a database, and shows its commands to `observer`.
+    /// Runs a script in a database, and shows its commands to `observer`. Returns its refusal.
     pub(crate) fn run_observed(
         &mut self,
         db: usize,
         args: &[&[u8]],
         observer: CallObserver,
-    ) -> Result {
+    ) -> Result<Option<Refusal>> {
         self.run(&[b"SELECT", db.to_string().as_bytes()])?;
         self.0.scripts.observer = Some(observer);
-        let result = self.run(args);
+        let result = self.error_reply(args).map(|why| why.as_deref().map(Refusal::parse));
         self.0.scripts.observer = None;
         self.run(&[b"SELECT", b"0"]).and(result)
     }
@@ -113,6 +114,11 @@ impl Scratch {
 
     /// Runs any request.
     pub(crate) fn run(&mut self, args: &[&[u8]]) -> Result {
+        let Some(why) = self.error_reply(args)? else { return Ok(()) };
+        Reason::UnsupportedData.fail(format!("failed to apply {}: {why}", shown(args)))
+    }
+
+    fn error_reply(&mut self, args: &[&[u8]]) -> Result<Option<String>> {
         let (purpose, before) = (|| "the keys it replays".to_owned(), self.0.store.used_bytes());
         let room = memory::reserve(encoded_len(args), purpose)?;
         let result = self.0.apply_loaded(args);
@@ -120,13 +126,7 @@ impl Scratch {
         drop(room);
         // A short request can add much, as COPY does.
         memory::check(self.0.store.used_bytes().saturating_sub(before).min(STEP_BYTES), purpose)?;
-        result.map_err(|error| {
-            Reason::UnsupportedData.error(format!(
-                "failed to apply {}: {}",
-                shown(args),
-                error.as_str()
-            ))
-        })
+        Ok(result.err().map(|error| error.as_str().to_owned()))
     }
 }
 

@@ -4,19 +4,20 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use holdfast_store::rdb::{Item, Reader};
+use holdfast_wire::ledger::Point;
 use holdfast_wire::log_mark::{self, LogMark, Position};
 
 use crate::error::{Reason, Result};
 use crate::format::{OBJECT_BYTES_MAX, Packer, Snapshot};
 use crate::memory;
-use crate::net::topology::{Shard, full_sync};
+use crate::net::topology::Shard;
 use crate::net::{Connection, Nodes, random_id};
+use crate::psync::{self, Answer, SNAPSHOT_TIMEOUT};
 use crate::scratch::limits;
 use crate::store::{Store, joined};
 
 /// How long a replica may take to catch up before the primary is used.
 const CATCH_UP: Duration = Duration::from_secs(5);
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of a snapshot is estimated from the keys in this many bytes.
 const SAMPLE_BYTES: usize = 256 << 10;
 const HEADER_BYTES_MAX: usize = 128 << 20;
@@ -51,11 +52,10 @@ pub(crate) fn take(
     // A new shard's snapshot is empty, and the archive needs it before slots arrive.
     let replica = if shard.slots.is_empty() { None } else { replica(nodes, shard, &position) };
     let mut node = replica.unwrap_or(primary);
-    node.set_timeout(READ_TIMEOUT)?;
-    node.call(&["REPLCONF", "holdfast-observer", "1", "rdb-only", "1", "capa", "eof"])?;
-    node.send(&["PSYNC", "?", "-1"])?;
-    let line = node.line()?;
-    let (stream, offset) = full_sync(&line).ok_or_else(|| node.error(&line))?;
+    node.set_timeout(SNAPSHOT_TIMEOUT)?;
+    psync::observe(&mut node, &["rdb-only", "1", "capa", "eof"])?;
+    let (answer, line) = psync::request(&mut node, None)?;
+    let Answer::Full(Point { stream, offset }) = answer else { return Err(node.error(line)) };
     let line = node.line()?;
     let end = line.strip_prefix("$EOF:").ok_or_else(|| node.error(&line))?.as_bytes();
     let (mut wanted, mut start) = (SAMPLE_BYTES, None);

@@ -2,13 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use holdfast_wire::ledger::Lineage;
+use holdfast_wire::ledger::{Lineage, Point};
 use holdfast_wire::log_mark::PositionReply;
 
 use super::{Archive, Chunk};
 use crate::error::Result;
 use crate::net::topology::Shard;
 use crate::net::{Connection, NOT_SERVING, Nodes, Requests, text};
+use crate::psync::{self, Answer};
 
 /// Reading stops while more than this waits for the store. The node keeps only its backlog.
 const PENDING_BYTES_MAX: usize = 24 << 20;
@@ -40,7 +41,7 @@ impl Follower {
             return Err(node.error(NOT_SERVING));
         }
         node.set_timeout(SILENCE)?;
-        node.call(&["REPLCONF", "holdfast-observer", "1", "capa", "psync2"])?;
+        psync::observe(&mut node, &["capa", "psync2"])?;
         let reply = node.try_call(&["HOLDFAST", "LINEAGE"])?;
         let lineage = serde_json::from_str::<Lineage>(&text(&reply)).ok();
         if lineage.as_ref().is_some_and(|lineage| lineage.end.stream != position.stream) {
@@ -54,15 +55,15 @@ impl Follower {
         let offset = archive.attach(&position, &shard.slots, lineage.as_ref());
         let offset = offset.ok_or_else(|| node.error("the archive is not open for writing"))?;
         let stream = position.stream;
-        node.send(&["PSYNC", &stream, &(offset + 1).to_string()])?;
-        let line = node.line()?;
-        if line.starts_with("-NOHISTORY") {
+        let from = Point { stream: stream.clone(), offset };
+        let (answer, line) = psync::request(&mut node, Some(&from))?;
+        if matches!(answer, Answer::NoHistory) {
             archive.with_catalog(|all| all.open_chain(&stream).map(|chain| chain.is_closed = true));
             return Err(
                 node.error("the archive has fallen behind the backlog, and needs a new base")
             );
         }
-        if line != format!("+CONTINUE {stream}") {
+        if !matches!(answer, Answer::Continue(own) if own == stream) {
             return Err(node.error(line));
         }
         tracing::info!("Archiving {} from offset {offset}.", node.address);
@@ -79,7 +80,7 @@ impl Follower {
             }
             self.offset += chunk.bytes.len() as u64;
             if acked.elapsed() > Duration::from_millis(500) {
-                acked = self.acknowledge()?;
+                acked = psync::acknowledge(&mut self.node, self.offset)?;
             }
             while archive.pending_bytes() > PENDING_BYTES_MAX {
                 std::thread::sleep(READ_INTERVAL);
@@ -88,15 +89,10 @@ impl Follower {
                 std::thread::sleep(READ_INTERVAL);
                 if !self.node.poll()? {
                     // A primary that shuts down or steps down waits for this.
-                    acked = self.acknowledge()?;
+                    acked = psync::acknowledge(&mut self.node, self.offset)?;
                     self.node.fill()?;
                 }
             }
         }
-    }
-
-    fn acknowledge(&mut self) -> Result<Instant> {
-        self.node.send(&["REPLCONF", "ACK", &self.offset.to_string()])?;
-        Ok(Instant::now())
     }
 }

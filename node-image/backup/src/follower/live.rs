@@ -1,27 +1,28 @@
 //! A running Holdfast cluster as a source. Its nodes treat the agent as an observer.
 
 mod copy;
-mod reader;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use holdfast_wire::backup_agent::ImportJob;
-use holdfast_wire::ledger::{Handoff, Lineage};
+use holdfast_wire::ledger::{Handoff, Lineage, Point};
 use holdfast_wire::slot::SlotSet;
 
 use super::{ShardView, Size, Source, View};
 use crate::error::{Error, Reason, Result};
 use crate::import::Locator;
-use crate::net::{Connection, Sockets, text};
+use crate::net::{Connection, Refusal, Sockets, text};
+use crate::psync::{self, Answer, Reader};
 use crate::target::Target;
-use reader::Reader;
 
 /// One thread serves all shards, so a silent one delays the others by this much.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// After one timeout, the others have had as long.
 const LATE_TIMEOUT: Duration = Duration::from_millis(100);
 const DISCOVERY_INTERVAL: Duration = Duration::from_millis(250);
+/// Kept before the last read, for slots that have missed a step and for batches that have failed.
+const BEHIND_BYTES: usize = 4 << 20;
 
 struct Primary {
     server: Connection,
@@ -38,7 +39,7 @@ impl Primary {
     }
 
     fn answer(&mut self) -> Result<Lineage> {
-        let mut lineage = self.server.lineage_reply()?;
+        let mut lineage: Lineage = self.server.json_reply()?;
         match &self.handoffs {
             Some((revision, known)) if *revision == lineage.revision => {
                 lineage.ledger.handoffs.clone_from(known);
@@ -46,6 +47,13 @@ impl Primary {
             _ => self.handoffs = Some((lineage.revision, lineage.ledger.handoffs.clone())),
         }
         Ok(lineage)
+    }
+
+    /// A link that fails is opened again by the next read that needs it.
+    fn pump(&mut self) {
+        if let Err(error) = self.reader.pump(0, Duration::MAX) {
+            tracing::info!("The source's stream has ended: {error}.");
+        }
     }
 }
 
@@ -69,12 +77,12 @@ impl<'a> Live<'a> {
         let mut locator = Locator::new(job, Vec::new(), sockets).with_timeout(TIMEOUT);
         let address = locator.first_address()?;
         let reply = locator.connect(&address)?.try_call(&["HOLDFAST", "LINEAGE"])?;
-        if text(&reply).contains("through the gateway") {
+        if Refusal::of(&reply) == Refusal::Gateway {
             return Reason::InvalidSettings.fail(format!(
                 "{address} is a gateway; set spec.standby.source.address to the source's nodes"
             ));
         }
-        let is_unknown = text(&reply).starts_with("ERR unknown");
+        let is_unknown = Refusal::of(&reply).is_unknown();
         let is_managed = serde_json::from_str::<Lineage>(&text(&reply))
             .map_or(!is_unknown, |lineage| !lineage.cluster_id.is_empty());
         Ok(is_managed.then(|| Self {
@@ -152,9 +160,26 @@ impl<'a> Live<'a> {
         Ok(())
     }
 
+    /// `None` if the node no longer has the next byte.
+    fn resume(&self, address: &str, from: &Point) -> Result<Option<Connection>> {
+        let mut link = self.locator.connect(address)?;
+        // Otherwise a node that has restarted since the view would seem to have lost the bytes.
+        if link.lineage()?.end.stream != from.stream {
+            return Err(link.error("the node has another stream by now"));
+        }
+        psync::observe(&mut link, &["capa", "psync2"])?;
+        match psync::request(&mut link, Some(from))? {
+            (Answer::Continue(stream), _) if stream == from.stream => {}
+            (Answer::NoHistory, _) => return Ok(None),
+            (_, line) => return Err(link.refusal(&line)),
+        }
+        tracing::info!("Following {} from offset {}.", link.address, from.offset);
+        Ok(Some(link))
+    }
+
     /// Reads what has arrived, so that the source need not keep it.
     fn pump(&mut self) {
-        self.primaries.values_mut().for_each(|primary| primary.reader.pump());
+        self.primaries.values_mut().for_each(Primary::pump);
     }
 
     fn primary(&mut self, shard: &ShardView) -> Result<&mut Primary> {
@@ -215,11 +240,20 @@ impl Source<Target> for Live<'_> {
     }
 
     fn read(&mut self, shard: &ShardView, from: u64, bytes_max: usize) -> Result<Option<Vec<u8>>> {
-        let mut reader = std::mem::take(&mut self.primary(shard)?.reader);
-        let open = || self.locator.connect(&shard.name);
-        let bytes = reader.read(&shard.end.stream, from, bytes_max, open);
-        self.primary(shard)?.reader = reader;
-        bytes
+        let reader = &mut self.primary(shard)?.reader;
+        if reader.end_point().stream != shard.end.stream || !reader.has(from) {
+            *reader = Reader::at(Point { stream: shard.end.stream.clone(), offset: from });
+        }
+        reader.want(from, bytes_max)?;
+        let end = reader.end_point();
+        if reader.link.is_none() && end.offset < from + bytes_max as u64 {
+            // What is buffered may end within a transaction, so it is useless without the rest.
+            let Some(link) = self.resume(&shard.name, &end)? else { return Ok(None) };
+            self.primary(shard)?.reader.link = Some(link);
+        }
+        let primary = self.primary(shard)?;
+        primary.pump();
+        Ok(Some(primary.reader.read(from, bytes_max, BEHIND_BYTES)))
     }
 
     fn copy(&mut self, shard: &ShardView, slots: &SlotSet, target: &mut Target) -> Result<u64> {

@@ -14,7 +14,7 @@ use super::locate::Source;
 use super::source::{Info, Primary};
 use crate::error::{Error, Reason, Result};
 use crate::meter::now_ms;
-use crate::net::{Connection, text};
+use crate::net::{Connection, Refusal};
 
 const RENEWAL: Duration = Duration::from_millis(250);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -103,7 +103,7 @@ fn all_replicas(
 /// A provider can move its endpoint to a new server. It shows by the commands that it removes.
 fn refuse_managed(server: &mut Connection) -> Result {
     for command in ["PSYNC", "CONFIG"] {
-        if text(&server.try_call(&[command])?).starts_with("ERR unknown command") {
+        if Refusal::of(&server.try_call(&[command])?) == Refusal::UnknownCommand {
             let address = &server.address;
             return Err(unsafe_source(format!(
                 "{address} lacks {command}, as managed services do"

@@ -33,7 +33,7 @@ use super::{scan, series};
 use crate::error::{Reason, Result};
 use crate::follower::Request;
 use crate::meter::now_ms;
-use crate::net::text;
+use crate::net::Refusal;
 use crate::scratch::{Scratch, is_filler, is_one_of, shown};
 use crate::target::{Target, no_database};
 use modules::Modules;
@@ -363,8 +363,8 @@ impl Router {
     /// A command of another module or a newer server. The copy fails for an unsupported type.
     fn copy_unknown(&mut self, args: &[&[u8]], primary: &mut Primary) -> Result {
         let reply = primary.server.try_call(&[&[&b"COMMAND"[..], b"GETKEYS"], args].concat())?;
-        let why = text(&reply);
-        if why.starts_with("NOPERM") || why.starts_with("ERR unknown") {
+        let why = Refusal::of(&reply);
+        if why == Refusal::NoPermission || why.is_unknown() {
             return Reason::UnsupportedData.fail(format!(
                 "the source has run {}, which this cluster does not support; stop the clients \
                  that use it, or allow the import to run COMMAND GETKEYS",

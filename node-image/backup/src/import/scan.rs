@@ -16,7 +16,7 @@ use super::locate::Source;
 use super::source::{Cursor, Primary};
 use crate::error::{Reason, Result};
 use crate::meter::Meter;
-use crate::net::{Connection, text};
+use crate::net::{Connection, Refusal, text};
 use crate::target::Target;
 
 const BATCH_KEYS: usize = 100;
@@ -85,7 +85,7 @@ pub(super) fn libraries_of(primary: &mut Primary) -> Result<Vec<Arc<[u8]>>> {
         return Ok(Vec::new());
     }
     let reply = primary.server.try_call(&["FUNCTION", "DUMP"])?;
-    if text(&reply).starts_with("ERR unknown") {
+    if Refusal::of(&reply).is_unknown() {
         return Ok(Vec::new());
     }
     let sources = payload_libraries(primary.server.check(reply)?.as_bytes().unwrap_or_default());

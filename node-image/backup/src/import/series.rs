@@ -13,7 +13,7 @@ use holdfast_wire::slot::key_slot;
 
 use super::source::Primary;
 use crate::error::{Reason, Result};
-use crate::net::text;
+use crate::net::{Refusal, text};
 use crate::scratch::shown;
 use crate::target::{Target, links_of};
 
@@ -26,8 +26,7 @@ impl Primary {
         self.request_all(db, &["TS.INFO"], keys)?;
         let read = |_| {
             let reply = self.server.reply()?;
-            let is_gone = |why: String| why.contains("WRONGTYPE") || why.contains("does not exist");
-            if matches!(reply, resp::Value::Error(_)) && is_gone(text(&reply)) {
+            if Refusal::of(&reply) == Refusal::NoSuchValue {
                 return Ok(Links::default());
             }
             parse_links(&self.server.check(reply)?)

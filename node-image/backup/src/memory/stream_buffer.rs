@@ -3,9 +3,7 @@
 
 use super::{check, has_spare, kept_bytes, limit_bytes};
 use crate::error::Result;
-
-/// About what one read from a socket adds.
-const RECEIVE_BYTES: usize = 128 << 10;
+use crate::net::READ_BYTES;
 
 /// Fails unless there is room to receive the missing bytes, and to return a copy of `bytes`.
 pub(crate) fn check_read(missing: u64, bytes: usize) -> Result {
@@ -16,7 +14,7 @@ pub(crate) fn check_read(missing: u64, bytes: usize) -> Result {
 /// ahead, so that is at most a 32nd of the limit.
 pub(crate) fn may_receive(end: u64, needed: u64, wanted: u64) -> bool {
     let wanted = wanted.min(needed.saturating_add(limit_bytes() as u64 / 32));
-    end < needed || end < wanted && has_spare(RECEIVE_BYTES)
+    end < needed || end < wanted && has_spare(READ_BYTES)
 }
 
 /// Keeps about `usual` of the first `behind` bytes, which have been read. Returns how many go.

@@ -10,13 +10,13 @@ use holdfast_wire::resp::{Client, Value};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
-use super::Requests;
 use super::keepalive::{self, Transport, Wire};
 use super::topology::split_address;
+use super::{Refusal, Requests};
 use crate::error::{Error, Reason, Result, lock};
 use crate::memory::{self, STEP_BYTES};
 
-const READ_BYTES: usize = 128 << 10;
+pub(crate) const READ_BYTES: usize = 128 << 10;
 
 pub(crate) struct Tls {
     pub(crate) config: Arc<ClientConfig>,
@@ -170,10 +170,10 @@ impl Connection {
         // An unknown command is repeated with its arguments, which may be a password.
         let error =
             self.error(why.split(", with args").next().unwrap_or_default().trim_end_matches('.'));
-        match why.split(' ').next() {
-            Some("NOAUTH" | "WRONGPASS" | "NOPERM") => Reason::AccessDenied
+        match Refusal::parse(&why) {
+            Refusal::NotLoggedIn | Refusal::NoPermission => Reason::AccessDenied
                 .fail(format!("{error}; check the user, its password and its ACL rules")),
-            Some("OOM") => Err(self.out_of_memory()),
+            Refusal::OutOfMemory => Err(self.out_of_memory()),
             _ => Err(error),
         }
     }

@@ -4,19 +4,19 @@ use holdfast_wire::ledger::Lineage;
 use holdfast_wire::resp::Value;
 use holdfast_wire::slot::{Slot, SlotSet};
 
-use super::{Connection, text};
+use super::{Connection, Refusal, text};
 use crate::error::{Error, Result};
 use crate::follower::Size;
 
 impl Connection {
     pub(crate) fn lineage(&mut self) -> Result<Lineage> {
         self.send(&["HOLDFAST", "LINEAGE"])?;
-        self.lineage_reply()
+        self.json_reply()
     }
 
-    pub(crate) fn lineage_reply(&mut self) -> Result<Lineage> {
+    pub(crate) fn json_reply<T: serde::de::DeserializeOwned>(&mut self) -> Result<T> {
         let reply = self.reply()?;
-        if text(&reply).starts_with("ERR unknown") {
+        if Refusal::of(&reply).is_unknown() {
             return Err(self.error("the node is too old; update it with kubectl holdfast restart"));
         }
         serde_json::from_str(&text(&self.check(reply)?)).map_err(|error| self.error(error))

@@ -32,11 +32,8 @@ impl Connection {
     }
 
     pub(crate) fn position_reply(&mut self) -> Result<PositionReply> {
-        let reply = self.try_call(&["HOLDFAST", "POSITION"])?;
-        if text(&reply).starts_with("ERR unknown") {
-            return Err(self.error("the node is too old; update it with kubectl holdfast restart"));
-        }
-        serde_json::from_str(&text(&self.check(reply)?)).map_err(|error| self.error(error))
+        self.send(&["HOLDFAST", "POSITION"])?;
+        self.json_reply()
     }
 
     /// `container` is CLUSTER or HOLDFAST.

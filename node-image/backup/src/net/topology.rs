@@ -1,4 +1,4 @@
-//! Parses CLUSTER NODES, and the reply that starts a full synchronization.
+//! Parses CLUSTER NODES.
 
 #![deny(clippy::indexing_slicing)]
 
@@ -105,10 +105,4 @@ pub(crate) fn parse(text: &str, host: &str) -> Option<Vec<Shard>> {
 /// The slots that none of these shards has.
 pub(crate) fn unserved(shards: &[Shard]) -> SlotSet {
     shards.iter().fold(SlotSet::full(), |rest, shard| rest.difference(&shard.slots))
-}
-
-/// The replication ID and the offset in `+FULLRESYNC`.
-pub(crate) fn full_sync(line: &str) -> Option<(String, u64)> {
-    let mut tokens = line.strip_prefix("+FULLRESYNC ")?.split(' ');
-    Some((tokens.next()?.to_owned(), tokens.next()?.parse::<i64>().ok()?.try_into().ok()?))
 }

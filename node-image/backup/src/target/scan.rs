@@ -5,7 +5,7 @@ use holdfast_wire::slot::Slot;
 
 use super::Target;
 use crate::error::Result;
-use crate::net::text;
+use crate::net::Refusal;
 
 const TOO_OLD: &str = "the node is too old to list its keys; update it with kubectl holdfast \
                        restart, or give the copy up with kubectl holdfast reimport";
@@ -53,7 +53,7 @@ impl Target {
         let node = &mut self.primaries[index].node;
         let reply =
             node.try_call(&["HOLDFAST", "LOAD-SCAN", &db.to_string(), &cursor.to_string(), &slot])?;
-        if text(&reply).starts_with("ERR unknown") {
+        if Refusal::of(&reply).is_unknown() {
             return Err(node.error(TOO_OLD));
         }
         let reply = node.check(reply)?;

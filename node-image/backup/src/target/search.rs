@@ -6,7 +6,7 @@ use holdfast_wire::slot::Slot;
 use super::{Primary, Target};
 use crate::error::{Error, Reason, Result};
 use crate::follower::Destination;
-use crate::net::text;
+use crate::net::{Refusal, text};
 
 /// A condition's message has limited room. The log has every notice.
 const NOTICES_SHOWN_MAX: usize = 4;
@@ -15,7 +15,7 @@ impl Primary {
     /// Nothing may be queued.
     fn stored_catalog(&mut self) -> Result<Catalog> {
         let reply = self.node.try_call(&["HOLDFAST", "SEARCH-CATALOG"])?;
-        if text(&reply).starts_with("ERR unknown") {
+        if Refusal::of(&reply).is_unknown() {
             return Ok(Catalog::default());
         }
         Catalog::decode(self.node.check(reply)?.as_bytes().unwrap_or_default())

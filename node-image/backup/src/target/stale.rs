@@ -5,7 +5,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Target;
 use crate::error::Result;
-use crate::net::text;
+use crate::net::Refusal;
 
 /// The slots that may have keys of the old copy, and the hashes of their keys in the new one.
 pub(super) struct Stale {
@@ -30,7 +30,7 @@ impl Target {
     pub(crate) fn keep(&mut self) -> Result<bool> {
         for primary in &mut self.primaries {
             let reply = primary.node.try_call(&["HOLDFAST", "LOAD-CONTINUE"])?;
-            if text(&reply).starts_with("ERR unknown") {
+            if Refusal::of(&reply).is_unknown() {
                 return Ok(false);
             }
             primary.node.check(reply)?;
@@ -43,7 +43,7 @@ impl Target {
     pub(crate) fn has_followed(&mut self, source: &str) -> Result<bool> {
         let mut is_found = false;
         for primary in &mut self.primaries {
-            if text(&primary.node.try_call(&["HOLDFAST", "LINEAGE"])?).starts_with("ERR unknown") {
+            if Refusal::of(&primary.node.try_call(&["HOLDFAST", "LINEAGE"])?).is_unknown() {
                 return Err(primary.node.error(
                     "the node is too old for an import with PSYNC; update it with kubectl holdfast \
                      restart, or set import.scanOnly",

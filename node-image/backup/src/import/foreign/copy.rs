@@ -12,9 +12,11 @@ use super::Foreign;
 use crate::error::{Reason, Result};
 use crate::follower::{Destination, ShardView};
 use crate::import::number;
-use crate::import::psync::Snapshot;
+use crate::import::psync::request_snapshot;
 use crate::import::search::Search;
+use crate::import::source::TIMEOUT;
 use crate::meter::now_ms;
+use crate::psync::Snapshot;
 use crate::target::{Target, no_database};
 
 /// Each snapshot is a fork of the source, so the delay before the next one doubles up to this.
@@ -76,7 +78,7 @@ impl Foreign<'_> {
     pub(crate) fn request(&mut self, address: &str, slots: &SlotSet) -> Result<Option<Transfer>> {
         let primary = self.primaries.iter_mut().find(|one| one.server.address == address);
         let (primary, time_ms) = (primary.ok_or_else(|| super::lost(address))?, now_ms());
-        let Some(snapshot) = Snapshot::request(&self.source, primary)? else { return Ok(None) };
+        let Some(snapshot) = request_snapshot(&self.source, primary)? else { return Ok(None) };
         // This connection has seen the keys, so the snapshot is not that of a restarted server.
         let now = primary.view().inspect_err(|_| _ = self.broken.insert(address.to_owned()))?;
         if now.end.stream != snapshot.point.stream {
@@ -90,7 +92,7 @@ impl Foreign<'_> {
 
     /// True if [`Foreign::receive`] has something to do.
     pub(crate) fn poll(&mut self, transfer: &mut Transfer) -> Result<bool> {
-        transfer.snapshot.poll().map_err(|error| {
+        transfer.snapshot.poll(TIMEOUT).map_err(|error| {
             match self.primaries.iter_mut().find(|one| one.server.address == transfer.address) {
                 Some(primary) => primary.explain_drop(error, "replica"),
                 None => error,

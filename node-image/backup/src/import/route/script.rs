@@ -19,6 +19,7 @@ use super::Router;
 use super::recopy::Part;
 use super::request::{Keys, destination_db};
 use crate::error::Result;
+use crate::net::Refusal;
 use crate::scratch::is_one_of;
 use crate::target::Target;
 
@@ -166,12 +167,12 @@ impl Router {
             shared.borrow_mut().observe(db, args, reply);
         });
         // The source also replicates a script that has failed after a write.
-        let failure = self.scratch.run_observed(self.db, args, observer).err();
+        let refusal = self.scratch.run_observed(self.db, args, observer);
         // Only an earlier router has got its text.
-        self.is_lost |= failure.as_ref().is_some_and(|error| error.message.contains(": NOSCRIPT"));
+        self.is_lost |= refusal == Ok(Some(Refusal::NoScript));
         self.scratch.clear();
         let mut run = run.take();
-        run.is_uncertain |= failure.is_some();
+        run.is_uncertain |= refusal != Ok(None);
         Ok(run)
     }
 }
