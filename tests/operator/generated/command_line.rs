@@ -10,7 +10,9 @@ Holdfast has two command-line programs: the [kubectl plugin](#kubectl-holdfast) 
 
 The plugin uses your kubeconfig and your permissions. Commands that change a cluster edit the
 RedisCluster, usually by setting an [annotation](crd.md#annotations), and the operator does the
-work. Interrupting the plugin does not cancel the operation.";
+work. Interrupting the plugin does not cancel the operation.
+
+`<NAME>` is the name of the cluster, unless a command says otherwise.";
 
 /// A name or flag, and its description.
 type Entry = [String; 2];
@@ -82,20 +84,29 @@ fn reference(name: &str, program: &str) -> String {
         format!("\n{level} {name}\n\n{about}.\n\n```text\n{}\n```\n", help.usage)
     };
     let top = help(program, None);
-    let link = |[command, about]: &Entry| {
-        [format!("[`{command}`](#{}-{command})", name.replace(' ', "-")), format!("{about}.")]
-    };
+    let link =
+        |[command, _]: &Entry| format!("[`{command}`](#{}-{command})", name.replace(' ', "-"));
     let mut text = heading("##", name, &top);
-    text += &table(["Command", "Description"], top.commands.iter().map(link));
+    text +=
+        &format!("\nCommands: {}.\n", top.commands.iter().map(link).collect::<Vec<_>>().join(", "));
     if !top.arguments.is_empty() {
         text += "\nEvery command accepts these options:\n";
         text += &arguments(&top.arguments);
     }
+    let mut previous = Vec::new();
     for [command, _] in &top.commands {
         let mut own = help(program, Some(command));
         own.arguments.retain(|[flag, _]| top.arguments.iter().all(|[global, _]| global != flag));
+        own.arguments.retain(|[flag, about]| {
+            flag != "<NAME>" || about.trim_end_matches('.') != "Name of the cluster"
+        });
         text += &heading("###", &format!("{name} {command}"), &own);
-        text += &arguments(&own.arguments);
+        if own.arguments.len() > 2 && own.arguments == previous {
+            text += "\nIt takes the same arguments as the previous command.\n";
+        } else {
+            text += &arguments(&own.arguments);
+        }
+        previous = own.arguments;
     }
     text
 }

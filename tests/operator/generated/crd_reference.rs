@@ -19,7 +19,7 @@ spec:
 
 `kubectl explain rediscluster.spec` shows the same descriptions as this page, and `crds/samples` has
 more examples. `kubectl scale` changes `spec.shards`. In the descriptions, `<name>` is the name of
-the RedisCluster.
+the RedisCluster. Objects with the same fields share one section.
 
 Contents: [spec](#spec), [validation rules](#validation-rules), [annotations](#annotations),
 [status](#status).";
@@ -122,16 +122,39 @@ fn nested<'a>(field: &str, schema: &'a Value) -> Option<(&'a Value, &'static str
     .then_some((object, suffix))
 }
 
-fn type_name(path: &str, field: &str, schema: &Value) -> String {
+/// Each object that has a section, with its path.
+type Sections<'a> = [(String, &'a Value)];
+
+/// The path of the section that lists the fields of `object`.
+fn section_of<'a>(sections: &'a Sections<'_>, object: &Value) -> Option<&'a str> {
+    let is_same =
+        |other: &Value| ["properties", "required"].into_iter().all(|key| other[key] == object[key]);
+    sections.iter().find(|(_, other)| is_same(other)).map(|(path, _)| path.as_str())
+}
+
+/// Adds `object` and those inside it. A type that occurs again gets no second section.
+fn add_sections<'a>(sections: &mut Vec<(String, &'a Value)>, path: &str, object: &'a Value) {
+    if section_of(sections, object).is_some() {
+        return;
+    }
+    sections.push((path.to_owned(), object));
+    for (field, schema) in object["properties"].as_object().unwrap() {
+        if let Some((inner, suffix)) = nested(field, schema) {
+            add_sections(sections, &format!("{path}.{field}{suffix}"), inner);
+        }
+    }
+}
+
+fn type_name(sections: &Sections<'_>, field: &str, schema: &Value) -> String {
     if let Some(items) = schema.get("items") {
-        format!("list of {}", type_name(path, field, items))
+        format!("list of {}", type_name(sections, field, items))
     } else if let Some(values) = schema.get("additionalProperties") {
-        format!("map of {}", type_name(path, field, values))
+        format!("map of {}", type_name(sections, field, values))
     } else if let Some(kind) = kubernetes_type(field, schema) {
         format!("Kubernetes `{kind}`")
     } else if !field_has_section(schema) {
         "map of [directives](directives.md)".to_owned()
-    } else if schema["properties"].is_object() {
+    } else if let Some(path) = section_of(sections, schema) {
         let anchor = path.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
         format!("[object](#{anchor})")
     } else if schema["not"]["minimum"].is_number() {
@@ -174,7 +197,7 @@ fn constraints(schema: &Value) -> Vec<String> {
     all
 }
 
-fn row(parent: &Value, path: &str, field: &str) -> [String; 4] {
+fn row(sections: &Sections<'_>, parent: &Value, field: &str) -> [String; 4] {
     let schema = &parent["properties"][field];
     let is_required = parent["required"].as_array().is_some_and(|all| all.contains(&field.into()));
     let default = match schema.get("default").filter(|value| !value.is_object()) {
@@ -182,20 +205,32 @@ fn row(parent: &Value, path: &str, field: &str) -> [String; 4] {
         value => value.map(code).unwrap_or_default(),
     };
     let mut description = schema["description"].as_str().expect(field).to_owned();
+    // The default has a column of its own.
+    for value in [default.as_str(), default.trim_matches('`')] {
+        if let Some(rest) =
+            description.replace('\n', " ").strip_suffix(&format!(" Defaults to {value}."))
+        {
+            description = rest.to_owned();
+        }
+    }
     let constraints = constraints(schema);
     if !constraints.is_empty() {
         description += &format!(" _Validation:_ {}.", constraints.join("; "));
     }
-    let kind = type_name(&format!("{path}.{field}"), field, schema);
+    let kind = type_name(sections, field, schema);
     [format!("`{field}`"), kind, default, description]
 }
 
-/// The table of one object's fields, followed by a section for each object inside it.
-fn section(path: &str, description: &Value, object: &Value) -> String {
+/// The table of one object's fields.
+fn section(sections: &Sections<'_>, path: &str, object: &Value) -> String {
     let fields = object["properties"].as_object().unwrap();
     let level = if path.contains('.') { "###" } else { "##" };
-    let mut text = format!("\n{level} `{path}`\n\n{}\n", prose(description.as_str().expect(path)));
-    let rows = fields.keys().map(|field| row(object, path, field));
+    let mut text = format!("\n{level} `{path}`\n");
+    // Any other object is described in its parent's table.
+    if !path.contains('.') {
+        text += &format!("\n{}\n", prose(object["description"].as_str().expect(path)));
+    }
+    let rows = fields.keys().map(|field| row(sections, object, field));
     text += &if path.starts_with("status") {
         // The operator writes the status, so its defaults say nothing.
         let rows = rows.map(|[field, kind, _, description]| [field, kind, description]);
@@ -203,20 +238,21 @@ fn section(path: &str, description: &Value, object: &Value) -> String {
     } else {
         table(["Field", "Type", "Default", "Description"], rows)
     };
-    for (field, schema) in fields {
-        if let Some((inner, suffix)) = nested(field, schema) {
-            text += &section(&format!("{path}.{field}{suffix}"), &schema["description"], inner);
-        }
-    }
     text
+}
+
+/// All sections of `spec` or of `status`.
+fn part(root: &Value, name: &str) -> String {
+    let mut sections = Vec::new();
+    add_sections(&mut sections, name, &root[name]);
+    sections.iter().map(|(path, object)| section(&sections, path, object)).collect()
 }
 
 #[test]
 fn the_crd_reference_is_fresh() {
     let crd = serde_json::to_value(crd()).unwrap();
     let root = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"];
-    let part = |name: &str| section(name, &root[name]["description"], &root[name]);
-    let mut text = page("RedisCluster API", "src/api", INTRODUCTION) + &part("spec");
+    let mut text = page("RedisCluster API", "src/api", INTRODUCTION) + &part(root, "spec");
     text += "\n## Validation rules\n\n\
              The API server rejects an object or an edit that breaks one of these rules. The \
              operator checks\nsizes, directives and ACL rules itself, and reports errors in the \
@@ -228,15 +264,14 @@ fn the_crd_reference_is_fresh() {
              [kubectl plugin](plugin.md) sets most\nof them for you.\n";
     let annotations = ANNOTATIONS.map(|(name, effect)| [format!("`{name}`"), effect.to_owned()]);
     text += &table(["Annotation", "Value and effect"], annotations);
-    assert_fresh("docs/reference/crd.md", &(text + &part("status")));
+    assert_fresh("docs/reference/crd.md", &(text + &part(root, "status")));
 }
 
 #[test]
 fn the_backup_reference_is_fresh() {
     let crd = serde_json::to_value(api::backup_crd()).unwrap();
     let root = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"];
-    let parts =
-        ["spec", "status"].map(|name| section(name, &root[name]["description"], &root[name]));
+    let parts = ["spec", "status"].map(|name| part(root, name));
     let introduction = "A `RedisBackup` is one [backup](../backup.md) of a cluster. Each change of its \
                         annotation\n`holdfast.dev/verify` verifies it.";
     let text = page("RedisBackup API", "src/api", introduction) + &parts.concat();

@@ -80,7 +80,8 @@ fn row(directive: &Directive) -> String {
 }
 
 fn foreign_sections() -> String {
-    let directives = FOREIGN.iter().map(|Foreign { names, only, why }| {
+    let directives = FOREIGN.iter().enumerate().map(|(index, Foreign { names, only, why })| {
+        let why = if index > 0 && FOREIGN[index - 1].why == *why { "as above" } else { *why };
         let only = only.map_or("any".to_owned(), |value| format!("only `{value:?}`"));
         format!("| `{}` | {only} | {why} |\n", names.replace(' ', "`, `"))
     });
