@@ -10,11 +10,6 @@ FAULTS = {
     "terminate": "SIGTERM",
 }
 SUBJECTS = {"Sync": "`Sync`", "Async": "`Async`", "Valkey": "Valkey"}
-RATES = {
-    "Writes": "Writes a second",
-    "Reads": "Reads a second",
-    "ReadsWithWriter": "The same beside 1,000 writes a second to other keys",
-}
 
 
 def failover(ours: Output, peer: Output) -> Figures:
@@ -70,11 +65,8 @@ def durability_cost(output: Output) -> Figures:
         )
         return part.numbers(f"^  {subject.lower()}" + f" +{NUMBER}" * 3)
 
-    def rate(case: str, subject: str) -> str:
-        is_run = case == "Writes" or subject != "Valkey"
-        return f"{round(of(case, subject)[0], -3):,.0f}" if is_run else ""
-
-    rows = [[title, *(rate(case, one) for one in SUBJECTS)] for case, title in RATES.items()]
+    # The rates of reads differ by less than their noise, so the page leaves them out.
+    rows = [["Writes a second", *(f"{round(of('Writes', one)[0], -3):,.0f}" for one in SUBJECTS)]]
     latencies = (f"{of('SingleWriter', one)[2]:,.0f} µs" for one in ("Sync", "Async"))
     rows.append(["Median latency of a single writer", *latencies, ""])
     return Figures(table((f"{output.option('--runs')} runs", *SUBJECTS.values()), rows))

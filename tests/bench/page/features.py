@@ -41,7 +41,7 @@ def gateway(output: Output) -> Figures:
 
 def relay(output: Output) -> Figures:
     loads = output.all(
-        r"^pipeline (\d+), (\d+) bytes: direct (\d+) ns; relayed (\d+) ns on the"
+        r"^pipeline (\d+), (\d+) bytes: direct (\d+) ns; relayed \d+ ns on the"
         r" primary and (\d+) ns on the replica$",
         3,
     )
@@ -49,9 +49,8 @@ def relay(output: Output) -> Figures:
         (f"{int(size):,} bytes{pipelined(depth)}", *map(micros, times))
         for depth, size, *times in loads
     ]
-    return Figures(
-        table(("GET of", "Direct", "Relayed, on the primary", "Relayed, on the replica"), rows)
-    )
+    head = ("GET of", "Direct, on the primary", "Added by the relay, on the replica")
+    return Figures(table(head, rows))
 
 
 def types(output: Output) -> Figures:
