@@ -29,7 +29,7 @@ proxy must not wrap connections to it in TLS. Ports from podAnnotations are kept
 {{- toYaml $all -}}
 {{- end -}}
 
-{{/* The only checkov check that is skipped; see docs/security.md. */}}
+{{/* The only checkov check that is skipped; see docs/security-model.md. */}}
 {{- define "holdfast.needsToken" -}}
 checkov.io/skip1: CKV_K8S_38=an operator works through the API server
 {{- end -}}

@@ -7,7 +7,7 @@
 //!
 //! The server and the load generator each get one core. Both servers are primaries of the same
 //! 5,461 slots. Their runs alternate, so that noise on the host affects both. Figures are medians
-//! over the runs. docs/development/testing.md lists the other modes.
+//! over the runs. `--help` lists the other modes.
 
 mod cgroup;
 mod churn;
