@@ -6,7 +6,7 @@
 
 pub(crate) mod buffered;
 pub(crate) mod io_threads;
-pub mod key_commands;
+pub(crate) mod key_commands;
 pub mod listen;
 pub(crate) mod peer;
 pub(crate) mod relay;

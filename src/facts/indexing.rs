@@ -7,12 +7,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use holdfast_wire::internal::VECTOR_BACKLOG_MAX;
 use holdfast_wire::state::{BootState, NodeRole, NodeState, SearchState};
 
 use super::Observed;
 
-/// A queue of this many vectors adds little to a query. A primary lets its writers add as many.
-pub(crate) const BACKLOG_TOLERATED: u64 = 2048;
+pub(crate) const BACKLOG_TOLERATED: u64 = VECTOR_BACKLOG_MAX as u64;
 
 /// The node's readiness probe has the same limit.
 const STALL_MS: i64 = 300_000;

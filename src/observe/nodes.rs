@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use holdfast_wire::state::{ClosedClients, NodeState};
+use holdfast_wire::internal::ClosedClients;
+use holdfast_wire::state::NodeState;
 use redis::Value;
 use tokio::sync::Semaphore;
 

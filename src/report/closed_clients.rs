@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_wire::state::ClosedClients;
+use holdfast_wire::internal::ClosedClients;
 
 use super::events::{EventNote, note};
 use crate::internal::facts::Observed;

@@ -9,6 +9,9 @@
 //!
 //! It keeps no state outside the store, and may be killed at any time. ADR 46, 47 and 52 give the
 //! reasons for the design, and `docs/reference/backup-format.md` describes the objects.
+//!
+//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
+//! Holdfast's own crates. It can change in any release.
 
 mod agent;
 mod archive;

@@ -29,17 +29,16 @@ mod shape;
 mod task;
 mod text;
 
-pub use catalog::{Catalog, Exchanged, Section};
+pub use catalog::Catalog;
 #[doc(hidden)]
 pub use cluster::harness;
 pub use cluster::{
     Call, Cluster, Job, Limits, MayAccess, Node, Request, Response, SharedCursors, Step,
-    coordinate, serve_cursor, spread, too_large,
+    coordinate, spread, too_large,
 };
 pub use command::{COMMANDS, CommandInfo, MANUAL};
 pub use foreign::{Definitions, Replayed};
 pub use holdfast_vectors::Worker;
-pub use index::Contents;
 pub use indexes::{Indexes, Summary};
 
 #[doc(hidden)]

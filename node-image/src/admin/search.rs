@@ -15,13 +15,11 @@ use std::cmp::Reverse;
 use std::fmt;
 
 use holdfast_search::Summary;
+use holdfast_wire::internal::VECTOR_BACKLOG_MAX;
 use holdfast_wire::state::NodeRole;
 
 use super::health::Verdict;
 use super::{Health, MetricsText};
-
-/// A queue of this many vectors adds little to a query.
-const BACKLOG_TOLERATED: usize = 2048;
 
 /// Writes can outpace a graph for ever. The operator's own waits have the same limit.
 const STALL_MS: u64 = 300_000;
@@ -51,7 +49,7 @@ pub(super) enum FirstBuild {
 impl FirstBuild {
     /// Takes in the current state, and returns whether readiness must wait.
     pub(super) fn update(&mut self, health: &Health, summary: &Summary, now_ms: u64) -> bool {
-        let is_building = summary.backfills > 0 || summary.vector_backlog > BACKLOG_TOLERATED;
+        let is_building = summary.backfills > 0 || summary.vector_backlog > VECTOR_BACKLOG_MAX;
         *self = match *self {
             _ if health.role != NodeRole::Replica || !health.replica_in_sync => Self::NotBegun,
             Self::Ended => Self::Ended,

@@ -8,7 +8,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use holdfast_cluster::PacketCounters;
 use holdfast_search::Summary;
-use holdfast_wire::state::{BootState, ClosedClients, NodeState, SearchState};
+use holdfast_wire::internal::ClosedClients;
+use holdfast_wire::state::{BootState, NodeState, SearchState};
 
 use super::event_loop::{self, Bus};
 use crate::base::proc_file::kernel_bytes;

@@ -204,7 +204,9 @@ impl types::Keyspace for Keyspace<'_> {
         let kept = core.counted_bytes() - if evicts_any { core.store.used_bytes() } else { 0 };
         let limit = if memory.limit > 0 && kept.saturating_add(bytes) > memory.limit {
             "'maxmemory'"
-        } else if has_room_for(bytes) && host_has(bytes.saturating_add(types::promised_bytes())) {
+        } else if has_room_for(bytes)
+            && host_has(bytes.saturating_add(holdfast_types::internal::promised_bytes()))
+        {
             return Ok(());
         } else {
             "the free memory"

@@ -14,6 +14,7 @@ use crate::messages::shared::report::Report;
 macro_rules! released {
     ($($field:ident: $type:ty,)*) => {
         #[derive(Debug, Clone, Default)]
+        #[deprecated]
         pub struct Facts { $(pub $field: $type),* }
 
         impl Collector for Facts {
@@ -37,6 +38,7 @@ released! {
     report: Arc<Report>,
 }
 
+#[deprecated]
 pub fn metrics_text(facts: Facts) -> Result<String, fmt::Error> {
     render_metrics(facts)
 }

@@ -166,7 +166,8 @@ pub(crate) fn give_back() {
 /// The resident set once filters and sketches have filled. Pages of the program's file are left
 /// out: the kernel can drop them.
 pub(crate) fn resident_bytes() -> usize {
-    kernel_bytes("/proc/self/status", "RssAnon:") as usize + holdfast_types::promised_bytes()
+    kernel_bytes("/proc/self/status", "RssAnon:") as usize
+        + holdfast_types::internal::promised_bytes()
 }
 
 /// Whether the resident set can grow by so many bytes, if need be by returning free pages.

@@ -16,7 +16,8 @@ pub(crate) mod settings;
 mod spreading;
 pub(crate) mod users;
 
-use holdfast_search::{Catalog, Section};
+use holdfast_search::Catalog;
+use holdfast_search::internal::Section;
 
 use crate::config::Name;
 use crate::engine::core::Core;

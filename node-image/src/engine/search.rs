@@ -22,7 +22,8 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Instant;
 
-use holdfast_search::{Contents, Indexes, Limits, SharedCursors};
+use holdfast_search::internal::Contents;
+use holdfast_search::{Indexes, Limits, SharedCursors};
 
 use crate::config::Name;
 use crate::engine::core::Core;

@@ -33,12 +33,10 @@ pub(crate) mod writer;
 
 use thiserror::Error;
 
-pub use compressed::COMPRESSED_MAGIC;
-pub use cursor::TOO_LARGE;
 pub use modules::ModuleAux;
 pub use payload::{
-    dump_payload, libraries_payload, payload_libraries, restore_payload, restore_payload_within,
-    saved_len, seal_payload, with_right_sum,
+    dump_payload, libraries_payload, payload_libraries, restore_payload, saved_len, seal_payload,
+    with_right_sum,
 };
 pub use reader::{Item, Reader};
 pub use writer::{PIECE_BYTES, Rest, Writer, WriterOptions};

@@ -38,7 +38,6 @@ pub use format::{DecodeError, Decoder, Field, Fields, Format, Input};
 pub use json::json_path;
 pub use keyspace::Keyspace;
 pub use object::{DataType, Emit, Module, Object};
-pub use pages::promised_bytes;
 pub use time_series::{GroupMember, Links, RuleDefinition, reduce_groups};
 
 #[doc(hidden)]

@@ -31,7 +31,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::NodeId;
 
-pub use crate::internal::{CHECK_PERMISSIONS, Mark, take_command};
 pub use frame::{Frame, FrameError};
 
 /// The first bytes of a link. Those of a bus packet are `RCmb`.

@@ -7,7 +7,6 @@
 use serde::{Deserialize, Serialize};
 
 use crate::durability::DurabilityState;
-pub use crate::internal::ClosedClients;
 use crate::slot_sizes::SlotSizes;
 use crate::tls_stage::TlsStage;
 use crate::trust::TrustState;

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use holdfast_api_store::defaults::unbase64;
 use holdfast_api_store::object::{self, items, text};
 use holdfast_api_store::{ApiStore, Target, TypeId};
-use holdfast_node::engine::keyspace::memory::resident::LIMIT_FILE_VARIABLE;
+use holdfast_node::internal::LIMIT_FILE_VARIABLE;
 use serde_json::Value;
 
 use super::{Settings, memory};

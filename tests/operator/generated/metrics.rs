@@ -6,7 +6,6 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 use holdfast::runtime::metrics::{ClusterLabels, ConditionLabels, EffectLabels, Metrics};
-use holdfast_node::admin::{Facts, metrics_text};
 use holdfast_testkit::{TIMEOUT, free_port, poll};
 use holdfast_wire::state::{NodeRole, VolumeState};
 use serde_json::Value;
@@ -107,7 +106,9 @@ fn of_operator() -> Families {
 }
 
 /// The metrics of a replica in a cluster, plus those that only a durable primary has.
+#[allow(deprecated, reason = "the only public way to render them")]
 fn of_node() -> Families {
+    use holdfast_node::admin::{Facts, metrics_text};
     let mut facts = Facts { volume: Some(VolumeState::default()), ..Facts::default() };
     facts.health.cluster_enabled = true;
     facts.health.role = NodeRole::Replica;

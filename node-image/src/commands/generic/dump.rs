@@ -1,10 +1,9 @@
 //! DUMP and RESTORE: a value as bytes, and back.
 
 use holdfast_store::Value;
+use holdfast_store::internal::{TOO_LARGE, restore_payload_within};
 use holdfast_store::number::{IntText, parse_i64};
-use holdfast_store::rdb::{
-    Problem, RdbError, TOO_LARGE, dump_payload, restore_payload_within, with_right_sum,
-};
+use holdfast_store::rdb::{Problem, RdbError, dump_payload, with_right_sum};
 
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx, types};

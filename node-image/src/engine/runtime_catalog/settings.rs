@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 
 use holdfast_directives::why_owned;
-use holdfast_search::{Catalog, Section};
+use holdfast_search::Catalog;
+use holdfast_search::internal::Section;
 
 use super::{is_on, merge, record, withdraw};
 use crate::config::{Config, Directive, Name, TABLE, When, table};

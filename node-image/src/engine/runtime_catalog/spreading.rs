@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use holdfast_search::{Catalog, Exchanged};
+use holdfast_search::Catalog;
+use holdfast_search::internal::Exchanged;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::request::encode;
 

@@ -10,7 +10,8 @@
 use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use holdfast_search::{Call, Job, Node, Request, Response, Step, serve_cursor};
+use holdfast_search::internal::serve_cursor;
+use holdfast_search::{Call, Job, Node, Request, Response, Step};
 use holdfast_types::Error;
 use holdfast_wire::resp::Protocol;
 use holdfast_wire::slot::{SlotSet, key_slot};
