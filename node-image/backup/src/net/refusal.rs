@@ -20,7 +20,11 @@ pub(crate) enum Refusal {
 
 impl Refusal {
     pub(crate) fn of(reply: &Value) -> Self {
-        Self::parse(&super::text(reply))
+        if matches!(reply, Value::Error(_)) {
+            Self::parse(&super::text(reply))
+        } else {
+            Self::Other
+        }
     }
 
     /// The start decides first, because the rest can repeat a request's arguments.
