@@ -24,7 +24,7 @@ mod service_account;
 mod stateful_set;
 mod users;
 
-pub use agent::{AGENT_PROGRAM, agent_name, agent_names, agent_objects, backup_directory};
+pub use agent::{AGENT_PROGRAM, agent_name, agent_names, backup_directory};
 pub(crate) use agent::{agent_client_port, agent_name_with_nodes, agent_objects_keeping};
 pub(crate) use agent::{standby_agent_name, standby_agent_objects};
 pub use arbiters::{arbiter_objects, arbiter_pod_name, arbiter_revision, arbiters_name};

@@ -78,7 +78,6 @@ fn objects(all: Vec<now::Object>) -> Vec<Object> {
 delegate! {
     ValidatedCluster;
     fn agent_name() -> Option<String>;
-    fn agent_objects(id: ClusterId, origin: Option<&RedisBackup>) -> Vec<Object> = objects;
     fn arbiter_objects(id: ClusterId) -> Vec<Object> = objects;
     fn arbiter_revision(id: ClusterId) -> String;
     fn backup_directory(id: &str) -> String;
@@ -92,6 +91,16 @@ delegate! {
     fn stateful_set(id: ClusterId, shard: u16, pods: u16) -> Object = Object::of;
     fn users(text: &str) -> Object = Object::of;
     fn users_text(digests: &BTreeMap<SecretKey, String>) -> Result<(String, String), SecretKey>;
+}
+
+#[deprecated]
+pub fn agent_objects(
+    spec: &ValidatedCluster,
+    id: ClusterId,
+    origin: Option<&RedisBackup>,
+) -> Vec<Object> {
+    let all = now::agent_objects_keeping(&spec.current(), id, origin, &serde_json::Value::Null);
+    if spec.hibernate { Vec::new() } else { objects(all) }
 }
 
 #[deprecated]

@@ -2,20 +2,17 @@
 //!
 //! A build may never finish: writes can outpace a graph, and a client can create indexes again and
 //! again. A fixed timeout would not do, because a large graph takes hours. So a build counts as
-//! stalled once its remaining work has not reached a new low for [`STALL_MS`].
+//! stalled once its remaining work has not reached a new low for [`INDEX_STALL_MS`].
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use holdfast_wire::internal::VECTOR_BACKLOG_MAX;
+use holdfast_wire::internal::{INDEX_STALL_MS, VECTOR_BACKLOG_MAX};
 use holdfast_wire::state::{BootState, NodeRole, NodeState, SearchState};
 
 use super::Observed;
 
 pub(crate) const BACKLOG_TOLERATED: u64 = VECTOR_BACKLOG_MAX as u64;
-
-/// The node's readiness probe has the same limit.
-const STALL_MS: i64 = 300_000;
 
 /// Remaining work, ordered so that less is better.
 type Work = (u64, Reverse<u8>, Reverse<u64>, u64);
@@ -51,7 +48,7 @@ impl Observed {
         let low = self.indexing.lows.get(&state.boot_id);
         building(state)
             .filter(|search| !search.lacks_memory)
-            .filter(|_| low.is_none_or(|(_, at_ms)| self.at_ms - at_ms < STALL_MS))
+            .filter(|_| low.is_none_or(|(_, at_ms)| self.at_ms - at_ms < INDEX_STALL_MS as i64))
     }
 }
 

@@ -16,9 +16,9 @@ use serde_json::{Value, json};
 use super::api::Api;
 use super::claims::{bind, protect, uses_deleted_claim};
 use super::deployment;
+use crate::api::LABEL_TEMPLATE;
 
 const CONTROLLER: &str = "kube-controller-manager";
-const REVISION_LABEL: &str = "controller-revision-hash";
 
 /// The one StorageClass, and what a claim without a class gets.
 pub const STORAGE_CLASS: &str = "standard";
@@ -178,7 +178,7 @@ fn pod(stateful_set: &Value, ordinal: i64, revision: &str) -> Value {
     for (label, value) in [
         ("statefulset.kubernetes.io/pod-name", name.as_str()),
         ("apps.kubernetes.io/pod-index", ordinal.as_str()),
-        (REVISION_LABEL, revision),
+        (LABEL_TEMPLATE, revision),
     ] {
         set(&mut pod, &["metadata", "labels", label], value.into());
     }
@@ -237,7 +237,7 @@ fn write_status(
     let pods = owned(store, set);
     let count = |test: &dyn Fn(&Value) -> bool| pods.iter().filter(|pod| test(pod)).count();
     let ready = count(&is_ready);
-    let labels = ["metadata", "labels", REVISION_LABEL];
+    let labels = ["metadata", "labels", LABEL_TEMPLATE];
     let updated = count(&|pod| text(pod, &labels) == revision);
     // The current revision follows only when every pod has been replaced.
     let before = text(set, &["status", "currentRevision"]);

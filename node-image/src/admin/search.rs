@@ -15,14 +15,11 @@ use std::cmp::Reverse;
 use std::fmt;
 
 use holdfast_search::Summary;
-use holdfast_wire::internal::VECTOR_BACKLOG_MAX;
+use holdfast_wire::internal::{INDEX_STALL_MS, VECTOR_BACKLOG_MAX};
 use holdfast_wire::state::NodeRole;
 
 use super::health::Verdict;
 use super::{Health, MetricsText};
-
-/// Writes can outpace a graph for ever. The operator's own waits have the same limit.
-const STALL_MS: u64 = 300_000;
 
 /// Remaining work, ordered so that less is better.
 type Work = (usize, Reverse<u8>, Reverse<usize>, usize);
@@ -56,7 +53,7 @@ impl FirstBuild {
             // Only the update that adds memory can help then.
             _ if !is_building || summary.lacks_memory => Self::Ended,
             Self::Running(low, since_ms) if low <= work(summary) => {
-                let has_stalled = now_ms.saturating_sub(since_ms) >= STALL_MS;
+                let has_stalled = now_ms.saturating_sub(since_ms) >= INDEX_STALL_MS;
                 if has_stalled { Self::Ended } else { Self::Running(low, since_ms) }
             }
             Self::NotBegun | Self::Running(..) => Self::Running(work(summary), now_ms),

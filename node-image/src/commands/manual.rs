@@ -61,9 +61,7 @@ static PAGES: LazyLock<Pages> = LazyLock::new(|| read(|_| ()));
 
 /// The page of a command; an empty one where there is none.
 pub fn page(command: &Command) -> &'static Page {
-    let (container, name) = command_table::full_name(command);
-    let full = if container.is_empty() { name.to_owned() } else { format!("{container}|{name}") };
-    PAGES.get(full.as_str()).unwrap_or(&NO_PAGE)
+    PAGES.get(crate::engine::acl::commands::full_name(command).as_str()).unwrap_or(&NO_PAGE)
 }
 
 /// The name of a command's group or type.

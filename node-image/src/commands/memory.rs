@@ -6,12 +6,11 @@
 use holdfast_store::number::parse_i64;
 
 use super::client::write_help;
-use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Outcome};
+use super::server::SERVER;
+use super::{Command, CommandError, Ctx, Flags, KeySpec, KeyUse, Outcome};
 use crate::config::allocator;
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory::{Usage, kernel_bytes};
-
-const SERVER: Command = Command { group: Group::Server, ..Command::BLANK };
 
 const SUB: Command = Command { container: "memory", since: "4.0.0", arity: 2, ..SERVER };
 

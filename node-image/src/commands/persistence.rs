@@ -1,9 +1,9 @@
 //! SAVE, BGSAVE, LASTSAVE and BGREWRITEAOF.
 
-use super::{Categories, Command, CommandError, Ctx, Flags, Group, Outcome};
+use super::server::SERVER;
+use super::{Categories, Command, CommandError, Ctx, Flags, Outcome};
 use crate::engine::persistence::{save, want_rewrite};
 
-const SERVER: Command = Command { group: Group::Server, ..Command::BLANK };
 const SAVING: Flags = Flags::ADMIN.and(Flags::NOSCRIPT).and(Flags::NO_ASYNC_LOADING);
 
 /// The commands of this file.

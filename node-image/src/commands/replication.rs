@@ -5,7 +5,8 @@ use holdfast_wire::log_mark;
 use holdfast_wire::slot::SlotSet;
 
 use super::parse::is_keyword;
-use super::{Categories, Command, CommandError, Ctx, Flags, Group, Origin, Outcome};
+use super::server::SERVER;
+use super::{Categories, Command, CommandError, Ctx, Flags, Origin, Outcome};
 use crate::engine::migration::announcements;
 use crate::engine::persistence::snapshot::Parts;
 use crate::engine::replication::features::{REDIS_8_CAPABILITY, TYPES_CAPABILITY};
@@ -14,7 +15,6 @@ use crate::engine::replication::{self, PrimaryAddress, ack, become_primary, fail
 use crate::engine::runtime_catalog::{self, settings};
 use crate::engine::standalone::{relayed, reports};
 
-const SERVER: Command = Command { group: Group::Server, ..Command::BLANK };
 const SYNC: Flags =
     Flags::ADMIN.and(Flags::NOSCRIPT).and(Flags::NO_ASYNC_LOADING).and(Flags::NO_MULTI);
 const REPLICAOF: Command = Command {

@@ -14,7 +14,7 @@ use crate::engine::persistence::save;
 use crate::engine::search::definitions;
 use crate::engine::shutdown::{self, ShutdownOptions, Snapshot};
 
-const SERVER: Command = Command { group: Group::Server, ..Command::BLANK };
+pub(super) const SERVER: Command = Command { group: Group::Server, ..Command::BLANK };
 const ADMIN: Flags = Flags::ADMIN.and(Flags::LOADING).and(Flags::STALE);
 
 /// The commands of this file.

@@ -76,16 +76,6 @@ fn an_included_file_is_read_in_its_place() {
     assert_eq!((config.int(Name::Port), config.int(Name::Hz)), (7002, 60));
 }
 
-#[test]
-fn an_unknown_directive_is_named_with_its_line() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("node.conf");
-    std::fs::write(&path, "port 7000\n\nno-such-thing 1\n").unwrap();
-    let error = config(&[path.to_str().unwrap()]).unwrap_err().to_string();
-    assert!(error.contains("FATAL CONFIG FILE ERROR"), "{error}");
-    assert!(error.contains("at line 3\n>>> 'no-such-thing 1'"), "{error}");
-}
-
 /// Many users start with the redis.conf that ships with Redis.
 #[test]
 fn a_file_with_directives_that_have_no_effect_loads() {

@@ -6,12 +6,12 @@ use crate::harness::{Node, info, run_to_end};
 fn an_unknown_directive_ends_the_start_and_is_named_with_its_line() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("node.conf");
-    std::fs::write(&path, "# fine\nport 0\nno-such-directive yes\n").unwrap();
+    std::fs::write(&path, "# fine\nport 0\n\nno-such-directive yes\n").unwrap();
     let output = run_to_end(&[path.to_str().unwrap()]);
     assert_eq!(output.status.code(), Some(1));
     let error = String::from_utf8(output.stderr).unwrap();
     assert!(error.contains("FATAL CONFIG FILE ERROR"), "{error}");
-    assert!(error.contains("line 3") && error.contains("no-such-directive"), "{error}");
+    assert!(error.contains("at line 4\n>>> 'no-such-directive yes'"), "{error}");
     let output = run_to_end(&["--maxmemory", "lots"]);
     assert_eq!(output.status.code(), Some(1));
     assert!(String::from_utf8(output.stderr).unwrap().contains("maxmemory \"lots\""));

@@ -66,21 +66,6 @@ fn a_difference_with_many_small_inputs_is_linear() {
 }
 
 #[test]
-fn loading_a_library_does_not_visit_the_others() {
-    let node = Node::start(&[]);
-    let growth = growth(&mut node.client(), |client, size| {
-        for n in 0..size / 20 {
-            let code = format!("#!lua name=l{n}\nredis.register_function('f{n}', function() end)");
-            assert_eq!(
-                text(&client.call(&["FUNCTION", "LOAD", "REPLACE", &code])),
-                format!("l{n}")
-            );
-        }
-    });
-    assert!(growth < 35, "ten times the libraries cost {growth} times as much");
-}
-
-#[test]
 fn a_large_value_needs_less_than_three_times_its_size_on_its_way_in() {
     let node = Node::start(&[]);
     let (mut client, value) = (node.client(), "x".repeat(20 << 20));
@@ -177,7 +162,8 @@ fn loading_a_library_does_not_depend_on_the_number_of_libraries() {
     let growth = growth(&mut node.client(), |client, size| {
         for n in size..size + size / 5 {
             let code = format!("#!lua name=l{n}\nredis.register_function('f{n}', function() end)");
-            assert_eq!(text(&client.call(&["FUNCTION", "LOAD", &code])), format!("l{n}"));
+            let options = &["FUNCTION", "LOAD", "REPLACE"][..2 + n % 2];
+            assert_eq!(text(&client.call(&[options, &[&code]].concat())), format!("l{n}"));
         }
     });
     assert!(growth < 35, "ten times the libraries cost {growth} times as much");

@@ -9,6 +9,9 @@ use crate::state::NodeState;
 /// little to a query.
 pub const VECTOR_BACKLOG_MAX: usize = 2048;
 
+/// An index build has stalled after this long without progress. Writes can outpace one for ever.
+pub const INDEX_STALL_MS: u64 = 300_000;
+
 /// A request that only streams have. Its arguments are commands, each after its number of
 /// arguments. It runs none, and answers `+OK` or the first `NOPERM`.
 pub const CHECK_PERMISSIONS: &[u8] = b"_permissions";

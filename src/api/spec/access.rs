@@ -3,8 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What Kubernetes takes as a Secret's name.
-const SECRET_NAME: &str = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
+use super::pod_template::NAME;
 
 /// A DNS name, which may start with a wildcard.
 const DNS_NAME: &str = r"^(\*\.)?[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
@@ -74,7 +73,7 @@ pub struct DefaultUser {
 #[serde(rename_all = "camelCase")]
 pub struct SecretKey {
     /// Name of a Secret in the cluster's namespace.
-    #[schemars(length(min = 1, max = 253), regex(pattern = SECRET_NAME))]
+    #[schemars(length(min = 1, max = 253), regex(pattern = NAME))]
     pub name: String,
     /// Key in the Secret. Defaults to `password`.
     #[serde(default = "password")]
@@ -119,7 +118,7 @@ pub struct Tls {
     /// `*.<name>-nodes.<namespace>.svc.cluster.local` and `<name>.<namespace>.svc`. Renewed
     /// certificates are loaded without a restart. Set either this or `issuerRef`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253), regex(pattern = SECRET_NAME))]
+    #[schemars(length(min = 1, max = 253), regex(pattern = NAME))]
     pub secret_name: Option<String>,
     /// A cert-manager issuer that populates `ca.crt`, such as a CA issuer. The operator creates a
     /// Certificate with the required names, stored in the Secret `<name>-tls`. Set either this or
@@ -188,7 +187,7 @@ impl Tls {
 #[serde(rename_all = "camelCase")]
 pub struct IssuerRef {
     /// Name of the issuer.
-    #[schemars(length(min = 1, max = 253), regex(pattern = SECRET_NAME))]
+    #[schemars(length(min = 1, max = 253), regex(pattern = NAME))]
     pub name: String,
     /// Kind of the issuer, for example `ClusterIssuer`. Defaults to `Issuer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -6,10 +6,8 @@ use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::pod_template::NAME;
 use super::{ClientService, Metadata};
-
-/// What DNS takes as a name.
-const DOMAIN: &str = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
 
 /// How clients reach the nodes.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
@@ -24,7 +22,7 @@ pub struct Networking {
     /// DNS domain of the Kubernetes cluster. A change triggers a rolling restart. Immutable with
     /// `tls.bus`. Defaults to `cluster.local`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 64), regex(pattern = DOMAIN))]
+    #[schemars(length(max = 64), regex(pattern = NAME))]
     pub cluster_domain: Option<String>,
     /// IP families of the Services and of the pods' DNS records: `[IPv4]`, `[IPv6]`, or both for
     /// dual stack, with the primary one first. Immutable. Defaults to the Kubernetes cluster's
@@ -93,7 +91,7 @@ pub struct External {
     /// If set, nodes announce `<pod>.<domain>` to external clients instead of the Service's
     /// address. You manage the DNS records and add the names to the certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 200), regex(pattern = DOMAIN))]
+    #[schemars(length(max = 200), regex(pattern = NAME))]
     pub domain: Option<String>,
     /// Annotations for the per-pod Services. `{pod}` in a value is replaced by the pod name, for
     /// example `external-dns.alpha.kubernetes.io/hostname: "{pod}.redis.example.com"`.

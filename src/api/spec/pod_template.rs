@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Resources;
 
-/// The name of a Kubernetes object.
-const NAME: &str = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
+/// The name of a Kubernetes object, or a DNS domain.
+pub(super) const NAME: &str = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
 
 /// Additions to each pod. A change triggers a rolling restart.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]

@@ -70,19 +70,9 @@ fn scaling_in_deletes_the_highest_and_keeps_their_claims() {
 }
 
 #[test]
-fn a_deleted_pod_comes_back_with_its_name_and_another_uid() {
-    let mut store = store(1);
-    let target = Target::new(&pods(), "default", "s-0");
-    let before = store.get(&target).unwrap();
-    store.delete(&target, &DeleteOptions::default(), &Context::new(0, "test")).unwrap();
-    settle(&mut store);
-    assert_ne!(object::uid(&store.get(&target).unwrap()), object::uid(&before));
-}
-
-#[test]
 fn a_new_template_touches_no_pod_until_it_is_deleted() {
     let mut store = store(2);
-    let label = ["metadata", "labels", REVISION_LABEL];
+    let label = ["metadata", "labels", LABEL_TEMPLATE];
     let of = |store: &ApiStore, name: &str| {
         let pod = store.get(&Target::new(&pods(), "default", name)).unwrap();
         (text(&pod, &label).to_owned(), object::uid(&pod).to_owned())
@@ -94,6 +84,7 @@ fn a_new_template_touches_no_pod_until_it_is_deleted() {
     store.delete(&target, &DeleteOptions::default(), &Context::new(0, "test")).unwrap();
     settle(&mut store);
     assert_ne!(of(&store, "s-0").0, old.0);
+    assert_ne!(of(&store, "s-0").1, old.1);
     let set = store.get(&Target::new(&sets(), "default", "s")).unwrap();
     assert_eq!(set["status"]["updatedReplicas"], 1);
     assert_ne!(set["status"]["currentRevision"], set["status"]["updateRevision"]);
