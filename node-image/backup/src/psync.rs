@@ -40,7 +40,7 @@ pub(crate) fn request(link: &mut Connection, from: Option<&Point>) -> Result<(An
     let next = from.map_or("-1".to_owned(), |from| from.offset.saturating_add(1).to_string());
     link.send(&["PSYNC", from.map_or("?", |from| &from.stream), &next])?;
     let line = link.line()?;
-    let is_fork_failure = Refusal::parse(&line) == Refusal::ForkFailed;
+    let is_fork_failure = Refusal::parse(line.trim_start_matches('-')) == Refusal::ForkFailed;
     let answer = match line.split_once(' ').unwrap_or((&line, "")) {
         ("+CONTINUE", stream) => Answer::Continue(stream.trim().to_owned()),
         ("-NOHISTORY", _) => Answer::NoHistory,

@@ -26,6 +26,7 @@ pub(super) fn of(shared: &Shared, first_build: &Mutex<FirstBuild>) -> NodeFacts 
     let summary = Summary::clone(&shared.search.summary.load());
     let mut first_build = first_build.lock().unwrap_or_else(PoisonError::into_inner);
     let is_awaited = first_build.update(&health, &summary, shared.clock.now_ms());
+    drop(first_build);
     NodeFacts {
         health,
         search: SearchFacts { summary, cursors: size(&shared.search.cursors), is_awaited },

@@ -38,6 +38,9 @@ pub(crate) enum ReplyKind {
     Other,
 }
 
+/// A primary's reply to PSYNC FAILOVER.
+pub(crate) const IS_PRIMARY: &str = "ERR PSYNC FAILOVER can't be sent to a master.";
+
 /// The first match counts.
 const STARTS: &[(ReplyKind, &[&str])] = &[
     (ReplyKind::Misrouted, &["MOVED ", "CLUSTERDOWN ", "CROSSSLOT "]),
@@ -58,7 +61,7 @@ const STARTS: &[(ReplyKind, &[&str])] = &[
     (ReplyKind::NoLibrary, &["ERR Library not found"]),
     (ReplyKind::ClaimRefused, &["NOTNOW"]),
     (ReplyKind::ClaimOpen, &["UNSURE"]),
-    (ReplyKind::AlreadyPrimary, &["ERR PSYNC FAILOVER can't be sent to a master."]),
+    (ReplyKind::AlreadyPrimary, &[IS_PRIMARY]),
 ];
 
 impl ReplyKind {

@@ -163,7 +163,7 @@ impl User {
         Err(nearest)
     }
 
-    /// The same in any database.
+    /// Whether a request may read keys that its arguments do not name (SORT BY).
     pub(crate) fn reads_all_keys_in(&self, db: usize, command: &Command, args: &[&[u8]]) -> bool {
         self.selectors()
             .any(|one| one.allows_db(db, command, args) && one.reads_all_keys(command, args))

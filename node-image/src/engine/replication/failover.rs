@@ -11,7 +11,7 @@
 //! Writes are paused throughout, so two nodes never accept them at once.
 
 use super::{PrimaryAddress, become_primary, feed, follow, link, wait};
-use crate::base::error_reply::ReplyKind;
+use crate::base::error_reply::{IS_PRIMARY, ReplyKind};
 use crate::engine::core::Core;
 use crate::messages::reply::CommandError;
 
@@ -163,9 +163,6 @@ fn end_pause(core: &mut Core) {
     core.pauses.set_failover(false);
     core.choose_expiry_rule();
 }
-
-/// A primary's reply to PSYNC FAILOVER.
-const IS_PRIMARY: &str = "ERR PSYNC FAILOVER can't be sent to a master.";
 
 /// True if the target has already taken over and only its reply was lost. Treating this error as a
 /// rejection would leave two primaries.
