@@ -1,4 +1,5 @@
-//! The act stage: carries out the steps of a plan, and makes no decisions.
+//! The act stage: carries out the steps of a plan. It adds none, and holds one back only if its
+//! name is taken or its loss is not recorded yet (`write_ahead.rs`).
 //!
 //! A step goes to the API server or an agent (`kube.rs`), or becomes commands (`effect.rs`) for
 //! nodes (`nodes.rs`). Each such effect goes through [`perform`], and so do the status and the

@@ -4,6 +4,8 @@
 //! one plan are independent, so each is correct even if the others fail or never run. A step that
 //! needs the effect of another is planned only after an observation shows that effect. This makes a
 //! crash between any two steps harmless.
+//!
+//! Like every stage, this module is under `crate::internal`. `crate::plan` is its released adapter.
 
 mod adoption;
 pub(crate) mod arbiters;
@@ -73,6 +75,7 @@ pub(crate) use slots::are_too_uneven;
 pub(crate) use slots::even_shares;
 pub(crate) use step::slots_text;
 pub(crate) use target::Target;
+pub(crate) use waiting::NEEDS_A_PERSON;
 
 use Concern::{Always, UnlessSwitching};
 use context::Context;

@@ -11,8 +11,8 @@ macro_rules! mirror_struct {
         #[deprecated]
         #[$derive]
         pub struct $name {
-            $(pub $same: $same_type,)*
             $(pub $field: $type,)*
+            $(pub $same: $same_type,)*
         }
 
         #[allow(dead_code, clippy::needless_update)]

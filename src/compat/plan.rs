@@ -3,6 +3,7 @@
 
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
+use serde::Serialize;
 use serde_json::Value;
 
 use super::facts::{Observed, TakenName};
@@ -12,7 +13,7 @@ use crate::api::{ANNOTATION_RESOURCES, Carried, SecretPurpose};
 use crate::internal::plan::{self as now, ResizeStage};
 pub use now::{
     Address, BackupStep, EditCause, FailoverMode, MetadataPatch, Proof, SetChange, SetPatch,
-    SlotRepair, Waiting, WaitingFor,
+    SlotRepair,
 };
 pub use plan_for_invalid_spec as rescue;
 
@@ -104,11 +105,48 @@ impl From<BackupStep> for Step {
     }
 }
 
+mirror_enum! {
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+    WaitingFor {
+        PodRunning, SilentNode, UnreachableNode, Loading, SlotRepair, SlotRepairBlocked, Join,
+        PodReady, Drained, Update, Sync, Migration, SlotSizes, Election, HandOver, ProofOfDeath,
+        ManualFailover, LostSlots, ForeignState, NoReplica, Approval, NoRoom, Rebalance, NoSuchPod,
+        Fenced, Secret, Resize, NewVolumes, VolumeTooSmall, ExternalAddress, Deletion, Protected,
+        NameConflict, NameLookup, LostNode, LostNodeBlocked, TlsTransition, TlsUnsupported,
+        MountedFiles, Hibernation, NodeTooOld, UnsafeStop, Arbiters, ModeChange, DatabasesInUse,
+        Durability, InSyncCopy,
+    }
+    except {}
+    // A newer wait must still show that the cluster has not converged.
+    of -> Self { #[allow(unreachable_patterns)] _ => Self::Update, }
+    current {}
+}
+
+mirror_struct! {
+    #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+    Waiting { about: String, message: String, }
+    except |new| { reason: WaitingFor = WaitingFor::of(new.reason), }
+    current |old| { reason: old.reason.current() }
+}
+
+impl std::fmt::Display for Waiting {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.current().fmt(f)
+    }
+}
+
 mirror_struct! {
     #[derive(Clone, Debug, Default, PartialEq)]
-    Plan { waiting_on: Vec<Waiting>, }
-    except |new| { steps: Vec<Step> = new.steps.into_iter().filter_map(Step::of).collect(), }
-    current |old| { steps: old.steps.iter().map(Step::current).collect(), ..Default::default() }
+    Plan {}
+    except |new| {
+        steps: Vec<Step> = new.steps.into_iter().filter_map(Step::of).collect(),
+        waiting_on: Vec<Waiting> = new.waiting_on.into_iter().map(Waiting::of).collect(),
+    }
+    current |old| {
+        steps: old.steps.iter().map(Step::current).collect(),
+        waiting_on: old.waiting_on.iter().map(Waiting::current).collect(),
+        ..Default::default()
+    }
 }
 
 #[deprecated]

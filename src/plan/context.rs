@@ -23,7 +23,7 @@ pub(super) struct Context<'a> {
     pub(super) topology: Topology<'a>,
     pub(super) voting: Voting<'a>,
     /// Shards that are desired or still own slots.
-    pub(super) shards: BTreeSet<u16>,
+    pub(super) kept_shards: BTreeSet<u16>,
     /// The desired pod revision.
     pub(super) revision: String,
     /// How far the volumes are from the spec.
@@ -42,7 +42,7 @@ impl<'a> Context<'a> {
         observed.carried.template_version?;
         let cluster_id: ClusterId = observed.carried.cluster_id.as_ref()?.parse().ok()?;
         let topology = Topology::new(&cluster.name, &cluster_id.to_string(), observed);
-        let shards = shards_to_keep(cluster.shards, &topology);
+        let kept_shards = shards_to_keep(cluster.shards, &topology);
         let revision = revision(cluster, cluster_id);
         let zones: BTreeSet<&str> = observed.pods.iter().map(|pod| pod.zone.as_str()).collect();
         let has_zones = zones.len() >= 3 && !zones.contains("");
@@ -54,7 +54,7 @@ impl<'a> Context<'a> {
             cluster_id,
             topology,
             voting,
-            shards,
+            kept_shards,
             revision,
             storage,
             tls: Transition::default(),
@@ -81,7 +81,7 @@ impl<'a> Context<'a> {
     pub(super) fn pods_of_shard(&self, shard: u16) -> u16 {
         let existing = self.stateful_set(shard).filter(|set| !set.deleting);
         let existing = existing.map_or(0, |set| set.replicas);
-        if !self.shards.contains(&shard) {
+        if !self.kept_shards.contains(&shard) {
             return existing;
         }
         let existing = former_pods(self, shard).unwrap_or(existing);
@@ -131,7 +131,7 @@ impl<'a> Context<'a> {
     }
 
     fn every_position(&self) -> impl Iterator<Item = (u16, u16)> {
-        self.shards
+        self.kept_shards
             .iter()
             .flat_map(|shard| (0..self.pods_of_shard(*shard)).map(|ordinal| (*shard, ordinal)))
     }

@@ -10,7 +10,8 @@ use holdfast_wire::slot::{SLOTS, SlotSet};
 use holdfast_wire::state::{BootState, PeerState};
 
 use super::topology::{Member, Topology};
-use super::{Plan, ResizeStage, Step, Waiting, WaitingFor};
+use super::waiting::ALLOWS_READY;
+use super::{Plan, ResizeStage, Step, Waiting};
 use crate::internal::facts::{Observed, building, describe_build};
 use crate::internal::resources::{Kind, pod_name};
 use crate::internal::validate::ValidatedCluster;
@@ -25,10 +26,7 @@ pub(crate) fn difference(
     plan: &Plan,
     failed: &[(Step, String)],
 ) -> Option<String> {
-    // Without a load balancer controller an external address never arrives, but the cluster
-    // still serves. Mounted files have conditions of their own.
-    let aside = [WaitingFor::ExternalAddress, WaitingFor::MountedFiles];
-    let matters = |waiting: &&Waiting| !aside.contains(&waiting.reason);
+    let matters = |waiting: &&Waiting| !ALLOWS_READY.contains(&waiting.reason);
     let is_pending = |step: &&Step| match step {
         Step::RefreshMounts { .. } | Step::ApplyConnection(_) => false,
         Step::Apply(object) => object.kind != Kind::Secret,

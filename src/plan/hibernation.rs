@@ -99,10 +99,9 @@ pub(super) fn takes_over(context: &Context<'_>, plan: &mut Plan) -> bool {
 
 /// Begins hibernation once the ordinary plan is empty, so that no migration or update is cut off.
 pub(super) fn begin(context: &Context<'_>, plan: &mut Plan) {
-    let can_last = [WaitingFor::ExternalAddress, WaitingFor::Protected, WaitingFor::Resize];
     if stage(context.cluster, context.observed) != Stage::Preparing
         || plan.steps.iter().any(|step| !gateway::is_its_step(context, step))
-        || plan.waiting_on.iter().any(|it| !can_last.contains(&it.reason))
+        || plan.waiting_on.iter().any(|it| !super::waiting::ALLOWS_HIBERNATION.contains(&it.reason))
     {
         return;
     }

@@ -65,7 +65,8 @@ pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
         wait_for_secret(reference, "spec.auth.defaultUser", plan);
     }
     let new_pods = context.pods_per_shard();
-    let mut shards: BTreeMap<u16, u16> = context.shards.iter().map(|s| (*s, new_pods)).collect();
+    let mut shards: BTreeMap<u16, u16> =
+        context.kept_shards.iter().map(|s| (*s, new_pods)).collect();
     shards.extend(observed.stateful_sets.iter().map(|set| (set.shard, set.replicas)));
     let waits_for_tls = waits_for_certificate(context, plan);
     let mut desired =
@@ -88,7 +89,7 @@ pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
     apply_users(context, plan);
     connection::apply(context, plan);
     prune(context, &desired, plan);
-    for shard in context.shards.iter().filter(|_| !is_held) {
+    for shard in context.kept_shards.iter().filter(|_| !is_held) {
         apply_stateful_set(context, *shard, plan);
     }
 }

@@ -31,7 +31,7 @@ pub(super) fn presence(context: &Context<'_>, plan: &mut Plan) {
     if now != *carried {
         plan.steps.push(Step::Record(now));
     }
-    for shard in &context.shards {
+    for shard in &context.kept_shards {
         for ordinal in 0..context.pods_of_shard(*shard) {
             if context.pod(*shard, ordinal).is_none() {
                 let name = pod_name(&context.cluster.name, *shard, ordinal);

@@ -13,7 +13,7 @@ use super::{Context, Plan, indexes, slots, switchover};
 use crate::internal::resources::shard_name;
 
 pub(super) fn replicas(context: &Context<'_>, plan: &mut Plan) {
-    let mut shards = context.shards.clone();
+    let mut shards = context.kept_shards.clone();
     shards.extend(context.topology.members.values().map(|member| member.pod.shard));
     for shard in shards {
         let Leader::Member(leader) = context.topology.leader(shard) else { continue };

@@ -119,5 +119,5 @@ fn new_pods_are_ours(context: &Context<'_>) -> bool {
     let id = context.cluster_id.to_string();
     let mut maps = context.observed.objects.iter().filter(|fact| fact.kind == Kind::ConfigMap);
     maps.any(|fact| fact.live["data"].to_string().contains(&id))
-        && context.shards.iter().all(|shard| template_is_current(context, *shard))
+        && context.kept_shards.iter().all(|shard| template_is_current(context, *shard))
 }

@@ -101,7 +101,7 @@ fn replace_next(context: &Context<'_>, outdated: &[&PodFact], plan: &mut Plan) {
     let at_once = context.cluster.update.max_parallel_shards.max(1);
     let at_once = if context.storage.remaining > 0 { 1 } else { usize::from(at_once) };
     let (mut deletions, mut resizes) = (Vec::new(), 0);
-    for shard in context.shards.iter().copied() {
+    for shard in context.kept_shards.iter().copied() {
         if deletions.len() + resizes >= at_once {
             break;
         }
@@ -169,7 +169,7 @@ fn stays(context: &Context<'_>, pod: &PodFact, plan: &mut Plan) -> bool {
 
 /// Until the StatefulSet has the desired template, a new pod would be made from the old one.
 pub(super) fn template_is_current(context: &Context<'_>, shard: u16) -> bool {
-    context.shards.contains(&shard)
+    context.kept_shards.contains(&shard)
         && context.stateful_set(shard).is_some_and(|set| {
             set.revision == context.revision && !set.deleting && !super::edits::is_pending(set)
         })

@@ -18,7 +18,7 @@ use crate::internal::facts::{PodFact, StatefulSetFact, VolumeFact};
 
 pub(super) fn scale_in(context: &Context<'_>, plan: &mut Plan) {
     for set in &context.observed.stateful_sets {
-        if context.shards.contains(&set.shard) {
+        if context.kept_shards.contains(&set.shard) {
             continue;
         }
         if set.deleting {
@@ -40,7 +40,7 @@ pub(super) fn scale_in(context: &Context<'_>, plan: &mut Plan) {
     }
     // The shard was removed from the spec while its StatefulSet was being recreated.
     for pod in orphans(context.observed).filter(|_| context.storage.status.replacing) {
-        if context.shards.contains(&pod.shard) {
+        if context.kept_shards.contains(&pod.shard) {
             continue;
         }
         let may_go = context.is_covered_by_desired_shards() && !context.is_fenced(pod);
@@ -121,10 +121,10 @@ fn never_joined(context: &Context<'_>, pod: &PodFact) -> bool {
 
 fn is_left_over(context: &Context<'_>, volume: &VolumeFact) -> bool {
     let Some(storage) = &context.cluster.storage else { return false };
-    let is_needed = context.shards.contains(&volume.shard)
+    let is_needed = context.kept_shards.contains(&volume.shard)
         && volume.ordinal < context.pods_of_shard(volume.shard)
         || context.will_have_pod(volume.shard, volume.ordinal);
-    let set_is_gone = context.stateful_set(volume.shard).is_none_or(|set| !set.deleting);
+    let no_set_is_deleting = context.stateful_set(volume.shard).is_none_or(|set| !set.deleting);
     let pod_is_gone = context.pod(volume.shard, volume.ordinal).is_none();
     // Never delete the volume of a node that members report as a slot owner.
     let is_claimed = context.topology.heard.values().any(|heard| {
@@ -134,7 +134,7 @@ fn is_left_over(context: &Context<'_>, volume: &VolumeFact) -> bool {
         && !volume.deleting
         && volume.created_at_ms >= context.observed.created_at_ms
         && !is_needed
-        && set_is_gone
+        && no_set_is_deleting
         && pod_is_gone
         && !is_claimed
         && !super::durability::needs_other_volumes(context, volume.shard)

@@ -17,15 +17,13 @@ use std::collections::BTreeMap;
 
 use super::step::{FailoverMode, Step};
 use super::topology::{Leader, Member};
-use super::waiting::{Waiting, WaitingFor};
+use super::waiting::{ALLOWS_SPREADING, Waiting, WaitingFor};
 use super::{Context, Plan, gateway, indexes, relocation, switchover};
 use crate::api::Failback;
 
 pub(super) fn spread(context: &Context<'_>, plan: &mut Plan) {
-    // These waits can last indefinitely, so they do not count as work in progress.
-    let lasting = [WaitingFor::Rebalance, WaitingFor::ExternalAddress, WaitingFor::Protected];
-    let is_idle = |waiting: &Waiting| lasting.contains(&waiting.reason);
-    // An add-on can also be missing indefinitely.
+    let is_idle = |waiting: &Waiting| ALLOWS_SPREADING.contains(&waiting.reason);
+    // An add-on can be missing indefinitely.
     let is_aside = |step: &Step| matches!(step, Step::Apply(o) if o.kind.comes_with().is_some());
     let is_at_rest = plan.steps.iter().all(|it| is_aside(it) || gateway::is_its_step(context, it))
         && plan.waiting_on.iter().all(is_idle);

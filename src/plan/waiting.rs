@@ -1,10 +1,12 @@
 //! What a plan is waiting for. Being blocked is not an error: each entry becomes part of a
 //! condition.
-
-use serde::Serialize;
+//!
+//! By default, a wait ends `Ready`, counts as progress, and holds up a hibernation and the
+//! spreading of primaries. The lists below have the exceptions. `report/gitops.rs` has the waits
+//! that stall a cluster once they are overdue.
 
 /// The reason for a wait.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum WaitingFor {
     /// A pod that does not run yet.
     PodRunning,
@@ -50,7 +52,7 @@ pub enum WaitingFor {
     Approval,
     /// User action, because the data would not fit into fewer shards or less memory.
     NoRoom,
-    /// User action, because `rebalance.policy` is `Manual` and a shard has no slots.
+    /// A shard without slots, which gets none by itself if `rebalance.policy` is `Manual`.
     Rebalance,
     /// User action, because an annotation names a pod that does not exist.
     NoSuchPod,
@@ -102,8 +104,41 @@ pub enum WaitingFor {
     InSyncCopy,
 }
 
+/// The waits that need user action. The phase is then `Blocked`.
+pub(crate) const NEEDS_A_PERSON: &[WaitingFor] = &[
+    WaitingFor::ManualFailover,
+    WaitingFor::LostSlots,
+    WaitingFor::ForeignState,
+    WaitingFor::NoReplica,
+    WaitingFor::Approval,
+    WaitingFor::TlsUnsupported,
+    WaitingFor::NoRoom,
+    WaitingFor::VolumeTooSmall,
+    WaitingFor::Rebalance,
+    WaitingFor::NoSuchPod,
+    WaitingFor::Fenced,
+    WaitingFor::Protected,
+    WaitingFor::NameConflict,
+    WaitingFor::NodeTooOld,
+    WaitingFor::UnsafeStop,
+    WaitingFor::DatabasesInUse,
+];
+
+/// Without a load balancer controller an external address never arrives, but the cluster still
+/// serves. Mounted files have conditions of their own.
+pub(super) const ALLOWS_READY: [WaitingFor; 2] =
+    [WaitingFor::ExternalAddress, WaitingFor::MountedFiles];
+
+/// These can last indefinitely, and a switchover does not disturb them.
+pub(super) const ALLOWS_SPREADING: [WaitingFor; 3] =
+    [WaitingFor::Rebalance, WaitingFor::ExternalAddress, WaitingFor::Protected];
+
+/// These can last indefinitely, and need no running pod.
+pub(super) const ALLOWS_HIBERNATION: [WaitingFor; 3] =
+    [WaitingFor::ExternalAddress, WaitingFor::Protected, WaitingFor::Resize];
+
 /// One thing that is waited for.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Waiting {
     /// The kind of wait.
     pub reason: WaitingFor,

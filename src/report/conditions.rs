@@ -13,6 +13,7 @@ use super::incidents::IncidentLog;
 pub(super) use super::verdict::{Verdict, merge};
 use crate::internal::conditions::ConditionType;
 use crate::internal::facts::Observed;
+pub(super) use crate::internal::plan::NEEDS_A_PERSON;
 use crate::internal::plan::convergence::{difference, disk_fault};
 use crate::internal::plan::memory::Settings;
 use crate::internal::plan::topology::{Leader, Member, Topology};
@@ -416,26 +417,6 @@ pub(super) const OF_HEALTH: [ConditionType; 7] = [
     ConditionType::PodsBlocked,
     ConditionType::DataLost,
     ConditionType::OOMKilled,
-];
-
-/// The waits that need user action.
-pub(super) const NEEDS_A_PERSON: &[WaitingFor] = &[
-    WaitingFor::ManualFailover,
-    WaitingFor::LostSlots,
-    WaitingFor::ForeignState,
-    WaitingFor::NoReplica,
-    WaitingFor::Approval,
-    WaitingFor::TlsUnsupported,
-    WaitingFor::NoRoom,
-    WaitingFor::VolumeTooSmall,
-    WaitingFor::Rebalance,
-    WaitingFor::NoSuchPod,
-    WaitingFor::Fenced,
-    WaitingFor::Protected,
-    WaitingFor::NameConflict,
-    WaitingFor::NodeTooOld,
-    WaitingFor::UnsafeStop,
-    WaitingFor::DatabasesInUse,
 ];
 
 pub(super) type Judgement = (bool, &'static str, String);
