@@ -68,9 +68,8 @@ pub(crate) fn agent_client_port(cluster: &ValidatedCluster) -> u16 {
 }
 
 /// The desired objects. `origin` is the RedisBackup that `spec.bootstrap.recovery` names. There is
-/// no StatefulSet while that is not complete.
-/// The same while the cluster has nodes. The `live` StatefulSet keeps the template of an earlier
-/// release until that would change anyway. So an operator upgrade restarts no agent.
+/// no StatefulSet while that is not complete. The `live` StatefulSet keeps the template of an
+/// earlier release until that would change anyway. So an operator upgrade restarts no agent.
 pub(crate) fn agent_objects_keeping(
     cluster: &ValidatedCluster,
     cluster_id: ClusterId,

@@ -21,7 +21,6 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use super::Command;
-use crate::engine::dispatch::command_table;
 use syntax::Argument;
 
 /// What the manual says about one command.

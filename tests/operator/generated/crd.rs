@@ -115,7 +115,11 @@ fn bytes_may_be_written_as_a_quantity_or_as_a_number_of_any_size() {
              rebalance: {{bandwidthPerSecond: {large}}}}}}}"
         );
         let cluster = validate(&serde_norway::from_str(&text).unwrap(), &defaults()).unwrap();
-        let read = [cluster.max_memory_bytes, cluster.memory_limit_bytes(), cluster.migration_rate];
+        let read = [
+            cluster.max_memory_bytes,
+            cluster.memory_limit_bytes(),
+            cluster.rebalance.bytes_per_second,
+        ];
         assert_eq!((read, cluster.max_lag_bytes), ([Some(1 << 32); 3], 1 << 20));
     }
 }

@@ -210,7 +210,7 @@ fn row(sections: &Sections<'_>, parent: &Value, field: &str) -> [String; 4] {
         if let Some(rest) =
             description.replace('\n', " ").strip_suffix(&format!(" Defaults to {value}."))
         {
-            description = rest.to_owned();
+            rest.clone_into(&mut description);
         }
     }
     let constraints = constraints(schema);

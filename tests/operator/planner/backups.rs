@@ -82,6 +82,18 @@ fn a_switchover_to_a_new_replica_waits_a_limited_time_for_the_agent_of_an_archiv
     }
 }
 
+#[test]
+fn a_load_does_not_begin_while_a_secret_cannot_be_written() {
+    let mut world = with("bootstrap", json!({"import": {"address": "redis:6379"}}));
+    for _ in 0..40 {
+        world.objects.retain(|(_, name), _| name != "cache-connection");
+        run(&mut world, 1);
+    }
+    assert_eq!(world.cluster().backups.stage, BootstrapStage::Pending);
+    run(&mut world, 2);
+    assert_eq!(world.cluster().backups.stage, BootstrapStage::Loading);
+}
+
 /// An import that has stopped in the stage `Loading`, because its source has lost data.
 fn importing(is_old: bool) -> World {
     let mut world = with("bootstrap", json!({"import": {"address": "redis:6379"}}));
