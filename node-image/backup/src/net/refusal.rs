@@ -20,11 +20,7 @@ pub(crate) enum Refusal {
 
 impl Refusal {
     pub(crate) fn of(reply: &Value) -> Self {
-        if matches!(reply, Value::Error(_)) {
-            Self::parse(&super::text(reply))
-        } else {
-            Self::Other
-        }
+        Self::parse(&super::text(reply))
     }
 
     /// The start decides first, because the rest can repeat a request's arguments.
