@@ -158,12 +158,14 @@ fn after_a_switchover_both_streams_can_be_read_although_both_nodes_terminate() {
     old.signal("TERM");
     eventually("the replica is promoted", || new.ask("SET promoted 1") == "OK");
     new.signal("TERM");
+    // The new primary defers its shutdown for as long as the old one waits for its observer.
+    until_it_waits(old);
+    assert!(first.read_to("last"));
     until_it_waits(new);
     // The agent finds the new primary only now.
     let position: Position = serde_json::from_str(&new.ask("HOLDFAST POSITION")).unwrap();
     let fork = position.fork.unwrap().1;
     let mut second = Observer::at(new, &position.stream, fork);
-    assert!(first.read_to("last"));
     assert!(second.read_to("promoted") && second.read_to("final"));
     second.acknowledge();
     assert!(!first.read_to("final"), "the old primary had a successor");
