@@ -7,11 +7,14 @@
 use holdfast_wire::state::NodeState;
 
 use super::{Context, Plan, Step, gateway};
-use crate::internal::resources::{Kind, connection, is_within};
+use crate::internal::resources::{
+    Kind, connection, connection_name, gateway_name, is_within, sentinel_name,
+};
+use crate::internal::validate::ValidatedCluster;
 
 pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
     let (cluster, observed) = (context.cluster, context.observed);
-    let desired = connection(cluster, &observed.passwords, &observed.ca_digest);
+    let desired = connection(&with_own_services(context), &observed.passwords, &observed.ca_digest);
     let Some(desired) = desired.filter(|_| !observed.has_foreign_connection_secret) else { return };
     let (name, entries) = (&desired.object.name, &desired.object.manifest["stringData"]);
     let accepts = |state: &NodeState| {
@@ -33,4 +36,18 @@ pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
     if is_due {
         plan.steps.push(Step::ApplyConnection(Box::new(desired)));
     }
+}
+
+/// The Secret gains a Service only once that exists, or clients could send their password to a
+/// foreign one. A new Secret is complete, because `names.rs` holds it back during a conflict.
+fn with_own_services(Context { cluster, observed, .. }: &Context<'_>) -> ValidatedCluster {
+    let secret = observed.object(Kind::Secret, &connection_name(&cluster.name));
+    let is_early = |entry: &str, service: String| {
+        secret.is_some_and(|secret| secret.live["stringData"][entry].is_null())
+            && observed.object(Kind::Service, &service).is_none()
+    };
+    let (mut now, name) = (ValidatedCluster::clone(cluster), &cluster.name);
+    now.objects.gateway.take_if(|_| is_early("gateway-host", gateway_name(name)));
+    now.objects.sentinel_master_name.take_if(|_| is_early("sentinel-host", sentinel_name(name)));
+    now
 }

@@ -34,6 +34,11 @@ impl Plan {
         self.steps.retain(|step| match step {
             Step::Apply(object) => !is_taken(object.kind, &object.name),
             Step::CreateSecret(purpose) => !is_taken(Kind::Secret, &purpose.secret_name(cluster)),
+            // An existing Secret must still follow the password.
+            Step::ApplyConnection(secret) => {
+                observed.object(Kind::Secret, &secret.object.name).is_some()
+                    || taken.iter().all(|taken| taken.kind != Kind::Service)
+            }
             _ => true,
         });
         for TakenName { kind, name, why, is_certain } in taken {

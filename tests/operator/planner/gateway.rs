@@ -2,7 +2,7 @@
 
 use holdfast::api::RedisClusterStatus;
 use holdfast::internal::facts::NodeView;
-use holdfast::internal::plan::{Plan, plan};
+use holdfast::internal::plan::{Plan, TakenName, plan};
 use holdfast::internal::report::{Outcome, report};
 use holdfast::internal::resources::Kind;
 use holdfast_wire::tls_stage::TlsStage;
@@ -172,5 +172,33 @@ fn a_setting_that_the_gateway_of_the_nodes_release_lacks_waits_for_their_update(
         let plan = format!("{:?}", plan(&world.cluster(), &observed));
         assert_eq!(plan.contains("--close-on-failure"), !is_old);
         assert_eq!(plan.contains("too old for spec.gateway.closeOnFailure"), is_old);
+    }
+}
+
+#[test]
+fn the_connection_secret_never_leads_to_a_foreign_service() {
+    let plain = json!({"shards": 1, "mode": "Standalone"});
+    for (name, is_new) in [("cache", true), ("cache-gateway", false), ("cache-sentinel", false)] {
+        let mut world = if is_new { World::new(plain.clone()) } else { created(plain.clone()) };
+        (world.spec["gateway"], world.spec["sentinel"]) = (json!({}), json!({"enabled": true}));
+        let is_named = |world: &World| {
+            let secret = world.objects.get(&(Kind::Secret, "cache-connection".into()));
+            secret.is_some_and(|it| it.to_string().contains(&format!("\"{name}.")))
+        };
+        let taken = [TakenName {
+            kind: Kind::Service,
+            name: name.into(),
+            why: String::new(),
+            is_certain: true,
+        }];
+        for _ in 0..10 {
+            let mut plan = plan_of(&mut world);
+            plan.skip_taken_names(&taken, "cache", &world.observe());
+            plan.steps.iter().for_each(|step| drop(world.carry_out(step)));
+            world.tick();
+            assert!(!is_named(&world), "{name}");
+        }
+        converge(&mut world);
+        assert!(is_named(&world), "{name}");
     }
 }
