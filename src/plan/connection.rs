@@ -39,11 +39,12 @@ pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
 }
 
 /// The Secret gains a Service only once that exists, or clients could send their password to a
-/// foreign one. A new Secret is complete, because `names.rs` holds it back during a conflict.
+/// foreign one. A new cluster's is complete, because `names.rs` holds it back during a conflict.
 fn with_own_services(Context { cluster, observed, .. }: &Context<'_>) -> ValidatedCluster {
     let secret = observed.object(Kind::Secret, &connection_name(&cluster.name));
+    let has_shards = !observed.stateful_sets.is_empty();
     let is_early = |entry: &str, service: String| {
-        secret.is_some_and(|secret| secret.live["stringData"][entry].is_null())
+        secret.map_or(has_shards, |secret| secret.live["stringData"][entry].is_null())
             && observed.object(Kind::Service, &service).is_none()
     };
     let (mut now, name) = (ValidatedCluster::clone(cluster), &cluster.name);

@@ -24,6 +24,9 @@ impl Plan {
     /// Turns the writes to these names into waits. A new cluster gets no pods during a conflict,
     /// because they would run with a foreign ConfigMap, Secret or ServiceAccount.
     pub fn skip_taken_names(&mut self, taken: &[TakenName], cluster: &str, observed: &Observed) {
+        if taken.is_empty() {
+            return;
+        }
         let is_taken = |kind: Kind, name: &str| {
             let has_pods = matches!(kind, Kind::StatefulSet | Kind::Deployment);
             taken.iter().any(|taken| {
@@ -36,8 +39,9 @@ impl Plan {
             Step::CreateSecret(purpose) => !is_taken(Kind::Secret, &purpose.secret_name(cluster)),
             // An existing Secret must still follow the password.
             Step::ApplyConnection(secret) => {
+                let is_in_it = |name| name == cluster || observed.stateful_sets.is_empty();
                 observed.object(Kind::Secret, &secret.object.name).is_some()
-                    || taken.iter().all(|taken| taken.kind != Kind::Service)
+                    || !taken.iter().any(|it| it.kind == Kind::Service && is_in_it(&*it.name))
             }
             _ => true,
         });
@@ -45,7 +49,7 @@ impl Plan {
             let reason =
                 if *is_certain { WaitingFor::NameConflict } else { WaitingFor::NameLookup };
             self.wait(reason, &format!("{} {name}", kind.as_str()), why.clone());
-            self.waiting_on.sort();
         }
+        self.waiting_on.sort();
     }
 }

@@ -191,12 +191,17 @@ fn the_connection_secret_never_leads_to_a_foreign_service() {
             why: String::new(),
             is_certain: true,
         }];
-        for _ in 0..10 {
+        let secret = (Kind::Secret, "cache-connection".to_owned());
+        for pass in 0..10 {
+            if pass == 5 {
+                world.objects.remove(&secret);
+            }
             let mut plan = plan_of(&mut world);
             plan.skip_taken_names(&taken, "cache", &world.observe());
             plan.steps.iter().for_each(|step| drop(world.carry_out(step)));
             world.tick();
             assert!(!is_named(&world), "{name}");
+            assert!(is_new || world.objects.contains_key(&secret), "a running cluster needs it");
         }
         converge(&mut world);
         assert!(is_named(&world), "{name}");
