@@ -51,9 +51,10 @@ use crate::event::Millis;
 use crate::mutant::Mutant;
 use crate::node::{CRON_MS, Node};
 use crate::peer::Kind;
+use crate::quiet::ROUND_MS;
 
-/// The node wakes at least every [`CRON_MS`]. A longer gap between turns means that it was stalled
-/// itself, and counts for at most this long.
+/// A node that awaits a reply wakes at least every [`CRON_MS`]. A longer gap between turns means
+/// that it was stalled itself, and counts for at most this long.
 const NAP_MS: u64 = CRON_MS + 50;
 /// Usual lateness raises a peer's timeout to at most this multiple of `silence_ms`.
 const TIMEOUT_MAX: u64 = 3;
@@ -228,9 +229,10 @@ impl Node {
     /// to probe only some of them.
     pub(crate) fn whom_to_ask(&mut self, in_turns: bool) -> Vec<NodeId> {
         let pace_ms = self.pace_ms();
+        let round_ms = if self.is_quiet() { ROUND_MS } else { pace_ms };
         // The extra delay lets the lease request, which has the same interval, go first.
-        self.detector.next_beat = self.now().plus(pace_ms + NAP_MS - CRON_MS);
-        let is_monitor = self.config().arbiter && self.is_delegated();
+        self.detector.next_beat = self.now().plus(round_ms + NAP_MS - CRON_MS);
+        let is_monitor = self.config().arbiter && (self.is_delegated() || self.is_quiet());
         let mut voters =
             if is_monitor { self.slots.owners().collect() } else { self.other_voters() };
         if self.asks_in_turns() && in_turns {
@@ -248,6 +250,7 @@ impl Node {
                 peer.timing.excuse(awake_ms, pace_ms);
                 peer.timing.asked_at = now;
                 peer.timing.owes = true;
+                peer.probe_sent.get_or_insert(now);
             }
         }
         voters
@@ -266,7 +269,7 @@ impl Node {
     pub(crate) fn has_answered(&mut self, id: NodeId, light: bool) {
         let (now, awake_ms, pace_ms) = (self.now(), self.detector.awake_ms, self.pace_ms());
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.heard = now;
+        (peer.heard, peer.probe_sent) = (now, None);
         if light || peer.timing.answered.is_some() {
             peer.timing.excuse(awake_ms, pace_ms);
             // A gap long enough for a suspicion was an outage, and is not a usual gap.

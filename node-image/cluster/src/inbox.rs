@@ -35,6 +35,7 @@ impl Node {
             return;
         }
         if in_sync::is_in_sync(frame) {
+            self.disturb();
             self.in_sync_packet(link, frame);
             return;
         }

@@ -50,6 +50,9 @@ impl Node {
     /// Whether this node needs regular news of a member. While the cluster is down, the arbiters
     /// may be gone. A candidate may have made a claim that this node missed.
     pub(crate) fn monitors(&self, id: NodeId, peer: &Peer) -> bool {
+        if self.is_quiet() {
+            return self.is_in_own_shard(id);
+        }
         !self.delegates()
             || !self.health.ok
             || peer.is_arbiter

@@ -40,6 +40,7 @@ mod revocation;
 
 use holdfast_wire::bus::lease::{self, Step};
 use holdfast_wire::id::NodeId;
+use holdfast_wire::internal::{is_from_settled, mark_settled};
 use holdfast_wire::voters::{ARBITERS, VoterSet};
 use smallvec::SmallVec;
 
@@ -48,6 +49,7 @@ use crate::event::{LinkId, Millis};
 use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::peer::{Kind, LinkPeer, Peer};
+use crate::quiet::ROUND_MS;
 use crate::ready::Send;
 use crate::sorted_map::SortedMap;
 use crate::votes::HOLD_OURS_MS;
@@ -195,7 +197,8 @@ impl Node {
             self.begin_to_vote();
         }
         self.note_lease(until);
-        self.show_lease(Lease::Until(until));
+        // A lease between two rounds would only wake the data side, and renew an in-sync record.
+        self.show_lease(Lease::Until(if self.is_quiet() { Millis(0) } else { until }));
     }
 
     /// True if a reply should be applied to the lease now. In a large cluster replies are so
@@ -271,7 +274,13 @@ impl Node {
         let hurries = !self.leases.shown.allows(self.now()) && !self.asks_in_turns();
         let asks = if hurries { ASKS_WHILE_MISSING } else { ASKS_A_LEASE };
         let round_ms = (self.lease_ms() / asks).max(10);
-        self.leases.next_ask = self.now().plus(round_ms);
+        let wait_ms = match self.awake_ms() {
+            _ if self.is_quiet() => ROUND_MS,
+            // Voters that were quiet need one round trip to regain their standing.
+            Some(ms) if hurries => ms.clamp(1, round_ms),
+            _ => round_ms,
+        };
+        self.leases.next_ask = self.now().plus(wait_ms);
         let needed = self.lease_majority() - 1;
         let spare = needed / SPARE_PART;
         let lasts_until = self.holds_until(&self.leases.grants, needed + spare);
@@ -303,8 +312,9 @@ impl Node {
 
     pub(crate) fn send_lease(&mut self, link: LinkId, packet: &lease::Lease) {
         self.counters.sent.lease += 1;
-        let frame = lease::encode(packet).into();
-        self.out.send.push(Send { link, frame, after: None });
+        let mut frame = lease::encode(packet);
+        mark_settled(&mut frame, self.is_settled());
+        self.out.send.push(Send { link, frame: frame.into(), after: None });
     }
 
     /// Handles a lease packet. Its sender field is trusted only on a link on which that member has
@@ -321,6 +331,11 @@ impl Node {
         }
         if let Some(peer) = self.peers.get_mut(&packet.sender) {
             peer.lease_heard = now;
+        }
+        match packet.step {
+            Step::Ask if !is_from_settled(frame) => self.stay_awake(),
+            Step::Here if packet.lease_ms > 0 => self.disturb(),
+            _ => {}
         }
         let Some(entry) = self.links.get(&link) else { return };
         match packet.step {

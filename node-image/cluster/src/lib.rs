@@ -63,6 +63,7 @@ mod open_slots;
 mod ownership;
 mod peer;
 mod pubsub;
+mod quiet;
 pub mod ready;
 mod refusal;
 pub mod replica_data;

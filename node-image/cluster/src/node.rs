@@ -37,6 +37,7 @@ use crate::nodes_conf::{self, Saved};
 use crate::open_slots::OpenSlots;
 use crate::ownership::Ownership;
 use crate::peer::{Link, Peer};
+use crate::quiet::Quiet;
 use crate::ready::{LogLevel, LogLine, Ready, RoleChange};
 use crate::replica_data::{Replication, Terms};
 use crate::retention::Retained;
@@ -90,6 +91,7 @@ pub struct Node {
     pub(crate) terms: Terms,
     pub(crate) health: Health,
     pub(crate) leases: Leases,
+    pub(crate) quiet: Quiet,
     pub(crate) electorate: Electorate,
     pub(crate) in_sync: InSync,
     pub(crate) election: Election,
@@ -154,6 +156,7 @@ impl Node {
             replication: Replication::default(),
             terms: Terms::of(saved.has_foreign_data, saved.has_orphaned_data),
             leases: Leases::of(saved.entering, saved.predecessor),
+            quiet: Quiet::default(),
             electorate: Electorate::of(saved.voters),
             in_sync: saved.in_sync,
             election: Election::default(),
@@ -216,9 +219,9 @@ impl Node {
             self.start_clocks();
         }
         let is_sign = matches!(&event, Event::Packet { frame, .. } if lease::is_lease(frame));
-        let is_light = is_sign && self.now < self.due;
         self.dispatch(event);
         more.into_iter().for_each(|event| self.dispatch(event));
+        let is_light = !self.step_quiet(gap_ms) && is_sign && self.now < self.due;
         if self.now >= self.next_cron {
             self.next_cron = self.now.plus(CRON_MS);
             self.cron_runs += 1;
@@ -368,6 +371,9 @@ impl Node {
             self.out.inherited_handoffs = self.take_inherited_handoffs();
         }
         self.publish_commit_rules();
+        if self.out.persist.is_some() || self.out.routing.is_some() {
+            self.disturb();
+        }
     }
 
     fn publish_role(&mut self) {
@@ -408,7 +414,7 @@ impl Node {
             .into_iter()
             .flatten()
             .filter(|moment| *moment > self.now)
-            .fold(self.next_cron, Millis::min)
+            .fold(self.sleeps_until().unwrap_or(self.next_cron), Millis::min)
     }
 
     /// Records a change that affects nodes.conf or routing.

@@ -77,6 +77,8 @@ pub(crate) struct Peer {
     pub(crate) ports_left: Option<usize>,
     pub(crate) cluster_ok: bool,
     pub(crate) ping_sent: Option<Millis>,
+    /// When the first probe or lease request since its last reply was sent.
+    pub(crate) probe_sent: Option<Millis>,
     pub(crate) pong_received: Millis,
     /// When a packet from it was last received, other than a lease packet.
     pub(crate) heard: Millis,

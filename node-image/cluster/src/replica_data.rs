@@ -254,9 +254,9 @@ impl Node {
         self.copy().map_or(0, |_| self.facts().offset.min(self.terms.shared_max))
     }
 
-    /// Records that this primary's data is current, if its write lease is still valid.
+    /// Records that this primary's data is current, if it holds a write lease or could have one.
     pub(crate) fn note_lease(&mut self, until: Millis) {
-        if until > self.now() {
+        if until > self.now() || self.is_settled() {
             self.terms.current_at = Some(self.now());
         }
     }

@@ -321,7 +321,7 @@ impl Node {
         let fail = owners_where(&Peer::failed);
         let lease = match self.leases.shown {
             Lease::Off => "off",
-            held if held.allows(self.now()) => "held",
+            held if held.allows(self.now()) || self.is_lease_on_demand() => "held",
             Lease::Until(_) => "missing",
         };
         let mut text = String::new();
@@ -355,6 +355,7 @@ impl Node {
         line("holdfast_packets_foreign", &self.counters.foreign);
         line("holdfast_lame", &u8::from(self.lost_data()));
         line("holdfast_lease", &lease);
+        line("holdfast_quiet", &u8::from(self.is_quiet()));
         let voters = match (self.voters().is_changing(), self.voters().has_arbiters()) {
             (true, _) => "changing",
             (false, true) => "arbiters",

@@ -22,6 +22,19 @@ pub fn take_command<'a>(args: &mut &'a [&'a [u8]]) -> Option<&'a [&'a [u8]]> {
     args.split_off(..count).filter(|command| !command.is_empty())
 }
 
+/// The low byte of a lease packet's flags. Nodes before 0.4.0 send 0 and ignore it.
+const LEASE_FLAGS_AT: usize = 11;
+
+/// Records in a lease packet whether its sender is settled: without clients and without trouble.
+pub fn mark_settled(frame: &mut [u8], is_settled: bool) {
+    frame.get_mut(LEASE_FLAGS_AT).into_iter().for_each(|flags| *flags |= u8::from(is_settled));
+}
+
+/// Reads the flag of [`mark_settled`].
+pub fn is_from_settled(frame: &[u8]) -> bool {
+    frame.get(LEASE_FLAGS_AT).is_some_and(|flags| flags & 1 != 0)
+}
+
 /// The clients that a node has closed or refused since its start, or since `CONFIG RESETSTAT`.
 ///
 /// It is the member `closedClients` of the reply, unless all counts are 0. It is no field of

@@ -17,6 +17,7 @@ use holdfast_wire::slot::SlotSet;
 use crate::acked_writes::bits;
 use crate::coverage::Coverage;
 use crate::network::{HOSTS_MAX, HostId};
+use crate::quiet;
 use crate::replication::SAMPLES;
 use crate::rng::SimRng;
 use crate::scenario::{self, Failure, Shape};
@@ -160,8 +161,10 @@ fn run(world: &mut World, shape: &Shape, rolls_back: bool) -> Result<(), String>
     }
     if world.config.min_copies < shape.hosts / shape.primaries {
         survive_primary(world)?;
+        recover(world)?;
     }
-    Ok(())
+    quiet::without_clients(world)?;
+    recover(world)
 }
 
 fn replicas_of(world: &World, primary: HostId) -> Vec<HostId> {

@@ -20,6 +20,7 @@ pub mod liveness;
 pub mod migration;
 pub mod network;
 mod process;
+mod quiet;
 pub mod replication;
 pub mod rng;
 pub mod scale;

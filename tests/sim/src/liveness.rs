@@ -21,6 +21,13 @@ pub(crate) fn silence_ms(world: &World) -> u64 {
 /// # Errors
 /// A primary was replaced.
 pub fn calm(world: &mut World) -> Result<(), String> {
+    false_alarms(world)?;
+    world.run_until(world.now + 2 * world.config.lease_ms + 1000)?;
+    whole(world)
+        .map_err(|not_whole| format!("F1: unhealthy although no node was lost: {not_whole}"))
+}
+
+pub(crate) fn false_alarms(world: &mut World) -> Result<(), String> {
     let (failovers, silence) = (world.coverage.failovers, silence_ms(world));
     for _ in 0..3 {
         match world.dice.index(3) {
@@ -34,9 +41,7 @@ pub fn calm(world: &mut World) -> Result<(), String> {
             return Err("F1: a primary was replaced although a majority could reach it".to_owned());
         }
     }
-    world.run_until(world.now + 2 * world.config.lease_ms + 1000)?;
-    whole(world)
-        .map_err(|not_whole| format!("F1: unhealthy although no node was lost: {not_whole}"))
+    Ok(())
 }
 
 /// Pauses all hosts, as if their machine were suspended. Each resumes up to 50 ms late.
@@ -206,7 +211,13 @@ pub fn minority_lost(world: &mut World) -> Result<(), String> {
     }
     if world.config.silence_ms == 600 && world.config.lease_ms == 400 {
         let gap = Gap { ms: world.now - lost_at, seed: world.seed };
-        world.coverage.gaps.entry(kind).or_default().push(gap);
+        let is_quiet = world.idle.contains(0) && kind != "killed";
+        world
+            .coverage
+            .gaps
+            .entry(if is_quiet { "silent while quiet" } else { kind })
+            .or_default()
+            .push(gap);
     }
     world.run_until(world.now + 1000)
 }

@@ -97,7 +97,7 @@ pub fn flow(world: &mut World) -> Result<(), String> {
     for host in 0..world.hosts.len() {
         let host_state = &mut world.hosts[host];
         let slots = host_state.accepts(world.now);
-        if slots != 0 {
+        if slots != 0 && !world.idle.contains(host) {
             world.coverage.accepted_writes += u64::from(slots.count_ones());
             world.truth.append(host, host_state, slots);
             host_state.offset += u64::from(slots.count_ones()) * 100;

@@ -15,6 +15,7 @@ use crate::faults;
 use crate::liveness;
 use crate::migration;
 use crate::network::HostId;
+use crate::quiet;
 use crate::replication::SAMPLES;
 use crate::rng::SimRng;
 use crate::world::{Due, START_MS, World};
@@ -159,6 +160,10 @@ pub(crate) fn conclude(mut world: World, lived: Result<(), String>) -> Result<Co
 
 fn whole_lifecycle(world: &mut World, shape: &Shape) -> Result<(), String> {
     form(world, shape)?;
+    if matches!(world.seed % 8, 0 | 3) {
+        quiet::without_clients(world)?;
+        become_whole(world, 2 * world.config.lease_ms)?;
+    }
     let mut end_ms = 0;
     for (at, fault) in faults::plan(&mut world.dice, shape.safety_ms, shape.lasts_ms_max) {
         world.after(at, Due::Fault(fault));

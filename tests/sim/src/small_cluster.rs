@@ -18,6 +18,7 @@ use crate::coverage::Coverage;
 use crate::host::Host;
 use crate::liveness::{self, is_successor};
 use crate::network::{HOSTS_MAX, HostId};
+use crate::quiet;
 use crate::replication::SAMPLES;
 use crate::scenario::{self, Failure, HEAL_TIMEOUTS_MAX, Shape, become_whole};
 use crate::world::{Due, START_MS, World};
@@ -61,7 +62,10 @@ fn whole_lifecycle(world: &mut World, shape: &Shape) -> Result<(), String> {
         match world.dice.index(8) {
             0 => liveness::calm(world)?,
             1 => cloned_volume::copied(world)?,
-            _ => {}
+            _ => {
+                quiet::without_clients(world)?;
+                become_whole(world, 2 * world.config.lease_ms)?;
+            }
         }
     }
     Ok(())

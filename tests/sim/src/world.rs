@@ -20,6 +20,7 @@ use crate::event_queue::EventQueue;
 use crate::faults::Fault;
 use crate::host::{Held, Host, TransitRecord};
 use crate::network::{ConnId, End, HostId, Network};
+use crate::quiet::IdleHosts;
 use crate::replication;
 use crate::rng::SimRng;
 use crate::voter_checks::{self, VoterChecks};
@@ -94,6 +95,7 @@ pub struct World {
     /// Print every step.
     pub verbose: bool,
     pub(crate) durable: Durable,
+    pub(crate) idle: IdleHosts,
     queue: EventQueue<Due>,
     number: u64,
 }
@@ -125,6 +127,7 @@ impl World {
             answers: BTreeMap::new(),
             verbose: false,
             durable: Durable::default(),
+            idle: IdleHosts::default(),
             queue: EventQueue::new(),
             number: 0,
         };
@@ -229,6 +232,9 @@ impl World {
 
     /// Delivers an event to a host's node, if it is still that incarnation.
     pub fn give(&mut self, host: HostId, incarnation: u32, event: Event) -> Result<(), String> {
+        if self.idle.omits(host, incarnation, &event) {
+            return Ok(());
+        }
         self.give_batch(host, incarnation, event, Vec::new())
     }
 
@@ -254,6 +260,7 @@ impl World {
             println!("{:>8} host {host} {}", self.now - START_MS, shorten(&event));
         }
         let before = self.is_small.then(|| node.voters().clone());
+        node.set_idle(self.idle.contains(host));
         let ready = node.handle_batch(now, event, more);
         if self.durable.is_simulated {
             durable::on_ready(self, host, &ready)?;

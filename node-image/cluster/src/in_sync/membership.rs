@@ -144,7 +144,7 @@ impl Node {
         self.in_sync.membership.joiners.extend(joiners);
     }
 
-    pub(super) fn has_lagging_member(&self, record: &Record) -> bool {
+    pub(crate) fn has_lagging_member(&self, record: &Record) -> bool {
         let lags = |one: &Member| one.node != self.id() && self.progress(*one) == Progress::Lagging;
         record.members.iter().any(lags)
     }
@@ -237,7 +237,7 @@ impl Node {
     pub fn in_sync_copies(&self) -> usize {
         let serves = self.in_sync.is_confirmed
             && self.in_sync.rules.is_confirmed
-            && self.leases.usable.allows(self.now());
+            && (self.leases.usable.allows(self.now()) || self.is_lease_on_demand());
         let Some(record) = self.record().filter(|_| serves) else { return 0 };
         if self.lacks_witnesses(record)
             && record.witnesses != self.desired_witnesses(&record.witnesses)

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //!      0 "RCmb"            8 version (1)    14 step            36 asked at, ms
-//!      4 total length     10 unused (2)     16 sender's id     44 config epoch
+//!      4 total length     10 flags (2)      16 sender's id     44 config epoch
 //!                         12 type                              52 lease, ms
 //! ```
 

@@ -125,7 +125,7 @@ pub(super) fn may_serve(world: &World, host: HostId) -> bool {
 }
 
 fn serve(world: &mut World, host: HostId) {
-    if !may_serve(world, host) {
+    if !may_serve(world, host) || world.idle.contains(host) {
         return;
     }
     let (durable, host_state) = (&mut world.durable, &mut world.hosts[host]);
