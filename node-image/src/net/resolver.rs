@@ -9,11 +9,10 @@
 
 mod lookups;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, ToSocketAddrs};
-use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use holdfast_wire::id::NodeId;
 
@@ -32,6 +31,13 @@ struct Query {
     asked: Instant,
 }
 
+/// What the threads share. They run only while there are questions.
+struct Queue {
+    questions: VecDeque<Query>,
+    workers: usize,
+    deliver: Box<dyn Fn(Answer) + Send>,
+}
+
 /// The addresses of a name, or none when the lookup failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
@@ -43,27 +49,21 @@ pub struct Answer {
 
 /// The bus thread's handle. It starts lookups and tracks their timeouts.
 pub struct Resolver {
-    questions: Sender<Query>,
+    queue: Arc<Mutex<Queue>>,
+    prefer_ipv6: bool,
     open: BTreeMap<NodeId, u64>,
 }
 
 impl Resolver {
-    /// Starts the threads. `deliver` is called on one of them for each answer.
+    /// Creates the handle. `deliver` is called on another thread for each answer.
     ///
     /// `prefer_ipv6` chooses among the addresses of a name that has both kinds.
     pub fn start<F>(prefer_ipv6: bool, deliver: F) -> std::io::Result<Self>
     where
         F: Fn(Answer) + Send + Clone + 'static,
     {
-        let (questions, inbox) = channel::<Query>();
-        let inbox = Arc::new(Mutex::new(inbox));
-        for n in 0..WORKERS {
-            let (inbox, deliver) = (Arc::clone(&inbox), deliver.clone());
-            std::thread::Builder::new()
-                .name(format!("resolve-{n}"))
-                .spawn(move || work(&inbox, prefer_ipv6, &deliver))?;
-        }
-        Ok(Self { questions, open: BTreeMap::new() })
+        let queue = Queue { questions: VecDeque::new(), workers: 0, deliver: Box::new(deliver) };
+        Ok(Self { queue: Arc::new(Mutex::new(queue)), prefer_ipv6, open: BTreeMap::new() })
     }
 
     /// Starts a lookup of `name`, unless one is pending for this node. Each ends with an answer
@@ -72,10 +72,19 @@ impl Resolver {
         if self.open.contains_key(&node) {
             return;
         }
-        let question = Query { node, name: name.to_owned(), asked: Instant::now() };
-        // The threads live as long as the sender: this cannot fail before the process ends.
-        if self.questions.send(question).is_ok() {
-            self.open.insert(node, now_ms + PATIENCE_MS);
+        self.open.insert(node, now_ms + PATIENCE_MS);
+        let (mut queue, prefer_ipv6) = (lock(&self.queue), self.prefer_ipv6);
+        let timeout = Duration::from_millis(PATIENCE_MS);
+        // The bus thread repeats the lookups that have timed out.
+        while queue.questions.pop_front_if(|it| it.asked.elapsed() >= timeout).is_some() {}
+        queue.questions.push_back(Query { node, name: name.to_owned(), asked: Instant::now() });
+        if queue.workers < WORKERS {
+            let shared = Arc::clone(&self.queue);
+            let thread = std::thread::Builder::new().name("resolve".to_owned());
+            match thread.spawn(move || work(&shared, prefer_ipv6)) {
+                Ok(_) => queue.workers += 1,
+                Err(error) => tracing::warn!("failed to start a thread to look up {name}: {error}"),
+            }
         }
     }
 
@@ -100,16 +109,19 @@ impl Resolver {
     }
 }
 
-fn work(inbox: &Mutex<Receiver<Query>>, prefer_ipv6: bool, deliver: &impl Fn(Answer)) {
-    loop {
-        let next = inbox.lock().unwrap_or_else(PoisonError::into_inner).recv();
-        let Ok(question) = next else { return };
-        // Skip lookups that timed out in the queue. The bus thread repeats them.
-        if question.asked.elapsed().as_millis() as u64 >= PATIENCE_MS {
-            continue;
-        }
-        deliver(Answer { node: question.node, ip: look_up(&question.name, prefer_ipv6) });
+fn lock(queue: &Mutex<Queue>) -> MutexGuard<'_, Queue> {
+    queue.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn work(shared: &Mutex<Queue>, prefer_ipv6: bool) {
+    let mut queue = lock(shared);
+    while let Some(Query { node, name, .. }) = queue.questions.pop_front() {
+        drop(queue);
+        let ip = look_up(&name, prefer_ipv6);
+        queue = lock(shared);
+        (queue.deliver)(Answer { node, ip });
     }
+    queue.workers -= 1;
 }
 
 fn look_up(name: &str, prefer_ipv6: bool) -> Option<IpAddr> {
@@ -124,7 +136,7 @@ fn look_up(name: &str, prefer_ipv6: bool) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
+    use std::sync::mpsc::{Receiver, channel};
 
     fn start() -> (Resolver, Receiver<Answer>) {
         let (tx, rx) = channel();
