@@ -103,7 +103,9 @@ type Routes = dyn Fn(&str) -> Option<Response<Full<Bytes>>> + Send + Sync;
 pub fn start_for(shared: &Arc<Shared>) -> std::io::Result<()> {
     let (config, shared) = (shared.config.load(), Arc::clone(shared));
     let first_build = Mutex::default();
-    serve(&config, move |path| route(path, &|| facts::of(&shared, &first_build)))
+    serve(&config, move |path| {
+        route(path, &|| facts::of(&shared, &first_build, path == "/metrics"))
+    })
 }
 
 /// The same with other routes.

@@ -30,6 +30,7 @@ pub(crate) mod databases;
 pub mod dispatch;
 pub(crate) mod durability;
 pub(crate) mod gateway;
+pub(crate) mod idle;
 pub mod keyspace;
 pub mod migration;
 pub mod oom_score;

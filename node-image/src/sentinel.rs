@@ -45,8 +45,6 @@ const CONNECTIONS_MAX: usize = 4000;
 const ACCEPTS_A_TURN: usize = 64;
 /// How often the view is checked for events. A new primary wakes the thread at once.
 const EVENTS_EVERY: Duration = Duration::from_millis(100);
-/// How often the configuration is checked while the port is closed.
-const CONFIG_EVERY: Duration = Duration::from_millis(500);
 /// How often silent connections are closed, and a port that could not be opened is tried again.
 const SWEEP_EVERY_MS: u64 = 1000;
 /// How long the bus thread may take to begin a switchover.
@@ -101,13 +99,13 @@ struct Port {
 
 impl Port {
     fn turn(&mut self, events: &mut Events) {
-        let idle = if self.listeners.is_empty() { CONFIG_EVERY } else { EVENTS_EVERY };
-        let timeout = if self.ready.is_empty() { idle } else { Duration::ZERO };
-        if let Err(error) = self.poll.poll(events, Some(timeout))
+        let idle = self.shared.sentinel.login.load().is_some().then_some(EVENTS_EVERY);
+        let timeout = if self.ready.is_empty() { idle } else { Some(Duration::ZERO) };
+        if let Err(error) = self.poll.poll(events, timeout)
             && error.kind() != ErrorKind::Interrupted
         {
             tracing::error!("The Sentinel port failed to poll its sockets: {error}.");
-            std::thread::sleep(CONFIG_EVERY);
+            std::thread::sleep(EVENTS_EVERY);
         }
         self.ready.extend(events.iter().map(mio::event::Event::token));
         let shared = Arc::clone(&self.shared);

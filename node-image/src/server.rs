@@ -38,7 +38,7 @@ use crate::engine::keyspace::{defrag, eviction};
 use crate::engine::persistence::{self, disk_events, snapshot};
 use crate::engine::stats::latency::Stopwatch;
 use crate::engine::{
-    cluster, durability, gateway, migration, replication, search, shutdown, time_budget,
+    cluster, durability, gateway, idle, migration, replication, search, shutdown, time_budget,
 };
 use crate::messages::ToCore;
 use crate::net::io_threads::{Connection, Ready};
@@ -70,7 +70,9 @@ pub struct EventLoop {
     /// A listener may have more connections than the last turn accepted.
     to_accept: bool,
     next_tick_ms: i64,
-    ticks: u64,
+    next_second_ms: i64,
+    /// When memory and slots were last measured.
+    measured_ms: i64,
     next_check_ms: i64,
     /// Index of the client whose buffers are checked next.
     next_tidied: usize,
@@ -90,7 +92,8 @@ impl EventLoop {
             postponed: VecDeque::new(),
             to_accept: false,
             next_tick_ms: 0,
-            ticks: 0,
+            next_second_ms: 0,
+            measured_ms: 0,
             next_check_ms: 0,
             next_tidied: 0,
         }
@@ -170,7 +173,7 @@ impl EventLoop {
         self.resume_clients(core);
         dispatch::expire_blocked(core);
         watch.passed("resumed");
-        if core.now_ms >= self.next_tick_ms {
+        if core.now_ms >= self.tick_due_ms(core) {
             self.tick(core);
             watch.passed("tick");
         }
@@ -197,7 +200,8 @@ impl EventLoop {
             return Duration::ZERO;
         }
         let now_ms = unix_ms() as i64;
-        let due_ms = core.blocked.next_deadline_ms().unwrap_or(i64::MAX).min(self.next_tick_ms);
+        let due_ms =
+            core.blocked.next_deadline_ms().unwrap_or(i64::MAX).min(self.tick_due_ms(core));
         let due_ms = due_ms.min(migration::recheck_ms(core)).min(core.memory.defrag.due_ms());
         let due_ms = due_ms.min(search::recheck_ms(core));
         let retry_ms =
@@ -210,6 +214,7 @@ impl EventLoop {
 
     fn read_mailbox(&mut self, core: &mut Core, first: Option<ToCore>) {
         for message in first.into_iter().chain(self.mailbox.try_iter()) {
+            idle::on_message(core, &message);
             match message {
                 ToCore::Bus(message) => cluster::on_message(core, message),
                 ToCore::Disk(message) => disk_events::on_message(core, message),
@@ -321,6 +326,7 @@ impl EventLoop {
         Self::drop_closed(core);
         gateway::output::send(core);
         turns::pass(core);
+        idle::end_turn(core);
         core.io_threads.wake();
     }
 

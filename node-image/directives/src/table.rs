@@ -191,7 +191,7 @@ directives! {
     Hz "hz" "" K::Number { min: 0, max: I32 }, "10", Live,
         "How many times a second periodic tasks run.";
     DynamicHz "dynamic-hz" "" K::YesNo, "yes", Live,
-        "Ignored: background work is spread over event loop iterations.";
+        "Let a node without work become idle: it then ticks once a second, and renews its write lease on demand.";
     Activerehashing "activerehashing" "" K::YesNo, "yes", Live,
         "Ignored: hash tables grow one bucket at a time and never rehash.";
     ShutdownTimeout "shutdown-timeout" "" ANY, "10", Live,

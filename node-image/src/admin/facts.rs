@@ -15,8 +15,8 @@ use crate::base::stats::Gauge;
 use crate::config::Name;
 use crate::messages::shared::Shared;
 
-/// Collects the current values.
-pub(super) fn of(shared: &Shared, first_build: &Mutex<FirstBuild>) -> NodeFacts {
+/// Collects the current values. Only a scrape needs those that cost a system call.
+pub(super) fn of(shared: &Shared, first_build: &Mutex<FirstBuild>, is_scrape: bool) -> NodeFacts {
     let (stats, now_ms) = (&shared.stats, unix_ms());
     let size = |gauge: &Gauge| u64::try_from(gauge.get()).unwrap_or(0);
     let state = shared.bus.state();
@@ -66,7 +66,7 @@ pub(super) fn of(shared: &Shared, first_build: &Mutex<FirstBuild>) -> NodeFacts 
         commit_seconds: stats.commit_seconds.clone(),
         volume: stats.disk.volume(),
         max_clients: shared.config.load().size(Name::Maxclients) as u64,
-        resident_bytes: kernel_bytes("/proc/self/status", "VmRSS:"),
+        resident_bytes: if is_scrape { kernel_bytes("/proc/self/status", "VmRSS:") } else { 0 },
         system_bytes: system_bytes(),
         report: shared.report.load_full(),
         // Each migration is counted only on its source.

@@ -33,7 +33,7 @@ impl Bus {
         for requested in ready.resolve {
             self.resolver.ask(self.now_ms, requested.node, &requested.hostname);
         }
-        self.wake_at = self.wake_at.min(ready.wake_at);
+        self.wake_at = ready.wake_at;
         // Require the lease before there is anything to write, and keep requiring it until the
         // command thread knows of a successor.
         let (needed, needless) = match ready.lease {
@@ -98,7 +98,8 @@ impl Bus {
     fn expire_view(&mut self, ready: &Ready) {
         let is_change = ready.persist.is_some() || ready.routing.is_some();
         // Otherwise only times and counters have changed, which the sweep refreshes.
-        self.view_is_old |= is_change || !ready.is_sign_only && self.links.len() < MANY_LINKS;
+        let is_routine = ready.is_sign_only || self.node.is_quiet();
+        self.view_is_old |= is_change || !is_routine && self.links.len() < MANY_LINKS;
     }
 
     /// During a slot transfer, clients wait until the source and both command threads know of it.

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
@@ -23,6 +24,7 @@ use crate::messages::bus::{Asker, FromBus, ToBus};
 use crate::messages::pubsub::Batches;
 use crate::messages::reply::CommandError;
 use crate::messages::shared::Shared;
+use crate::messages::shared::idle::MEASURE_EVERY_MS;
 use crate::messages::{Outbox, ToCore, cluster_reply};
 use crate::net::resolver::Resolver;
 
@@ -98,7 +100,10 @@ impl Bus {
             std::thread::sleep(Duration::from_millis(10));
         }
         self.now_ms = self.shared.clock.now_ms();
-        self.take_messages();
+        let has_more = self.take_messages();
+        if self.node.set_idle(self.shared.idle.get() && !self.jobs.any_running()) {
+            self.events.push_back(Event::Tick);
+        }
         for event in ready.iter() {
             self.on_socket(event.token(), event.is_readable(), event.is_writable());
         }
@@ -110,6 +115,11 @@ impl Bus {
         self.pass_on_published();
         self.serve_sentinel();
         self.show();
+        self.shared.idle.settled_until_ms.store(self.node.settled_until().0, Relaxed);
+        if has_more {
+            // Their wake-up is consumed, so do not sleep.
+            self.wake_at = Millis(self.now_ms);
+        }
     }
 
     /// Handles all queued events and those that they cause. Control connections that got a reply
@@ -165,21 +175,20 @@ impl Bus {
         }
         let now = self.shared.clock.now_ms();
         let view = self.view_is_old.then_some(self.next_view_ms);
-        let due =
-            [Some(self.next_sweep_ms), view, self.resolver.next_due_ms(), self.record.due_ms()]
-                .into_iter()
-                .flatten()
-                .fold(self.wake_at.0, u64::min);
+        let due = [view, self.resolver.next_due_ms(), self.record.due_ms()]
+            .into_iter()
+            .flatten()
+            .fold(self.wake_at.0, u64::min);
         Duration::from_millis(due.saturating_sub(now).min(1000))
     }
 
-    fn take_messages(&mut self) {
+    /// Returns true if more may be queued.
+    fn take_messages(&mut self) -> bool {
         for _ in 0..MESSAGES_A_TURN {
-            let Ok(message) = self.inbox.try_recv() else { return };
+            let Ok(message) = self.inbox.try_recv() else { return false };
             self.on_message(message);
         }
-        // More messages may be queued and the wake-up is consumed, so do not sleep.
-        self.wake_at = Millis(self.now_ms);
+        true
     }
 
     fn on_message(&mut self, message: ToBus) {
@@ -265,7 +274,8 @@ impl Bus {
         }
         if self.now_ms >= self.next_sweep_ms {
             self.next_sweep_ms = self.now_ms + SWEEP_EVERY_MS;
-            self.view_is_old = true;
+            self.view_is_old |=
+                !self.node.is_quiet() || self.now_ms >= self.next_view_ms + MEASURE_EVERY_MS;
             self.links.drop_unauthenticated(self.now_ms, &self.node, &mut self.events);
             self.controls.drop_unauthenticated(self.now_ms);
         }

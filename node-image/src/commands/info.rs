@@ -9,7 +9,9 @@ use super::{Categories, Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::base::clock;
 use crate::base::proc_file;
 use crate::config::Name;
+use crate::engine::clients::pause::Pauses;
 use crate::engine::core::Core;
+use crate::engine::idle;
 use crate::engine::search;
 use crate::engine::{dispatch, persistence, replication};
 use crate::net::tls;
@@ -145,7 +147,8 @@ fn clients(core: &Core, out: &mut String) {
         core.blocked.deadlines(),
         core.standalone.relayed(),
     );
-    let (reason, actions, remaining_ms) = core.pauses.describe(core.now_ms);
+    let pauses = if idle::is_settled(core) { &Pauses::default() } else { &core.pauses };
+    let (reason, actions, remaining_ms) = pauses.describe(core.now_ms);
     let _ = write!(
         out,
         "pubsub_clients:{}\r\nwatching_clients:{}\r\ntotal_watched_keys:{}\r\n\

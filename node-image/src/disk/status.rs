@@ -25,7 +25,7 @@ pub fn start(shared: &Arc<Shared>) -> std::io::Result<()> {
             if config.yes(Name::HoldfastShrink) {
                 page_cache::release(dir.as_ref(), 1);
             }
-            std::thread::sleep(MEASURE_EVERY);
+            shared.idle.sleep(MEASURE_EVERY);
         }
     };
     std::thread::Builder::new().name("volume".into()).spawn(run).map(drop)

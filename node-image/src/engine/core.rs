@@ -40,6 +40,7 @@ use crate::engine::dispatch::context::Origin;
 use crate::engine::dispatch::write_lease;
 use crate::engine::durability::Durability;
 use crate::engine::durability::dependencies::note_effect;
+use crate::engine::idle::Idle;
 use crate::engine::keyspace::{memory, notify};
 use crate::engine::persistence::{self, boot};
 use crate::engine::replication::{self, local_writes};
@@ -165,6 +166,8 @@ pub struct Core {
     pub(super) to_flush: Vec<ClientId>,
     /// The state of the write lease, including withheld replies (owner: write_lease).
     pub(super) lease: write_lease::LeaseState,
+    /// Whether the node has had work lately (owner: idle).
+    pub(crate) idle: Idle,
     pub(crate) durability: Durability,
     /// End of the effect log when this turn began.
     pub(super) turn_began_at: u64,
@@ -264,6 +267,7 @@ impl Core {
             pushed_to_executing: Vec::new(),
             to_flush: Vec::new(),
             lease: write_lease::LeaseState::default(),
+            idle: Idle::default(),
             durability: Durability::default(),
             followed: config_reload::ConfigReload::new(&parts.shared.config.load()),
             turn_began_at: 0,

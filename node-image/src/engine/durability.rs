@@ -23,6 +23,7 @@ use crate::base::effect_log::EntryKind;
 use crate::disk::{TRUNCATED_MARK, snapshot_path};
 use crate::engine::core::Core;
 use crate::engine::dispatch::write_lease;
+use crate::engine::idle;
 use crate::engine::persistence::{self, boot, held_output};
 use crate::engine::replication::{self, ack, feed::Replica, handshake};
 use crate::messages::bus::ToBus;
@@ -152,10 +153,12 @@ pub(crate) fn on_role(core: &mut Core, role: &RoleChange) {
 }
 
 /// Reports the final offset of a switchover once it is committed. The successor acknowledges
-/// nothing after that, and waiting clients would be disconnected.
+/// nothing after that, and waiting clients would be disconnected. So would some if the switchover
+/// began without a lease.
 pub(crate) fn report_pause(core: &mut Core) {
     let (offset, is_paused) = (core.log.end(), core.pauses.is_handing_over());
-    core.durability.is_draining = is_paused && core.durability.committed() < offset;
+    core.durability.is_draining =
+        is_paused && (core.durability.committed() < offset || core.idle.is_waking());
     if is_paused && !core.durability.is_draining {
         core.to_bus.send(ToBus::WritesPaused { offset });
     }
@@ -169,12 +172,13 @@ pub(crate) fn begin_turn(core: &mut Core, has_lease: bool) -> bool {
     }
     let (now_ms, is_switchover) = (core.shared.clock.now_ms(), core.pauses.is_handing_over());
     let (is_stalled, is_loading) = (held_output::is_stalled(core), boot::is_loading(core));
+    let is_settled = idle::is_settled(core);
     let state = &mut core.durability;
     let is_closed = core.migrations.exports.closes_any();
     state.closed_since_ms = is_closed.then(|| state.closed_since_ms.unwrap_or(now_ms));
     state.may_serve = state.commit.may_serve(has_lease) && !is_switchover;
     let cannot_commit = !state.may_serve || state.commit.lacks_copies() || is_stalled;
-    let is_blocked = cannot_commit && !is_switchover && !is_loading;
+    let is_blocked = cannot_commit && !is_switchover && !is_loading && !is_settled;
     state.blocked_since_ms = is_blocked.then(|| state.blocked_since_ms.unwrap_or(now_ms));
     let wait_ms = if state.may_serve { COPIES_MS_MAX } else { LEASE_MS_MAX };
     let is_failing = state.blocked_since_ms.is_some_and(|since| now_ms - since >= wait_ms);

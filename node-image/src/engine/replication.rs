@@ -47,6 +47,7 @@ use crate::base::effect_log::EntryKind;
 use crate::config::{Config, Name, TABLE};
 use crate::engine::clients::{ClientId, watch};
 use crate::engine::core::Core;
+use crate::engine::idle;
 use crate::engine::persistence::{self, boot};
 use crate::engine::runtime_catalog;
 use crate::engine::scripting::sharing;
@@ -363,7 +364,7 @@ pub fn cron(core: &mut Core) {
     durability::cron(core);
     wait::cron(core);
     local_writes::cron(core);
-    if core.now_ms - core.replication.reported_ms >= REPORT_MS {
+    if core.now_ms - core.replication.reported_ms >= REPORT_MS && idle::has_news(core) {
         report(core);
     }
 }
@@ -393,11 +394,11 @@ pub fn may_have_to_follow(core: &Core) -> bool {
 fn ping(core: &mut Core) {
     let period_ms = core.config.int(Name::ReplPingReplicaPeriod) * 1000;
     let due = core.now_ms - core.replication.pinged_ms >= period_ms;
-    let quiet = core.replication.is_replica() || core.pauses.writes_paused(core.now_ms);
+    let is_paused = core.pauses.writes_paused(core.now_ms) && !idle::is_settled(core);
     if core.replication.feed.is_empty() || core.replication.pinged_ms == 0 {
         // The first replica is pinged one period after it connects, also right after the start.
         core.replication.pinged_ms = core.now_ms;
-    } else if due && !quiet {
+    } else if due && !is_paused && !core.replication.is_replica() {
         core.replication.pinged_ms = core.now_ms;
         append_filler(core, b"*1\r\n$4\r\nPING\r\n");
     }

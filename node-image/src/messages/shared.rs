@@ -3,6 +3,7 @@
 //! Only the command thread publishes a configuration, and only the bus thread a routing table.
 
 pub(crate) mod bus_view;
+pub(crate) mod idle;
 pub(crate) mod lease;
 pub(crate) mod peers;
 pub mod report;
@@ -61,6 +62,7 @@ pub struct Shared {
     pub migration_held_at: AtomicU8,
     /// Open slots and misplaced keys, as the command thread last reported them.
     pub resharding: resharding::Resharding,
+    pub(crate) idle: idle::IdleState,
     pub(crate) sentinel: sentinel::SentinelState,
     pub(crate) search: search::SearchState,
     /// The users, scripts and settings made by command, as other nodes may have them.
@@ -99,6 +101,7 @@ impl Shared {
             bus: bus_view::BusView::default(),
             migration_held_at: AtomicU8::new(0),
             resharding: resharding::Resharding::default(),
+            idle: idle::IdleState::default(),
             sentinel: sentinel::SentinelState::default(),
             search: search::SearchState::default(),
             runtime_catalog: ArcSwap::default(),

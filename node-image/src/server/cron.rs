@@ -1,5 +1,6 @@
 //! Periodic tasks, run a few times a second: active expiry, lazy freeing, idle timeouts, published
-//! counters and the timers of other modules.
+//! counters and the timers of other modules. An idle node runs them once a second, and measures
+//! its memory and slots less often.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,10 +15,11 @@ use crate::engine::clients::{self, ClientId};
 use crate::engine::core::Core;
 use crate::engine::keyspace::{defrag, eviction};
 use crate::engine::persistence::{self, snapshot};
-use crate::engine::search;
 use crate::engine::stats::command_stats::{Totals, full_name};
 use crate::engine::stats::latency::Stopwatch;
 use crate::engine::{config_reload, dispatch, migration, replication, runtime_catalog, standalone};
+use crate::engine::{idle, search};
+use crate::messages::shared::idle::MEASURE_EVERY_MS;
 use crate::messages::shared::report::{CommandTotals, Report};
 use crate::net::transport;
 
@@ -34,43 +36,69 @@ const CHECK_MS: i64 = 100;
 const UNAUTHENTICATED_MS_MAX: i64 = 10_000;
 
 impl EventLoop {
+    /// When the next tick is due. That is at once if the clock was set back.
+    pub(super) fn tick_due_ms(&self, core: &Core) -> i64 {
+        let due_ms = if core.idle.is_idle() { self.next_second_ms } else { self.next_tick_ms };
+        if due_ms > core.now_ms + 1000 { 0 } else { due_ms }
+    }
+
     pub(super) fn tick(&mut self, core: &mut Core) {
         let hz = core.config.int(Name::Hz).clamp(1, 500);
         self.next_tick_ms = core.now_ms + 1000 / hz;
-        self.ticks += 1;
+        let is_second = is_due(&mut self.next_second_ms, core.now_ms, 1000);
+        idle::cron(core);
         if core.cron_paused {
             return;
         }
         core.choose_expiry_rule();
-        expire_keys(core, hz);
-        if self.ticks.is_multiple_of(u64::try_from(hz).unwrap_or(10)) {
+        if !core.idle.is_idle() {
+            expire_keys(core, hz);
+        }
+        let measures =
+            !core.idle.is_idle() || core.now_ms.abs_diff(self.measured_ms) >= MEASURE_EVERY_MS;
+        if is_second {
             cut_silent_clients(core);
             clients::peers::reject_silent(core);
             standalone::dismiss_stranded(core);
             standalone::relayed::close_orphans(core);
             standalone::traffic::publish(core);
+        }
+        if is_second && measures {
             publish_report(core);
             self.to_accept = true;
         }
         core.bound_tracking_table();
-        if core.now_ms >= self.next_check_ms {
-            self.next_check_ms = core.now_ms + CHECK_MS;
+        if is_due(&mut self.next_check_ms, core.now_ms, CHECK_MS) {
             publish(core);
             tidy_some(core, &mut self.next_tidied);
         }
-        eviction::cron(core);
-        defrag::cron(core);
+        if measures {
+            self.measured_ms = core.now_ms;
+            eviction::cron(core);
+            defrag::cron(core);
+        }
         mounted::cron(core);
         config_reload::cron(core);
         runtime_catalog::advance(core);
         persistence::cron(core);
         replication::cron(core);
-        migration::cron(core);
+        if measures {
+            migration::cron(core);
+        }
         search::cron(core);
         core.end_unit();
         dispatch::unblock::retry_claimers(core);
         dispatch::unblock::serve_deferred(core);
     }
+}
+
+/// Whether a periodic task is due. If so, schedules its next run.
+fn is_due(next_ms: &mut i64, now_ms: i64, interval_ms: i64) -> bool {
+    let is_due = !(*next_ms - interval_ms..*next_ms).contains(&now_ms);
+    if is_due {
+        *next_ms = now_ms + interval_ms;
+    }
+    is_due
 }
 
 /// Removes expired keys, for at most a fraction of the time until the next tick.

@@ -29,6 +29,7 @@ mod nodes;
 mod open_slots;
 mod passwords;
 mod pubsub;
+mod quiet;
 mod random_input;
 mod relayed;
 mod restart;

@@ -16,7 +16,11 @@ pub fn start(shared: &Arc<Shared>) -> Result<(), TlsError> {
     let watched = Arc::clone(shared);
     let watch = move || {
         loop {
-            std::thread::sleep(POLL_INTERVAL);
+            if watched.tls.contexts().is_some() {
+                std::thread::sleep(POLL_INTERVAL);
+            } else {
+                watched.idle.sleep(POLL_INTERVAL);
+            }
             watched.tls.refresh(&watched.config.load_full());
         }
     };

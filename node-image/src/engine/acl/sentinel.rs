@@ -23,5 +23,10 @@ pub(super) fn publish(core: &Core) {
         });
         Arc::new(login)
     });
-    core.shared.sentinel.login.store(login);
+    let (is_on, state) = (login.is_some(), &core.shared.sentinel);
+    if state.login.swap(login).is_some() != is_on
+        && let Some(Err(error)) = state.waker.get().map(mio::Waker::wake)
+    {
+        tracing::warn!("failed to wake the Sentinel thread: {error}");
+    }
 }

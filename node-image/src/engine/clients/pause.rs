@@ -61,6 +61,15 @@ impl Pauses {
         std::mem::replace(&mut self.by_lease, missing) != missing
     }
 
+    pub(crate) fn lacks_lease(&self) -> bool {
+        self.by_lease
+    }
+
+    /// True if writes would be paused even with a lease.
+    pub(crate) fn has_other_than_lease(&self, now_ms: i64) -> bool {
+        Self { by_lease: false, ..*self }.writes_paused(now_ms)
+    }
+
     /// No more writes until the process ends.
     pub fn stop_for_good(&mut self) {
         self.for_good = true;

@@ -78,15 +78,20 @@ impl Core {
     /// Those that must keep waiting are paused again when they are retried.
     pub(crate) fn take_resumable(&mut self) -> Vec<ClientId> {
         if self.pauses.stops(self.now_ms).is_none() || self.durability.is_failing() {
-            for id in take(&mut self.paused) {
-                if let Some(client) = self.clients.get_mut(id) {
-                    client.paused = false;
-                    self.clients.set_slowed(id, false);
-                    self.to_resume.push(id);
-                }
-            }
+            self.retry_paused();
         }
         take(&mut self.to_resume)
+    }
+
+    /// Resumes the paused clients.
+    pub(crate) fn retry_paused(&mut self) {
+        for id in take(&mut self.paused) {
+            if let Some(client) = self.clients.get_mut(id) {
+                client.paused = false;
+                self.clients.set_slowed(id, false);
+                self.to_resume.push(id);
+            }
+        }
     }
 
     /// Takes the clients of [`Core::want_flush`].

@@ -21,6 +21,7 @@ use super::spec::Command;
 use super::{Call, checks, exhaustion, finish, keys, settle};
 use crate::engine::clients::{Client, ClientId, ClientKind, ReplyMode};
 use crate::engine::core::Core;
+use crate::engine::idle;
 use crate::engine::keyspace::eviction;
 
 /// What is known about one client's pipeline.
@@ -87,6 +88,7 @@ impl FastPath {
     fn is_open(&mut self, core: &mut Core, id: ClientId) -> bool {
         if self.state == State::Unknown {
             self.state = State::Closed;
+            idle::note_use(core);
             core.bound_tracking_table();
             let Some(client) = core.clients.get(id) else { return false };
             if checks::are_idle(core, client) && needs_no_extras(core, client) {

@@ -101,10 +101,14 @@ pub(crate) fn serve_deferred(core: &mut Core) {
     }
 }
 
+pub(crate) fn has_retries(core: &Core) -> bool {
+    !core.blocked.claimers.is_empty() || !core.blocked.suspended.is_empty()
+}
+
 /// Retries the clients in XREADGROUP CLAIM, because pending entries may have become idle, and the
 /// suspended ones. No admitted write precedes this one, so whatever stops writes must stop it too.
 pub(crate) fn retry_claimers(core: &mut Core) {
-    if core.blocked.claimers.is_empty() && core.blocked.suspended.is_empty()
+    if !has_retries(core)
         || core.pauses.writes_paused(core.now_ms)
         || core.replication.is_replica()
         || core.durability.is_blocked()

@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::clients::{ClientId, ClientKind};
 use crate::engine::core::Core;
-use crate::engine::durability;
+use crate::engine::{durability, idle};
 
 /// The command thread's state for the write lease.
 #[derive(Debug, Default)]
@@ -45,6 +45,7 @@ pub(crate) fn has_lease(core: &Core) -> bool {
 /// Decides whether this turn may write. Called at its start, after messages are handled.
 pub(crate) fn on_turn(core: &mut Core) {
     let is_leased = has_lease(core);
+    idle::begin_turn(core, is_leased);
     // During a switchover, the primary keeps its lease for a while, only to confirm earlier writes.
     let may_write = is_leased && !(core.lease.is_needed && core.pauses.is_handing_over());
     let may_write = durability::begin_turn(core, is_leased) && may_write;
@@ -57,6 +58,10 @@ pub(crate) fn on_turn(core: &mut Core) {
     } else if !core.routing.ok {
         give_up(core);
     }
+}
+
+pub(crate) fn withholds_replies(core: &Core) -> bool {
+    !core.lease.withheld.is_empty()
 }
 
 /// True when this turn has written something.

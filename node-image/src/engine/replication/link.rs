@@ -209,7 +209,7 @@ pub(super) fn fail(core: &mut Core, why: &str) {
 /// Connects when a retry is due, sends periodic ACKs and drops a link that has timed out.
 pub fn cron(core: &mut Core) {
     let timeout_ms = core.config.int(Name::ReplTimeout) * 1000;
-    let now_ms = core.now_ms;
+    let (now_ms, is_idle) = (core.now_ms, core.idle.is_idle());
     let Some(following) = &core.replication.following else { return };
     let heard_ms = following.last_contact_ms.unwrap_or(0).max(following.stage_since_ms);
     let (acked_ms, silence) = (following.acks.sent_ms, silence(&following.stage));
@@ -219,7 +219,7 @@ pub fn cron(core: &mut Core) {
         }
         Stage::Resting { .. } => {}
         _ if now_ms - heard_ms > timeout_ms => fail(core, silence),
-        Stage::Streaming if now_ms - acked_ms >= ACK_MS => ack::send_ack(core),
+        Stage::Streaming if now_ms - acked_ms >= ACK_MS || is_idle => ack::send_ack(core),
         // A newline keeps the primary from timing out while the snapshot loads.
         Stage::Receiving { .. } if now_ms - acked_ms >= ACK_MS => {
             send(core, b"\n".to_vec());

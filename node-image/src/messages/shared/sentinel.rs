@@ -15,7 +15,7 @@ pub(crate) type Login = Box<dyn Fn(&[u8], &[u8]) -> Option<bool> + Send + Sync>;
 pub(crate) struct SentinelState {
     /// Published by the bus thread.
     pub(crate) view: ArcSwap<ShardView>,
-    /// Wakes the Sentinel thread, to announce a new primary.
+    /// Wakes the Sentinel thread, to announce a new primary or to open or close the port.
     pub(crate) waker: OnceLock<mio::Waker>,
     /// Published by the command thread, with a copy of its users.
     pub(crate) login: ArcSwapOption<Login>,

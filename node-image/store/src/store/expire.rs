@@ -95,6 +95,14 @@ impl Store {
         }
     }
 
+    /// No key or field expires before this time. It visits every slot.
+    #[doc(hidden)]
+    pub fn next_expiry_ms(&self) -> i64 {
+        let dbs = self.dbs.iter().filter(|db| db.expiring > 0 || db.census.hashes > 0);
+        let tables = dbs.flat_map(|db| (0..db.slots.len()).filter_map(|slot| db.table(slot)));
+        tables.map(|table| table.earliest_ms).min().unwrap_or(i64::MAX)
+    }
+
     /// How many hashes of a database have fields that expire.
     pub fn with_expiring_fields(&self, db: usize) -> usize {
         self.dbs.get(db).map_or(0, |db| db.census.hashes as usize)

@@ -17,13 +17,13 @@ use crate::engine::dispatch::spec::{Command, Flags};
 use crate::engine::dispatch::{backpressure, exhaustion, reserve};
 use crate::engine::durability::admission::{self, Verdict};
 use crate::engine::durability::dependencies;
-use crate::engine::gateway;
 use crate::engine::keyspace::eviction;
 use crate::engine::keyspace::memory::retained;
 use crate::engine::persistence;
 use crate::engine::replication::receive::memory_limit;
 use crate::engine::replication::{self, failover};
 use crate::engine::standby;
+use crate::engine::{gateway, idle};
 use crate::messages::migration::LIBRARY_COPY;
 use crate::messages::reply::CommandError;
 
@@ -53,6 +53,7 @@ pub(super) fn each<E>(mut visit: impl FnMut(Check) -> Result<(), E>) -> Result<(
     visit(ACL)?;
     visit(STREAM_COMMAND)?;
     visit(BUSY_SCRIPT)?;
+    visit(WAKING)?;
     visit(BOOTSTRAP)?;
     visit(ROUTING)?;
     visit(LOADING)?;
@@ -414,6 +415,13 @@ const DURABILITY: Check = Check {
         }
         true
     }),
+};
+
+/// The fast path records its use of the node when it opens.
+const WAKING: Check = Check {
+    decide: |core, it| wait_if(idle::on_command(core, it.command) && it.is_external()),
+    is_idle: |core, _| !core.idle.is_waking(),
+    passes: None,
 };
 
 const PAUSE: Check = Check {
