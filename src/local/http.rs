@@ -56,6 +56,8 @@ pub async fn serve(listener: TcpListener, tls: TlsAcceptor, server: Arc<Server>)
 }
 
 async fn connection(socket: TcpStream, peer: SocketAddr, tls: TlsAcceptor, server: Arc<Server>) {
+    // Without it, a reply in two parts only takes longer.
+    _ = socket.set_nodelay(true);
     let stream = match tls.accept(socket).await {
         Ok(stream) => stream,
         Err(e) => {

@@ -39,6 +39,12 @@ impl Selector {
         Ok(Self { labels, fields })
     }
 
+    /// The name that an object must have, if only one matches.
+    pub(crate) fn name(&self) -> Option<&str> {
+        let found = self.fields.iter().find(|(path, _, equal)| *equal && path == "metadata.name");
+        found.map(|(_, name, _)| name.as_str())
+    }
+
     /// True when every requirement holds.
     pub fn matches(&self, object: &Value) -> bool {
         let labels = at(object, &["metadata", "labels"]);

@@ -11,6 +11,7 @@
 //! Invariant: every stored object has a name, a uid, a creationTimestamp and a resourceVersion.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -115,7 +116,7 @@ pub struct Listing {
     pub items: Vec<Arc<Value>>,
     /// Token of the next page; empty on the last.
     pub continue_token: String,
-    /// How many objects follow this page.
+    /// How many objects follow this page. With a selector, an upper bound.
     pub remaining: usize,
 }
 
@@ -200,21 +201,21 @@ impl ApiStore {
         self.type_of(of)?;
         let after = read_token(&options.continue_token)?;
         let revision = after.as_ref().map_or(self.revision, |(revision, _)| *revision);
-        let mut items: Vec<Arc<Value>> = self
-            .objects
-            .get(of)
-            .into_iter()
-            .flatten()
-            .filter(|((ns, _), _)| namespace.is_none_or(|wanted| wanted == ns))
-            .filter(|(key, _)| after.as_ref().is_none_or(|(_, last)| *key > last))
-            .filter(|(_, object)| options.selector.matches(object))
-            .map(|(_, object)| object.clone())
-            .collect();
+        let name = namespace.and(options.selector.name());
+        let first = (namespace.unwrap_or("").to_owned(), name.unwrap_or("").to_owned());
+        let start = after.map_or(Included(first), |(_, last)| Excluded(last));
+        let mut rest = (self.objects.get(of).into_iter())
+            .flat_map(|all| all.range((start.as_ref(), Unbounded)))
+            .take_while(|((ns, _), _)| namespace.is_none_or(|wanted| wanted == ns))
+            .take_while(|((_, found), _)| name.is_none_or(|wanted| wanted == found))
+            .map(|(_, object)| object);
+        let mut matching = rest.by_ref().filter(|object| options.selector.matches(object));
+        let limit = if options.limit > 0 { options.limit } else { usize::MAX };
+        let items: Vec<_> = matching.by_ref().take(limit).cloned().collect();
         let mut page =
             Listing { revision, items: vec![], continue_token: String::new(), remaining: 0 };
-        if options.limit > 0 && items.len() > options.limit {
-            page.remaining = items.len() - options.limit;
-            items.truncate(options.limit);
+        if items.len() == limit && matching.next().is_some() {
+            page.remaining = 1 + rest.count();
             if let Some(last) = items.last() {
                 let (ns, name) = (object::namespace(last), object::name(last));
                 page.continue_token = format!("{revision}/{ns}/{name}");
@@ -258,6 +259,8 @@ impl ApiStore {
         let key = (object::namespace(&object).to_owned(), object::name(&object).to_owned());
         let object = Arc::new(object);
         let before = self.objects.entry(of.clone()).or_default().insert(key, object.clone());
+        self.garbage_due |= object::is_terminating(&object)
+            || before.iter().chain([&object]).any(|version| self.may_lack_owner(version));
         let change = if before.is_some() { Change::Modified } else { Change::Added };
         let revision = self.revision;
         self.log.push(WatchEvent {
@@ -267,12 +270,20 @@ impl ApiStore {
             object: object.clone(),
             before,
         });
-        self.garbage_due |= !object::items(&object, &["metadata", "ownerReferences"]).is_empty()
-            || object::is_terminating(&object);
         if events::is_mirrored(of) {
             self.commit(&events::mirror(), events::to_core(&object));
         }
         object
+    }
+
+    /// False if all its owners exist and stay, which spares the garbage collector a full scan.
+    fn may_lack_owner(&self, object: &Value) -> bool {
+        object::items(object, &["metadata", "ownerReferences"]).iter().any(|reference| {
+            let [name, uid] = ["name", "uid"].map(|field| object::text(reference, &[field]));
+            let key = (object::namespace(object).to_owned(), name.to_owned());
+            let mut named = self.objects.values().filter_map(|all| all.get(&key));
+            !named.any(|owner| object::uid(owner) == uid && !object::is_terminating(owner))
+        })
     }
 
     /// Removes an object; its last state goes to the watchers under the next version.
