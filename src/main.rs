@@ -15,6 +15,7 @@ use holdfast::internal::validate::Defaults;
 use holdfast::runtime::lease::LeaseSettings;
 use holdfast::runtime::logging::{self, LogFormat};
 use holdfast::runtime::terminal::exit_code;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// For `holdfast node`, whose accounting and release of memory rely on this allocator.
@@ -199,6 +200,7 @@ async fn check(args: RunArgs) -> Result<(), Box<dyn Error>> {
 async fn run(args: RunArgs) -> Result<(), Box<dyn Error>> {
     let certificates = certificate_policy(&args);
     let (client, options) = connect(args).await?;
+    raise_file_limit();
     let (stop, stopped) = tokio::sync::watch::channel(false);
     tokio::spawn(async move {
         match wait_for_signal().await {
@@ -210,6 +212,14 @@ async fn run(args: RunArgs) -> Result<(), Box<dyn Error>> {
         stop.send_replace(true);
     });
     Ok(controller::run_with_policy(client, options, certificates, stopped).await?)
+}
+
+/// The operator keeps a connection to each pod, and a container may start with room for 1,024.
+fn raise_file_limit() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    if let Err(e) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+        tracing::warn!(error = %e, "Failed to raise the limit on open files; each pod needs one.");
+    }
 }
 
 async fn wait_for_signal() -> std::io::Result<&'static str> {
