@@ -10,6 +10,7 @@ pub mod logging;
 pub(crate) mod manifest;
 pub mod metrics;
 pub mod proxy;
+mod sweeps;
 pub mod terminal;
 
 use std::sync::Arc;

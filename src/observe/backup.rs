@@ -47,8 +47,13 @@ impl BackupHistory {
         let cache = &ctx.shelves.backups;
         let mut facts = BackupFacts { objects: cache.of(key), ..BackupFacts::default() };
         facts.objects.sort_by_key(|backup| backup.metadata.creation_timestamp.clone());
-        if let Some(name) =
-            object.spec.bootstrap.as_ref().and_then(|one| one.recovery.as_ref()?.backup.as_ref())
+        // The search covers all clusters, so it ends with the restore.
+        if bootstrap_stage(object) != BootstrapStage::Completed
+            && let Some(name) = object
+                .spec
+                .bootstrap
+                .as_ref()
+                .and_then(|one| one.recovery.as_ref()?.backup.as_ref())
         {
             let mut neighbours =
                 cache.clusters().into_iter().filter(|one| one.namespace == key.namespace);

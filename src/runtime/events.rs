@@ -15,6 +15,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use crate::api::{FIELD_MANAGER, RedisCluster};
 use crate::internal::report::EventNote;
+use crate::runtime::sweeps::Sweeps;
 
 /// Shortest time between two writes of the same event.
 const QUIET: Duration = Duration::from_secs(30);
@@ -39,6 +40,7 @@ struct Series {
 pub struct Events {
     instance: String,
     series: Mutex<BTreeMap<SeriesKey, Series>>,
+    sweeps: Sweeps,
 }
 
 /// What to write for one occurrence of an event.
@@ -52,7 +54,7 @@ enum Write {
 impl Events {
     /// Nothing published yet. `instance` names this process.
     pub fn new(instance: String) -> Self {
-        Self { instance, series: Mutex::new(BTreeMap::new()) }
+        Self { instance, series: Mutex::new(BTreeMap::new()), sweeps: Sweeps::default() }
     }
 
     /// Publishes an event about a cluster.
@@ -87,8 +89,13 @@ impl Events {
 
     fn writing(&self, sentence: &SeriesKey, now: Instant) -> Write {
         let mut known = self.series.lock().unwrap_or_else(PoisonError::into_inner);
-        known.retain(|_, series| now.duration_since(series.first_at) < SERIES_AGE_MAX);
-        let Some(series) = known.get_mut(sentence) else { return Write::New };
+        let is_recent = |series: &Series| now.duration_since(series.first_at) < SERIES_AGE_MAX;
+        if self.sweeps.is_due(now) {
+            known.retain(|_, series| is_recent(series));
+        }
+        let Some(series) = known.get_mut(sentence).filter(|it| is_recent(it)) else {
+            return Write::New;
+        };
         series.count = series.count.saturating_add(1);
         if now.duration_since(series.written_at) < QUIET {
             return Write::Nothing;

@@ -21,6 +21,7 @@ use redis::{Cmd, Value};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::runtime::cache::ClusterKey;
+use crate::runtime::sweeps::Sweeps;
 
 /// Longest time that one exchange with a node takes, connecting included.
 pub const DEADLINE: Duration = Duration::from_secs(1);
@@ -104,13 +105,14 @@ struct Link {
 /// All connections of this operator.
 pub struct Links {
     open: Mutex<HashMap<Endpoint, Link>>,
+    sweeps: Sweeps,
     broken: UnboundedSender<ClusterKey>,
 }
 
 impl Links {
     /// No connections yet. The cluster of a connection that breaks is sent to `broken`.
     pub fn new(broken: UnboundedSender<ClusterKey>) -> Self {
-        Self { open: Mutex::new(HashMap::new()), broken }
+        Self { open: Mutex::new(HashMap::new()), sweeps: Sweeps::default(), broken }
     }
 
     /// Sends a command that changes nothing, and gives the reply.
@@ -221,7 +223,9 @@ impl Links {
         let connection = Connection::open(address, &login, when_over).await.map_err(broken)?;
         let now = Instant::now();
         let mut open = self.lock();
-        open.retain(|_, link| now.duration_since(link.used) < IDLE_MAX);
+        if self.sweeps.is_due(now) {
+            open.retain(|_, link| now.duration_since(link.used) < IDLE_MAX);
+        }
         let password = password.to_owned();
         let link = Link { connection: connection.clone(), used: now, password };
         open.insert(at.clone(), link);
