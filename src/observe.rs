@@ -21,10 +21,12 @@ mod placement;
 mod references;
 mod resources;
 mod set_state;
+mod triage;
 
 pub use history::ClusterHistory;
 pub use nodes::endpoint;
 pub(crate) use ownership::taken_names;
+pub(crate) use triage::is_urgent;
 
 use std::sync::Arc;
 

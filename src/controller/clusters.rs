@@ -11,9 +11,9 @@
 //! A plan that recurs is not a change. Steps that are repeated without effect back off, even if two
 //! plans alternate, and events then trigger at most one reconcile per second.
 //!
-//! Periodic reconciles, and those of clusters that are being created, have limited concurrency. A
-//! hundred at once would multiply the memory use, and the allocator would keep that memory. All
-//! other reconciles run without waiting for each other.
+//! A reconcile that is due waits for its turn (`clusters/turns.rs`).
+
+mod turns;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::FutureExt;
-use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc};
+use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -29,7 +29,7 @@ use crate::api::RedisCluster;
 use crate::controller::reconcile::{ReconcileError, Reconciled, reconcile_once};
 use crate::internal::act::PublishState;
 use crate::internal::conditions::ConditionType;
-use crate::internal::observe::ClusterHistory;
+use crate::internal::observe::{ClusterHistory, is_urgent};
 use crate::internal::plan::Plan;
 use crate::internal::report::standby_needs_user;
 use crate::internal::resources::CertificatePolicy;
@@ -37,6 +37,7 @@ use crate::internal::validate::{StandbySettings, fnv64};
 use crate::runtime::cache::{ClusterKey, FirstLists};
 use crate::runtime::metrics::{ClusterLabels, ConditionLabels};
 use crate::runtime::{OperatorContext, now_ms};
+use turns::Turns;
 
 /// Time to the next reconcile while something has just changed.
 const SOON: Duration = Duration::from_millis(200);
@@ -55,12 +56,6 @@ const INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// The upper bound of that interval while steps are repeated without effect.
 const INTERVAL_MIN_WITHOUT_PROGRESS: Duration = Duration::from_secs(1);
 
-/// How many non-urgent reconciles run at once, and after how long a slow one lets the next begin.
-const TURNS: usize = 2;
-const TURN_MAX: Duration = Duration::from_millis(200);
-/// The same limit including slow reconciles. All of them are slow while the API server is.
-const RECONCILES_MAX: usize = 8;
-
 /// How many recent plans are remembered, to detect one that recurs.
 const RECENT: usize = 4;
 
@@ -74,37 +69,39 @@ pub(super) async fn reconcile_all(
     mut woken: mpsc::UnboundedReceiver<ClusterKey>,
 ) {
     let mut bells: BTreeMap<ClusterKey, Arc<Notify>> = BTreeMap::new();
-    let (mut tasks, turns) = (JoinSet::new(), Arc::new(Permits::new()));
+    let (mut tasks, turns) = (JoinSet::new(), Arc::new(Turns::new()));
+    let shared = ClusterHistory::default();
     loop {
         tokio::select! {
-            key = woken.recv() => {
-                let Some(key) = key else { return };
-                if let Some(bell) = bells.get(&key) {
-                    bell.notify_one();
-                } else if ctx.shelves.clusters.get(&key, &key.name).is_some()
-                    && let Some(lists) = lists.iter().find(|lists| lists.cover(&key))
-                {
-                    let bell = Arc::new(Notify::new());
-                    bells.insert(key.clone(), Arc::clone(&bell));
-                    let (ctx, turns) = (Arc::clone(ctx), Arc::clone(&turns));
-                    let kept = reconcile_loop(ctx, certificates.clone(), key, bell, turns);
-                    tasks.spawn(lists.clone().complete().then(|()| kept));
-                }
-            }
-            Some(ended) = tasks.join_next() => match ended {
-                Ok(key) => {
-                    bells.remove(&key);
-                    // It may have been recreated while its task was ending.
-                    if ctx.shelves.clusters.get(&key, &key.name).is_some() {
-                        let _ = ctx.wake.send(key);
+                    key = woken.recv() => {
+                        let Some(key) = key else { return };
+                        if let Some(bell) = bells.get(&key) {
+                            bell.notify_one();
+                        } else if ctx.shelves.clusters.get(&key, &key.name).is_some()
+                            && let Some(lists) = lists.iter().find(|lists| lists.cover(&key))
+                        {
+                            let bell = Arc::new(Notify::new());
+                            bells.insert(key.clone(), Arc::clone(&bell));
+                            let (ctx, turns) = (Arc::clone(ctx), Arc::clone(&turns));
+                            let history = shared.for_another_cluster();
+        let kept = reconcile_loop(ctx, certificates.clone(), key, history, bell, turns);
+                            tasks.spawn(lists.clone().complete().then(|()| kept));
+                        }
                     }
+                    Some(ended) = tasks.join_next() => match ended {
+                        Ok(key) => {
+                            bells.remove(&key);
+                            // It may have been recreated while its task was ending.
+                            if ctx.shelves.clusters.get(&key, &key.name).is_some() {
+                                let _ = ctx.wake.send(key);
+                            }
+                        }
+                        Err(e) => {
+                            tracing::error!(error = %e, "A cluster's reconcile task ended; restarting it.");
+                            return;
+                        }
+                    },
                 }
-                Err(e) => {
-                    tracing::error!(error = %e, "A cluster's reconcile task ended; restarting it.");
-                    return;
-                }
-            },
-        }
     }
 }
 
@@ -113,24 +110,20 @@ async fn reconcile_loop(
     ctx: Arc<OperatorContext>,
     certificates: CertificatePolicy,
     key: ClusterKey,
+    mut history: ClusterHistory,
     bell: Arc<Notify>,
-    turns: Arc<Permits>,
+    turns: Arc<Turns>,
 ) -> ClusterKey {
-    let (mut history, mut published) = (ClusterHistory::default(), PublishState::default());
-    let mut backoff = Backoff::default();
-    let mut hurry = Priority::None;
+    let (mut published, mut backoff) = (PublishState::default(), Backoff::default());
+    let (mut is_at_rest, mut writers_wait) = (false, false);
     loop {
-        let turn = match hurry {
-            Priority::Now => None,
-            Priority::WhenWoken => tokio::select! {
-                turn = turns.take() => turn,
-                () = bell.notified() => None,
-            },
-            Priority::None => turns.take().await,
-        };
+        let triage = || async { writers_wait || is_urgent(&ctx, &key, &history).await };
+        let turn = turns.take(&bell, is_at_rest, triage).await;
+        // This reconcile covers all events so far.
+        bell.notified().now_or_never();
         let started = Instant::now();
         let pass = reconcile_once(&ctx, &certificates, &key, &mut history, &mut published);
-        let result = in_turn(turn, Box::pin(pass)).await;
+        let result = turn.run(Box::pin(pass)).await;
         count(&ctx, &key, &result, started.elapsed());
         let wait = match result {
             Ok(None) => break,
@@ -149,62 +142,12 @@ async fn reconcile_loop(
         };
         sleep_until(started + backoff.min_interval()).await;
         let is_woken = timeout(wait, bell.notified()).await.is_ok();
-        hurry = if is_being_created(&ctx, &key) {
-            Priority::None
-        } else if is_woken || !backoff.recent.is_empty() {
-            Priority::Now
-        } else {
-            Priority::WhenWoken
-        };
+        is_at_rest = !is_woken && backoff.recent.is_empty();
+        // Only a cutover or a promotion polls this often.
+        writers_wait = wait < SOON;
     }
     forget(&ctx, &key);
     key
-}
-
-/// Whether a reconcile waits for its turn.
-enum Priority {
-    None,
-    /// Until something wakes the cluster.
-    WhenWoken,
-    Now,
-}
-
-/// It has never been Ready.
-fn is_being_created(ctx: &OperatorContext, key: &ClusterKey) -> bool {
-    let object = ctx.shelves.clusters.get(key, &key.name);
-    let status = object.as_ref().and_then(|object| object.status.as_ref());
-    status.is_none_or(|status| matches!(&*status.phase, "" | "Creating"))
-}
-
-/// Limits the concurrency of non-urgent reconciles.
-struct Permits {
-    running: Semaphore,
-    begun: Semaphore,
-}
-
-/// One permit from `begun` and one from `running`.
-type Permit<'a> = (SemaphorePermit<'a>, SemaphorePermit<'a>);
-
-impl Permits {
-    fn new() -> Self {
-        Self { running: Semaphore::new(TURNS), begun: Semaphore::new(RECONCILES_MAX) }
-    }
-
-    async fn take(&self) -> Option<Permit<'_>> {
-        Some((self.begun.acquire().await.ok()?, self.running.acquire().await.ok()?))
-    }
-}
-
-/// Runs a reconcile, and gives up its turn if it is slow, as when it waits for silent nodes.
-async fn in_turn<T>(turn: Option<Permit<'_>>, pass: impl Future<Output = T>) -> T {
-    let (_begun, turn) = turn.unzip();
-    let mut pass = std::pin::pin!(pass);
-    let quick = timeout(TURN_MAX, &mut pass).await;
-    drop(turn);
-    match quick {
-        Ok(done) => done,
-        Err(_) => pass.await,
-    }
 }
 
 /// Decides how soon to reconcile again.

@@ -98,10 +98,15 @@ pub struct ClusterHistory {
 }
 
 impl ClusterHistory {
+    /// An empty history that shares the lists of Kubernetes nodes with this one.
+    pub(crate) fn for_another_cluster(&self) -> Self {
+        Self { placement: self.placement.for_another_cluster(), ..Self::default() }
+    }
+
     /// Resets the history if the RedisCluster was recreated, which can happen between reconciles.
     pub(super) fn belong_to(&mut self, uid: String) {
         if self.owner != uid {
-            *self = Self { owner: uid, ..Self::default() };
+            *self = Self { owner: uid, ..self.for_another_cluster() };
         }
     }
 

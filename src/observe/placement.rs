@@ -6,6 +6,7 @@
 mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use ::kube::api::ListParams;
@@ -36,6 +37,10 @@ const HEALTH_AGE_MAX: Duration = Duration::from_secs(10);
 /// Time after which the Kubernetes nodes are listed again.
 const HOSTS_REFRESH: Duration = Duration::from_secs(30);
 
+/// How long such a list serves other clusters too. A cluster takes longer to settle, so it never
+/// gets a list from before its pods last moved.
+const HOSTS_SHARED: Duration = Duration::from_secs(10);
+
 /// No read is started once a reconcile has spent this long here.
 const BUDGET: Duration = Duration::from_secs(1);
 
@@ -49,6 +54,9 @@ const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
 type Labels = BTreeMap<String, String>;
 
+/// When the Kubernetes nodes were listed, and the result unless that failed.
+type HostList = (Instant, Option<Arc<BTreeMap<String, Labels>>>);
+
 /// What was read in earlier reconciles.
 #[derive(Default)]
 pub(super) struct PlacementCache {
@@ -56,8 +64,9 @@ pub(super) struct PlacementCache {
     affinities: BTreeMap<String, Option<NodeSelector>>,
     /// By label selector or name: the Kubernetes node's name, its health and when it was read.
     health: BTreeMap<String, (String, HostHealth, Instant)>,
-    /// When the Kubernetes nodes were listed, and the result unless that failed.
-    hosts: Option<(Instant, Option<BTreeMap<String, Labels>>)>,
+    hosts: Option<HostList>,
+    /// The recent lists of all clusters, by what they ask of a Kubernetes node.
+    shared: Arc<Mutex<BTreeMap<String, HostList>>>,
     history: PlacementHistory,
 }
 
@@ -94,6 +103,10 @@ impl Reader<'_> {
 }
 
 impl PlacementCache {
+    pub(super) fn for_another_cluster(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared), ..Self::default() }
+    }
+
     /// Sets `observed.placement`. Without `may_read`, only cached facts are used.
     pub(super) async fn observe(
         &mut self,
@@ -251,8 +264,7 @@ impl PlacementCache {
         }
         reader.until?;
         if self.hosts.as_ref().is_none_or(|(at, _)| at.elapsed() >= HOSTS_REFRESH) {
-            let listed = list_hosts(reader, &selector.join(","), scheduling).await;
-            self.hosts = Some((Instant::now(), listed));
+            self.hosts = Some(self.shared_list(reader, &selector.join(","), scheduling).await);
         }
         // A failed list offers no Kubernetes node, so nothing moves on a guess.
         let listed = self.hosts.as_ref()?.1.clone().unwrap_or_default();
@@ -266,7 +278,26 @@ impl PlacementCache {
             let claims: BTreeSet<String> = mountable.map(|(uid, _)| uid.clone()).collect();
             Host { zone: labels.get(LABEL_ZONE).cloned().unwrap_or_default(), claims, name }
         };
-        Some(listed.into_iter().map(host).collect())
+        Some(Arc::unwrap_or_clone(listed).into_iter().map(host).collect())
+    }
+
+    /// The API server reads every Kubernetes node for each list, and those grow with the fleet.
+    async fn shared_list(
+        &self,
+        reader: &Reader<'_>,
+        selector: &str,
+        scheduling: &Scheduling,
+    ) -> HostList {
+        let shared = || self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_usable = |(at, hosts): &HostList| hosts.is_some() && at.elapsed() < HOSTS_SHARED;
+        let key = format!("{selector} {scheduling:?}");
+        if let Some(list) = shared().get(&key).cloned().filter(is_usable) {
+            return list;
+        }
+        let list = (Instant::now(), list_hosts(reader, selector, scheduling).await.map(Arc::new));
+        shared().retain(|_, list| is_usable(list));
+        shared().insert(key, list.clone());
+        list
     }
 }
 
