@@ -23,18 +23,14 @@ enum Command {
     /// List the clusters in a store, with their backups and the times that can be restored.
     List(StoreArgs),
     /// Read and check everything that a restore would. Defaults to the newest state.
-    Verify {
+    Verify(StateArgs),
+    /// Write RDB files for Valkey or Redis, and list what those cannot load. Defaults to the
+    /// newest state.
+    Export {
         #[command(flatten)]
-        store: StoreArgs,
-        /// The cluster, if the store has several.
-        #[arg(long)]
-        cluster: Option<String>,
-        /// The name of a backup.
-        #[arg(long, conflicts_with = "target_time")]
-        backup: Option<String>,
-        /// A time in RFC 3339.
-        #[arg(long)]
-        target_time: Option<jiff::Timestamp>,
+        state: StateArgs,
+        #[command(flatten)]
+        export: restore::ExportArgs,
     },
     /// Delete a backup of a cluster that no longer exists. Snapshots that its archive needs stay.
     Delete {
@@ -60,6 +56,31 @@ enum Command {
         #[arg(long, value_parser = clap::value_parser!(u32).range(..=i64::from(REVISION)))]
         needs_revision: Option<u32>,
     },
+}
+
+#[derive(Args)]
+struct StateArgs {
+    #[command(flatten)]
+    store: StoreArgs,
+    /// The cluster, if the store has several.
+    #[arg(long)]
+    cluster: Option<String>,
+    /// The name of a backup.
+    #[arg(long, conflicts_with = "target_time")]
+    backup: Option<String>,
+    /// A time in RFC 3339.
+    #[arg(long)]
+    target_time: Option<jiff::Timestamp>,
+}
+
+impl StateArgs {
+    fn select(self) -> Result<(Bucket, Selection)> {
+        let Self { store, cluster, backup, target_time } = self;
+        let target_ms = target_time.map(jiff::Timestamp::as_millisecond);
+        let job = RecoveryJob { location: store.into(), cluster, backup, target_ms };
+        let store = restore::find_cluster(&job, now_ms())?;
+        restore::select(&store, job.backup.as_deref(), target_ms).map(|found| (store, found))
+    }
 }
 
 #[derive(Args)]
@@ -109,11 +130,13 @@ pub fn main_with_args(args: Vec<String>) -> ExitCode {
 fn run(command: Command) -> Result {
     match command {
         Command::List(store) => list(&store.into()),
-        Command::Verify { store, cluster, backup, target_time } => {
-            let target_ms = target_time.map(jiff::Timestamp::as_millisecond);
-            let job = RecoveryJob { location: store.into(), cluster, backup, target_ms };
-            let store = restore::find_cluster(&job, now_ms())?;
-            let selection = restore::select(&store, job.backup.as_deref(), target_ms)?;
+        Command::Export { state, export } => {
+            let ((store, selection), now_ms) = (state.select()?, now_ms());
+            println!("reading {selection}");
+            export.run(|sink| restore::restore(&store, &selection, sink, &Meter::default(), now_ms))
+        }
+        Command::Verify(state) => {
+            let (store, selection) = state.select()?;
             println!("{}", restore::verify(&store, &selection, &Meter::default())?);
             Ok(())
         }

@@ -3,10 +3,12 @@
 //! A shard's snapshot and stream include slots that it was importing, and delete those that it gave
 //! away. So shards are never merged: each is replayed alone, and only its own slots are taken.
 
+mod export;
 mod files;
 mod replay;
 mod select;
 
+pub(crate) use export::ExportArgs;
 pub(crate) use files::{read_file, read_files};
 pub(crate) use replay::load;
 pub(crate) use select::{Selection, clusters, find_cluster, is_meant, select};
