@@ -390,8 +390,6 @@ fn take_users(core: &mut Core, text: &str) {
     }
     let named: BTreeSet<Vec<u8>> = names(lines);
     let former = std::mem::replace(&mut core.acl.mounted.users, named.clone());
-    let report = FileReport { revision: revision_of(first).to_owned(), fault: faults };
-    core.shared.users.store(Arc::new(report));
     for name in former.difference(&named).filter(|name| *name != DEFAULT) {
         remove(core, name);
     }
@@ -404,6 +402,10 @@ fn take_users(core: &mut Core, text: &str) {
     }
     let dropped: Vec<_> = former.difference(&named).map(Vec::as_slice).collect();
     runtime_catalog::users::follow_spec(core, &dropped);
+    // The operator hands out a password as soon as it sees the report.
+    super::sentinel::publish(core);
+    let report = FileReport { revision: revision_of(first).to_owned(), fault: faults };
+    core.shared.users.store(Arc::new(report));
 }
 
 /// The user names in a file, including those on invalid lines.
