@@ -31,6 +31,7 @@ use crate::runtime::lease::LeaseError;
 use crate::runtime::link::LinkError;
 use crate::runtime::metrics::{ClusterLabels, EffectLabels};
 use effect::Effect;
+pub(crate) use kube::users::perform as perform_for_user;
 
 /// The released log target, which `--log-level` filters may name.
 const LOG: &str = "holdfast::act";

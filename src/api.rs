@@ -15,11 +15,12 @@ mod spread_attempt;
 mod standby;
 mod status;
 mod storage_status;
+mod user;
 
 pub use crate::compat::conditions;
 pub use backup::*;
 pub use consents::UsedConsent;
-pub use crd::{backup_crd, backup_crd_yaml, crd, crd_yaml};
+pub use crd::{backup_crd, backup_crd_yaml, crd, crd_yaml, user_crd, user_crd_yaml};
 pub use durability::*;
 pub use rules::{RULES, Rule, Scope as RuleScope, violated_rules};
 pub use secrets::SecretPurpose;
@@ -28,6 +29,7 @@ pub use spread_attempt::SpreadAttempt;
 pub use standby::{PromotionStatus, StandbyStage, StandbyStatus};
 pub use status::*;
 pub use storage_status::StorageStatus;
+pub use user::*;
 
 /// Field manager of every server-side apply.
 pub const FIELD_MANAGER: &str = "holdfast";

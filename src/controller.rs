@@ -7,6 +7,7 @@ mod allocator;
 mod check;
 mod clusters;
 mod connections;
+mod orphaned_users;
 mod platform;
 mod polling;
 pub mod reconcile;
@@ -179,6 +180,9 @@ async fn run_as_leader(
         metrics: Arc::clone(metrics),
         wake,
     });
+    for lists in &lists {
+        watches.spawn(orphaned_users::report(Arc::clone(&ctx), lists.clone()));
+    }
     tokio::select! {
         () = clusters::reconcile_all(&ctx, certificates, &lists, woken) => {}
         _ = watches.join_next() => {

@@ -11,6 +11,7 @@ mod irregular;
 mod placement;
 mod resources;
 mod set_state;
+mod users;
 mod voters;
 
 use std::collections::BTreeMap;
@@ -28,6 +29,7 @@ pub use irregular::IrregularSlots;
 pub use placement::{Host, HostHealth, Placement, PlacementHistory};
 pub use resources::{Amounts, PodResources};
 pub use set_state::SetState;
+pub use users::{UserFacts, UserSecret};
 
 pub(crate) use backup::too_old;
 pub(crate) use gateway::GatewayFact;
@@ -102,6 +104,8 @@ pub struct Observed {
     pub pod_resources: BTreeMap<String, PodResources>,
     /// The progress of the nodes that build search indexes.
     pub indexing: IndexingHistory,
+    /// The RedisUsers that name this cluster.
+    pub users: UserFacts,
 }
 
 impl Observed {

@@ -57,8 +57,11 @@ enum Command {
         /// Print that of RedisBackup instead.
         #[arg(long)]
         backups: bool,
+        /// Print that of RedisUser instead.
+        #[arg(long, conflicts_with = "backups")]
+        users: bool,
     },
-    /// List, verify or delete the backups in a store, without a cluster.
+    /// List, verify, export or delete the backups in a store, without a cluster.
     #[cfg(feature = "local")]
     #[command(disable_help_flag = true)]
     Backup {
@@ -158,13 +161,17 @@ fn main() -> ExitCode {
             holdfast::local::die_with_parent();
             return holdfast_backup::main_with_args(args);
         }
-        Command::Crd { backups } => print_crd(backups),
+        Command::Crd { backups, users } => print_crd(backups, users),
     };
     exit_code("holdfast", done.map_err(|e| e.to_string()))
 }
 
-fn print_crd(backups: bool) -> Result<(), Box<dyn Error>> {
-    let text = if backups { holdfast::api::backup_crd_yaml() } else { holdfast::api::crd_yaml() };
+fn print_crd(backups: bool, users: bool) -> Result<(), Box<dyn Error>> {
+    let text = match (backups, users) {
+        (true, _) => holdfast::api::backup_crd_yaml(),
+        (_, true) => holdfast::api::user_crd_yaml(),
+        _ => holdfast::api::crd_yaml(),
+    };
     let text = text.map_err(StartError::Crd)?;
     print!("{text}");
     Ok(())

@@ -22,6 +22,7 @@ mod references;
 mod resources;
 mod set_state;
 mod triage;
+pub(crate) mod users;
 
 pub use history::ClusterHistory;
 pub use nodes::endpoint;
@@ -181,5 +182,6 @@ pub async fn observe(
     let mut all = Observation { key: key.clone(), object, observed, control_password };
     all.observed.backups = history.backups.observe(ctx, &mut all, has_time).await;
     history.standby.observe_standby(ctx, &mut all, has_time, is_failing).await;
+    all.observed.users = Box::pin(users::observe(ctx, &all, has_time)).await;
     Ok(Some(all))
 }

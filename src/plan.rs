@@ -57,6 +57,7 @@ mod switchover;
 mod target;
 pub(crate) mod tls;
 pub(crate) mod topology;
+pub(crate) mod users;
 mod volumes;
 mod waiting;
 mod zone;
@@ -67,6 +68,7 @@ pub use names::TakenName;
 pub use resize::{Resize, ResizeStage};
 pub use set_patch::{EditCause, SetChange, SetPatch};
 pub use step::{Address, FailoverMode, Proof, SlotRepair, Step};
+pub use users::UserStep;
 pub use waiting::{Waiting, WaitingFor};
 
 pub(crate) use relocation::Distribution;
@@ -176,8 +178,11 @@ const CONCERNS: &[Concern] = &[
 /// What to do next for this cluster.
 pub fn plan(spec: &ValidatedCluster, observed: &Observed) -> Plan {
     let (target, mut plan) = (Target::of(spec, observed), Plan::default());
-    if !is_paused_or_deleted(spec, observed, &mut plan) {
+    if is_paused_or_deleted(spec, observed, &mut plan) {
+        users::hold(observed, "is paused or being deleted", &mut plan);
+    } else {
         approach(&target, observed, &mut plan);
+        users::users(target.cluster(), observed, &mut plan);
         plan.waiting_on.sort();
         plan.waiting_on.dedup();
     }
@@ -249,5 +254,6 @@ pub fn plan_for_invalid_spec(cluster: &ValidatedCluster, observed: &Observed) ->
     }
     backup::release_stranded_agent(observed, &mut plan);
     standby::release_stranded_agent(observed, &mut plan);
+    users::hold(observed, "has an invalid spec", &mut plan);
     plan
 }

@@ -4,6 +4,7 @@
 //! The same spec always gives the same bytes. Their hash is stored in an annotation, which tells
 //! the planner whether the desired object has changed.
 
+pub mod accounts;
 mod agent;
 mod arbiters;
 mod certificate;

@@ -17,6 +17,7 @@ use crate::api::{
     Scheduling, SecretKey, SecretPurpose, Storage, Tls, Update, User, violated_rules,
 };
 
+mod acl;
 mod arbiters;
 mod backup;
 mod durability;
@@ -31,11 +32,12 @@ mod sizes;
 mod standby;
 mod users;
 
+pub use acl::{Cap, RuleFault};
 pub use arbiters::ArbiterSizing;
 pub use backup::BackupSettings;
-pub(crate) use backup::cutover;
 #[cfg(feature = "client")]
 pub(crate) use backup::stage as bootstrap_stage;
+pub(crate) use backup::{cutover, rotation_due_ms};
 pub use durability::DurabilitySettings;
 pub(crate) use durability::DurabilityStage;
 pub use image::DefaultImage;
@@ -45,6 +47,7 @@ pub use options::EngineOptions;
 pub use passwords::{PasswordSource, PasswordSources};
 pub use rebalance::RebalanceSettings;
 pub use standby::StandbySettings;
+pub(crate) use users::is_user_name;
 
 pub(crate) use sizes::{AUTO_PERCENT, SAFE_PERCENT, percent_of};
 
@@ -122,6 +125,8 @@ pub struct ValidatedCluster {
     pub password_sources: PasswordSources,
     /// The users other than `default`.
     pub users: Vec<User>,
+    /// `spec.auth.redisUsers`, if it is enabled.
+    pub redis_users: Option<crate::api::RedisUserPolicy>,
     /// Encryption.
     pub tls: Option<Tls>,
     /// Whether redirects name nodes by hostname rather than by IP address.
@@ -290,6 +295,7 @@ fn filled(object: &RedisCluster, defaults: &Defaults, faults: &mut Faults) -> Va
         is_default_disabled: spec.auth.default_user.disabled,
         password_sources: passwords::check(&spec.auth, faults),
         users: spec.auth.users.clone(),
+        redis_users: acl::check(spec.auth.redis_users.as_ref(), faults),
         tls: spec.tls.clone(),
         tells_names: spec.networking.tells_names(spec.tls.is_some() && defaults.has_dns),
         clients: clients(spec),

@@ -49,6 +49,7 @@ impl Effect<'_> {
                 Step::GrowVolume { .. } => "Grow",
                 Step::PatchStatefulSet(_) => "PatchSet",
                 Step::Backup(_) => "Backup",
+                Step::User(_) => "User",
                 Step::AddFinalizer | Step::RemoveFinalizer => "Finalizers",
                 Step::Annotate { .. } => "Annotate",
                 _ => "Delete",

@@ -6,6 +6,7 @@
 //! reconcile sees the write.
 
 mod backup;
+pub(super) mod users;
 
 use std::time::Duration;
 
@@ -55,6 +56,7 @@ pub(super) async fn perform(
 ) -> Result<(), ActError> {
     let (key, cluster, what) = (&observation.key, &observation.object, || step.to_string());
     let delete = |kind, name, uid| delete(ctx, key, kind, name, uid, &what);
+    let password = observation.control_password.as_deref();
     match step {
         Step::Record(carried) => write_status(ctx, observation, &recorded(cluster, carried)).await,
         Step::Apply(object) => apply_rendered(ctx, key, object, &what).await,
@@ -94,6 +96,7 @@ pub(super) async fn perform(
         Step::ForceDeletePod { name, uid, .. } => delete(Deleted::Pod(Some(0)), name, uid).await,
         Step::DeleteVolume { name, uid } => delete(Deleted::Volume, name, uid).await,
         Step::Backup(step) => backup::perform(ctx, observation, step).await,
+        Step::User(step) => users::perform(ctx, key, password, step).await,
         Step::Adopt { .. }
         | Step::Meet { .. }
         | Step::Forget { .. }
@@ -204,20 +207,29 @@ async fn apply_rendered(
     }
 }
 
-async fn apply_connection(
-    ctx: &OperatorContext,
-    key: &ClusterKey,
-    Connection { object, sources }: &Connection,
+async fn read_sources(
+    api: &Api<Secret>,
+    Connection { sources, .. }: &Connection,
     what: &impl Fn() -> String,
-) -> Result<(), ActError> {
-    let api: Api<Secret> = Api::namespaced(ctx.client.clone(), &key.namespace);
+) -> Result<connection::Data, ActError> {
     let mut values = connection::Data::new();
     for (entry, source) in sources {
         let secret = within(what, api.get_opt(&source.name)).await?;
         let value = secret.and_then(|secret| secret.data?.remove(&source.key));
         values.extend(value.map(|value| ((*entry).to_owned(), value)));
     }
-    let mut object = object.clone();
+    Ok(values)
+}
+
+async fn apply_connection(
+    ctx: &OperatorContext,
+    key: &ClusterKey,
+    secret: &Connection,
+    what: &impl Fn() -> String,
+) -> Result<(), ActError> {
+    let api: Api<Secret> = Api::namespaced(ctx.client.clone(), &key.namespace);
+    let values = read_sources(&api, secret, what).await?;
+    let mut object = secret.object.clone();
     let entries = object.manifest.as_object_mut().and_then(|all| all.remove("stringData"));
     let Some(data) = connection::filled(&entries.unwrap_or_default(), values) else {
         // The next reconcile reads the sources again.

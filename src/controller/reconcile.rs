@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::polling::{agent_poll, standby_poll};
 use crate::internal::act::{ActError, PublishState, act, publish};
 use crate::internal::observe::{ClusterHistory, Observation, ObserveError, observe};
-use crate::internal::plan::{Plan, plan, plan_for_invalid_spec};
+use crate::internal::plan::{Plan, Step, plan, plan_for_invalid_spec};
 use crate::internal::report::{report, report_invalid};
 use crate::internal::resources::CertificatePolicy;
 use crate::internal::validate::validate_partially;
@@ -81,7 +81,7 @@ pub(crate) async fn reconcile_once(
     Box::pin(publish(ctx, &observation, &outcome.done, report, published)).await?;
 
     let agent_poll = agent_poll(&spec, &observation, &plan).into_iter().chain(standby_poll).min();
-    plan.steps.retain(|step| !step.has_own_condition());
+    plan.steps.retain(|step| !step.has_own_condition() || matches!(step, Step::User(_)));
     let plan = Plan { bootstrap: None, standby: None, ..plan };
     let silent_nodes = observation.silent_nodes();
     Ok(Some(Reconciled { silent_nodes, is_under_way, plan, agent_poll }))

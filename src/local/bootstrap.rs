@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
 
-use crate::api::{RULES, RedisCluster, RuleScope};
+use crate::api::{RULES, RedisCluster, RedisUser, RuleScope};
 
 /// A store that serves the built-in types and knows the rules, still without objects.
 pub fn empty_store(seed: u64) -> ApiStore {
@@ -42,6 +42,12 @@ pub fn empty_store(seed: u64) -> ApiStore {
         store.set_schema(&TypeId::new(group, plural), schema);
     }
     store.set_rules(RedisCluster::crd_name(), RULES.iter().map(rule).collect());
+    let holds = Arc::new(|new: &Value, old: Option<&Value>| {
+        let is_kept = |field| old.is_none_or(|old| old["spec"][field] == new["spec"][field]);
+        is_kept("cluster") && is_kept("username")
+    });
+    let (field, message) = ("<nil>".to_owned(), RedisUser::IMMUTABLE.to_owned());
+    store.set_rules(RedisUser::crd_name(), vec![Rule { path: Vec::new(), field, message, holds }]);
     store
 }
 
@@ -65,6 +71,7 @@ pub fn seed_objects(store: &mut ApiStore, now_ms: i64) -> Result<(), Failure> {
     apply(&classes, name, class)?;
     let definitions = TypeId::new("apiextensions.k8s.io", "customresourcedefinitions");
     apply(&definitions, crate::api::RedisBackup::crd_name(), json!(crate::api::backup_crd()))?;
+    apply(&definitions, RedisUser::crd_name(), json!(crate::api::user_crd()))?;
     apply(&definitions, RedisCluster::crd_name(), json!(crate::api::crd()))
 }
 

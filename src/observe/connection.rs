@@ -60,13 +60,15 @@ pub(super) async fn observe(
 }
 
 /// The part of a URI that follows its scheme, up to the host.
-fn credentials(password: &[u8]) -> String {
-    format!("://default:{}@", percent_encode(password, ESCAPED))
+fn credentials(username: Option<&str>, data: &Data) -> String {
+    let Some(password) = data.get("password") else { return "://".to_owned() };
+    format!("://{}:{}@", username.unwrap_or("default"), percent_encode(&password.0, ESCAPED))
 }
 
 /// The entries as a plan sees them. A URI that does not have the password is left out.
-fn digested(data: &Data) -> BTreeMap<&str, String> {
-    let credentials = data.get("password").map_or("://".to_owned(), |one| credentials(&one.0));
+pub(super) fn digested(data: &Data) -> BTreeMap<&str, String> {
+    let credentials =
+        credentials(data.get("username").and_then(|it| str::from_utf8(&it.0).ok()), data);
     let entry = |key: &str, value: &[u8]| match (key, String::from_utf8_lossy(value)) {
         _ if DIGESTED.contains(&key) => Some(sha256(bare(value))),
         ("uri" | "gateway-uri", uri) => {
@@ -83,7 +85,7 @@ pub(crate) fn filled(entries: &Value, mut values: Data) -> Option<Data> {
     if let Some(password) = values.get_mut("password") {
         password.0.truncate(bare(&password.0).len());
     }
-    let credentials = values.get("password").map_or("://".to_owned(), |one| credentials(&one.0));
+    let credentials = credentials(entries["username"].as_str(), &values);
     let mut data = Data::new();
     for (key, entry) in entries.as_object()? {
         let text = entry.as_str()?;

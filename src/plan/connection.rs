@@ -7,14 +7,16 @@
 use holdfast_wire::state::NodeState;
 
 use super::{Context, Plan, Step, gateway};
+use crate::internal::facts::Observed;
 use crate::internal::resources::{
-    Kind, connection, connection_name, gateway_name, is_within, sentinel_name,
+    Connection, Kind, connection, connection_name, gateway_name, is_within, sentinel_name,
 };
-use crate::internal::validate::ValidatedCluster;
+use crate::internal::validate::{PasswordSource, ValidatedCluster};
 
 pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
     let (cluster, observed) = (context.cluster, context.observed);
-    let desired = connection(&with_own_services(context), &observed.passwords, &observed.ca_digest);
+    let desired =
+        connection(&with_own_services(cluster, observed), &observed.passwords, &observed.ca_digest);
     let Some(desired) = desired.filter(|_| !observed.has_foreign_connection_secret) else { return };
     let (name, entries) = (&desired.object.name, &desired.object.manifest["stringData"]);
     let accepts = |state: &NodeState| {
@@ -38,9 +40,19 @@ pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
     }
 }
 
+/// The connection Secret without credentials. `None` while its address does not work yet.
+pub(super) fn address(cluster: &ValidatedCluster, observed: &Observed) -> Option<Connection> {
+    observed.object(Kind::Service, &cluster.name)?;
+    let open = with_own_services(cluster, observed).with_password_source(PasswordSource::None);
+    let desired = connection(&open, &observed.passwords, &observed.ca_digest)?;
+    let port = &desired.object.manifest["stringData"]["port"];
+    let live = observed.object(Kind::Secret, &desired.object.name);
+    live.is_none_or(|fact| fact.live["stringData"]["port"] == *port).then_some(desired)
+}
+
 /// The Secret gains a Service only once that exists, or clients could send their password to a
 /// foreign one. A new cluster's is complete, because `names.rs` holds it back during a conflict.
-fn with_own_services(Context { cluster, observed, .. }: &Context<'_>) -> ValidatedCluster {
+fn with_own_services(cluster: &ValidatedCluster, observed: &Observed) -> ValidatedCluster {
     let secret = observed.object(Kind::Secret, &connection_name(&cluster.name));
     let has_shards = !observed.stateful_sets.is_empty();
     let is_early = |entry: &str, service: String| {

@@ -21,6 +21,7 @@ use holdfast_wire::state::NodeState;
 use super::{Context, Plan, Step, WaitingFor};
 use crate::api::SecretKey;
 use crate::internal::facts::{ObjectFact, Observed, PodFact};
+use crate::internal::resources::accounts::spec_users;
 use crate::internal::resources::{
     Kind, PasswordRecord, users_in, users_name, users_text, users_with, with_former_digests,
 };
@@ -30,7 +31,7 @@ use crate::internal::validate::{PasswordSource, ValidatedCluster};
 const GRACE_SECONDS: i64 = 300;
 
 /// Expiry times are rounded up to this, so that a failing write is retried with the same content.
-const EXPIRY_STEP_MS: i64 = 10_000;
+pub(super) const EXPIRY_STEP_MS: i64 = 10_000;
 
 /// The cluster's users Secret, if it exists.
 pub(crate) fn users_secret<'a>(cluster: &str, observed: &'a Observed) -> Option<&'a ObjectFact> {
@@ -90,7 +91,8 @@ pub(super) fn apply_users(context: &Context<'_>, plan: &mut Plan) {
     if observed.has_foreign_users_secret && cluster.users.is_empty() {
         return;
     }
-    let standing = fact.map_or("", |fact| users_in(&fact.live));
+    // `users.rs` adds the RedisUsers to this step.
+    let standing = &*spec_users(fact.map_or("", |fact| users_in(&fact.live)));
     let text = users_text(cluster, &observed.passwords).map_or_else(
         |missing| {
             wait_for_secret(&missing, "spec.auth.users", plan);
@@ -107,7 +109,8 @@ pub(super) fn apply_users(context: &Context<'_>, plan: &mut Plan) {
     if !record.list.files.is_empty() {
         waits_for_newer_nodes(context, "passwordFiles in spec.auth.users", plan);
     }
-    if fact.is_none() && cluster.users.is_empty() && record.list.default_user.is_empty() {
+    let has_users = !cluster.users.is_empty() || cluster.redis_users.is_some();
+    if fact.is_none() && !has_users && record.list.default_user.is_empty() {
         return;
     }
     // An expiry alone needs no write, because the nodes check the time.

@@ -188,6 +188,8 @@ pub enum Step {
     Resize(Box<super::Resize>),
     /// A step about backups.
     Backup(Box<super::BackupStep>),
+    /// A step about RedisUsers.
+    User(Box<super::UserStep>),
     /// Annotate a pod, so that the kubelet refreshes its mounted files.
     RefreshMounts {
         pod: String,
@@ -325,9 +327,9 @@ pub enum Step {
 }
 
 impl Step {
-    /// It concerns an agent or a standby's role, and so affects neither `Ready` nor the backoff.
+    /// It concerns an agent, a RedisUser or a standby's role, and so does not affect `Ready`.
     pub(crate) fn has_own_condition(&self) -> bool {
-        matches!(self, Self::Backup(_)) || self.changes_role()
+        matches!(self, Self::Backup(_) | Self::User(_)) || self.changes_role()
     }
 
     pub(crate) fn changes_role(&self) -> bool {

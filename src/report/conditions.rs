@@ -365,7 +365,7 @@ impl<'f, 'a> Facts<'f, 'a> {
         let cluster_id = recorded.and_then(|id| id.parse().ok());
         let text = configuration(self.cluster, cluster_id.unwrap_or(self.cluster.new_cluster_id));
         let desired = revision_of(&text);
-        let report = |state: &'f NodeState| (&state.config_revision, &state.config_fault);
+        let report = |state: &'f NodeState| (&*state.config_revision, &state.config_fault);
         self.taken_over(desired, report, "OptionRefused", "the configuration")
     }
 
@@ -373,7 +373,7 @@ impl<'f, 'a> Facts<'f, 'a> {
     pub(super) fn taken_over(
         &self,
         desired: &str,
-        report: impl Fn(&'f NodeState) -> (&'f String, &'f String),
+        report: impl Fn(&'f NodeState) -> (&'f str, &'f String),
         refused: &'static str,
         what: &str,
     ) -> Judgement {

@@ -5,6 +5,7 @@ use holdfast_wire::state::NodeState;
 use super::conditions::{Facts, Judgement};
 use crate::api::SecretKey;
 use crate::internal::plan::{Step, passwords};
+use crate::internal::resources::accounts::spec_revision;
 use crate::internal::resources::{Kind, users_text};
 use crate::internal::validate::PasswordSource;
 
@@ -45,7 +46,8 @@ impl<'f> Facts<'f, '_> {
         if let Some(judgement) = self.passwords_not_applied() {
             return judgement;
         }
-        let report = |state: &'f NodeState| (&state.users_revision, &state.users_fault);
+        let report =
+            |state: &'f NodeState| (spec_revision(&state.users_revision), &state.users_fault);
         let users =
             self.taken_over(&desired, report, "RuleRefused", "the users in spec.auth.users");
         // Without any user there may be no file, and so no revision.

@@ -9,6 +9,7 @@ use crate::api::directives::{NEWER, is_of_search};
 use crate::api::{CertificateStatus, ConfigStatus, User, UserStatus};
 use crate::internal::facts::CertificateFact;
 use crate::internal::plan::resize;
+use crate::internal::resources::accounts::spec_revision;
 use crate::internal::resources::users_text;
 
 /// The limit in the CRD schema.
@@ -21,8 +22,9 @@ impl Facts<'_, '_> {
         let applied = desired.map(|(_, revision)| revision).filter(|revision| {
             let mut states = members.values().map(|member| member.state);
             !members.is_empty()
-                && states
-                    .all(|state| state.users_revision == *revision && state.users_fault.is_empty())
+                && states.all(|state| {
+                    spec_revision(&state.users_revision) == revision && state.users_fault.is_empty()
+                })
         });
         let reported = |user: &User| UserStatus {
             name: user.name.clone(),

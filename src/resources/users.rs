@@ -27,7 +27,7 @@ const LIST_KEY: &str = "users.acl.passwords";
 
 /// All keys.
 #[cfg(feature = "client")]
-pub(crate) const KEYS: [&str; 2] = [KEY, LIST_KEY];
+pub(crate) const KEYS: [&str; 3] = [KEY, LIST_KEY, super::accounts::KEY];
 
 /// The password list, with the fields that only the operator reads.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]

@@ -11,6 +11,7 @@
 
 pub(crate) mod entry;
 mod parse;
+mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -187,6 +188,7 @@ pub struct Caches {
     faults: Mutex<BTreeMap<ClusterKey, InvalidSpec>>,
     /// RedisBackups, by the cluster that they name.
     pub backups: Cache<RedisBackup>,
+    pub(crate) users: users::UserCache,
     /// StatefulSets of clusters.
     pub stateful_sets: Cache<StatefulSet>,
     /// Deployments of gateways.
@@ -321,8 +323,9 @@ pub fn start(
         watching.objects(tasks, |s| &s.budgets),
         watching.objects(tasks, |s| &s.volumes),
     ];
-    // Nothing waits for this list, because its CRD may not be installed.
+    // Nothing waits for these lists, because their CRDs may not be installed.
     drop(watching.objects(tasks, |s| &s.backups));
+    caches.users.follow(namespace, watching.objects(tasks, |s| &s.users.objects));
     let welcome = vec![
         watching.objects(tasks, |s| &s.network_policies),
         watching.objects(tasks, |s| &s.deployments),
@@ -397,12 +400,13 @@ impl Watching<'_> {
                     when_gone(&caches, &key, object.clone());
                 }
                 let listed = matches!(event, Event::InitDone);
-                for key in cache(&caches).take_in(event, namespace.as_deref(), by_label) {
-                    // The receiver is gone only when the operator ends.
-                    let _ = wake.send(key);
-                }
+                let changed = cache(&caches).take_in(event, namespace.as_deref(), by_label);
                 if listed {
                     complete.send_replace(true);
+                }
+                for key in changed {
+                    // The receiver is gone only when the operator ends.
+                    let _ = wake.send(key);
                 }
             }
         });

@@ -12,6 +12,7 @@ use crate::api::{
     RedisCluster, StoreLocation, ms_of,
 };
 use schedule::Schedule;
+pub(crate) use schedule::rotation_due_ms;
 
 /// Both sections, with what the status has recorded about them.
 #[derive(Clone, Debug, Default, PartialEq)]

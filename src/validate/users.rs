@@ -3,12 +3,15 @@
 use super::Faults;
 use crate::api::User;
 
+pub(crate) fn is_user_name(name: &str) -> bool {
+    !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c))
+}
+
 /// Checks the users. Passwords may come only from Secrets. The nodes validate the other ACL rules.
 pub(super) fn check_users(users: &[User], faults: &mut Faults) {
     for (at, user) in users.iter().enumerate() {
         let path = format!("spec.auth.users[{at}]");
-        let is_name = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
-        if user.name.is_empty() || !user.name.chars().all(is_name) {
+        if !is_user_name(&user.name) {
             faults.add(
                 format!("{path}.name"),
                 "must contain only letters, digits, dots, dashes and underscores",

@@ -174,6 +174,34 @@ spec:
                     maximum: 86400.0
                     minimum: 0.0
                     type: integer
+                  redisUsers:
+                    description: Lets RedisUser objects in this namespace add users. Off by default.
+                    properties:
+                      channels:
+                        description: Channel patterns that they may grant. Defaults to all.
+                        items:
+                          type: string
+                        maxItems: 64
+                        type: array
+                      deniedCommands:
+                        description: |-
+                          Commands and `@categories` that they never get, besides `@admin`. Defaults to those that
+                          change other users' data or code, such as `flushall`.
+                        items:
+                          type: string
+                        maxItems: 64
+                        type: array
+                      enabled:
+                        default: false
+                        description: Admits RedisUsers. Turning it off closes their connections. Defaults to false.
+                        type: boolean
+                      keys:
+                        description: Key patterns that they may grant, such as `shop:*` or `%R~ref:*`. Defaults to all.
+                        items:
+                          type: string
+                        maxItems: 64
+                        type: array
+                    type: object
                   users:
                     description: |-
                       Additional ACL users. Changes take effect within 10 s without a restart; see the

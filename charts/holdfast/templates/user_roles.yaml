@@ -13,7 +13,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [holdfast.dev]
-    resources: [redisclusters, redisclusters/status, redisclusters/scale, redisbackups]
+    resources: [redisclusters, redisclusters/status, redisclusters/scale, redisbackups, redisusers]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -26,7 +26,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [holdfast.dev]
-    resources: [redisclusters, redisbackups]
+    resources: [redisclusters, redisbackups, redisusers]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [holdfast.dev]
     resources: [redisclusters/scale]
@@ -42,7 +42,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [holdfast.dev]
-    resources: [redisclusters/status, redisclusters/finalizers, redisbackups/status]
+    resources: [redisclusters/status, redisclusters/finalizers, redisbackups/status, redisusers/status]
     verbs: [update, patch]
   - apiGroups: [""]
     resources: [pods/resize]

@@ -30,6 +30,9 @@ pub struct Auth {
         "x-kubernetes-list-map-keys" = ["name"]
     ))]
     pub users: Vec<User>,
+    /// Lets RedisUser objects in this namespace add users. Off by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redis_users: Option<crate::api::RedisUserPolicy>,
     /// Seconds for which the `default` user's previous password stays valid after a change. Set it
     /// to 0 to revoke a leaked password. Defaults to 300.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -38,6 +38,7 @@ impl fmt::Display for Step {
             Self::ForceDeletePod { name, why, .. } => write!(f, "force-delete pod {name}: {why}"),
             Self::LabelRole { pod, role, .. } => write!(f, "label pod {pod} as {role}"),
             Self::Backup(step) => step.fmt(f),
+            Self::User(step) => step.fmt(f),
             Self::Resize(resize) => resize.fmt(f),
             Self::PatchMetadata(patch) => patch.describe(f),
             Self::DeleteStatefulSet { name, .. } => write!(f, "delete StatefulSet {name}"),

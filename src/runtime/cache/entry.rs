@@ -127,6 +127,19 @@ impl Cacheable for crate::api::RedisBackup {
     }
 }
 
+impl Cacheable for crate::api::RedisUser {
+    const IS_PACKED: bool = false;
+    const IS_LABELLED: bool = false;
+
+    fn cluster_name(&self) -> Option<&String> {
+        Some(&self.spec.cluster)
+    }
+
+    fn strip_unused(&mut self) {
+        self.metadata.annotations = None;
+    }
+}
+
 impl Cacheable for Deployment {}
 impl Cacheable for Service {}
 impl Cacheable for ConfigMap {}

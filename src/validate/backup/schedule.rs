@@ -8,13 +8,23 @@ use croner::Cron;
 use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use crate::api::Backup;
+use crate::api::{Backup, PasswordRotation};
 
 /// A schedule that matches at all has matched before this.
 const SOME_TIME_MS: i64 = 2_000_000_000_000;
 
 /// The last value of each field. A CronJob's week ends with Saturday.
 const FIELD_ENDS: [u8; 5] = [59, 23, 31, 12, 6];
+
+/// The last time that a RedisUser's schedule, which has the same form, was due.
+pub(crate) fn rotation_due_ms(
+    rotation: &PasswordRotation,
+    now_ms: i64,
+) -> Result<Option<i64>, (&'static str, &'static str)> {
+    let PasswordRotation { schedule, time_zone, .. } = rotation.clone();
+    let schedule = Schedule::of(&Backup { schedule, time_zone, ..Backup::default() })?;
+    Ok(schedule.and_then(|schedule| schedule.due_ms(now_ms)))
+}
 
 pub(super) enum Schedule {
     /// `@every`, in milliseconds since 1970.
@@ -38,10 +48,7 @@ impl Schedule {
         };
         let Some(text) = backup.schedule.as_deref().map(str::trim) else { return Ok(None) };
         if text.contains("TZ=") {
-            return Err((
-                "schedule",
-                "cannot have CRON_TZ or TZ; set spec.backup.timeZone instead",
-            ));
+            return Err(("schedule", "cannot have CRON_TZ or TZ; set timeZone beside it instead"));
         }
         if let Some(interval) = text.strip_prefix("@every ") {
             let interval = interval.trim().parse::<SignedDuration>().ok();

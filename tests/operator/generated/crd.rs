@@ -10,6 +10,7 @@ fn the_definition_in_the_repository_is_the_one_that_the_types_make() {
     assert_fresh("crds/redisclusters.yaml", &crd_yaml().unwrap());
     for file in ["crds/redisbackups.yaml", "charts/holdfast/files/redisbackups.yaml"] {
         assert_fresh(file, &holdfast::api::backup_crd_yaml().unwrap());
+        assert_fresh(&file.replace("backups", "users"), &holdfast::api::user_crd_yaml().unwrap());
     }
 }
 
@@ -90,6 +91,10 @@ fn every_sample_is_valid_and_has_no_unknown_field() {
         let text = std::fs::read_to_string(&path).unwrap();
         for document in text.split("\n---\n") {
             let value: serde_json::Value = serde_norway::from_str(document).unwrap();
+            if value["kind"] == "RedisUser" {
+                crate::manual::check(document).unwrap();
+                continue;
+            }
             let mut unknown = Vec::new();
             find_unknown(schema, &value, "", &mut unknown);
             assert!(unknown.is_empty(), "{}: {unknown:?}", path.display());

@@ -277,3 +277,15 @@ fn the_backup_reference_is_fresh() {
     let text = page("RedisBackup API", "src/api", introduction) + &parts.concat();
     assert_fresh("docs/reference/redisbackup.md", &text);
 }
+
+#[test]
+fn the_user_reference_is_fresh() {
+    let crd = serde_json::to_value(api::user_crd()).unwrap();
+    let root = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"];
+    let text =
+        page("RedisUser API", "src/api", "A `RedisUser` is a [self-service user](../users.md).");
+    assert_fresh(
+        "docs/reference/redisuser.md",
+        &(text + &part(root, "spec") + &part(root, "status")),
+    );
+}

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
+mod acl;
 mod chart;
 mod command_line;
 mod conditions;
@@ -9,5 +10,6 @@ mod crd;
 mod crd_reference;
 mod directives;
 mod files;
+mod instance_chart;
 mod manual;
 mod metrics;

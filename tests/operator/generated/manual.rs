@@ -1,10 +1,10 @@
-//! Every complete `RedisCluster` manifest in the manual is valid.
+//! Every complete manifest in the manual is valid.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use holdfast::api::{RedisCluster, crd};
-use holdfast::internal::validate::{Defaults, validate};
+use holdfast::api::{RedisCluster, RedisUserPolicy, crd, user_crd};
+use holdfast::internal::validate::{Cap, Defaults, validate};
 use holdfast_api_store::schema;
 use serde_json::Value;
 
@@ -40,15 +40,23 @@ fn manifests(page: &str) -> Vec<String> {
 }
 
 /// Applies the checks of the API server, and then those of the operator.
-fn check(manifest: &str) -> Result<(), String> {
+pub fn check(manifest: &str) -> Result<(), String> {
     static CRD: LazyLock<Value> = LazyLock::new(|| serde_json::to_value(crd()).unwrap());
-    let root = &CRD["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     let mut value: Value = serde_norway::from_str(manifest).map_err(|error| error.to_string())?;
+    let of_user = (value["kind"] == "RedisUser").then(|| serde_json::json!(user_crd()));
+    let root =
+        &of_user.as_ref().unwrap_or(&CRD)["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     let unknown = schema::unknown_fields(root, &mut value, false);
     schema::set_defaults(root, &mut value);
     let errors = schema::validate(root, &value, "");
     if !unknown.is_empty() || !errors.is_empty() {
         return Err(format!("unknown fields: {unknown:?}, schema errors: {errors:?}"));
+    }
+    if let Some(rules) = value["spec"]["rules"].as_str() {
+        return Cap::of(&RedisUserPolicy::default())
+            .grant(rules)
+            .map(drop)
+            .map_err(|it| it.to_string());
     }
     let object: RedisCluster = serde_json::from_value(value).map_err(|error| error.to_string())?;
     let defaults = Defaults {

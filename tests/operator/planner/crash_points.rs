@@ -25,6 +25,7 @@ mod resize;
 mod scenarios;
 mod search;
 mod standby;
+mod users;
 
 use std::collections::HashMap;
 
@@ -51,6 +52,7 @@ fn scenarios() -> impl Iterator<Item = &'static Scenario> {
     [scenarios::SCENARIOS, adoption::SCENARIOS, standby::SCENARIOS, resize::SCENARIOS]
         .into_iter()
         .flatten()
+        .chain(users::SCENARIOS)
 }
 
 /// The record of a scenario's fault-free run.

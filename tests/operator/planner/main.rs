@@ -30,6 +30,7 @@ mod standby;
 mod status;
 mod storage;
 mod tls;
+mod users;
 
 use std::path::PathBuf;
 

@@ -24,6 +24,7 @@ mod search;
 mod sizes;
 mod standby;
 mod tls;
+mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -138,6 +139,7 @@ pub(crate) struct World {
     pub(crate) kube_nodes_gone: BTreeSet<String>,
     pub(crate) memory: Memory,
     pub(crate) mounts: mounts::Mounts,
+    pub(crate) users: users::Users,
     /// The nodes are of version 0.1.0, which does not report open slots.
     pub(crate) has_old_nodes: bool,
     /// The size of the key in each slot, if they differ.
@@ -202,6 +204,7 @@ impl World {
             kube_nodes_gone: BTreeSet::new(),
             memory: Memory::default(),
             mounts: mounts::Mounts::default(),
+            users: users::Users::default(),
             has_old_nodes: false,
             key_bytes: None,
             move_error: "",
@@ -285,6 +288,7 @@ impl World {
         self.start_containers();
         self.resize_tick();
         self.check_passwords();
+        self.check_logins();
         self.end_lingering();
         self.tls_tick();
         self.mode_tick();

@@ -11,7 +11,7 @@ use crate::model::World;
 use crate::script::{plan_of, say};
 
 /// Reconciles for 30 seconds, or until nothing is left to do. Returns the last plan.
-fn settle(world: &mut World) -> Plan {
+pub(crate) fn settle(world: &mut World) -> Plan {
     for _ in 0..60 {
         let plan = plan_of(world);
         if plan == Plan::default() {
@@ -25,7 +25,7 @@ fn settle(world: &mut World) -> Plan {
 }
 
 #[track_caller]
-fn converge(world: &mut World) {
+pub(crate) fn converge(world: &mut World) {
     let plan = settle(world);
     assert!(plan == Plan::default(), "{}", say(&plan));
 }
@@ -43,14 +43,14 @@ fn listed(world: &World) -> Vec<String> {
     passwords.map(|one| format!("{}{}", one.until_ms.map_or("", |_| "~"), one.digests)).collect()
 }
 
-fn reason(world: &mut World, condition: &str) -> String {
+pub(crate) fn reason(world: &mut World, condition: &str) -> String {
     let (cluster, observed) = (world.cluster(), world.observe());
     let plan = plan(&cluster, &observed);
     let status = report(&world.object(), &cluster, &observed, &plan, &Outcome::default()).status;
     status.conditions.into_iter().find(|one| one.type_ == condition).unwrap().reason
 }
 
-fn uids(world: &World) -> Vec<String> {
+pub(crate) fn uids(world: &World) -> Vec<String> {
     world.pods.values().map(|pod| pod.uid.clone()).collect()
 }
 

@@ -87,7 +87,9 @@ fn record(folder: &Path) {
         let text = std::fs::read_to_string(&file).unwrap();
         if let Some((first, second)) = text.split_once("\n---\n") {
             write(&file, &format!("{first}\n"));
-            write(&file.with_extension("second.yaml"), second);
+            if second.contains("kind: RedisCluster") {
+                write(&file.with_extension("second.yaml"), second);
+            }
         }
     }
     let files = entries(&folder.join("manifests"));

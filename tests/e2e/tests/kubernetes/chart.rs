@@ -115,7 +115,9 @@ fn every_sample_becomes_ready_and_goes_with_its_namespace() {
     {
         let name = applied.rsplit('/').next().unwrap();
         // A restore or an import waits for a source, which the user provides.
-        if world.object(name).unwrap()["spec"]["bootstrap"].is_null() {
+        if applied.starts_with("redisuser") {
+            world.kubectl(&["wait", "--for=condition=Ready", applied, "--timeout=180s"]);
+        } else if world.object(name).unwrap()["spec"]["bootstrap"].is_null() {
             world.wait_ready(name, WAIT_MAX);
         }
     }

@@ -331,8 +331,8 @@ fn hide_events(observed: &mut Observed, mut old: Observed) {
         pod.view = same.map_or(NodeView::Silent { for_ms: 0 }, |now| now.view.clone());
     }
     let Observed { pods, arbiters, departed, stateful_sets, volumes, objects, .. } = old;
-    let Observed { standby_agent, gateway_pods, pod_resources, .. } = old;
-    let now = Observed { standby_agent, gateway_pods, pod_resources, ..observed.clone() };
+    let Observed { standby_agent, gateway_pods, pod_resources, users, .. } = old;
+    let now = Observed { standby_agent, gateway_pods, pod_resources, users, ..observed.clone() };
     *observed = Observed { pods, arbiters, departed, stateful_sets, volumes, objects, ..now };
 }
 

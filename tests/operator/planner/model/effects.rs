@@ -63,6 +63,7 @@ impl World {
             }
             Step::Backup(step) if self.carry_out_on_standby_agent(step) => {}
             Step::Backup(step) => self.carry_out_backup(step)?,
+            Step::User(step) => self.carry_out_for_user(step)?,
             Step::PatchMetadata(patch) => self.patch_metadata(patch),
             Step::Resize(resize) => self.resize(resize)?,
             Step::Seal { .. } | Step::Promote { .. } => self.change_role(step)?,

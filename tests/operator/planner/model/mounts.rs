@@ -19,7 +19,7 @@ type Objects = BTreeMap<(Kind, String), Value>;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Mounts {
     /// The objects as a slow kubelet last saw them.
-    stale: BTreeMap<String, Rc<Objects>>,
+    pub(super) stale: BTreeMap<String, Rc<Objects>>,
     /// The annotation `holdfast.dev/refresh`.
     pub(super) annotations: BTreeMap<String, String>,
     /// The number of annotations that were written.
@@ -28,7 +28,7 @@ pub(crate) struct Mounts {
     pub(crate) is_stuck: bool,
 }
 
-fn users_key() -> (Kind, String) {
+pub(super) fn users_key() -> (Kind, String) {
     (Kind::Secret, "cache-users".to_owned())
 }
 
@@ -52,7 +52,7 @@ impl World {
         PasswordRecord::in_secret(self.objects.get(&users_key())?)
     }
 
-    fn objects_of(&self, name: &str) -> &Objects {
+    pub(super) fn objects_of(&self, name: &str) -> &Objects {
         let stale = self.pods.get(name).and_then(|pod| self.mounts.stale.get(&pod.uid));
         stale.map_or(&self.objects, |objects| objects)
     }
@@ -72,6 +72,7 @@ impl World {
         NodeState {
             version: if self.has_old_nodes { "0.1.0" } else { "" }.to_owned(),
             users_revision: revision(&users["stringData"]["users.acl"]),
+            users_fault: self.users_fault(name),
             config_revision: revision_of(self.config_of(name)).to_owned(),
             passwords_revision: (!self.has_old_nodes).then_some(list.revision),
             password_digest: pod.and_then(|pod| self.password_in(pod)).unwrap_or_default(),

@@ -69,6 +69,7 @@ impl World {
             stateful_sets: self.set_facts(),
             pods: names.iter().map(|name| self.pod_fact(name)).collect(),
             backups: self.backup_facts(),
+            users: self.user_facts(),
             arbiters: self.arbiter_facts(),
             arbiter_obstacle: self.arbiter_obstacle(),
             departed: departed.cloned().collect(),

@@ -62,6 +62,7 @@ spec:
   persistence: {mode: aof, fsync: always}
   auth:
     passwordGraceSeconds: 120
+    redisUsers: {enabled: true, deniedCommands: [keys], keys: ["a:*"], channels: ["a:*"]}
     defaultUser:
       disabled: false
       secretRef: {name: passwords, key: default}
