@@ -4,7 +4,7 @@
 //! failure to provision or mount a volume, appear only in events. Events are read for objects that
 //! have been stuck for a while, a few at a time, and never for a healthy cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use ::kube::Api;
@@ -123,9 +123,9 @@ pub(super) fn of_shards(
     observed: &Observed,
 ) -> Vec<Suspect> {
     let mut suspects = Vec::new();
-    let pod_at = |position| observed.pods.iter().find(|pod| (pod.shard, pod.ordinal) == position);
+    let positions: BTreeSet<_> = observed.pods.iter().map(|pod| (pod.shard, pod.ordinal)).collect();
     for set in observed.stateful_sets.iter().filter(|set| !set.deleting) {
-        if (0..set.replicas).any(|ordinal| pod_at((set.shard, ordinal)).is_none()) {
+        if (0..set.replicas).any(|ordinal| !positions.contains(&(set.shard, ordinal))) {
             suspects.push(Suspect::new(
                 ObstacleKind::PodRefused,
                 "StatefulSet",

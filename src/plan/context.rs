@@ -1,6 +1,6 @@
 //! The input that all parts of the planner share: the spec, the facts and the derived topology.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_wire::id::ClusterId;
 
@@ -34,6 +34,8 @@ pub(super) struct Context<'a> {
     pub(super) memory_hold: UpdateHold,
     /// Every pod's zone is known, and there are enough for a majority without any one of them.
     has_zones: bool,
+    sets_by_shard: BTreeMap<u16, &'a StatefulSetFact>,
+    pods_by_position: BTreeMap<(u16, u16), &'a PodFact>,
 }
 
 impl<'a> Context<'a> {
@@ -60,6 +62,9 @@ impl<'a> Context<'a> {
             tls: Transition::default(),
             memory_hold: UpdateHold::Nothing,
             has_zones,
+            // Reversed, so that the first of several stays.
+            sets_by_shard: observed.stateful_sets.iter().rev().map(|it| (it.shard, it)).collect(),
+            pods_by_position: observed.pods.iter().map(|it| ((it.shard, it.ordinal), it)).collect(),
         })
     }
 
@@ -74,7 +79,7 @@ impl<'a> Context<'a> {
     }
 
     pub(super) fn stateful_set(&self, shard: u16) -> Option<&'a StatefulSetFact> {
-        self.observed.stateful_sets.iter().find(|set| set.shard == shard)
+        self.sets_by_shard.get(&shard).copied()
     }
 
     /// The number of pods that a shard should have now. During a scale-down, still the old number.
@@ -115,7 +120,7 @@ impl<'a> Context<'a> {
     }
 
     pub(super) fn pod(&self, shard: u16, ordinal: u16) -> Option<&'a PodFact> {
-        self.observed.pods.iter().find(|pod| (pod.shard, pod.ordinal) == (shard, ordinal))
+        self.pods_by_position.get(&(shard, ordinal)).copied()
     }
 
     /// Whether a live primary may switch over to this replica: no write would be lost, and its pod
@@ -126,8 +131,7 @@ impl<'a> Context<'a> {
 
     /// The member that runs in this pod.
     pub(super) fn member_at(&self, shard: u16, ordinal: u16) -> Option<&Member<'a>> {
-        let at = |member: &&Member<'_>| (member.pod.shard, member.pod.ordinal) == (shard, ordinal);
-        self.topology.members.values().find(at)
+        self.topology.shard_members(shard).into_iter().find(|member| member.pod.ordinal == ordinal)
     }
 
     fn every_position(&self) -> impl Iterator<Item = (u16, u16)> {

@@ -3,9 +3,6 @@
 //! `Ready` depends on what every node reports about itself and all others in one observation, and
 //! not on what the operator has done.
 
-use std::collections::BTreeSet;
-
-use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, SlotSet};
 use holdfast_wire::state::{BootState, PeerState};
 
@@ -91,8 +88,7 @@ fn first_difference(
     if observed.pods.len() != desired || topology.members.len() != desired {
         return Some(format!("there are {} pods, but {desired} are desired", observed.pods.len()));
     }
-    let everybody: BTreeSet<NodeId> = topology.members.keys().copied().collect();
-    topology.members.values().find_map(|member| view_differs(topology, &everybody, member))
+    topology.members.values().find_map(|member| view_differs(topology, member))
 }
 
 fn shard_differs(
@@ -122,29 +118,20 @@ fn shard_differs(
     Some(format!("{} is not in sync with {}", astray.pod.name, owner.pod.name))
 }
 
-fn view_differs(
-    topology: &Topology<'_>,
-    everybody: &BTreeSet<NodeId>,
-    member: &Member<'_>,
-) -> Option<String> {
+fn view_differs(topology: &Topology<'_>, member: &Member<'_>) -> Option<String> {
     let name = &member.pod.name;
     if !member.state.cluster_ok || member.state.slots_assigned != SLOTS {
         return Some(format!("{name} does not report cluster_state:ok with all slots assigned"));
     }
-    let known: BTreeSet<NodeId> = member.peers.keys().copied().chain([member.id]).collect();
-    if known != *everybody {
-        return Some(format!(
-            "{name} knows {} nodes, but the cluster has {}",
-            known.len(),
-            everybody.len()
-        ));
+    // Both are sorted by ID.
+    let others = || topology.members.values().filter(|other| other.id != member.id);
+    if !member.knows_all && !others().map(|other| &other.id).eq(member.peers.keys()) {
+        let (known, all) = (member.peers.len() + 1, topology.members.len());
+        return Some(format!("{name} knows {known} nodes, but the cluster has {all}"));
     }
-    let wrong = member.peers.iter().find(|(id, peer)| {
-        topology.members.get(id).is_none_or(|other| !is_seen_right(other, peer))
-    });
-    let (id, _) = wrong?;
-    let other = topology.members.get(id).map_or("a node", |other| other.pod.name.as_str());
-    Some(format!("{name} has an outdated view of {other}"))
+    let mut views = others().zip(member.peers.values());
+    let (other, _) = views.find(|(other, peer)| !is_seen_right(other, peer))?;
+    Some(format!("{name} has an outdated view of {}", other.pod.name))
 }
 
 fn is_seen_right(member: &Member<'_>, peer: &PeerState) -> bool {

@@ -26,20 +26,21 @@ pub(super) fn join(context: &Context<'_>, plan: &mut Plan) {
         members.sort_by_key(|member| (member.pod.shard, member.pod.ordinal));
         members
     };
-    let mut unknown_peers = Vec::new();
-    for (index, one) in members.iter().enumerate() {
-        for (distance, other) in members.iter().skip(index + 1).enumerate() {
-            if !(one.knows(other) && other.knows(one)) {
-                unknown_peers.push((index, distance, *one, *other));
-            }
-        }
+    if members.iter().all(|member| member.knows_all) {
+        return;
     }
-    let are_many = unknown_peers.len() > PAIRS_MAX;
-    for (index, distance, one, other) in &unknown_peers {
-        if are_many && *index != 0 && *distance != 0 {
-            continue;
-        }
-        let (on, other) = if one.knows(other) { (*other, *one) } else { (*one, *other) };
+    let count = members.len();
+    let pair = |(one, other): (usize, usize)| (members[one], members[other]);
+    let is_unmet =
+        |(one, other): &(&Member<'_>, &Member<'_>)| !(one.knows(other) && other.knows(one));
+    let all = (0..count).flat_map(|one| (one + 1..count).map(move |other| (one, other)));
+    let mut unmet: Vec<_> = all.map(pair).filter(is_unmet).take(PAIRS_MAX + 1).collect();
+    if unmet.len() > PAIRS_MAX {
+        let (star, ring) = ((1..count).map(|to| (0, to)), (2..count).map(|to| (to - 1, to)));
+        unmet = star.chain(ring).map(pair).filter(is_unmet).collect();
+    }
+    for (one, other) in unmet {
+        let (on, other) = if one.knows(other) { (other, one) } else { (one, other) };
         plan.steps.push(meet(on, other));
     }
 }

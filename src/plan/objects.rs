@@ -8,7 +8,7 @@
 //! `replicas.rs` decides how far a shard may shrink, and `scale.rs` when a StatefulSet may be
 //! deleted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::passwords::{self, apply_users, wait_for_secret};
 use super::replicas::desired_pods;
@@ -80,8 +80,10 @@ pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
         Kind::StatefulSet => !is_held,
         _ => true,
     };
+    let live: BTreeMap<_, _> =
+        observed.objects.iter().map(|it| ((it.kind, &it.name), it)).collect();
     for object in desired.iter().filter(may_apply) {
-        if observed.object(object.kind, &object.name).is_none_or(|fact| differs(object, fact)) {
+        if live.get(&(object.kind, &object.name)).is_none_or(|fact| differs(object, fact)) {
             plan.steps.push(Step::Apply(Box::new(object.clone())));
         }
     }
@@ -158,9 +160,9 @@ pub(super) fn differs(object: &Object, fact: &ObjectFact) -> bool {
 
 /// Deletes the budgets and external Services of removed shards, and other undesired objects.
 fn prune(context: &Context<'_>, desired: &[Object], plan: &mut Plan) {
-    for fact in &context.observed.objects {
-        let is_desired =
-            desired.iter().any(|object| (object.kind, &object.name) == (fact.kind, &fact.name));
+    let desired: BTreeSet<_> = desired.iter().map(|object| (object.kind, &object.name)).collect();
+    for fact in context.observed.objects.iter().filter(|it| !desired.contains(&(it.kind, &it.name)))
+    {
         let may_go = match fact.kind {
             Kind::PodDisruptionBudget | Kind::NetworkPolicy | Kind::PodMonitor => true,
             // Those of the shards are not among the objects. A restore outlasts its RedisBackup.
@@ -177,7 +179,7 @@ fn prune(context: &Context<'_>, desired: &[Object], plan: &mut Plan) {
             }),
             _ => false,
         };
-        if may_go && !is_desired {
+        if may_go {
             plan.steps.push(Step::DeleteObject {
                 kind: fact.kind,
                 name: fact.name.clone(),

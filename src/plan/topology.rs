@@ -37,6 +37,9 @@ pub(crate) struct Member<'a> {
     pub(crate) slots: SlotSet,
     /// The nodes that it knows, by ID.
     pub(crate) peers: BTreeMap<NodeId, &'a PeerState>,
+    /// Its peers are exactly the other members, and it [`knows`](Self::knows) each. This is the
+    /// usual case, and spares a search for each pair of nodes.
+    pub(crate) knows_all: bool,
     /// It must be in an in-sync set to serve or to become primary, and is not.
     pub(crate) is_outside_set: bool,
 }
@@ -71,6 +74,9 @@ pub(crate) struct Topology<'a> {
     pub(crate) foreign: Vec<Member<'a>>,
     /// Slots that nobody claims.
     pub(crate) unowned: SlotSet,
+    /// The members of each shard, and the replicas of each node.
+    by_shard: BTreeMap<u16, Vec<NodeId>>,
+    by_primary: BTreeMap<NodeId, Vec<NodeId>>,
 }
 
 impl<'a> Topology<'a> {
@@ -86,6 +92,7 @@ impl<'a> Topology<'a> {
             }
         }
         check_in_sync_sets(&mut members);
+        check_peers(&mut members);
         let mut heard = peer_reports(cluster_name, &members);
         // A node of 0.1.0 lists arbiters as ordinary peers.
         let views = members.values().filter_map(|member| member.state.voting.as_ref());
@@ -96,13 +103,21 @@ impl<'a> Topology<'a> {
         }
         find_shards(observed, &members, &mut heard);
         let unowned = weigh_claims(&mut members, &mut heard);
-        Self { members, heard, foreign, unowned }
+        let (by_shard, by_primary) = Default::default();
+        let mut topology = Self { members, heard, foreign, unowned, by_shard, by_primary };
+        for Member { id, pod, primary_id, .. } in topology.members.values() {
+            topology.by_shard.entry(pod.shard).or_default().push(*id);
+            if let Some(primary_id) = primary_id {
+                topology.by_primary.entry(*primary_id).or_default().push(*id);
+            }
+        }
+        topology
     }
 
     /// Members whose pod is of this shard, by ordinal.
     pub(crate) fn shard_members(&self, shard: u16) -> Vec<&Member<'a>> {
-        let mut members: Vec<_> =
-            self.members.values().filter(|member| member.pod.shard == shard).collect();
+        let ids = self.by_shard.get(&shard).into_iter().flatten();
+        let mut members: Vec<_> = ids.filter_map(|id| self.members.get(id)).collect();
         members.sort_by_key(|member| member.pod.ordinal);
         members
     }
@@ -137,7 +152,7 @@ impl<'a> Topology<'a> {
 
     /// The members that replicate this node.
     pub(crate) fn replicas_of(&self, id: NodeId) -> impl Iterator<Item = &Member<'a>> {
-        self.members.values().filter(move |member| member.primary_id == Some(id))
+        self.by_primary.get(&id).into_iter().flatten().filter_map(|id| self.members.get(id))
     }
 
     /// The members that own slots.
@@ -248,7 +263,7 @@ impl Member<'_> {
 
     /// Whether it is connected to `other` or has its current address.
     pub(crate) fn knows(&self, other: &Member<'_>) -> bool {
-        self.peers.get(&other.id).is_some_and(|peer| peer.connected || peer.address == other.pod.ip)
+        self.peers.get(&other.id).is_some_and(|peer| reaches(peer, other.pod))
     }
 
     /// A migration of this node is running, in either direction.
@@ -264,6 +279,20 @@ impl Member<'_> {
             && self.state.keys == 0
             && !self.is_migrating()
             && !has_open_slots
+    }
+}
+
+fn reaches(peer: &PeerState, pod: &PodFact) -> bool {
+    peer.connected || peer.address == pod.ip
+}
+
+/// Peers and members are both sorted by ID, so one pass compares them.
+fn check_peers(members: &mut BTreeMap<NodeId, Member<'_>>) {
+    let all: Vec<_> = members.values().map(|member| (member.id, member.pod)).collect();
+    for member in members.values_mut().filter(|member| member.peers.len() + 1 == all.len()) {
+        let mut pairs = all.iter().filter(|(id, _)| *id != member.id).zip(&member.peers);
+        member.knows_all =
+            pairs.all(|((id, pod), (listed, peer))| id == listed && reaches(peer, pod));
     }
 }
 
@@ -287,6 +316,7 @@ pub(super) fn member(pod: &PodFact) -> Option<Member<'_>> {
         primary_id: parse_id(&state.primary_id).filter(|_| is_replica),
         slots,
         peers: peers.filter(|(peer, _)| *peer != id).collect(),
+        knows_all: false,
         is_outside_set: false,
     })
 }
@@ -321,7 +351,7 @@ fn peer_reports(
     members: &BTreeMap<NodeId, Member<'_>>,
 ) -> BTreeMap<NodeId, ReportedNode> {
     let mut heard: BTreeMap<NodeId, ReportedNode> = BTreeMap::new();
-    let reports = members.values().flat_map(|member| &member.peers);
+    let reports = members.values().filter(|one| !one.knows_all).flat_map(|one| &one.peers);
     for (id, peer) in reports.filter(|(id, _)| !members.contains_key(id)) {
         let about = heard.entry(*id).or_insert_with(|| ReportedNode {
             id: *id,

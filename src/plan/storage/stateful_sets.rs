@@ -33,8 +33,10 @@ pub(in crate::internal::plan) fn recreate(
     };
     // A new StatefulSet would lack the mark that makes the primaries wake first. None is created
     // while the certificate is unusable.
-    let is_waking = observed.stateful_sets.iter().any(|set| set.state.hibernated.is_some());
-    if stays || is_waking || matches!(observed.certificate, Some(CertificateFact::Unusable { .. }))
+    let is_waking = || observed.stateful_sets.iter().any(|set| set.state.hibernated.is_some());
+    if stays
+        || is_waking()
+        || matches!(observed.certificate, Some(CertificateFact::Unusable { .. }))
     {
         return false;
     }
@@ -80,7 +82,7 @@ pub(in crate::internal::plan) fn former_pods(context: &Context<'_>, shard: u16) 
 
 /// The lowest ordinal of the shard that has yet to get its first claim.
 pub(super) fn first_without_claim(context: &Context<'_>, shard: u16) -> Option<u16> {
-    let pods = context.observed.pods.iter().filter(|_| context.storage.status.adding);
+    let pods = context.storage.status.adding.then(|| context.observed.pods.iter())?;
     pods.filter(|pod| pod.shard == shard && pod.has_empty_dir).map(|pod| pod.ordinal).min()
 }
 
