@@ -1,10 +1,11 @@
 //! The embedded API with fake nodes, which serve only a control port.
 //!
 //! Hundreds of real nodes would use more CPU than the operator that is being measured. A fake node
-//! obeys the bootstrap commands and reports a state of realistic size. Gossip is instant. Failures
-//! and keys are not modelled.
+//! obeys the bootstrap commands and reports a state of realistic size. Gossip and elections are
+//! instant, and keys are not modelled. Only standalone nodes support arbiters. The work for one
+//! cluster does not depend on the number of clusters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -13,32 +14,51 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use holdfast::internal::resources::{BUS_PORT, CLIENT_PORT, CONTROL_PORT};
 use holdfast::local::api::Api;
 use holdfast::local::kubeconfig::Credentials;
-use holdfast::local::{bootstrap, http, stateful_set};
+use holdfast::local::{bootstrap, http};
 use holdfast_api_store::object::{self, text};
 use holdfast_api_store::patch::Patch;
-use holdfast_api_store::{ApiStore, Context, Target, TypeId};
+use holdfast_api_store::selector::Selector;
+use holdfast_api_store::{Context, Target, TypeId};
 use holdfast_wire::slot::SLOTS;
-use holdfast_wire::state::{BootState, NodeRole, NodeState, PeerState, revision_of};
+use holdfast_wire::state::{BootState, ClientMode, NodeRole, NodeState, PeerState, revision_of};
+use holdfast_wire::voters::{self, VotingState};
 use kube::config::KubeConfigOptions;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
+use tokio::task::{AbortHandle, JoinSet};
 
-/// The nodes of one cluster, each with a group number. Nodes in the same group know each other.
-type Nodes = Arc<Mutex<Vec<(usize, NodeState)>>>;
+/// The nodes of one cluster.
+#[derive(Clone, Default)]
+pub(crate) struct Nodes(Arc<Mutex<Vec<Node>>>);
+
+struct Node {
+    /// Nodes in the same group know each other.
+    group: usize,
+    state: NodeState,
+    /// `None` while it is down.
+    server: Option<AbortHandle>,
+}
 
 pub(crate) struct StandIns {
     pub(crate) api: Api,
     pub(crate) client: kube::Client,
     /// How often each node was asked for its state. A reconcile asks once.
     pub(crate) observations: Vec<Arc<AtomicUsize>>,
-    clusters: BTreeMap<String, Nodes>,
+    pub(crate) clusters: BTreeMap<String, Nodes>,
+    /// The StatefulSets whose latest spec is not carried out yet, as of the store's `revision`.
+    pending: BTreeSet<String>,
+    revision: u64,
     last_ip: u32,
+    _stop_api: oneshot::Sender<()>,
 }
 
 impl StandIns {
     pub(crate) async fn start() -> Self {
         let mut store = bootstrap::empty_store(1);
+        // The CRD's rules would take much of the API server's time.
+        store.set_rules("redisclusters.holdfast.dev", Vec::new());
         bootstrap::seed_objects(&mut store, 0).unwrap();
         let (api, credentials) = (Api::new(store), Credentials::generate().unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -48,30 +68,99 @@ impl StandIns {
         let config = kube::Config::from_custom_kubeconfig(kubeconfig, &options).await.unwrap();
         let client_listener =
             http::Server { api: api.clone(), token: credentials.token, logs: "".into() };
-        tokio::spawn(http::serve(listener, credentials.tls, Arc::new(client_listener)));
+        let (listener, (stop_api, stopped)) = (listener.into_std().unwrap(), oneshot::channel());
+        // On one thread of its own, the API serves requests in turn, and never holds up a node.
+        std::thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            runtime.unwrap().block_on(async {
+                let listener = TcpListener::from_std(listener).unwrap();
+                tokio::spawn(http::serve(listener, credentials.tls, Arc::new(client_listener)));
+                _ = stopped.await;
+            });
+        });
         let last_ip = Ipv4Addr::new(127, 255, 0, 0).to_bits();
         let client = config.try_into().unwrap();
-        Self { api, client, observations: Vec::new(), clusters: BTreeMap::new(), last_ip }
+        let (observations, clusters, pending, revision) = Default::default();
+        Self {
+            api,
+            client,
+            observations,
+            clusters,
+            pending,
+            revision,
+            last_ip,
+            _stop_api: stop_api,
+        }
     }
 
-    /// Creates and starts the pods of all StatefulSets, once at least `sets` of those exist.
+    /// Starts the pods of new StatefulSets, but none before at least `sets` of those exist. Running
+    /// nodes load their changed configuration.
     pub(crate) fn start_pods(&mut self, sets: usize) {
-        self.api.clone().write(|store, now_ms| {
-            let made = store.all(&TypeId::new("apps", "statefulsets")).count();
-            let is_users = |secret: &&Arc<Value>| object::name(secret).ends_with("-users");
-            let users = store.all(&TypeId::new("", "secrets")).filter(is_users).count();
-            let has_files = users == store.all(&crate::clusters()).count();
-            if made < sets || !has_files || !self.clusters.is_empty() {
-                return;
-            }
-            stateful_set::step(store, now_ms);
-            for pod in store.all(&TypeId::new("", "pods")).cloned().collect::<Vec<_>>() {
-                self.start_pod(store, &pod, now_ms);
-            }
+        let of_sets = TypeId::new("apps", "statefulsets");
+        let [changed_sets, maps]: [Vec<_>; 2] = self.api.read(|store| {
+            let since = std::mem::replace(&mut self.revision, store.revision());
+            let changed = |of| match store.since(&of, None, &Selector::default(), since) {
+                Ok(events) => events.into_iter().map(|event| event.object).collect(),
+                Err(_) => store.all(&of).cloned().collect(),
+            };
+            [of_sets.clone(), TypeId::new("", "configmaps")].map(changed)
         });
+        for map in &maps {
+            let Some(nodes) = self.clusters.get(cluster_of(map)) else { continue };
+            let revision = revision_of(text(map, &["data", "holdfast.conf"]));
+            for node in &mut *nodes.0.lock().unwrap() {
+                revision.clone_into(&mut node.state.config_revision);
+            }
+        }
+        let is_new = |set: &&Arc<Value>| {
+            set["status"]["observedGeneration"] != set["metadata"]["generation"]
+        };
+        self.pending.extend(changed_sets.iter().filter(is_new).map(|set| object::name(set).into()));
+        if self.clusters.is_empty() && self.pending.len() < sets {
+            return;
+        }
+        for name in std::mem::take(&mut self.pending) {
+            let set = get(&self.api, &of_sets, &name).unwrap();
+            let Some(state) = self.initial_state(&set) else {
+                self.pending.insert(name);
+                continue;
+            };
+            let replicas = set["spec"]["replicas"].as_u64().unwrap();
+            for ordinal in set["status"]["replicas"].as_u64().unwrap_or(0)..replicas {
+                self.start_pod(&set, &format!("{name}-{ordinal}"), state.clone());
+            }
+            let status = json!({"replicas": replicas, "readyReplicas": replicas,
+                "updateRevision": name, "observedGeneration": set["metadata"]["generation"]});
+            self.set_status(&of_sets, &name, status);
+        }
     }
 
-    fn start_pod(&mut self, store: &mut ApiStore, pod: &Value, now_ms: i64) {
+    /// `None` while a file that the pods mount is missing.
+    fn initial_state(&self, set: &Value) -> Option<NodeState> {
+        let name = cluster_of(set);
+        let cluster = get(&self.api, &crate::clusters(), name)?;
+        let file = |kind: &str, suffix: &str, key: &str| {
+            let object = get(&self.api, &TypeId::new("", kind), &format!("{name}{suffix}"))?;
+            Some(text(&object, &["data", key]).to_owned())
+        };
+        let users = BASE64_STANDARD.decode(file("secrets", "-users", "users.acl")?).unwrap();
+        let config = file("configmaps", "-config", "holdfast.conf")?;
+        let mode = (cluster["spec"]["mode"] == "Standalone").then_some(ClientMode::Standalone);
+        let is_arbiter = object::name(set).ends_with("-arbiter");
+        Some(NodeState {
+            users_revision: revision_of(str::from_utf8(&users).unwrap()).to_owned(),
+            config_revision: revision_of(&config).to_owned(),
+            cluster_id: text(&cluster, &["status", "clusterId"]).to_owned(),
+            boot: BootState::Ready,
+            port: CLIENT_PORT,
+            bus_port: BUS_PORT,
+            mode,
+            voting: mode.map(|_| VotingState { is_arbiter, ..VotingState::default() }),
+            ..NodeState::default()
+        })
+    }
+
+    fn start_pod(&mut self, set: &Value, name: &str, state: NodeState) {
         let listener = loop {
             self.last_ip += 1;
             match std::net::TcpListener::bind((Ipv4Addr::from_bits(self.last_ip), CONTROL_PORT)) {
@@ -80,46 +169,86 @@ impl StandIns {
             }
         };
         let (number, ip) = (self.last_ip, Ipv4Addr::from_bits(self.last_ip).to_string());
-        let name = text(pod, &["metadata", "labels", "holdfast.dev/cluster"]);
-        let cluster = store.get(&Target::new(&crate::clusters(), "default", name)).unwrap();
-        let file = |kind: &str, suffix: &str, key: &str| {
-            let target = Target::new(&TypeId::new("", kind), "default", &format!("{name}{suffix}"));
-            text(&store.get(&target).unwrap(), &["data", key]).to_owned()
-        };
-        let users = BASE64_STANDARD.decode(file("secrets", "-users", "users.acl")).unwrap();
-        let config = file("configmaps", "-config", "holdfast.conf");
-        let node = NodeState {
-            users_revision: revision_of(str::from_utf8(&users).unwrap()).to_owned(),
-            config_revision: revision_of(&config).to_owned(),
+        let state = NodeState {
             node_id: format!("{number:040x}"),
             boot_id: format!("{number:032x}"),
-            cluster_id: text(&cluster, &["status", "clusterId"]).to_owned(),
-            boot: BootState::Ready,
             address: ip.clone(),
-            port: CLIENT_PORT,
-            bus_port: BUS_PORT,
-            hostname: format!("{}.{name}-nodes.default.svc.cluster.local", object::name(pod)),
-            ..NodeState::default()
+            hostname: format!("{name}.{}-nodes.default.svc.cluster.local", cluster_of(set)),
+            ..state
         };
-        let nodes = Arc::clone(self.clusters.entry(name.to_owned()).or_default());
-        let own = nodes.lock().unwrap().len();
-        nodes.lock().unwrap().push((own, node));
-        listener.set_nonblocking(true).unwrap();
-        let listener = TcpListener::from_std(listener).unwrap();
-        let asked = Arc::default();
+        let nodes = self.clusters.entry(cluster_of(set).to_owned()).or_default();
+        let (own, asked) = (nodes.0.lock().unwrap().len(), Arc::default());
         self.observations.push(Arc::clone(&asked));
-        tokio::spawn(async move {
-            while let Ok((socket, _)) = listener.accept().await {
-                tokio::spawn(converse(socket, Arc::clone(&nodes), own, Arc::clone(&asked)));
+        let server = Some(nodes.serve(listener, own, asked));
+        nodes.0.lock().unwrap().push(Node { group: own, state, server });
+
+        let (pods, mut pod) = (TypeId::new("", "pods"), set["spec"]["template"].clone());
+        pod["metadata"]["name"] = name.into();
+        pod["metadata"]["labels"]["controller-revision-hash"] = object::name(set).into();
+        pod["metadata"]["labels"]["topology.kubernetes.io/zone"] = "only".into();
+        pod["spec"]["nodeName"] = format!("worker-{own}").into();
+        let (image, since) = (&pod["spec"]["containers"][0]["image"], object::rfc3339(0));
+        let conditions = ["PodScheduled", "Initialized", "ContainersReady", "Ready"]
+            .map(|kind| json!({"type": kind, "status": "True", "lastTransitionTime": since}));
+        let status = json!({
+            "phase": "Running", "podIP": ip, "podIPs": [{"ip": ip}], "conditions": conditions,
+            "containerStatuses": [{"name": "node", "ready": true, "restartCount": 0, "image": image,
+                "imageID": image, "containerID": format!("{number:064x}"),
+                "state": {"running": {"startedAt": since}}}],
+        });
+        let target = Target::new(&pods, "default", "");
+        self.api
+            .write(|store, now| store.create(&target, pod, &Context::new(now, "test")))
+            .unwrap();
+        self.set_status(&pods, name, status);
+    }
+
+    fn set_status(&self, of: &TypeId, name: &str, status: Value) {
+        let target = Target::new(of, "default", name).through("status");
+        let patch = Patch::Merge(json!({ "status": status }));
+        self.api.write(|all, now| all.patch(&target, &patch, &Context::new(now, "test"))).unwrap();
+        // The store's lock is not fair.
+        std::thread::sleep(std::time::Duration::from_micros(100));
+    }
+}
+
+pub(crate) fn get(api: &Api, of: &TypeId, name: &str) -> Option<Arc<Value>> {
+    api.read(|store| store.get(&Target::new(of, "default", name))).ok()
+}
+
+fn cluster_of(object: &Value) -> &str {
+    text(object, &["metadata", "labels", "holdfast.dev/cluster"])
+}
+
+impl Nodes {
+    /// Stops the primary of the only shard, without a change of its pod, and elects its replica.
+    /// Returns the replica's pod.
+    pub(crate) fn fail_over(&self) -> String {
+        let mut nodes = self.0.lock().unwrap();
+        let [old, new, ..] = &mut nodes[..] else { panic!("there is no replica") };
+        old.server.take().unwrap().abort();
+        let (old, new) = (&mut old.state, &mut new.state);
+        (new.role, new.primary_id) = (NodeRole::Primary, String::new());
+        (new.slots, new.config_epoch) = (std::mem::take(&mut old.slots), old.config_epoch + 1);
+        new.hostname.split('.').next().unwrap().to_owned()
+    }
+
+    fn serve(
+        &self,
+        listener: std::net::TcpListener,
+        own: usize,
+        asked: Arc<AtomicUsize>,
+    ) -> AbortHandle {
+        listener.set_nonblocking(true).unwrap();
+        let (listener, nodes) = (TcpListener::from_std(listener).unwrap(), self.clone());
+        let server = tokio::spawn(async move {
+            let mut connections = JoinSet::new();
+            loop {
+                let (socket, _) = listener.accept().await.unwrap();
+                connections.spawn(converse(socket, nodes.clone(), own, Arc::clone(&asked)));
             }
         });
-        let status = Patch::Merge(json!({"status": {
-            "phase": "Running", "podIP": ip, "conditions": [{"type": "Ready", "status": "True"}],
-            "containerStatuses": [{"name": "node", "ready": true, "restartCount": 0, "image": "",
-                "imageID": "", "containerID": format!("{number:064x}"), "state": {"running": {}}}],
-        }}));
-        let target = Target::new(&TypeId::new("", "pods"), "default", object::name(pod));
-        store.patch(&target.through("status"), &status, &Context::new(now_ms, "kubelet")).unwrap();
+        server.abort_handle()
     }
 }
 
@@ -140,14 +269,14 @@ async fn converse(
         }
         let args: Vec<&str> = request.iter().skip(1).step_by(2).map(String::as_str).collect();
         asked.fetch_add(usize::from(args == ["HOLDFAST", "STATE"]), Relaxed);
-        let reply = obey(&mut nodes.lock().unwrap(), own, &args);
+        let reply = obey(&mut nodes.0.lock().unwrap(), own, &args);
         to.write_all(reply.as_bytes()).await.ok()?;
     }
 }
 
-fn obey(nodes: &mut [(usize, NodeState)], own: usize, args: &[&str]) -> String {
+fn obey(nodes: &mut [Node], own: usize, args: &[&str]) -> String {
     let bulk = |text: &str| format!("${}\r\n{text}\r\n", text.len());
-    let node = &mut nodes[own].1;
+    let node = &mut nodes[own].state;
     match *args {
         ["AUTH", ..] | ["HOLDFAST", "FENCE", _] => {}
         ["HOLDFAST", "STATE"] => return bulk(&serde_json::to_string(&view(nodes, own)).unwrap()),
@@ -160,25 +289,36 @@ fn obey(nodes: &mut [(usize, NodeState)], own: usize, args: &[&str]) -> String {
             (node.role, node.primary_id, node.link_up) = (NodeRole::Replica, id.to_owned(), true);
         }
         ["CLUSTER", "MEET", ip, ..] => {
-            let here = nodes[own].0;
-            let there = nodes.iter().find(|(_, node)| node.address == ip).unwrap().0;
-            nodes.iter_mut().filter(|node| node.0 == there).for_each(|node| node.0 = here);
+            let here = nodes[own].group;
+            let there = nodes.iter().find(|node| node.state.address == ip).unwrap().group;
+            nodes.iter_mut().filter(|node| node.group == there).for_each(|node| node.group = here);
+        }
+        ["HOLDFAST", "VOTERS", a, b, c] => {
+            let arbiters = voters::arbiters([a, b, c].map(|id| id.parse().unwrap()));
+            for voting in nodes.iter_mut().flat_map(|node| &mut node.state.voting) {
+                voting.voters = voting.voters.changing_to(arbiters).completed();
+            }
         }
         _ => return "-ERR a stand-in cannot do that\r\n".to_owned(),
     }
     "+OK\r\n".to_owned()
 }
 
-fn view(nodes: &[(usize, NodeState)], own: usize) -> NodeState {
-    let (island, node) = nodes[own].clone();
-    let known = || nodes.iter().filter(|other| other.0 == island).map(|other| &other.1);
-    let slots_assigned = known().flat_map(|node| &node.slots).map(|run| run.1 - run.0 + 1).sum();
-    let peers = known().filter(|peer| peer.node_id != node.node_id).map(|peer| {
-        let NodeState { node_id, boot_id, address, hostname, primary_id, slots, .. } = peer.clone();
-        let NodeState { port, role, config_epoch, .. } = *peer;
-        let rest = PeerState { port, role, config_epoch, connected: true, ..PeerState::default() };
-        PeerState { node_id, boot_id, address, hostname, primary_id, slots, ..rest }
-    });
-    let peers = peers.collect();
+fn view(nodes: &[Node], own: usize) -> NodeState {
+    let (mut node, mut peers, mut slots_assigned) = (nodes[own].state.clone(), Vec::new(), 0);
+    for Node { state, server, .. } in nodes.iter().filter(|it| it.group == nodes[own].group) {
+        slots_assigned += state.slots.iter().map(|run| run.1 - run.0 + 1).sum::<u16>();
+        let NodeState { node_id, boot_id, address, hostname, primary_id, slots, .. } =
+            state.clone();
+        let (&NodeState { port, role, config_epoch, .. }, fail) = (state, server.is_none());
+        let rest = PeerState { port, role, config_epoch, fail, ..PeerState::default() };
+        let rest = PeerState { connected: !fail, ..rest };
+        let peer = PeerState { node_id, boot_id, address, hostname, primary_id, slots, ..rest };
+        match (&mut node.voting, &state.voting) {
+            _ if peer.node_id == node.node_id => {}
+            (Some(own), Some(other)) if other.is_arbiter => own.arbiters.push(peer),
+            _ => peers.push(peer),
+        }
+    }
     NodeState { peers, slots_assigned, cluster_ok: slots_assigned == SLOTS, ..node }
 }

@@ -58,6 +58,8 @@ pub(crate) struct Relay {
     pub(crate) is_failing: AtomicBool,
     /// Refuses each request with the first text in its URI and the second in its body.
     pub(crate) refuses: Mutex<Option<[&'static str; 2]>>,
+    /// Never answers a request with this text in its URI.
+    pub(crate) stalls: Option<&'static str>,
 }
 
 impl Relay {
@@ -82,7 +84,10 @@ impl Relay {
         let body = body.collect().await.map_err(|_| "the operator is gone")?.to_bytes();
         let (uri, is_failing) = (head.uri.to_string(), self.is_failing.load(Relaxed));
         let (mut fault, refuses) = (None, *self.refuses.lock().unwrap());
-        if uri.contains(&format!("/namespaces/{GONE}/")) {
+        if self.stalls.is_some_and(|text| uri.contains(text)) {
+            self.faults.fetch_add(1, Relaxed);
+            return std::future::pending().await;
+        } else if uri.contains(&format!("/namespaces/{GONE}/")) {
             fault = Some(Fault::Refused(403));
         } else if let Some([in_uri, in_body]) = refuses
             && uri.contains(in_uri)
@@ -157,8 +162,11 @@ impl Operator {
         });
         let file = folder.join("relay");
         std::fs::write(&file, kubeconfig.to_string()).unwrap();
-        let mut command = Command::new(shipped().unwrap_or_else(|| crate::HOLDFAST.into()));
+        // Some container runtimes start a process with this limit.
+        let mut command = Command::new("/bin/sh");
         command
+            .args(["-c", r#"ulimit -Sn 1024 && exec "$0" "$@""#])
+            .arg(shipped().unwrap_or_else(|| crate::HOLDFAST.into()))
             .args(["run", "--http-address=127.0.0.1:0", "--log-level=holdfast=error"])
             .args(["--watch-namespace", GONE, "--watch-namespace", "default"])
             .env_clear();
@@ -179,11 +187,20 @@ impl Operator {
         self.crash();
     }
 
+    /// The numbers after `name` in a file of `/proc/PID`.
+    pub(crate) fn figures(&self, file: &str, name: &str) -> Vec<f64> {
+        let text = std::fs::read_to_string(format!("/proc/{}/{file}", self.process.id().unwrap()));
+        let rest = text.as_ref().unwrap().split_once(name).unwrap().1;
+        rest.split_whitespace().filter_map(|number| number.parse().ok()).collect()
+    }
+
+    /// User and system time, which the kernel counts in hundredths.
+    pub(crate) fn cpu_seconds(&self) -> f64 {
+        self.figures("stat", ")")[10..12].iter().sum::<f64>() / 100.0
+    }
+
     /// A memory figure from `/proc/PID/status`, such as `VmRSS`.
     pub(crate) fn memory_mib(&self, name: &str) -> f64 {
-        let path = format!("/proc/{}/status", self.process.id().unwrap());
-        let status = std::fs::read_to_string(path).unwrap();
-        let line = status.lines().find(|line| line.starts_with(name)).unwrap();
-        line.split_whitespace().nth(1).unwrap().parse::<f64>().unwrap() / 1024.0
+        self.figures("status", name)[0] / 1024.0
     }
 }
