@@ -16,6 +16,7 @@ mod empty_restart;
 mod failover;
 mod gateway;
 mod healing;
+mod instance_chart;
 mod maintenance;
 mod mission;
 mod namespaced;
