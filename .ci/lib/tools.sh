@@ -4,7 +4,7 @@
 # PROGRAM:PACKAGE
 DEBIAN_TOOLS=(redis-server:redis-server redis-cli:redis-tools buildah:buildah tclsh:tcl node:nodejs
   npm:npm javac:default-jdk-headless mvn:maven strace:strace pgrep:procps cc:build-essential
-  openssl:openssl shellcheck:shellcheck ip:iproute2 nft:nftables)
+  openssl:openssl shellcheck:shellcheck ip:iproute2 nft:nftables age-keygen:age)
 TOOLS=$CACHE/tools
 export HOLDFAST_PYTHON=$TOOLS/venv/bin/python HOLDFAST_CHECKOV=$TOOLS/venv/bin/checkov
 PATH=$PATH:$TOOLS/conda/bin:$TOOLS/prometheus/usr/bin
@@ -23,7 +23,7 @@ make_clients() {
     (cd "$TOOLS/prometheus" && apt-get download -qq prometheus && dpkg-deb -x prometheus_*.deb .)
   fi
   [ -x "$HOLDFAST_PYTHON" ] || python3 -m venv "$TOOLS/venv"
-  "$HOLDFAST_PYTHON" -m pip install -q 'redis>=8.1,<8.2' 'checkov==3.4.5'
+  "$HOLDFAST_PYTHON" -m pip install -q 'redis>=8.1,<8.2' 'checkov==3.4.5' pyyaml
 }
 
 make_tools() {
