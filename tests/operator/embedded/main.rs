@@ -29,6 +29,7 @@ mod sizes;
 mod standby;
 mod state_routes;
 mod two_leaders;
+mod users;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

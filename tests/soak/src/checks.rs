@@ -11,6 +11,7 @@ pub(crate) mod slow_clients;
 pub(crate) mod standby;
 pub(crate) mod state;
 pub(crate) mod status;
+pub(crate) mod users;
 mod writers;
 pub(crate) mod writes;
 

@@ -132,7 +132,7 @@ impl Platform {
 
     /// Saves what would be gone with the process.
     pub(crate) fn save_evidence(&self) {
-        for kind in ["redisclusters", "redisbackups", "pods", "events"] {
+        for kind in ["redisclusters", "redisbackups", "redisusers", "pods", "events"] {
             let list = format!("{:#}", self.get(kind, ""));
             fs::write(self.directory.join(format!("{kind}.json")), list).unwrap();
         }
@@ -145,7 +145,7 @@ impl Platform {
 
     fn path(&self, kind: &str, name: &str) -> String {
         let group = match kind {
-            "redisclusters" | "redisbackups" => "apis/holdfast.dev/v1alpha1",
+            "redisclusters" | "redisbackups" | "redisusers" => "apis/holdfast.dev/v1alpha1",
             "statefulsets" | "deployments" => "apis/apps/v1",
             "leases" => "apis/coordination.k8s.io/v1",
             _ => "api/v1",

@@ -15,7 +15,8 @@ use crate::checks::slow_clients::SlowClients;
 use crate::checks::standby::Standby;
 use crate::checks::state::State;
 use crate::checks::{
-    Check, Verdict, access, content, eventually, resources, restore, roles, search, status, writes,
+    Check, Verdict, access, content, eventually, resources, restore, roles, search, status, users,
+    writes,
 };
 use crate::client::Client;
 use crate::cluster::{Cluster, NAME, Pod, condition, manifest};
@@ -87,6 +88,7 @@ impl Run<'_> {
     }
 
     fn all(&mut self, plan: &Plan) -> Verdict {
+        users::create(self.cluster);
         recovery::wait(self.cluster, &plan.spec, Guarantee::COMPLETE)?;
         search::create(self.cluster)?;
         // The first scheduled backup may be older.
@@ -100,6 +102,7 @@ impl Run<'_> {
             state.change(self.cluster, primaries)?;
             log(format!("episode {number}: {:?}", Guarantee::of(episode)));
             let losses = self.losses_found();
+            users::rotate(self.cluster, number + 1);
             self.episode(episode)?;
             self.check_at_rest(episode.last_spec())?;
             self.check_standby(episode.last_spec(), self.losses_found() > losses)?;
@@ -109,6 +112,7 @@ impl Run<'_> {
                 self.count("episodes that must keep users, scripts and settings", 1);
             }
             state.check(self.cluster)?;
+            users::has_rotated(self.cluster, number + 1)?;
         }
         let (history_ms, random) = (began_ms..now_ms(), &mut Random::new(plan.seed));
         eventually(|| resources::check_quiet(self.cluster))?;
@@ -178,12 +182,14 @@ impl Run<'_> {
             let slow = scope.spawn(|| slow.map_or(Ok(0), |it| it.run(cluster, &is_over)));
             self.workloads.iter().for_each(|it| it.start(scope, cluster, &is_over));
             let monitor = scope.spawn(|| monitor(cluster, &is_over));
+            let logins = scope.spawn(|| users::watch(cluster, &is_over));
             if let Some(standby) = self.standby {
                 scope.spawn(|| standby.watch(&is_over));
             }
             let step_ms = self.steps(episode);
             let actions = recovery::wait(cluster, episode.last_spec(), rules);
             is_over.store(true, Relaxed);
+            logins.join().unwrap()?;
             Ok((step_ms, monitor.join().unwrap().and(actions)?, slow.join().unwrap()?))
         })?;
         self.count("slow clients that got everything", served);
