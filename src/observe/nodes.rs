@@ -26,7 +26,7 @@ use crate::runtime::link::{Endpoint, LinkError, Links};
 const LOG: &str = "holdfast::observe::nodes";
 
 /// How long a node that was silent before is waited for.
-pub(super) const SILENT_NODE_TIMEOUT: Duration = Duration::from_millis(150);
+const SILENT_NODE_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// Limit on the peer entries in all replies that are awaited at once. 128 pods fit.
 const PEERS_IN_FLIGHT_MAX: usize = 128 * 128;

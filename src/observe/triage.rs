@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_wire::slot::SLOTS;
-use holdfast_wire::state::BootState;
+use holdfast_wire::state::{BootState, ClientMode};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -16,6 +16,9 @@ use crate::internal::facts::PodFact;
 use crate::internal::validate::StandbySettings;
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::{OperatorContext, now_ms};
+
+/// Generous, because a busy operator must not take every cluster for urgent.
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A container that has exited within this time may have done so while no operator was the leader.
 const RECENT_MS: i64 = 300_000;
@@ -37,18 +40,31 @@ pub(crate) async fn is_urgent(
     }
     let mut pods = kube::pods(&ctx.shelves.pods.of(key), key);
     let is_up = |pod: &PodFact| pod.ready && !pod.deleting;
-    let all_seem_up = pods.iter().all(is_up);
-    pods.retain(|pod| pod.role_label == "primary");
-    if pods.len() < status.ready_shards as usize || !pods.iter().all(is_up) {
+    let may_reroute = pods.iter().all(is_up) && !is_rerouted(ctx, key);
+    pods.retain(|pod| pod.role_label == "primary" && is_up(pod));
+    // A failed pod keeps its label beside its successor.
+    let shards: Vec<_> = pods.chunk_by(|one, other| one.shard == other.shard).collect();
+    if shards.len() < status.ready_shards as usize {
         return true;
     }
-    for pod in &pods {
-        let serves = serves(ctx, key, pod, control_password(history), all_seem_up);
-        if timeout(nodes::SILENT_NODE_TIMEOUT, serves).await != Ok(true) {
+    for labelled in shards {
+        let mut answers = Vec::new();
+        for pod in labelled {
+            let serves = serves(ctx, key, pod, control_password(history), may_reroute);
+            answers.extend(timeout(TIMEOUT, serves).await.ok().flatten());
+        }
+        if answers != [true] {
             return true;
         }
     }
     false
+}
+
+/// Whether the client Service already selects a single pod, because another one has failed.
+fn is_rerouted(ctx: &OperatorContext, key: &ClusterKey) -> bool {
+    let service = ctx.shelves.services.get(key, &key.name);
+    let selector = service.as_ref().and_then(|service| service.spec.as_ref()?.selector.as_ref());
+    selector.is_some_and(|labels| labels.contains_key("statefulset.kubernetes.io/pod-name"))
 }
 
 fn control_password(history: &ClusterHistory) -> Option<String> {
@@ -58,25 +74,27 @@ fn control_password(history: &ClusterHistory) -> Option<String> {
 }
 
 /// Whether a primary still serves, and has seen no failure that the Services have yet to follow.
+/// `None` if it is silent.
 async fn serves(
     ctx: &OperatorContext,
     key: &ClusterKey,
     pod: &PodFact,
     password: Option<String>,
-    all_seem_up: bool,
-) -> bool {
-    let Some(at) = nodes::endpoint(key, pod) else { return false };
+    may_reroute: bool,
+) -> Option<bool> {
+    let at = nodes::endpoint(key, pod)?;
     let Some(password) = password else {
         // A new leader has read no Secret yet.
-        return pod.container.ended.iter().all(|end| now_ms() - end.finished_at_ms > RECENT_MS)
-            && TcpStream::connect((at.address, at.port)).await.is_ok();
+        TcpStream::connect((at.address, at.port)).await.ok()?;
+        return Some(pod.container.ended.iter().all(|it| now_ms() - it.finished_at_ms > RECENT_MS));
     };
     // In a task of its own, because an abandoned request would close the connection.
     let links = Arc::clone(&ctx.links);
     let answer = tokio::spawn(async move { nodes::ask(&links, &at, &password).await });
-    let Ok(Ok((state, _))) = answer.await else { return false };
-    state.boot == BootState::Ready
-        && state.cluster_ok
-        && state.primary_id.is_empty()
-        && !(all_seem_up && state.peers.iter().any(|peer| peer.fail))
+    let (state, _) = answer.await.ok()?.ok()?;
+    let must_reroute = may_reroute
+        && state.mode.is_some_and(|mode| mode != ClientMode::Cluster)
+        && state.peers.iter().any(|peer| peer.fail);
+    let is_primary = state.boot == BootState::Ready && state.primary_id.is_empty();
+    Some(is_primary && state.cluster_ok && !must_reroute)
 }
