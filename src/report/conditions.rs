@@ -251,7 +251,7 @@ impl<'f, 'a> Facts<'f, 'a> {
             );
         }
         let members: Vec<_> = self.topology.members.values().collect();
-        let unknown_peers = members.iter().find(|member| {
+        let unknown_peers = members.iter().filter(|member| !member.knows_all).find(|member| {
             members.iter().any(|other| other.id != member.id && !member.knows(other))
         });
         match unknown_peers {
