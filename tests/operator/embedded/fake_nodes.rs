@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -28,6 +28,9 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinSet};
+
+/// Shared by all tests, so that none takes the address of another's failed node.
+static NEXT_IP: AtomicU32 = AtomicU32::new(Ipv4Addr::new(127, 255, 0, 1).to_bits());
 
 /// The nodes of one cluster.
 #[derive(Clone, Default)]
@@ -50,7 +53,6 @@ pub(crate) struct StandIns {
     /// The StatefulSets whose latest spec is not carried out yet, as of the store's `revision`.
     pending: BTreeSet<String>,
     revision: u64,
-    last_ip: u32,
     _stop_api: oneshot::Sender<()>,
 }
 
@@ -78,19 +80,9 @@ impl StandIns {
                 _ = stopped.await;
             });
         });
-        let last_ip = Ipv4Addr::new(127, 255, 0, 0).to_bits();
         let client = config.try_into().unwrap();
         let (observations, clusters, pending, revision) = Default::default();
-        Self {
-            api,
-            client,
-            observations,
-            clusters,
-            pending,
-            revision,
-            last_ip,
-            _stop_api: stop_api,
-        }
+        Self { api, client, observations, clusters, pending, revision, _stop_api: stop_api }
     }
 
     /// Starts the pods of new StatefulSets, but none before at least `sets` of those exist. Running
@@ -161,14 +153,13 @@ impl StandIns {
     }
 
     fn start_pod(&mut self, set: &Value, name: &str, state: NodeState) {
-        let listener = loop {
-            self.last_ip += 1;
-            match std::net::TcpListener::bind((Ipv4Addr::from_bits(self.last_ip), CONTROL_PORT)) {
+        let (listener, number, ip) = loop {
+            let ip = Ipv4Addr::from_bits(NEXT_IP.fetch_add(1, Relaxed));
+            match std::net::TcpListener::bind((ip, CONTROL_PORT)) {
                 Err(e) if e.kind() == std::io::ErrorKind::AddrInUse => {}
-                bound => break bound.unwrap(),
+                bound => break (bound.unwrap(), ip.to_bits(), ip.to_string()),
             }
         };
-        let (number, ip) = (self.last_ip, Ipv4Addr::from_bits(self.last_ip).to_string());
         let state = NodeState {
             node_id: format!("{number:040x}"),
             boot_id: format!("{number:032x}"),
