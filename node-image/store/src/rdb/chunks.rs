@@ -92,7 +92,7 @@ impl<'a> Chunks<'a> {
         match value {
             Value::String(string) => Self::one(string.text()),
             Value::List(list) => Self::row(of_list(list, options.list_plain_from_bytes)),
-            Value::Hash(hash) => match hash.to_listpack() {
+            Value::Hash(hash) => match hash.to_listpack().filter(|_| !is_misread(value)) {
                 Some(block) => Self::One(Some(Chunk::made(block))),
                 None if kind_of(value, options) == kind::HASH_METADATA => {
                     Self::row(of_redis_hash(hash))
@@ -103,7 +103,7 @@ impl<'a> Chunks<'a> {
                 Some(numbers) => Self::one(Text::Bytes(numbers.as_bytes())),
                 None => Self::row(of_set(set)),
             },
-            Value::SortedSet(set) => match set.to_listpack() {
+            Value::SortedSet(set) => match set.to_listpack().filter(|_| !is_misread(value)) {
                 Some(block) => Self::One(Some(Chunk::made(block))),
                 None => Self::row(of_sorted_set(set)),
             },
@@ -119,16 +119,34 @@ pub(super) fn kind_of(value: &Value, options: WriterOptions) -> u8 {
     match value {
         Value::String(_) => kind::STRING,
         Value::List(_) => kind::LIST_QUICKLIST_2,
-        Value::Hash(hash) if hash.encoding() == Encoding::Listpack => kind::HASH_LISTPACK,
+        Value::Hash(hash) if hash.encoding() == Encoding::Listpack && !is_misread(value) => {
+            kind::HASH_LISTPACK
+        }
         Value::Hash(hash) if hash.expiring() > 0 => options.timed_kind(),
         Value::Hash(_) => kind::HASH,
         Value::Set(set) if set.as_intset().is_some() => kind::SET_INTSET,
         Value::Set(_) => kind::SET,
-        Value::SortedSet(set) if set.is_small() => kind::SORTED_SET_LISTPACK,
+        Value::SortedSet(set) if set.is_small() && !is_misread(value) => kind::SORTED_SET_LISTPACK,
         Value::SortedSet(_) => kind::SORTED_SET_2,
         Value::Stream(stream) if stream.is_extended() => kind::STREAM_5,
         Value::Stream(_) => kind::STREAM_2,
         Value::Object(object) => objects::kind_of(object.as_ref()),
+    }
+}
+
+/// True for a small collection that some servers would misread as a listpack.
+fn is_misread(value: &Value) -> bool {
+    // Below the shortest such element.
+    const SAFE_BYTES: usize = 16_000;
+    let is_bad = |text: Text<'_>| is_disputed(text.len() + 5);
+    match value {
+        Value::Hash(hash) if hash.heap_bytes() > SAFE_BYTES => {
+            hash.iter_timed().any(|(name, value, _)| is_bad(name) || is_bad(value))
+        }
+        Value::SortedSet(set) if set.heap_bytes() > SAFE_BYTES => {
+            set.iter().any(|(member, _)| is_bad(member))
+        }
+        _ => false,
     }
 }
 

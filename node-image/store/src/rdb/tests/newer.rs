@@ -167,6 +167,21 @@ fn a_list_element_on_which_servers_disagree_is_written_outside_a_listpack() {
     assert_eq!(restored(&dump_payload(&mixed, &limits())), Ok(mixed));
 }
 
+#[test]
+fn a_small_collection_with_such_an_element_is_not_written_as_a_listpack() {
+    let raised =
+        Limits { hash_max_listpack_value: 20_000, zset_max_listpack_value: 20_000, ..limits() };
+    let (long, mut fields) = (vec![b'x'; 16_378], Hash::new());
+    fields.set(b"field", &long, &raised);
+    for (value, kind) in
+        [(fields.into(), kind::HASH), (scored_by([(&long, 1.0)], &raised), kind::SORTED_SET_2)]
+    {
+        let payload = dump_payload(&value, &raised);
+        assert_eq!(payload[0], kind);
+        assert_eq!(restore_payload(&payload, &raised), Ok(value));
+    }
+}
+
 /// Five strings of 60,000 bytes and no CRC, compressed by `lz4 -B4 -BD -BX`.
 const LZ4: &[u8] = include_bytes!("../../../../../tests/fuzz/corpus/rdb/valkey_lz4");
 
