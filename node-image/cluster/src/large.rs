@@ -51,7 +51,8 @@ impl Node {
     /// may be gone. A candidate may have made a claim that this node missed.
     pub(crate) fn monitors(&self, id: NodeId, peer: &Peer) -> bool {
         if self.is_quiet() {
-            return self.is_in_own_shard(id);
+            // Nobody probes a primary without slots.
+            return self.is_in_own_shard(id) || !(peer.is_replica || self.may_vote(id));
         }
         !self.delegates()
             || !self.health.ok

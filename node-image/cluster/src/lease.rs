@@ -191,14 +191,17 @@ impl Node {
         if asks && now >= self.leases.next_ask {
             self.ask_for_lease();
         }
+        if self.is_quiet() {
+            // A lease would wake the data side for nothing, and its remainder may be too short.
+            self.leases.grants.clear();
+        }
         let paused = self.manual.paused_offset.is_some();
         let until = if paused { self.leases.parting } else { self.lease_until() };
         if self.leases.entering && until > now {
             self.begin_to_vote();
         }
         self.note_lease(until);
-        // A lease between two rounds would only wake the data side, and renew an in-sync record.
-        self.show_lease(Lease::Until(if self.is_quiet() { Millis(0) } else { until }));
+        self.show_lease(Lease::Until(until));
     }
 
     /// True if a reply should be applied to the lease now. In a large cluster replies are so

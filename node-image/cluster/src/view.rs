@@ -355,7 +355,6 @@ impl Node {
         line("holdfast_packets_foreign", &self.counters.foreign);
         line("holdfast_lame", &u8::from(self.lost_data()));
         line("holdfast_lease", &lease);
-        line("holdfast_quiet", &u8::from(self.is_quiet()));
         let voters = match (self.voters().is_changing(), self.voters().has_arbiters()) {
             (true, _) => "changing",
             (false, true) => "arbiters",

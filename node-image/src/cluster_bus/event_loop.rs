@@ -116,6 +116,7 @@ impl Bus {
         self.serve_sentinel();
         self.show();
         self.shared.idle.settled_until_ms.store(self.node.settled_until().0, Relaxed);
+        self.shared.idle.is_quiet.store(self.node.is_quiet(), Relaxed);
         if has_more {
             // Their wake-up is consumed, so do not sleep.
             self.wake_at = Millis(self.now_ms);

@@ -4,6 +4,7 @@ mod memory;
 mod stats;
 
 use std::fmt::Write as _;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::base::clock;
@@ -119,6 +120,7 @@ fn server(core: &Core, out: &mut String) {
         config_file.unwrap_or_default(),
     );
     let _ = write!(out, "availability_zone:{}\r\n", core.config.text(Name::AvailabilityZone));
+    let _ = write!(out, "holdfast_quiet:{}\r\n", u8::from(shared.idle.is_quiet.load(Relaxed)));
     if let Some(remaining_ms) = core.shutdown.remaining_ms(core.now_ms) {
         let _ = write!(out, "shutdown_in_milliseconds:{remaining_ms}\r\n");
     }

@@ -19,7 +19,7 @@ pub(crate) mod turns;
 pub(crate) mod unix_socket;
 pub mod watch;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use holdfast_cluster::ClientListener;
@@ -394,6 +394,8 @@ pub struct Clients {
     /// By the index in `entries`.
     accounts: Vec<Account>,
     turns: turns::Turns,
+    /// Those whose sockets may hold more input than one turn reads.
+    pub(super) to_read: BTreeSet<ClientId>,
     /// When the warning about a cross-protocol request from a browser was last logged.
     pub browser_ms: i64,
     /// Unauthenticated clients may have no pending output (DEBUG CLIENT-ENFORCE-REPLY-LIST).

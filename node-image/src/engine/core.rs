@@ -18,7 +18,6 @@ mod replay;
 mod replies;
 mod turn;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use holdfast_cluster::SlotMap;
@@ -173,8 +172,6 @@ pub struct Core {
     pub(super) turn_began_at: u64,
     pub(super) to_close: Vec<ClientId>,
     pub(super) to_resume: Vec<ClientId>,
-    /// Clients whose sockets may hold more input than one turn reads.
-    to_read: BTreeSet<ClientId>,
     pub(super) paused: Vec<ClientId>,
     /// The pseudo-client that runs the primary's stream; see [`ClientKind::Primary`].
     pub primary_client: ClientId,
@@ -273,7 +270,6 @@ impl Core {
             turn_began_at: 0,
             to_close: Vec::new(),
             to_resume: Vec::new(),
-            to_read: BTreeSet::new(),
             paused: Vec::new(),
             answers: answers::Answers::default(),
             config: parts.shared.config.load_full(),

@@ -5,8 +5,9 @@
 //! ```
 //!
 //! Health checks and monitoring are no work. Without a lease, writes are paused as always, so
-//! whatever writes without a command must be listed in [`has_work`]. Some commands would fail
-//! during that pause, and wait instead while the node is waking.
+//! whatever writes without a command must be listed in [`has_work`]. During that pause, some
+//! commands would fail, and those of a client that closes would be dropped. So they wait in a check
+//! of their own while the node is waking.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -83,7 +84,7 @@ pub(crate) fn on_command(core: &mut Core, command: &Command) -> bool {
         return false;
     }
     note_use(core);
-    core.idle.is_waking() && (command.is_write() || !command.is_plain)
+    core.idle.is_waking() && (command.is_write() || !command.is_plain || core.durability.applies())
 }
 
 /// What connection pools, exporters and replicas send by themselves.
@@ -181,6 +182,7 @@ fn has_work(core: &Core) -> bool {
         || core.changes_since_save != core.idle.changes
         || input_bytes(core).abs_diff(core.idle.input_bytes) > INPUT_BYTES_MAX
         || search::recheck_ms(core) != i64::MAX
+        || core.pauses.lacks_lease() && !is_settled(core)
         || is_watched
         || has_waiting_clients
         || is_syncing

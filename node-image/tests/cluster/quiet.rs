@@ -8,7 +8,7 @@ use super::arbiters::add_arbiters;
 use super::nodes::{Cluster, Server};
 
 fn is_quiet(node: &Server) -> bool {
-    node.info("holdfast_quiet") == "1"
+    node.ask("INFO server").contains("holdfast_quiet:1")
 }
 
 fn until_quiet(cluster: &Cluster) {
@@ -41,8 +41,11 @@ fn a_quiet_durable_shard_sleeps_keeps_its_copies_and_serves_at_once() {
     assert_eq!(primary.state().durability.unwrap().copies, 2);
     let info = primary.ask("INFO");
     assert!(info.contains("paused_reason:none") && info.contains("sync_partial_ok:0"), "{info}");
-    assert_eq!(primary.ask("GET old"), "1");
-    assert_eq!(primary.ask("SET key after"), "OK");
+    // As `nc -N` does, the client closes its side before the lease is back.
+    let mut client = primary.open();
+    client.write(b"GET old\r\nSET key after\r\n").unwrap();
+    client.socket().shutdown(std::net::Shutdown::Write).unwrap();
+    assert_eq!([client.read().unwrap(), client.read().unwrap()], ["1", "OK"]);
     assert!(!is_quiet(primary));
 }
 

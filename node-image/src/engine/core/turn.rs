@@ -48,7 +48,7 @@ impl Core {
 
     /// Whether some client needs a turn even without an event of its socket.
     pub(crate) fn has_queued_clients(&self) -> bool {
-        !self.to_read.is_empty()
+        !self.clients.to_read.is_empty()
             || !self.to_resume.is_empty()
             || !self.to_flush.is_empty()
             || !self.to_close.is_empty()
@@ -61,17 +61,17 @@ impl Core {
 
     /// Has the next turn read a socket that may hold more input.
     pub(crate) fn want_read(&mut self, id: ClientId) {
-        self.to_read.insert(id);
+        self.clients.to_read.insert(id);
     }
 
     /// Undoes [`Core::want_read`], and returns whether it had been called.
     pub(crate) fn take_read(&mut self, id: ClientId) -> bool {
-        self.to_read.remove(&id)
+        self.clients.to_read.remove(&id)
     }
 
     /// Takes the clients of [`Core::want_read`].
     pub(crate) fn take_unread(&mut self) -> BTreeSet<ClientId> {
-        take(&mut self.to_read)
+        take(&mut self.clients.to_read)
     }
 
     /// Takes the clients whose wait has ended. Unless a pause holds, that includes the paused ones.

@@ -17,6 +17,7 @@ use super::{RuntimeCatalog, file, is_on, merge, settings};
 use crate::base::error_reply::ReplyKind;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
+use crate::engine::idle;
 use crate::engine::replication;
 use crate::messages::shared::{Shared, runtime_catalog};
 use crate::net::peer::PeerError;
@@ -116,6 +117,7 @@ pub(crate) fn advance(core: &mut Core) {
         merge(core, &learned);
     }
     if core.shared.runtime_catalog.load().digest() != core.runtime.entries.digest() {
+        idle::note_use(core);
         super::fit_memory_limit(core);
     }
     core.runtime.trim();

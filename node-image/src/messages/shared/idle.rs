@@ -1,6 +1,6 @@
 //! Whether the node is idle, as the threads tell each other. `engine/idle.rs` decides it.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -13,6 +13,8 @@ pub(crate) struct IdleState {
     changed: Condvar,
     /// Until when the bus thread goes without a lease on purpose.
     pub(crate) settled_until_ms: AtomicU64,
+    /// The bus thread sends one round of probes a second.
+    pub(crate) is_quiet: AtomicBool,
 }
 
 impl IdleState {

@@ -419,7 +419,9 @@ const DURABILITY: Check = Check {
 
 /// The fast path records its use of the node when it opens.
 const WAKING: Check = Check {
-    decide: |core, it| wait_if(idle::on_command(core, it.command) && it.is_external()),
+    decide: |core, it| {
+        slow_down_if(idle::on_command(core, it.command) && it.is_external(), core, it)
+    },
     is_idle: |core, _| !core.idle.is_waking(),
     passes: None,
 };
