@@ -73,35 +73,35 @@ pub(super) async fn reconcile_all(
     let shared = ClusterHistory::default();
     loop {
         tokio::select! {
-                    key = woken.recv() => {
-                        let Some(key) = key else { return };
-                        if let Some(bell) = bells.get(&key) {
-                            bell.notify_one();
-                        } else if ctx.shelves.clusters.get(&key, &key.name).is_some()
-                            && let Some(lists) = lists.iter().find(|lists| lists.cover(&key))
-                        {
-                            let bell = Arc::new(Notify::new());
-                            bells.insert(key.clone(), Arc::clone(&bell));
-                            let (ctx, turns) = (Arc::clone(ctx), Arc::clone(&turns));
-                            let history = shared.for_another_cluster();
-        let kept = reconcile_loop(ctx, certificates.clone(), key, history, bell, turns);
-                            tasks.spawn(lists.clone().complete().then(|()| kept));
-                        }
-                    }
-                    Some(ended) = tasks.join_next() => match ended {
-                        Ok(key) => {
-                            bells.remove(&key);
-                            // It may have been recreated while its task was ending.
-                            if ctx.shelves.clusters.get(&key, &key.name).is_some() {
-                                let _ = ctx.wake.send(key);
-                            }
-                        }
-                        Err(e) => {
-                            tracing::error!(error = %e, "A cluster's reconcile task ended; restarting it.");
-                            return;
-                        }
-                    },
+            key = woken.recv() => {
+                let Some(key) = key else { return };
+                if let Some(bell) = bells.get(&key) {
+                    bell.notify_one();
+                } else if ctx.shelves.clusters.get(&key, &key.name).is_some()
+                    && let Some(lists) = lists.iter().find(|lists| lists.cover(&key))
+                {
+                    let bell = Arc::new(Notify::new());
+                    bells.insert(key.clone(), Arc::clone(&bell));
+                    let (ctx, turns) = (Arc::clone(ctx), Arc::clone(&turns));
+                    let history = shared.for_another_cluster();
+                    let kept = reconcile_loop(ctx, certificates.clone(), key, history, bell, turns);
+                    tasks.spawn(lists.clone().complete().then(|()| kept));
                 }
+            }
+            Some(ended) = tasks.join_next() => match ended {
+                Ok(key) => {
+                    bells.remove(&key);
+                    // It may have been recreated while its task was ending.
+                    if ctx.shelves.clusters.get(&key, &key.name).is_some() {
+                        let _ = ctx.wake.send(key);
+                    }
+                }
+                Err(e) => {
+                    tracing::error!(error = %e, "A cluster's reconcile task ended; restarting it.");
+                    return;
+                }
+            },
+        }
     }
 }
 

@@ -5,15 +5,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ::kube::ResourceExt;
 use holdfast_wire::slot::SLOTS;
 use holdfast_wire::state::{BootState, ClientMode};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::{ClusterHistory, kube, nodes, references};
-use crate::api::{SecretPurpose, StandbyStage};
+use crate::api::{ANNOTATION_CUTOVER, BootstrapStage, SecretPurpose, StandbyStage};
 use crate::internal::facts::PodFact;
-use crate::internal::validate::StandbySettings;
+use crate::internal::validate::{StandbySettings, bootstrap_stage};
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::{OperatorContext, now_ms};
 
@@ -21,16 +22,25 @@ use crate::runtime::{OperatorContext, now_ms};
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A container that has exited within this time may have done so while no operator was the leader.
+/// A cluster counts as new for as long.
 const RECENT_MS: i64 = 300_000;
 
-/// Whether the cluster may need a failover, a new role label or a standby's change of roles.
+/// Whether the cluster may need a failover, a new role label, a cutover or a change of roles.
 pub(crate) async fn is_urgent(
     ctx: &OperatorContext,
     key: &ClusterKey,
     history: &ClusterHistory,
 ) -> bool {
     let Some(object) = ctx.shelves.clusters.get(key, &key.name) else { return false };
-    let status = object.status.as_ref().filter(|it| it.formed && it.phase != "Creating");
+    let cutover = object.annotations().get(ANNOTATION_CUTOVER).filter(|it| !it.is_empty());
+    if cutover.is_some() && bootstrap_stage(&object) != BootstrapStage::Completed {
+        return true;
+    }
+    // A cluster that never becomes Ready may serve all the same.
+    let is_new =
+        object.creation_timestamp().is_some_and(|at| now_ms() - at.0.as_millisecond() < RECENT_MS);
+    let status =
+        object.status.as_ref().filter(|it| it.formed && !(is_new && it.phase == "Creating"));
     let Some(status) = status.filter(|_| !object.spec.hibernate) else { return false };
     let standby = StandbySettings::of(&object);
     let may_be_promoted = standby.stage() != StandbyStage::Primary
