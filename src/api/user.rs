@@ -58,8 +58,8 @@ pub struct PasswordRotation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub time_zone: Option<String>,
-    /// Seconds for which a password stays valid after the next one has reached the Secret. Set it
-    /// to 0 to revoke a leaked password. Defaults to 3600.
+    /// Seconds for which a password stays valid after the next one has reached the Secret.
+    /// Defaults to 3600.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = 2_592_000))]
     pub overlap_seconds: Option<u32>,

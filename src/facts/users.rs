@@ -24,7 +24,7 @@ pub struct UserFacts {
 #[derive(Clone, Debug, PartialEq)]
 pub enum UserSecret {
     Missing,
-    /// It has another owner or none, or it is immutable.
+    /// It has another owner, no operator has written it, or it is immutable.
     Foreign,
     /// With digests in place of confidential values, like the connection Secret.
     Own(Value),

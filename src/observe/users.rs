@@ -16,7 +16,7 @@ use super::kube::BRIEF_DEADLINE;
 use super::references::{AGE_MAX, sha256};
 use crate::internal::facts::{UserFacts, UserSecret};
 use crate::internal::plan::passwords::users_secret;
-use crate::internal::resources::accounts::Account;
+use crate::internal::resources::accounts::{ANNOTATION_VERSION, Account};
 use crate::runtime::OperatorContext;
 
 const READS_AT_ONCE: usize = 8;
@@ -61,7 +61,11 @@ pub(super) async fn observe(ctx: &OperatorContext, all: &Observation, has_time: 
 }
 
 fn fact(mut secret: Secret, uid: &str) -> UserSecret {
-    if secret.immutable == Some(true) || secret.owner_references().iter().all(|it| it.uid != uid) {
+    // A restore, as by Velero, gives the RedisUser a new uid and leaves its Secret without owner.
+    let is_orphan = secret.owner_references().is_empty()
+        && secret.annotations().contains_key(ANNOTATION_VERSION);
+    let is_own = is_orphan || secret.owner_references().iter().any(|it| it.uid == uid);
+    if secret.immutable == Some(true) || !is_own {
         return UserSecret::Foreign;
     }
     // kubectl's own annotation can have the password.
@@ -69,6 +73,7 @@ fn fact(mut secret: Secret, uid: &str) -> UserSecret {
     let (version, annotations) = (secret.metadata.resource_version, secret.metadata.annotations);
     UserSecret::Own(json!({
         "metadata": {"resourceVersion": version, "annotations": annotations},
+        "isOrphan": is_orphan,
         "stringData": digested(&secret.data.unwrap_or_default()),
     }))
 }

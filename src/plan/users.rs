@@ -283,6 +283,7 @@ impl Pass<'_> {
             (accounts::secret(self.address.as_ref()?, user, password), found.live());
         let manifest = &secret.object.manifest;
         let is_intact = manifest["stringData"] == live["stringData"]
+            && live["isOrphan"] != true
             && rotation::is_shown(Some(password), found);
         (!is_intact && *found != UserSecret::Foreign).then(|| UserStep::Publish {
             uid: account.uid.clone(),

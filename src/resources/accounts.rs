@@ -20,7 +20,7 @@ use crate::api::RedisUser;
 pub(super) const KEY: &str = "accounts.json";
 
 /// Annotation of a RedisUser's Secret with the version of its password.
-const ANNOTATION_VERSION: &str = "holdfast.dev/password-version";
+pub(crate) const ANNOTATION_VERSION: &str = "holdfast.dev/password-version";
 
 /// What the operator has decided about one RedisUser. It holds the user name until it is dropped.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]

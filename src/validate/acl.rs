@@ -107,7 +107,7 @@ impl<'a> Cap<'a> {
 
     fn check(&self, rule: &str, unlimited: &mut Unlimited) -> Result<(), RuleFault> {
         let lower = rule.to_ascii_lowercase();
-        let is_number = |text: &str| !text.starts_with('+') && text.parse::<u16>().is_ok();
+        let is_number = |text: &str| text.parse::<u16>().is_ok_and(|it| it.to_string() == text);
         match lower.as_str() {
             "allcommands" | "nocommands" | "alldbs" | "resetdbs" => {}
             "allkeys" => self.check_pattern("~*", unlimited)?,

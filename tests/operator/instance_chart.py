@@ -39,6 +39,11 @@ class Helm3(unittest.TestCase):
             self.assertEqual(made["shop"]["metadata"]["annotations"], {"a": text})
             self.assertEqual(made["shop-1"]["spec"], {"cluster": "shop", "username": "1", "rules": text})
 
+    def test_a_kept_cluster_keeps_its_users(self) -> None:
+        keep, spec = {"helm.sh/resource-policy": "keep"}, {"auth": {"redisUsers": {"enabled": True}}}
+        made = self.render({"annotations": keep | {"a": "b"}, "spec": spec, "users": {"u": {"rules": "+get"}}})
+        self.assertEqual(made["shop-u"]["metadata"]["annotations"], keep)
+
     def test_a_mistake_is_named(self) -> None:
         for values, error in {
             "architecture: standalone": "architecture",

@@ -13,6 +13,7 @@ apiVersion: holdfast.dev/v1alpha1
 kind: RedisCluster
 metadata: {{- merge (pick $values "annotations") $metadata | toYaml | nindent 2 }}
 spec: {{- toYaml $values.spec | nindent 2 }}
+{{- with pick ($values.annotations | default dict) "helm.sh/resource-policy" }}{{ $_ := set $metadata "annotations" . }}{{ end }}
 {{- range $user, $spec := $values.users }}
 {{- if not (dig "auth" "redisUsers" "enabled" false $values.spec) }}
 {{- fail "`users` needs the cluster's consent: set spec.auth.redisUsers.enabled to true" }}

@@ -39,7 +39,10 @@ pub(crate) enum Cause {
     SecretConflict,
     #[error(transparent)]
     Rules(RuleFault),
-    #[error("spec.rules: a node of version {0} rejects them; change them, or update its image")]
+    #[error(
+        "spec.rules: a node of version {0} rejects them or the cluster's deniedCommands; \
+         change those, or update its image"
+    )]
     Rejected(String),
     #[error("spec.rotation.{0}: {1}")]
     InvalidSchedule(&'static str, &'static str),
@@ -93,7 +96,7 @@ pub(super) fn served(
     let unchanged = old.conditions.first().filter(|it| it.status == is_ready);
     let now = Time(Timestamp::from_second(now_ms / 1000).unwrap_or_default());
     let current = account.current.as_ref();
-    let status = RedisUserStatus {
+    let mut status = RedisUserStatus {
         observed_generation: user.metadata.generation.unwrap_or_default(),
         conditions: vec![Condition {
             type_: "Ready".to_owned(),
@@ -109,6 +112,10 @@ pub(super) fn served(
         password_version: current.map(|one| one.version).or(old.password_version),
         rotation_request: current.map(|one| one.request).or(old.rotation_request),
     };
+    if matches!(cause, Cause::Cluster(_)) && current.is_none() {
+        // What the user was given stays in force.
+        (status.binding, status.rules) = (old.binding.clone(), old.rules.clone());
+    }
     let (name, uid) = (user.name_any(), user.id().to_owned());
     (status != old).then_some(UserStep::Status { name, uid, status })
 }

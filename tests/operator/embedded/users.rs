@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdfast::local::api::Api;
 use holdfast_api_store::patch::Patch;
-use holdfast_api_store::{Context, DeleteOptions, Target, TypeId};
+use holdfast_api_store::{Context, DeleteOptions, Propagation, Target, TypeId};
 use holdfast_testkit::Connection;
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
@@ -50,6 +50,18 @@ fn log_in(api: &Api, auth: &str) -> Vec<(String, Connection)> {
     replies.collect()
 }
 
+/// As a restore does. The new object must take over the Secret with its password.
+async fn recreate_user(api: &Api) {
+    let (user, before) = (target("redisusers", "app"), auth(api));
+    let how = DeleteOptions { propagation: Propagation::Orphan, ..DeleteOptions::default() };
+    api.write(|store, now| store.delete(&user, &how, &Context::new(now, "test"))).unwrap();
+    put_user(api, json!({}));
+    let reason =
+        || api.read(|it| it.get(&user)).unwrap()["status"]["conditions"][0]["reason"].clone();
+    until("a verdict", || reason() == "NodesAgree" || reason() == "SecretConflict").await;
+    assert_eq!((reason(), auth(api)), (json!("NodesAgree"), before));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn no_login_is_refused_until_the_user_is_deleted() {
     let home = tempfile::tempdir().unwrap();
@@ -92,6 +104,7 @@ async fn no_login_is_refused_until_the_user_is_deleted() {
     put_user(api, json!({"request": 2, "overlapSeconds": 0}));
     until("the Secret is back", || has("NodesAgree", Some(3)) && accepting(&first) == 0).await;
 
+    recreate_user(api).await;
     let mut connections = log_in(api, &auth(api).unwrap());
     assert_eq!(connections.len(), 5);
     for (_, connection) in &mut connections {

@@ -48,7 +48,7 @@ fn rules_inside_the_cap_work_and_an_error_repeats_no_password() {
     for request in ["set a:1 v", "get r:1", "publish a:1 m", "cluster slots", "info", "role"] {
         assert!(allows(&user, request), "{request}");
     }
-    for rules in [">secret", "(>secret)", "+@admin", "+flushall", &"(+get) ".repeat(20)] {
+    for rules in [">secret", "(>secret)", "+@admin", "+flushall", "db=01", &"(+get) ".repeat(20)] {
         assert!(!cap.grant(rules).unwrap_err().to_string().contains("secret"));
     }
 }

@@ -126,6 +126,7 @@ fn each_refusal_has_its_reason_and_the_cluster_stays_ready() {
     assert_eq!(put(world, "last", json!({})), "TooManyUsers -");
     world.spec["paused"] = json!(true);
     assert_eq!(put(world, "c", json!({})), "ClusterUnavailable c1");
+    assert!(world.users.objects["c"].status.as_ref().unwrap().binding.is_some());
     assert_eq!(world.user_state("a"), "NodesAgree a1");
 }
 
