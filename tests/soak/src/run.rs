@@ -102,6 +102,11 @@ impl Run<'_> {
             state.change(self.cluster, primaries)?;
             log(format!("episode {number}: {:?}", Guarantee::of(episode)));
             let losses = self.losses_found();
+            // A standby's agent is a client.
+            if number % 2 == 1 && self.standby.is_none() {
+                let is_quiet = resources::await_quiet_nodes(self.cluster)?;
+                self.count("episodes that begin with quiet nodes", is_quiet.into());
+            }
             users::rotate(self.cluster, number + 1);
             self.episode(episode)?;
             self.check_at_rest(episode.last_spec())?;

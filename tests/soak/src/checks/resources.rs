@@ -7,6 +7,7 @@ use std::time::Duration;
 use holdfast_testkit::field;
 
 use super::{Check, Verdict, status};
+use crate::client::Connection;
 use crate::cluster::{Cluster, Pod, items, text};
 use crate::network::CUT_CONNECTIONS;
 use crate::standby;
@@ -86,6 +87,24 @@ pub(crate) fn check_bounds(cluster: &Cluster<'_>) -> Verdict {
     let names = items(&claims["items"]).iter().map(|it| text(&it["metadata"]["name"]));
     let claims = names.filter(|name| !name.contains(standby::NAME)).count();
     at_most("the cluster", "claims", claims, pods.iter().filter(|it| it.has_data()).count())
+}
+
+/// Without clients, every data node becomes quiet, whatever has happened to the cluster before.
+/// Returns false if the spec keeps them active.
+pub(crate) fn await_quiet_nodes(cluster: &Cluster<'_>) -> Verdict<bool> {
+    let spec = cluster.object()["spec"].take();
+    if spec["backup"].is_object() || spec["sentinel"]["enabled"] == true {
+        return Ok(false);
+    }
+    for pod in cluster.refresh().iter().filter(|pod| pod.has_data()) {
+        super::eventually(|| {
+            let info =
+                Connection::direct(cluster.platform, &pod.ip).map(|mut it| it.text("INFO server"));
+            let is_quiet = info.is_some_and(|info| info.contains("holdfast_quiet:1"));
+            Check::Growth.require(is_quiet, || format!("{} does not become quiet", pod.name))
+        })?;
+    }
+    Ok(true)
 }
 
 /// Without clients, a period passes in which nothing writes to the API or adds to the store.
