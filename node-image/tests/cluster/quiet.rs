@@ -2,17 +2,19 @@
 
 use std::time::{Duration, Instant};
 
-use holdfast_testkit::eventually;
+use holdfast_testkit::{Connection, eventually};
 
 use super::arbiters::add_arbiters;
 use super::nodes::{Cluster, Server};
 
-fn is_quiet(node: &Server) -> bool {
-    node.ask("INFO server").contains("holdfast_quiet:1")
+fn is_quiet(client: &mut Connection) -> bool {
+    client.text("INFO server").contains("holdfast_quiet:1")
 }
 
+/// A new connection for each question would keep the nodes active.
 fn until_quiet(cluster: &Cluster) {
-    eventually("the cluster is quiet", || cluster.nodes.iter().all(is_quiet));
+    let mut clients: Vec<_> = cluster.nodes.iter().map(Server::open).collect();
+    eventually("the cluster is quiet", || clients.iter_mut().all(is_quiet));
 }
 
 /// How often the threads of a process have gone to sleep.
@@ -46,7 +48,7 @@ fn a_quiet_durable_shard_sleeps_keeps_its_copies_and_serves_at_once() {
     client.write(b"GET old\r\nSET key after\r\n").unwrap();
     client.socket().shutdown(std::net::Shutdown::Write).unwrap();
     assert_eq!([client.read().unwrap(), client.read().unwrap()], ["1", "OK"]);
-    assert!(!is_quiet(primary));
+    assert!(!is_quiet(&mut primary.open()));
 }
 
 #[test]
