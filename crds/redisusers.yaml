@@ -43,8 +43,8 @@ spec:
                 properties:
                   overlapSeconds:
                     description: |-
-                      Seconds for which a password stays valid after the next one has reached the Secret. Set it
-                      to 0 to revoke a leaked password. Defaults to 3600.
+                      Seconds for which a password stays valid after the next one has reached the Secret.
+                      Defaults to 3600.
                     format: int32
                     maximum: 2592000.0
                     minimum: 0.0

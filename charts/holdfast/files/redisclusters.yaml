@@ -931,7 +931,7 @@ spec:
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   dynamic-hz:
-                    description: 'Ignored: background work is spread over event loop iterations.'
+                    description: 'Let a node without work become idle: it then ticks once a second, and renews its write lease on demand.'
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   enable-debug-command:
