@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn a_mistake_gets_its_remedy() {
         let error = |text| parse(text, "UTC").err().unwrap().1;
-        assert!(error("CRON_TZ=Europe/Berlin 0 3 * * *").contains("spec.backup.timeZone"));
+        assert!(error("CRON_TZ=Europe/Berlin 0 3 * * *").contains("set timeZone"));
         assert!(error("@every 5s").contains("whole minutes"));
         for text in ["", "0 0 30 2 *", "0 0/0 * * *", "0 0 0/6 * * *", "@reboot", "é/é * * * *"] {
             assert!(error(text).contains("five fields"), "{text}");
