@@ -40,13 +40,13 @@ impl IdleHosts {
 /// Runs the stage on a healthy cluster with leases. The caller must let it recover afterwards.
 pub(crate) fn without_clients(world: &mut World) -> Result<(), String> {
     // No operator cleans up after the earlier stages.
-    let is_retired = |line: &str| {
-        world.hosts.iter().any(|host| host.is_retired && line.starts_with(&host.id.to_string()))
-    };
-    let needs_repair = nodes(world).any(|(host, node)| {
+    let ids: Vec<_> = nodes(world).map(|(_, node)| node.id().to_string()).collect();
+    let needs_repair = nodes(world).any(|(_, node)| {
+        let state = node.state();
+        let arbiters = state.voting.iter().flat_map(|voting| &voting.arbiters);
         node.routing().lame
             || node.routing().transit != Transit::default()
-            || world.hosts[host].durable.iter().flat_map(|text| text.lines()).any(is_retired)
+            || arbiters.chain(&state.peers).any(|peer| !ids.contains(&peer.node_id))
     });
     if needs_repair || world.config.silence_ms == 0 || world.config.large_shards == 1 {
         return Ok(());
