@@ -68,7 +68,7 @@ pub struct Ticket(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
-/// Replication state from the data side. Reported at least every 100 ms, immediately when the link
+/// Replication state from the data side. Sent every 100 ms unless idle, immediately when the link
 /// to the primary goes up or down or a replica gets in sync, and when
 /// [`crate::Ready::watch_offset`] is reached.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -14,7 +14,7 @@
 //! - **A node never sleeps on an open question.** It counts silence as usual from each probe, so a
 //!   silent failure is noticed at most one round later.
 //! - **A packet starts a round that is nearly due.** So the rounds merge, and share wake-ups.
-//! - Heartbeats go only to the own shard, apart from the random ones.
+//! - Heartbeats go only to the own shard and to primaries without slots, apart from random ones.
 
 use crate::event::Millis;
 use crate::node::Node;

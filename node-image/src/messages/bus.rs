@@ -60,7 +60,7 @@ pub enum ToBus {
         /// The key counts.
         facts: CommandFacts,
     },
-    /// The replication status. Sent at least every 100 ms, and immediately when a field of
+    /// The replication status. Sent every 100 ms unless idle, and immediately when a field of
     /// [`ReplicationFacts`] changes.
     Replication(ReplicationFacts),
     /// The command thread has paused writes, as [`FromBus::Pause`] requested.

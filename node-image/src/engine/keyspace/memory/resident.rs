@@ -202,7 +202,7 @@ pub(crate) fn on_turn(core: &mut Core) {
     relief::on_turn(core);
 }
 
-/// Ten times a second.
+/// Ten times a second, and every ten seconds on an idle node.
 pub(crate) fn cron(core: &mut Core) {
     let state = &mut core.memory.resident;
     if core.now_ms >= state.next_limit_ms {
