@@ -190,6 +190,37 @@ fn a_user_needs_all_keys_of_every_prefix_of_an_index() {
 }
 
 #[test]
+fn changing_a_definition_needs_write_access_to_its_keys() {
+    let node = Node::start(&[]);
+    let (mut admin, mut user) = (node.client(), node.client());
+    run(&mut admin, &[("ACL SETUSER u on nopass +@all", "OK")]);
+    run(&mut user, &[("AUTH u any", "OK")]);
+    let mut allowed = Vec::new();
+    for (line, keys) in [
+        ("FT.CREATE i PREFIX 1 doc: SCHEMA n NUMERIC", "~doc:*"),
+        ("FT.ALTER i SCHEMA ADD t TEXT", "~doc:*"),
+        ("_FT._ALTERIFNX i SCHEMA ADD u TEXT", "~doc:*"),
+        ("FT.SYNUPDATE i group a b", "~doc:*"),
+        ("FT.ALIASADD alias i", "~doc:*"),
+        ("FT.ALIASUPDATE other i", "~doc:*"),
+        ("EVAL return(redis.call('FT.ALIASDEL','other')) 0", "~doc:*"),
+        ("FT.CREATE alias PREFIX 1 own: SCHEMA n NUMERIC", "~doc:*"),
+        ("FT.DICTADD terms a", "~*"),
+        ("FT.DICTDEL terms a", "(+ft.dictdel ~*)"),
+        ("FT.DROPINDEX i", "~doc:*"),
+    ] {
+        run(&mut admin, &[("ACL SETUSER u resetkeys %R~* ~own:*", "OK")]);
+        if user.ask(line).contains("NOPERM") {
+            run(&mut admin, &[(&format!("ACL SETUSER u {keys}"), "OK")]);
+            run(&mut user, &[(line, if line.contains("DICT") { "1" } else { "OK" })]);
+        } else {
+            allowed.push(line);
+        }
+    }
+    assert_eq!(allowed, [""; 0]);
+}
+
+#[test]
 fn rules_for_search_commands_and_their_category_apply() {
     let node = Node::start(&[]);
     let (mut admin, mut user) = (node.client(), node.client());

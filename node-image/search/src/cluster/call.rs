@@ -133,7 +133,8 @@ impl Call {
     /// What the command does, by the catalog as it is known so far.
     pub(super) fn plan(&self) -> Result<Action, Error> {
         let planned = self.command.plan(&self.catalog)?;
-        let writes = matches!(planned.action, Action::Change { deletes: Some(_), .. });
+        // Redis asks only for read access, which lets a reader break everybody's queries.
+        let writes = matches!(planned.action, Action::Change { .. });
         match planned.prefixes.iter().find(|prefix| !(self.may_access)(prefix, writes)) {
             None => Ok(planned.action),
             Some(prefix) => Err(Error::text(format!(

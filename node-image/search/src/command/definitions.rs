@@ -41,6 +41,10 @@ pub(super) fn create(request: &mut Request<'_>, mode: Mode) -> Result<Action, Er
     let arguments = request.args.take_rest();
     let definition = define(request, Kind::INDEX, name, arguments)?;
     request.prefixes = Schema::parse(arguments)?.prefixes;
+    // The new index takes the queries of an alias with its name.
+    if let Some((_, hidden)) = request.resolve(name) {
+        request.concern(hidden);
+    }
     // A change on another shard may have crossed the removal of an earlier index of this name.
     let mut edits = remove_dependents(request, name);
     edits.push(definition);
@@ -162,6 +166,8 @@ pub(super) fn edit_dictionary(request: &mut Request<'_>, adds: bool) -> Result<A
     if count == 0 {
         return Ok(request.reply(&reply));
     }
+    // A dictionary serves every index of its database.
+    request.prefixes.push(Vec::new());
     let edit = define(request, Kind::DICTIONARY, name, &Vec::from_iter(terms))?;
     Ok(change(request, vec![edit], &reply))
 }
