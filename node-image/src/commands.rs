@@ -38,6 +38,7 @@ pub mod generic;
 pub mod geo;
 pub mod hash;
 pub mod holdfast;
+mod hotkeys;
 pub mod hyperloglog;
 pub mod info;
 pub mod latency;

@@ -36,6 +36,7 @@ use crate::engine::core::Core;
 use crate::engine::dispatch::{self, write_lease};
 use crate::engine::keyspace::{defrag, eviction};
 use crate::engine::persistence::{self, disk_events, snapshot};
+use crate::engine::stats::hot_keys;
 use crate::engine::stats::latency::Stopwatch;
 use crate::engine::{
     cluster, durability, gateway, idle, migration, replication, search, shutdown, time_budget,
@@ -160,6 +161,7 @@ impl EventLoop {
         core.begin_turn(unix_ms() as i64);
         self.read_mailbox(core, first);
         cluster::deliver_published(core);
+        hot_keys::on_turn(core);
         write_lease::on_turn(core);
         watch.passed("mailbox");
         if has_polled {
@@ -208,7 +210,7 @@ impl EventLoop {
             if snapshot::waits_for_time(core) { now_ms + time_budget::RETRY_MS } else { i64::MAX };
         let due_ms = due_ms.min(retry_ms);
         let left = u64::try_from(due_ms.saturating_sub(now_ms)).unwrap_or(0);
-        let left = left.min(gateway::link::wait_ms(core));
+        let left = left.min(gateway::link::wait_ms(core)).min(core.hot_keys.wait_ms());
         Duration::from_millis(left.min(wait_ms.unwrap_or(u64::MAX)).min(1000))
     }
 

@@ -18,6 +18,17 @@ pub(crate) fn system_bytes() -> u64 {
     *BYTES
 }
 
+/// User and system CPU time of the process and of its children, in seconds. The kernel counts them
+/// in ticks of 10 ms.
+pub(crate) fn processor_times(file: &str) -> [f64; 4] {
+    let stat = read(file);
+    let behind_name = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
+    let ticks = behind_name.split_whitespace().skip(11).filter_map(|arg| arg.parse::<f64>().ok());
+    let mut seconds = [0.0; 4];
+    seconds.iter_mut().zip(ticks).for_each(|(seconds, ticks)| *seconds = ticks / 100.0);
+    seconds
+}
+
 /// The text of a file, or nothing. These files report a size of 0, so `fs::read_to_string` would
 /// read them in many small steps.
 pub(crate) fn read(file: &str) -> String {

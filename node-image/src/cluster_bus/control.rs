@@ -13,6 +13,7 @@ pub mod request;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use holdfast_wire::resp::request::{Limits, Parser, ProtocolError, Step};
 use holdfast_wire::resp::{Protocol, ReplyBuf};
@@ -23,6 +24,7 @@ use crate::config::file::read_secret;
 use crate::config::secrets::gateway_secret;
 use crate::messages::WriteReply;
 use crate::messages::reply::CommandError;
+use crate::messages::shared::top;
 use crate::net::buffered::{ReadStatus, Stream};
 use request::{ControlCommand, ControlRequest};
 
@@ -43,6 +45,9 @@ const UNKNOWN_PEER_TIMEOUT_MS: u64 = 10_000;
 
 /// Maximum input bytes buffered while a command runs.
 const INBOX_BYTES_MAX: usize = 4 * ARGUMENT_BYTES_MAX;
+
+/// Concurrent requests of `HOLDFAST TOP`. Each takes memory, and time in every command.
+const SAMPLES_MAX: usize = 4;
 
 /// First poll token of control connections, above those of links.
 const FIRST_TOKEN: usize = 1 << 48;
@@ -67,6 +72,8 @@ struct Connection {
 pub(crate) struct ControlConnections {
     connections: BTreeMap<u64, Connection>,
     by_token: HashMap<Token, u64>,
+    /// The connections that wait in `HOLDFAST TOP`.
+    samples: Vec<(u64, Arc<top::Request>)>,
     next: u64,
     password_file: PathBuf,
     password: String,
@@ -88,6 +95,7 @@ impl ControlConnections {
         Ok(Self {
             connections,
             by_token,
+            samples: Vec::new(),
             next: 0,
             password_file,
             password,
@@ -156,10 +164,29 @@ impl ControlConnections {
     }
 
     fn close(&mut self, number: u64) {
+        self.samples.retain(|(owner, _)| *owner != number);
         // Dropping the socket takes it out of the poll.
         if let Some(connection) = self.connections.remove(&number) {
             self.by_token.remove(&connection.token);
         }
+    }
+
+    /// Keeps a request alive until it has its report or the connection closes.
+    pub(super) fn add_sample(
+        &mut self,
+        number: u64,
+        request: &Arc<top::Request>,
+    ) -> Result<(), CommandError> {
+        if self.samples.len() >= SAMPLES_MAX {
+            let text = format!("ERR {SAMPLES_MAX} other samples are running; try again later");
+            return Err(CommandError::text(text));
+        }
+        self.samples.push((number, Arc::clone(request)));
+        Ok(())
+    }
+
+    pub(super) fn take_finished_sample(&mut self) -> Option<(u64, Arc<top::Request>)> {
+        self.samples.extract_if(.., |(_, request)| request.report.get().is_some()).next()
     }
 
     /// Closes connections that did not authenticate in time.

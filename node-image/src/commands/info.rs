@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::base::clock;
-use crate::base::proc_file;
+use crate::base::proc_file::processor_times;
 use crate::config::Name;
 use crate::engine::clients::pause::Pauses;
 use crate::engine::core::Core;
@@ -43,6 +43,7 @@ const SECTIONS: &[Section] = &[
     ("Stats", |core, out| stats::write(core, out)),
     ("Replication", |core, out| replication::append_info(core, out)),
     ("CPU", |_, out| cpu(out)),
+    ("Hotkeys", |core, out| core.hot_keys.append_info(out)),
     ("Modules", |_, out| modules(out)),
     ("Search", search::append_info),
     ("Commandstats", |core, out| stats::commands(core, out)),
@@ -51,7 +52,7 @@ const SECTIONS: &[Section] = &[
     ("Cluster", |core, out| cluster(core, out)),
     ("Keyspace", |core, out| keyspace(core, out)),
 ];
-const NOT_BY_DEFAULT: [&str; 3] = ["Search", "Commandstats", "Latencystats"];
+const NOT_BY_DEFAULT: [&str; 4] = ["Hotkeys", "Search", "Commandstats", "Latencystats"];
 
 fn info(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let asked = args.get(1..).unwrap_or_default();
@@ -174,17 +175,6 @@ pub(super) fn human(bytes: u64) -> String {
         value /= 1024.0;
     }
     String::new()
-}
-
-/// User and system CPU time of the process and of its children, in seconds. The kernel counts them
-/// in ticks of 10 ms.
-fn processor_times(file: &str) -> [f64; 4] {
-    let stat = proc_file::read(file);
-    let behind_name = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
-    let ticks = behind_name.split_whitespace().skip(11).filter_map(|arg| arg.parse::<f64>().ok());
-    let mut seconds = [0.0; 4];
-    seconds.iter_mut().zip(ticks).for_each(|(seconds, ticks)| *seconds = ticks / 100.0);
-    seconds
 }
 
 fn cpu(out: &mut String) {

@@ -24,6 +24,7 @@ const FAMILIES: &[&[Command]] = &[
     super::geo::COMMANDS,
     super::hash::COMMANDS,
     super::holdfast::COMMANDS,
+    super::hotkeys::COMMANDS,
     super::hyperloglog::COMMANDS,
     super::info::COMMANDS,
     super::latency::COMMANDS,

@@ -187,7 +187,7 @@ fn end_all_of(core: &mut Core, ends: impl Fn(&User) -> bool) {
 /// Closes connections. The one whose request is running gets its reply first.
 fn end(core: &mut Core, clients: &[ClientId]) {
     for id in clients {
-        if core.executing == Some(*id) {
+        if core.executing.id == Some(*id) {
             core.close_after_reply(*id);
         } else {
             core.close(*id);

@@ -47,6 +47,7 @@ use crate::engine::runtime_catalog::RuntimeCatalog;
 use crate::engine::scripting::{self, functions};
 use crate::engine::stats::command_log::CommandLog;
 use crate::engine::stats::command_stats::CommandStats;
+use crate::engine::stats::hot_keys::{self, HotKeys};
 use crate::engine::stats::latency::Latency;
 use crate::engine::stats::slot_stats::SlotStats;
 use crate::engine::{
@@ -137,6 +138,7 @@ pub struct Core {
     pub command_log: CommandLog,
     /// Usage statistics per slot.
     pub slot_stats: SlotStats,
+    pub(crate) hot_keys: HotKeys,
     /// The state of reloading the configuration file, if it is watched (owner: config_reload).
     pub followed: config_reload::ConfigReload,
     /// The memory limit and the state of eviction (owner: memory, eviction).
@@ -160,8 +162,7 @@ pub struct Core {
     pub(super) current_slot: Option<Slot>,
     pub(super) effects_unread: bool,
     pub(super) read_ahead: request::Ahead,
-    pub(super) executing: Option<ClientId>,
-    pub(super) pushed_to_executing: Vec<u8>,
+    pub(super) executing: Executing,
     pub(super) to_flush: Vec<ClientId>,
     /// The state of the write lease, including withheld replies (owner: write_lease).
     pub(super) lease: write_lease::LeaseState,
@@ -178,6 +179,13 @@ pub struct Core {
     /// The pseudo-client that runs the commands of the file being loaded.
     pub loader_client: ClientId,
     answers: answers::Answers,
+}
+
+/// The client whose command is running, and the pushes that will follow its reply.
+#[derive(Default)]
+pub(super) struct Executing {
+    pub(super) id: Option<ClientId>,
+    pub(super) pushed: Vec<u8>,
 }
 
 /// The inputs for building a core. It creates the rest of its state itself.
@@ -248,6 +256,7 @@ impl Core {
             latency: Latency::default(),
             command_log: CommandLog::default(),
             slot_stats: SlotStats::default(),
+            hot_keys: HotKeys::default(),
             memory: memory::Memory::default(),
             observed: CommandStats::new(commands),
             oom_score: oom_score::OomScore::default(),
@@ -260,8 +269,7 @@ impl Core {
             current_slot: None,
             effects_unread: false,
             read_ahead: request::Ahead::default(),
-            executing: None,
-            pushed_to_executing: Vec::new(),
+            executing: Executing::default(),
             to_flush: Vec::new(),
             lease: write_lease::LeaseState::default(),
             idle: Idle::default(),
@@ -323,6 +331,7 @@ impl Core {
         self.command_log.configure(&self.config);
         self.slot_stats
             .configure(self.is_cluster() && self.config.yes(Name::ClusterSlotStatsEnabled));
+        hot_keys::refresh(self);
         self.memory.configure(&self.config);
         self.measure_memory();
         self.count_clients();
@@ -380,7 +389,7 @@ impl Core {
 
     /// See [`crate::engine::dispatch::context::Ctx::touched`].
     pub fn touched(&mut self, db: usize, key: &[u8]) {
-        self.invalidate(key, self.executing);
+        self.invalidate(key, self.executing.id);
         self.watched.touched(db, key, &mut self.clients);
         self.touched_inside(db, key);
     }

@@ -162,11 +162,11 @@ fn admit_and_run(core: &mut Core, id: ClientId, args: &[&[u8]], reply: &mut Repl
             ran = Some(command);
             core.current_slot = slot;
             // Pushes caused by eviction go before the reply.
-            reply.raw(&std::mem::take(&mut core.pushed_to_executing));
+            reply.raw(&std::mem::take(&mut core.executing.pushed));
             run_and_finish(core, id, command, args, reply);
         }
         checks::Admitted::Queue { command, flags } => {
-            reply.raw(&std::mem::take(&mut core.pushed_to_executing));
+            reply.raw(&std::mem::take(&mut core.executing.pushed));
             queue(core, id, command, flags, args);
             reply.simple("QUEUED");
         }
@@ -414,7 +414,7 @@ fn settle(
         }
     };
     let reply_bytes = reply.len().saturating_sub(reply_before);
-    accounting::note(core, call, args, took, reply_bytes);
+    accounting::note(core, call, args, took, reply_bytes, waits);
     traffic::on_ran(core, call, args);
     if core.latency.is_slow(took) && !waits && !command.flags.has(Flags::SKIP_SLOWLOG) {
         let (address, name) = match core.clients.get(id) {

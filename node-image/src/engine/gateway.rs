@@ -126,7 +126,7 @@ impl Core {
 
     /// Whether the running request comes through a gateway, which appears as one plain primary.
     pub(crate) fn answers_stream(&self) -> bool {
-        self.executing.is_some_and(|id| self.is_stream(id))
+        self.executing.id.is_some_and(|id| self.is_stream(id))
     }
 }
 

@@ -3,5 +3,6 @@
 
 pub mod command_log;
 pub mod command_stats;
+pub(crate) mod hot_keys;
 pub mod latency;
 pub mod slot_stats;

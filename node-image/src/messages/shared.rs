@@ -11,6 +11,7 @@ pub(crate) mod resharding;
 pub(crate) mod runtime_catalog;
 pub(crate) mod search;
 pub(crate) mod sentinel;
+pub(crate) mod top;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU8;
@@ -72,6 +73,7 @@ pub struct Shared {
     pub(crate) highest_database: Gauge,
     /// The reply of `HOLDFAST TRAFFIC`.
     pub(crate) traffic: ArcSwap<traffic::Report>,
+    pub(crate) top: top::Requests,
     boot: AtomicU8,
 }
 
@@ -108,6 +110,7 @@ impl Shared {
             standby: ArcSwap::default(),
             highest_database: Gauge::default(),
             traffic: ArcSwap::default(),
+            top: top::Requests::default(),
             boot: AtomicU8::new(0),
         }
     }

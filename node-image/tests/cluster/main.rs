@@ -20,6 +20,7 @@ mod formation;
 mod functions;
 mod gateway;
 mod gateway_links;
+mod hot_keys;
 mod ipv6;
 mod leases;
 mod migration;

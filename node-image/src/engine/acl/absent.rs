@@ -12,10 +12,6 @@ pub const COMMANDS: &[(&str, &str)] = &[
         "cluster|migration cluster|syncslots trimslots",
         "Use `CLUSTER MIGRATESLOTS` between Holdfast nodes.",
     ),
-    (
-        "hotkeys hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop",
-        "Use `CLUSTER SLOT-STATS` or `redis-cli --hotkeys`.",
-    ),
     ("client|import-source", "There is no import mode; use `REPLICAOF`."),
 ];
 

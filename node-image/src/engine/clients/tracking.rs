@@ -236,7 +236,7 @@ impl Core {
             let Some(tracking) = self.clients.get(id).and_then(|c| c.tracking.as_deref()) else {
                 continue;
             };
-            let is_own = tracking.no_loop && self.executing == Some(id);
+            let is_own = tracking.no_loop && self.executing.id == Some(id);
             if !tracking.broadcast && !is_own {
                 self.send_invalidation(id, Some(&[key]));
             }

@@ -8,7 +8,7 @@ impl Core {
     /// Queues bytes for a client, after its pending output. A client that is executing a command
     /// gets them after that command's reply.
     pub fn push(&mut self, id: ClientId, bytes: &[u8]) {
-        if self.executing == Some(id) {
+        if self.executing.id == Some(id) {
             return self.push_to_executing(id, bytes);
         }
         let after = self.reply_after();
@@ -25,11 +25,11 @@ impl Core {
         if self.clients.get(id).is_some_and(|client| client.close_now) {
             return;
         }
-        let len = self.pushed_to_executing.len() + bytes.len();
-        if len > self.pushed_to_executing.capacity() && !account::has_room_for(2 * len) {
+        let len = self.executing.pushed.len() + bytes.len();
+        if len > self.executing.pushed.capacity() && !account::has_room_for(2 * len) {
             return self.cut_for_output(id, len);
         }
-        self.pushed_to_executing.extend_from_slice(bytes);
+        self.executing.pushed.extend_from_slice(bytes);
     }
 
     /// Schedules the client's output to be written.

@@ -113,11 +113,11 @@ impl Core {
     /// set aside.
     pub(crate) fn beside_command(&mut self, serve: impl FnOnce(&mut Self)) {
         let (unit, slot) = (take(&mut self.unit), self.current_slot.take());
-        let (executing, pushed) = (self.executing.take(), take(&mut self.pushed_to_executing));
+        let executing = take(&mut self.executing);
         let now_ms = self.now_ms;
         serve(self);
         (self.unit, self.current_slot, self.now_ms) = (unit, slot, now_ms);
-        (self.executing, self.pushed_to_executing) = (executing, pushed);
+        self.executing = executing;
     }
 
     /// Runs `answer` in the middle of a turn, and takes the clients that can be flushed at once.

@@ -1,4 +1,4 @@
-//! Records what a command cost, for the logs of large commands and the slot statistics.
+//! Records what a command cost, for the logs of large commands, slot statistics and hot keys.
 
 use std::time::Duration;
 
@@ -7,6 +7,7 @@ use super::context::Origin;
 use super::spec::Flags;
 use crate::engine::core::Core;
 use crate::engine::stats::command_log::{Large, request_bytes};
+use crate::engine::stats::hot_keys::{self, Cost};
 use crate::engine::stats::latency;
 use crate::engine::stats::slot_stats::Counters;
 
@@ -21,6 +22,7 @@ pub(super) fn note(
     args: &[&[u8]],
     took: Duration,
     reply_bytes: usize,
+    waits: bool,
 ) {
     if call.origin != Origin::Client || core.scripts.running.is_some() {
         return;
@@ -36,6 +38,13 @@ pub(super) fn note(
     }
     if !call.in_exec && core.command_log.wants(Large::Reply, reply_bytes) {
         add(core, call, args, Large::Reply, reply_bytes);
+    }
+    if !core.hot_keys.wants_costs() {
+        return;
+    }
+    if core.hot_keys.is_on() && !waits {
+        let bytes = (request_bytes(args) + reply_bytes) as u64;
+        hot_keys::note(core, call, args, Cost { cpu_ns: took.as_nanos() as u64, bytes });
     }
     if core.slot_stats.is_on()
         && let Some(slot) = core.current_slot

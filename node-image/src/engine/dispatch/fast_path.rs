@@ -211,8 +211,8 @@ impl PlainRequest<'_> {
     #[inline]
     pub(super) fn make_room(&mut self, core: &mut Core) -> bool {
         let is_short = eviction::is_short(core);
-        if !core.pushed_to_executing.is_empty() {
-            self.reply.raw(&std::mem::take(&mut core.pushed_to_executing));
+        if !core.executing.pushed.is_empty() {
+            self.reply.raw(&std::mem::take(&mut core.executing.pushed));
         }
         !is_short || !exhaustion::needs_memory(core, self.db, self.command, self.args)
     }
@@ -262,7 +262,7 @@ fn needs_no_extras(core: &Core, client: &Client) -> bool {
         && client.tracking.is_none()
         && !client.asking
         && client.reply_mode == ReplyMode::On
-        && core.executing == Some(client.id)
+        && core.executing.id == Some(client.id)
         && core.monitors.is_empty()
         && !core.config.renamed.concerns_plain()
         && !core.tracking.is_too_large()

@@ -75,7 +75,7 @@ fn run_input(core: &mut Core, id: ClientId, new: &mut &[u8]) -> bool {
     client.running_bytes += new.len();
     client.input_peak = client.input_peak.max(new.len());
     let start = client.input_start;
-    core.executing = Some(id);
+    core.executing.id = Some(id);
     let reply = open_reply(core, id);
     let mut batch = Batch {
         id,
@@ -95,7 +95,7 @@ fn run_input(core: &mut Core, id: ClientId, new: &mut &[u8]) -> bool {
     ahead.clear();
     core.read_ahead = ahead;
     close_reply(core, id, reply);
-    core.executing = None;
+    core.executing.id = None;
     if let Some(client) = core.clients.get_mut(id) {
         client.put_back(input, at, parser);
         prefetch::compact(&mut client.input, &mut client.input_start);
@@ -142,7 +142,7 @@ impl Batch<'_> {
                         ran
                     } else {
                         self.at = end;
-                        if passed == Passed::Yes && core.pushed_to_executing.is_empty() {
+                        if passed == Passed::Yes && core.executing.pushed.is_empty() {
                             continue;
                         }
                         Ran::Yes
@@ -153,8 +153,8 @@ impl Batch<'_> {
                     None => return false,
                 },
             };
-            if !core.pushed_to_executing.is_empty() {
-                self.reply.raw(&std::mem::take(&mut core.pushed_to_executing));
+            if !core.executing.pushed.is_empty() {
+                self.reply.raw(&std::mem::take(&mut core.executing.pushed));
             }
             if !self.may_go_on(core, ran) {
                 return false;

@@ -230,9 +230,9 @@ pub(super) fn serve_touched_within(core: &mut Core, id: ClientId, reply: &mut Re
         return false;
     }
     close_reply(core, id, std::mem::take(reply));
-    let executing = core.executing.take();
+    let executing = core.executing.id.take();
     serve_touched(core);
-    core.executing = executing;
+    core.executing.id = executing;
     *reply = open_reply(core, id);
     true
 }
@@ -258,11 +258,11 @@ fn run_again(core: &mut Core, id: ClientId) -> bool {
     let mut reply = open_reply(core, id);
     let mark = reply.mark();
     let call = Call { id, db, command, origin: Origin::Client, in_exec: false, woken: true };
-    let executing = core.executing.replace(id);
+    let executing = core.executing.id.replace(id);
     let outcome = run(core, call, &args, &mut reply);
-    core.executing = executing;
+    core.executing.id = executing;
     drop_unanswered(core, id, mark, &mut reply);
-    reply.raw(&std::mem::take(&mut core.pushed_to_executing));
+    reply.raw(&std::mem::take(&mut core.executing.pushed));
     core.end_unit();
     close_reply(core, id, reply);
     if let Outcome::Block(_) | Outcome::BlockAs(..) = outcome {

@@ -126,7 +126,7 @@ pub(crate) fn note_use(core: &mut Core, slot: Option<Slot>) {
 
 /// True while the running batch, and not one that interrupts a script, is tracked here.
 pub(crate) fn tracks(core: &Core, id: ClientId) -> bool {
-    core.durability.applies() && core.executing == Some(id) && core.scripts.running.is_none()
+    core.durability.applies() && core.executing.id == Some(id) && core.scripts.running.is_none()
 }
 
 /// The turn that the replies of the batch so far must wait for.

@@ -70,7 +70,7 @@ pub(crate) fn append_replicas<'a>(
 /// The port at which the running request's client can read from a replica. In standalone mode, its
 /// client port relays. Its ports are as far apart as this node's, as Sentinel assumes too.
 pub(crate) fn shown_port(core: &Core, replica: &feed::Replica) -> u16 {
-    let client = core.executing.and_then(|id| core.clients.get(id));
+    let client = core.executing.id.and_then(|id| core.clients.get(id));
     let own = read_port(&core.config, client.is_some_and(Client::is_secured));
     let is_member = replica.node_id.is_some() && core.config.int(Name::ReplicaAnnouncePort) == 0;
     if !core.standalone.is_on() || !is_member || own == 0 {

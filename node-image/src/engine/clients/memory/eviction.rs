@@ -51,7 +51,7 @@ impl Core {
             }
             sum -= bytes;
             // A publisher's request is freed, and its client checked, when it has run.
-            if self.executing != Some(id) {
+            if self.executing.id != Some(id) {
                 self.evict_client(id, bytes);
             }
         }

@@ -82,7 +82,7 @@ fn share_large_value(core: &mut Core, _: ClientId) {
 }
 
 fn fast_path(core: &mut Core, id: ClientId, args: &[&[u8]]) -> Passed {
-    core.executing = Some(id);
+    core.executing.id = Some(id);
     FastPath::new().pass(core, id, (args, args.concat().len()), &mut ReplyBuf::default())
 }
 

@@ -12,6 +12,7 @@ pub(crate) fn append_info(core: &Core, out: &mut String) {
     // Client libraries wait for `loading:0` before they send their first command.
     let is_refused = core
         .executing
+        .id
         .is_some_and(|id| core.config.yes(Name::HoldfastBootstrap) || is_unavailable_to(core, id));
     let _ = write!(
         out,
