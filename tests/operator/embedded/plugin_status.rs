@@ -1,7 +1,7 @@
-//! `kubectl holdfast status` shows the nodes' current figures, and marks those that are not.
+//! `kubectl holdfast status` and `top` show the nodes' current figures, and name the gaps.
 
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -24,6 +24,25 @@ fn status(kubeconfig: &Path, args: &[&str]) -> (String, String) {
 
 fn has_cell(output: &str, cell: &str) -> bool {
     output.split_whitespace().any(|found| found == cell)
+}
+
+/// `top` finds the one key that is written while it runs.
+fn check_top(kubeconfig: &Path, node: &mut redis::Connection, primary: &str) {
+    let mut write = || redis::cmd("SET").arg(b"\xff\n").arg("v".repeat(999)).exec(node).unwrap();
+    write();
+    let mut plugin = Command::new(env!("CARGO_BIN_EXE_kubectl-holdfast"));
+    plugin.env("KUBECONFIG", kubeconfig).args("top cache --duration 2 -o json".split(' '));
+    let mut plugin = plugin.stdout(Stdio::piped()).spawn().unwrap();
+    while plugin.try_wait().unwrap().is_none() {
+        write();
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    let top: Value = serde_json::from_slice(&plugin.wait_with_output().unwrap().stdout).unwrap();
+    for list in ["commands", "cpuNanoseconds", "networkBytes", "memoryBytes"] {
+        let first = &top[list][0];
+        assert!(first["key"] == r"\xff\n" && first["pods"] == json!([primary]), "{top}");
+    }
+    assert_eq!(top["notes"], json!([]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -64,6 +83,7 @@ async fn status_shows_current_figures_and_marks_stale_ones() {
     assert_eq!(object["status"]["shardStatus"][0]["keys"], 1234);
     let (out, _) = status(&["cache", "--cached"]);
     assert!(has_cell(&out, "0*") && out.contains("stored status, at least "), "{out}");
+    check_top(&kubernetes.kubeconfig, &mut node, primary);
 
     // A stopped process accepts connections and never answers.
     let info: redis::InfoDict = redis::cmd("INFO").arg("server").query(&mut node).unwrap();
