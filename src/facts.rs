@@ -10,6 +10,7 @@ mod indexing;
 mod irregular;
 mod placement;
 mod resources;
+mod roster;
 mod set_state;
 mod users;
 mod voters;
@@ -28,6 +29,7 @@ pub use indexing::IndexingHistory;
 pub use irregular::IrregularSlots;
 pub use placement::{Host, HostHealth, Placement, PlacementHistory};
 pub use resources::{Amounts, PodResources};
+pub use roster::Roster;
 pub use set_state::SetState;
 pub use users::{UserFacts, UserSecret};
 
@@ -36,6 +38,7 @@ pub(crate) use gateway::GatewayFact;
 pub(crate) use indexing::{BACKLOG_TOLERATED, building, describe_build};
 pub(crate) use irregular::misattributed;
 pub(crate) use placement::LostHost;
+pub(crate) use roster::Peers;
 pub(crate) use voters::{Domain, Voters};
 
 /// One observation of a cluster.
@@ -60,6 +63,8 @@ pub struct Observed {
     pub stateful_sets: Vec<StatefulSetFact>,
     /// The shards' pods, ordered by name.
     pub pods: Vec<PodFact>,
+    /// The peers that their nodes' states leave out.
+    pub roster: Roster,
     /// The arbiters' pods, ordered by name. Their `shard` is 0 and means nothing. Their
     /// StatefulSet is among the `objects`.
     pub arbiters: Vec<PodFact>,

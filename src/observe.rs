@@ -157,8 +157,7 @@ pub async fn observe(
     references::observe(ctx, key, &object, history, &mut observed).await?;
     connection::observe(ctx, key, &object, history, &mut observed).await?;
     if let Some(password) = &control_password {
-        let pods = observed.pods.iter_mut().chain(&mut observed.arbiters).collect();
-        nodes::ask_all(ctx, key, pods, password, history).await;
+        nodes::ask_all(ctx, key, &mut observed, password, history).await;
     }
     observed.certificate = references::certificate(key, &object.spec, history, &observed);
     // Reads that can wait must not delay a failover, or a change of roles.

@@ -39,7 +39,10 @@ pub async fn observe(
     key: &ClusterKey,
     history: &mut ClusterHistory,
 ) -> Result<Option<Observation>, ObserveError> {
-    Ok(now::observe(ctx, key, history).await?.map(Observation::of))
+    Ok(now::observe(ctx, key, history).await?.map(|mut all| {
+        all.observed.list_peers();
+        Observation::of(all)
+    }))
 }
 
 /// True if the plan needs a name that is taken. The caller must then plan again.

@@ -118,7 +118,11 @@ impl ClusterHistory {
 
     /// True when the node was silent in the last pass and has not answered since.
     pub(super) fn is_silent(&self, pod_uid: &str) -> bool {
-        !self.late.remove(pod_uid) && self.silent_since.contains_key(pod_uid)
+        !self.late.remove(pod_uid) && self.was_silent(pod_uid)
+    }
+
+    pub(super) fn was_silent(&self, pod_uid: &str) -> bool {
+        self.silent_since.contains_key(pod_uid)
     }
 
     pub(super) fn late_answers(&self) -> LateAnswers {

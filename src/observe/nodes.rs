@@ -4,6 +4,9 @@
 //! that was silent in the last reconcile gets a shorter wait, so that it does not delay the repair
 //! of others. Its request continues in the background. If that is answered, the next reconcile
 //! waits the full second again.
+//!
+//! The data nodes of a large, healthy cluster are first asked to leave out their peers. Only if
+//! they disagree, or one is too old for that, are those that have replied asked again in full.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -16,7 +19,7 @@ use redis::Value;
 use tokio::sync::Semaphore;
 
 use super::history::{ClusterHistory, LateAnswers};
-use crate::internal::facts::{NodeView, PodFact};
+use crate::internal::facts::{NodeView, Observed, PodFact, Roster};
 use crate::internal::resources::CONTROL_PORT;
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
@@ -31,7 +34,18 @@ const SILENT_NODE_TIMEOUT: Duration = Duration::from_millis(150);
 /// Limit on the peer entries in all replies that are awaited at once. 128 pods fit.
 const PEERS_IN_FLIGHT_MAX: usize = 128 * 128;
 
-type Answer = Result<(NodeState, ClosedClients), LinkError>;
+/// Up to this many pods, full replies cost less than the risk of a second round.
+const FULL_PODS_MAX: usize = 16;
+
+type Answer = Result<(NodeState, Extras), LinkError>;
+
+/// What a reply has beside the state.
+#[derive(Default, serde::Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct Extras {
+    closed_clients: ClosedClients,
+    peers_digest: Option<u64>,
+}
 
 /// Where the control port of a pod is; `None` while the pod has no address.
 pub fn endpoint(cluster: &ClusterKey, pod: &PodFact) -> Option<Endpoint> {
@@ -43,32 +57,38 @@ pub fn endpoint(cluster: &ClusterKey, pod: &PodFact) -> Option<Endpoint> {
 pub(super) async fn ask_all(
     ctx: &OperatorContext,
     key: &ClusterKey,
-    pods: Vec<&mut PodFact>,
+    observed: &mut Observed,
     password: &str,
     history: &mut ClusterHistory,
 ) {
-    let asked = pods.iter().map(|pod| {
-        let pod: &PodFact = pod;
-        let was_silent = history.is_silent(&pod.uid);
-        let late = history.late_answers();
-        async move {
-            let at = endpoint(key, pod).filter(|_| may_answer(pod))?;
-            let answer = if was_silent {
-                ask_briefly(ctx, key, at, password, late).await
-            } else {
-                ask(&ctx.links, &at, password).await
-            };
-            Some(answer.and_then(|(state, closed)| Ok((same_pod(pod, state)?, closed))))
+    let late = |pod: &PodFact| history.is_silent(&pod.uid).then(|| history.late_answers());
+    let query = |pod, late, is_brief| ask_pod(ctx, key, pod, password, late, is_brief);
+    // With a pod in trouble they will not agree, and a second round would delay the repair.
+    let is_well = |pod: &PodFact| pod.ready && !pod.deleting && !history.was_silent(&pod.uid);
+    let is_brief = observed.pods.len() > FULL_PODS_MAX && observed.pods.iter().all(is_well);
+    let data = observed.pods.iter().map(|pod| query(pod, late(pod), is_brief));
+    let arbiters = observed.arbiters.iter().map(|pod| query(pod, late(pod), false));
+    let mut answers = in_window(data.chain(arbiters).collect()).await;
+    if is_brief {
+        let has_replied = |(_, answer): &(_, &mut Option<Answer>)| {
+            matches!(answer, Some(Ok(_) | Err(LinkError::Refused { .. })))
+        };
+        let replied: Vec<_> = observed.pods.iter().zip(&mut answers).filter(has_replied).collect();
+        if let Some(roster) = roster(observed, &replied) {
+            observed.roster = roster;
+        } else {
+            let full =
+                in_window(replied.iter().map(|(pod, _)| query(pod, None, false)).collect()).await;
+            replied.into_iter().zip(full).for_each(|((_, brief), full)| *brief = full);
         }
-    });
-    let answers = in_window(asked.collect()).await;
-    for (pod, answer) in pods.into_iter().zip(answers) {
+    }
+    for (pod, answer) in observed.pods.iter_mut().chain(&mut observed.arbiters).zip(answers) {
         pod.view = match answer {
             None if pod.ip.is_empty() => NodeView::NotAsked,
             // It has an address but was not queried. It may still be a member.
             None => NodeView::Silent { for_ms: history.silent(&pod.uid) },
-            Some(Ok((state, closed))) => {
-                history.closed_clients.note(&pod.uid, closed);
+            Some(Ok((state, extras))) => {
+                history.closed_clients.note(&pod.uid, extras.closed_clients);
                 let for_ms = history.answered(&pod.uid, &state);
                 NodeView::Answered { for_ms, state: Box::new(state) }
             }
@@ -85,6 +105,31 @@ pub(super) async fn ask_all(
             }
         };
     }
+}
+
+fn roster(observed: &Observed, replied: &[(&PodFact, &mut Option<Answer>)]) -> Option<Roster> {
+    let views = replied.iter().map(|(_, answer)| match answer {
+        Some(Ok((state, extras))) => Some((state, extras.peers_digest?)),
+        _ => None,
+    });
+    Roster::agreed(observed.carried.cluster_id.as_ref()?, &views.collect::<Option<Vec<_>>>()?)
+}
+
+/// `None` for a pod that cannot answer. `late` is for one that was silent.
+async fn ask_pod(
+    ctx: &OperatorContext,
+    key: &ClusterKey,
+    pod: &PodFact,
+    password: &str,
+    late: Option<LateAnswers>,
+    is_brief: bool,
+) -> Option<Answer> {
+    let at = endpoint(key, pod).filter(|_| may_answer(pod))?;
+    let answer = match late {
+        Some(late) => ask_silent(ctx, at, password, late).await,
+        None => ask(&ctx.links, &at, password, is_brief).await,
+    };
+    Some(answer.and_then(|(state, extras)| Ok((same_pod(pod, state)?, extras))))
 }
 
 /// Runs one query for each pod, a limited number at a time. Each reply lists every node, so parsing
@@ -110,19 +155,18 @@ fn may_answer(pod: &PodFact) -> bool {
     !(pod.deleting && pod.container.running_id.is_empty() && pod.container.ended.is_some())
 }
 
-async fn ask_briefly(
+async fn ask_silent(
     ctx: &OperatorContext,
-    key: &ClusterKey,
     at: Endpoint,
     password: &str,
     late: LateAnswers,
 ) -> Answer {
     let (links, wake) = (Arc::clone(&ctx.links), ctx.wake.clone());
-    let (key, password) = (key.clone(), password.to_owned());
+    let (key, password) = (at.cluster.clone(), password.to_owned());
     let deadline = LinkError::Deadline((at.address, at.port).into());
     let whole = tokio::spawn(async move {
         let started = tokio::time::Instant::now();
-        let answer = ask(&links, &at, &password).await;
+        let answer = ask(&links, &at, &password, false).await;
         if answer.is_ok() && started.elapsed() > SILENT_NODE_TIMEOUT {
             late.add(&at.pod_uid);
             // The receiver is gone only when the operator ends.
@@ -136,10 +180,10 @@ async fn ask_briefly(
     }
 }
 
-pub(super) async fn ask(links: &Links, at: &Endpoint, password: &str) -> Answer {
+pub(super) async fn ask(links: &Links, at: &Endpoint, password: &str, is_brief: bool) -> Answer {
     let address = (at.address, at.port).into();
     let mut cmd = redis::cmd("HOLDFAST");
-    cmd.arg("STATE");
+    cmd.arg("STATE").arg(is_brief.then_some("BRIEF"));
     let text = match links.ask(at, password, &cmd).await? {
         Value::BulkString(text) => text,
         other => {
@@ -153,16 +197,12 @@ pub(super) async fn ask(links: &Links, at: &Endpoint, password: &str) -> Answer 
     })
 }
 
-/// A flattened struct would buffer the peers of every reply, so the few with counts are read twice.
-fn parse(text: &[u8]) -> serde_json::Result<(NodeState, ClosedClients)> {
-    #[derive(Default, serde::Deserialize)]
-    #[serde(rename_all = "camelCase", default)]
-    struct Rest {
-        closed_clients: ClosedClients,
-    }
-    let has_counts = str::from_utf8(text).is_ok_and(|text| text.contains("closedClients"));
-    let rest = if has_counts { serde_json::from_slice(text)? } else { Rest::default() };
-    Ok((serde_json::from_slice(text)?, rest.closed_clients))
+/// A flattened struct would buffer the peers of every reply, so those with extras are read twice.
+fn parse(text: &[u8]) -> serde_json::Result<(NodeState, Extras)> {
+    let has = |name| str::from_utf8(text).is_ok_and(|text| text.contains(name));
+    let has_extras = has("closedClients") || has("peersDigest");
+    let extras = if has_extras { serde_json::from_slice(text)? } else { Extras::default() };
+    Ok((serde_json::from_slice(text)?, extras))
 }
 
 /// An address is never trusted: if another pod answers there, this one is silent.
@@ -191,7 +231,8 @@ mod tests {
         for refused in [0, 3] {
             closed.refused = refused;
             let text = serde_json::to_vec(&closed.beside(&state)).unwrap();
-            assert_eq!(parse(&text).unwrap(), (state.clone(), closed));
+            let (parsed, extras) = parse(&text).unwrap();
+            assert_eq!((&parsed, extras.closed_clients), (&state, closed));
         }
     }
 

@@ -100,7 +100,7 @@ async fn serves(
     };
     // In a task of its own, because an abandoned request would close the connection.
     let links = Arc::clone(&ctx.links);
-    let answer = tokio::spawn(async move { nodes::ask(&links, &at, &password).await });
+    let answer = tokio::spawn(async move { nodes::ask(&links, &at, &password, false).await });
     let (state, _) = answer.await.ok()?.ok()?;
     let must_reroute = may_reroute
         && state.mode.is_some_and(|mode| mode != ClientMode::Cluster)

@@ -47,7 +47,7 @@ impl<'a> Voting<'a> {
         let voters =
             views().fold(Voters::default(), |all, view| all.merged(&view.voters).unwrap_or(all));
         let is_settled = !voters.is_changing() && views().all(|view| view.voters == voters);
-        let arbiters = observed.arbiters.iter().filter_map(topology::member);
+        let arbiters = observed.arbiters.iter().filter_map(|pod| topology::member(pod, observed));
         let ours = arbiters.filter(|one| {
             observed.carried.cluster_id.as_ref() == Some(&one.state.cluster_id)
                 && one.state.voting.as_ref().is_some_and(|voting| voting.is_arbiter)
@@ -256,7 +256,7 @@ fn is_stale(topology: &Topology<'_>, arbiter: &Member<'_>) -> bool {
     let is_known =
         |id: &NodeId| topology.members.contains_key(id) || topology.heard.contains_key(id);
     let is_listed = |member: &Member<'_>| listed(member.state).any(|(id, _)| id == arbiter.id);
-    arbiter.peers.iter().any(|(id, peer)| !peer.slots.is_empty() && !is_known(id))
+    arbiter.peers.listed.iter().any(|(id, peer)| !peer.slots.is_empty() && !is_known(id))
         && !topology.members.values().any(is_listed)
 }
 

@@ -125,11 +125,11 @@ fn view_differs(topology: &Topology<'_>, member: &Member<'_>) -> Option<String> 
     }
     // Both are sorted by ID.
     let others = || topology.members.values().filter(|other| other.id != member.id);
-    if !member.knows_all && !others().map(|other| &other.id).eq(member.peers.keys()) {
-        let (known, all) = (member.peers.len() + 1, topology.members.len());
+    if !member.knows_all && !others().map(|other| &other.id).eq(member.peers.listed.keys()) {
+        let (known, all) = (member.peers.listed.len() + 1, topology.members.len());
         return Some(format!("{name} knows {known} nodes, but the cluster has {all}"));
     }
-    let mut views = others().zip(member.peers.values());
+    let mut views = others().zip(member.peers.listed.values());
     let (other, _) = views.find(|(other, peer)| !is_seen_right(other, peer))?;
     Some(format!("{name} has an outdated view of {}", other.pod.name))
 }

@@ -165,7 +165,8 @@ fn first_behind(
 pub(super) fn has_only_current_files(observed: &Observed) -> bool {
     let is_current =
         |node: &Member<'_>| node.is_durable() && (node.is_serving_primary() || node.is_synced());
-    let current = observed.pods.iter().filter_map(member).filter(is_current).count();
+    let members = observed.pods.iter().filter_map(|pod| member(pod, observed));
+    let current = members.filter(is_current).count();
     let desired = observed.stateful_sets.iter().map(|set| usize::from(set.replicas)).sum();
     current >= observed.pods.len().max(desired).max(1)
 }

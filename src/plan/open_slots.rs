@@ -204,7 +204,7 @@ fn obstacle(context: &Context<'_>) -> Option<String> {
         if member.state.role == NodeRole::Primary && (!member.is_ready() || member.pod.deleting) {
             return Some(format!("when {} serves or is replaced", member.pod.name));
         }
-        let is_behind = member.peers.iter().any(|(id, peer)| {
+        let is_behind = member.peers.listed.iter().any(|(id, peer)| {
             topology.members.get(id).is_some_and(|other| {
                 peer.role != other.state.role
                     || !other.slots.is_empty() && peer.config_epoch != other.state.config_epoch

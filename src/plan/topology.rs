@@ -21,7 +21,7 @@ use holdfast_wire::slot::SlotSet;
 use holdfast_wire::state::{BootState, NodeRole, NodeState, PeerState};
 
 use super::step::Address;
-use crate::internal::facts::{Observed, PodFact};
+use crate::internal::facts::{Observed, Peers, PodFact};
 use crate::internal::resources::parse_pod_name;
 
 /// A node that answered.
@@ -35,8 +35,7 @@ pub(crate) struct Member<'a> {
     pub(crate) primary_id: Option<NodeId>,
     /// The slots that it owns once conflicting claims are resolved.
     pub(crate) slots: SlotSet,
-    /// The nodes that it knows, by ID.
-    pub(crate) peers: BTreeMap<NodeId, &'a PeerState>,
+    pub(crate) peers: Peers<'a>,
     /// Its peers are exactly the other members, and it [`knows`](Self::knows) each. This is the
     /// usual case, and spares a search for each pair of nodes.
     pub(crate) knows_all: bool,
@@ -84,7 +83,7 @@ impl<'a> Topology<'a> {
         let mut members = BTreeMap::new();
         let mut foreign = Vec::new();
         for pod in &observed.pods {
-            let Some(member) = member(pod) else { continue };
+            let Some(member) = member(pod, observed) else { continue };
             if member.state.cluster_id != cluster_id || members.contains_key(&member.id) {
                 foreign.push(member);
             } else {
@@ -289,8 +288,8 @@ fn reaches(peer: &PeerState, pod: &PodFact) -> bool {
 /// Peers and members are both sorted by ID, so one pass compares them.
 fn check_peers(members: &mut BTreeMap<NodeId, Member<'_>>) {
     let all: Vec<_> = members.values().map(|member| (member.id, member.pod)).collect();
-    for member in members.values_mut().filter(|member| member.peers.len() + 1 == all.len()) {
-        let mut pairs = all.iter().filter(|(id, _)| *id != member.id).zip(&member.peers);
+    for member in members.values_mut().filter(|one| one.peers.listed.len() + 1 == all.len()) {
+        let mut pairs = all.iter().filter(|(id, _)| *id != member.id).zip(&member.peers.listed);
         member.knows_all =
             pairs.all(|((id, pod), (listed, peer))| id == listed && reaches(peer, pod));
     }
@@ -300,12 +299,12 @@ fn parse_id(text: &str) -> Option<NodeId> {
     text.parse().ok()
 }
 
-pub(super) fn member(pod: &PodFact) -> Option<Member<'_>> {
+pub(super) fn member<'a>(pod: &'a PodFact, observed: &'a Observed) -> Option<Member<'a>> {
     let crate::internal::facts::NodeView::Answered { state, for_ms } = &pod.view else {
         return None;
     };
     let id = parse_id(&state.node_id)?;
-    let peers = state.peers.iter().filter_map(|peer| Some((parse_id(&peer.node_id)?, peer)));
+    let peers = Peers::new(id, state, &observed.roster);
     let is_replica = state.role == NodeRole::Replica;
     let slots = if is_replica { SlotSet::new() } else { SlotSet::from_ranges(&state.slots) };
     Some(Member {
@@ -315,8 +314,8 @@ pub(super) fn member(pod: &PodFact) -> Option<Member<'_>> {
         for_ms: *for_ms,
         primary_id: parse_id(&state.primary_id).filter(|_| is_replica),
         slots,
-        peers: peers.filter(|(peer, _)| *peer != id).collect(),
-        knows_all: false,
+        knows_all: peers.are_agreed(),
+        peers,
         is_outside_set: false,
     })
 }
@@ -351,7 +350,7 @@ fn peer_reports(
     members: &BTreeMap<NodeId, Member<'_>>,
 ) -> BTreeMap<NodeId, ReportedNode> {
     let mut heard: BTreeMap<NodeId, ReportedNode> = BTreeMap::new();
-    let reports = members.values().filter(|one| !one.knows_all).flat_map(|one| &one.peers);
+    let reports = members.values().filter(|one| !one.knows_all).flat_map(|one| &one.peers.listed);
     for (id, peer) in reports.filter(|(id, _)| !members.contains_key(id)) {
         let about = heard.entry(*id).or_insert_with(|| ReportedNode {
             id: *id,

@@ -34,9 +34,10 @@ impl<'f, 'a> Facts<'f, 'a> {
         let topology = self.topology;
         let owners: BTreeSet<_> = topology.owners().map(|owner| owner.id).collect();
         let agrees = |member: &Member<'_>| {
-            let peers = member.peers.iter().filter(|(_, peer)| !peer.slots.is_empty());
+            let peers = member.peers.listed.iter().filter(|(_, peer)| !peer.slots.is_empty());
             let own = (!member.state.slots.is_empty()).then_some(member.id);
-            peers.map(|(id, _)| *id).chain(own).collect::<BTreeSet<_>>() == owners
+            member.peers.are_agreed()
+                || peers.map(|(id, _)| *id).chain(own).collect::<BTreeSet<_>>() == owners
         };
         // After an accepted loss, a silent node is known to be in durable mode already.
         let is_complete = self.cluster.durability.reported.mode == DurabilityMode::Sync

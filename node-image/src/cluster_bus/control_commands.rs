@@ -1,6 +1,10 @@
 //! Executes the requests of the control port. `control.rs` handles authentication and fencing.
 
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
 use holdfast_cluster::Event;
+use holdfast_wire::internal::roster::brief_reply;
 use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::state::ClientMode;
 use mio::Token;
@@ -12,11 +16,19 @@ use crate::disk::ToDisk;
 use crate::messages::WriteReply;
 use crate::messages::bus::{Asker, FromBus};
 use crate::messages::reply::CommandError;
+use crate::messages::shared::top;
 
 impl Bus {
     pub(super) fn on_control(&mut self, token: Token, readable: bool, writable: bool) {
         if let Some(connection) = self.controls.on_socket(token, readable, writable) {
             self.read_on(connection);
+        }
+    }
+
+    /// Answers each `HOLDFAST TOP` that has its report.
+    pub(super) fn answer_samples(&mut self) {
+        while let Some((connection, request)) = self.controls.take_finished_sample() {
+            self.reply(Asker::Control(connection), json(serde_json::to_vec(&request.report.get())));
         }
     }
 
@@ -36,9 +48,23 @@ impl Bus {
                 let reply = json(serde_json::to_vec(&self.closed_clients().beside(&self.state())));
                 self.reply(asker, reply);
             }
+            ControlCommand::BriefState => {
+                let text =
+                    serde_json::to_vec(&brief_reply(&mut self.state(), self.closed_clients()));
+                self.reply(asker, json(text));
+            }
             ControlCommand::Traffic => {
                 let reply = json(serde_json::to_vec(&*self.shared.traffic.load_full()));
                 self.reply(asker, reply);
+            }
+            ControlCommand::Top(seconds) => {
+                let duration = Duration::from_secs(seconds);
+                let request = Arc::new(top::Request { duration, report: OnceLock::new() });
+                if let Err(error) = self.controls.add_sample(connection, &request) {
+                    return self.reply(asker, Err(error));
+                }
+                self.shared.top.push(&request);
+                self.to_core.wake();
             }
             ControlCommand::Fence(token) => self.to_disk.send(ToDisk::Fence { token }),
             ControlCommand::Dead { node, boot_id, config_epoch } => {

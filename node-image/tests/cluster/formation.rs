@@ -1,5 +1,8 @@
 //! Nodes form a cluster, report its topology, and redirect clients to the slot's owner.
 
+use holdfast_testkit::eventually;
+use holdfast_wire::internal::roster::{as_peer, digest};
+
 use crate::client::{Connection, text};
 use crate::nodes::{Cluster, Server, redis_cli, until};
 
@@ -136,4 +139,22 @@ fn the_control_port_refuses_without_the_password_and_commands_with_an_old_token(
     assert!(old.text("CLUSTER INFO").contains("cluster_slots_assigned:6"));
     assert_eq!(new.text("CLUSTER ADDSLOTSRANGE 6 7"), "OK");
     assert_eq!(node.state().fence_token, 4);
+}
+
+#[test]
+fn brief_states_show_whether_the_nodes_agree() {
+    let mut cluster = Cluster::create(2, 1, &[]);
+    let _arbiters = super::arbiters::add_arbiters(&cluster);
+    let seen = |node: &super::nodes::Server| {
+        let reply: serde_json::Value = node.command("HOLDFAST STATE BRIEF").parse().unwrap();
+        assert!(reply["peers"][0].is_null());
+        reply["peersDigest"].as_u64().unwrap()
+    };
+    eventually("they agree", || {
+        let all: Vec<_> = cluster.nodes.iter().map(|node| as_peer(&node.state())).collect();
+        cluster.nodes.iter().all(|node| seen(node) == digest(all.iter()))
+    });
+    let agreed = seen(&cluster.nodes[0]);
+    cluster.nodes[3].kill();
+    eventually("a lost link shows", || seen(&cluster.nodes[0]) != agreed);
 }

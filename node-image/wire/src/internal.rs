@@ -1,5 +1,8 @@
 //! What Holdfast's own crates share beyond the public API.
 
+pub mod roster;
+pub mod top;
+
 use serde::{Deserialize, Serialize};
 
 pub use crate::gateway::mark::Mark;

@@ -72,7 +72,7 @@ impl<'t, 'a> View<'t, 'a> {
         let target =
             |mark: &SlotMark| Some((mark.peer_id.parse().ok()?, SlotSet::from_ranges(&mark.slots)));
         let importing: Vec<_> = open.importing.iter().flat_map(|mark| mark.slots.clone()).collect();
-        let wrong = member.peers.iter().filter_map(|(id, peer)| {
+        let wrong = member.peers.listed.iter().filter_map(|(id, peer)| {
             Some((*id, misattributed(&peer.slots, topology.members.get(id)?.state)?))
         });
         Self {

@@ -19,6 +19,8 @@ use holdfast_api_store::object::{self, text};
 use holdfast_api_store::patch::Patch;
 use holdfast_api_store::selector::Selector;
 use holdfast_api_store::{Context, Target, TypeId};
+use holdfast_wire::internal::ClosedClients;
+use holdfast_wire::internal::roster::{as_peer, brief_reply};
 use holdfast_wire::slot::SLOTS;
 use holdfast_wire::state::{BootState, ClientMode, NodeRole, NodeState, PeerState, revision_of};
 use holdfast_wire::voters::{self, VotingState};
@@ -40,6 +42,8 @@ struct Node {
     /// Nodes in the same group know each other.
     group: usize,
     state: NodeState,
+    /// It is of release 0.3.0, which has no brief state.
+    is_old: bool,
     /// `None` while it is down.
     server: Option<AbortHandle>,
 }
@@ -47,7 +51,7 @@ struct Node {
 pub(crate) struct StandIns {
     pub(crate) api: Api,
     pub(crate) client: kube::Client,
-    /// How often each node was asked for its state. A reconcile asks once.
+    /// How often each node was asked for its full state. A reconcile asks at most once.
     pub(crate) observations: Vec<Arc<AtomicUsize>>,
     pub(crate) clusters: BTreeMap<String, Nodes>,
     /// The StatefulSets whose latest spec is not carried out yet, as of the store's `revision`.
@@ -171,7 +175,7 @@ impl StandIns {
         let (own, asked) = (nodes.0.lock().unwrap().len(), Arc::default());
         self.observations.push(Arc::clone(&asked));
         let server = Some(nodes.serve(listener, own, asked));
-        nodes.0.lock().unwrap().push(Node { group: own, state, server });
+        nodes.0.lock().unwrap().push(Node { group: own, state, is_old: false, server });
 
         let (pods, mut pod) = (TypeId::new("", "pods"), set["spec"]["template"].clone());
         pod["metadata"]["name"] = name.into();
@@ -212,6 +216,10 @@ fn cluster_of(object: &Value) -> &str {
 }
 
 impl Nodes {
+    pub(crate) fn downgrade_one(&self) {
+        self.0.lock().unwrap()[0].is_old = true;
+    }
+
     /// Stops the primary of the only shard, without a change of its pod, and elects its replica.
     /// Returns the replica's pod.
     pub(crate) fn fail_over(&self) -> String {
@@ -267,10 +275,15 @@ async fn converse(
 
 fn obey(nodes: &mut [Node], own: usize, args: &[&str]) -> String {
     let bulk = |text: &str| format!("${}\r\n{text}\r\n", text.len());
-    let node = &mut nodes[own].state;
+    let (is_old, node) = (nodes[own].is_old, &mut nodes[own].state);
     match *args {
         ["AUTH", ..] | ["HOLDFAST", "FENCE", _] => {}
         ["HOLDFAST", "STATE"] => return bulk(&serde_json::to_string(&view(nodes, own)).unwrap()),
+        ["HOLDFAST", "STATE", "BRIEF"] if !is_old => {
+            return bulk(
+                &json!(brief_reply(&mut view(nodes, own), ClosedClients::default())).to_string(),
+            );
+        }
         ["CLUSTER", "MYID"] => return bulk(&node.node_id),
         ["CLUSTER", "SET-CONFIG-EPOCH", epoch] => node.config_epoch = epoch.parse().unwrap(),
         ["CLUSTER", "ADDSLOTSRANGE", first, last] => {
@@ -299,12 +312,8 @@ fn view(nodes: &[Node], own: usize) -> NodeState {
     let (mut node, mut peers, mut slots_assigned) = (nodes[own].state.clone(), Vec::new(), 0);
     for Node { state, server, .. } in nodes.iter().filter(|it| it.group == nodes[own].group) {
         slots_assigned += state.slots.iter().map(|run| run.1 - run.0 + 1).sum::<u16>();
-        let NodeState { node_id, boot_id, address, hostname, primary_id, slots, .. } =
-            state.clone();
-        let (&NodeState { port, role, config_epoch, .. }, fail) = (state, server.is_none());
-        let rest = PeerState { port, role, config_epoch, fail, ..PeerState::default() };
-        let rest = PeerState { connected: !fail, ..rest };
-        let peer = PeerState { node_id, boot_id, address, hostname, primary_id, slots, ..rest };
+        let peer =
+            PeerState { fail: server.is_none(), connected: server.is_some(), ..as_peer(state) };
         match (&mut node.voting, &state.voting) {
             _ if peer.node_id == node.node_id => {}
             (Some(own), Some(other)) if other.is_arbiter => own.arbiters.push(peer),

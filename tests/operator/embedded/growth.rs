@@ -1,18 +1,18 @@
 //! How the time to plan and report grows with a cluster's pods.
 //!
-//! Each node lists every other, so the input of a formed cluster is quadratic by itself. These
-//! nodes list none, which leaves only the work that the operator adds.
+//! The nodes agree, so one roster stands for their lists of peers.
 
 use std::time::Duration;
 
 use holdfast::api::RedisCluster;
 use holdfast::internal::facts::{
-    MemoryResources, NodeView, ObjectFact, Observed, PodFact, SetState, StatefulSetFact,
+    MemoryResources, NodeView, ObjectFact, Observed, PodFact, Roster, SetState, StatefulSetFact,
 };
 use holdfast::internal::plan::{Step, plan};
 use holdfast::internal::report::{Outcome, report};
 use holdfast::internal::resources::{Kind, Object};
 use holdfast::internal::validate::{Defaults, validate};
+use holdfast_wire::internal::roster::{as_peer, digest};
 use holdfast_wire::slot::SLOTS;
 use holdfast_wire::state::{BootState, NodeRole, NodeState};
 use rustix::time::{ClockId, clock_gettime};
@@ -105,6 +105,10 @@ fn cost(shards: u16) -> Duration {
         }
         observed.objects.sort_by_key(|fact| (fact.kind, fact.name.clone()));
     }
+    let states = || observed.pods.iter().filter_map(|pod| pod.view.state());
+    let seen = digest(states().map(as_peer).collect::<Vec<_>>().iter());
+    let views: Vec<_> = states().map(|state| (state, seen)).collect();
+    observed.roster = Roster::agreed(&views[0].0.cluster_id, &views).unwrap();
     let now = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap();
     let run = |_| {
         let (began, plan) = (now(), plan(&spec, &observed));

@@ -55,4 +55,13 @@ async fn the_largest_cluster_converges() {
     let took = until_ready(&api, || world.start_pods(shards)).await;
     let peak = operator.memory_mib("VmHWM");
     println!("large: {shards} shards of two pods Ready in {took:.1?}, at most {peak:.0} MiB");
+
+    // Only a node that cannot show its agreement makes the operator read all lists of peers.
+    for (value, has_old_node) in [("100", false), ("200", true)] {
+        world.observations.iter().for_each(|asked| asked.store(0, Relaxed));
+        set_spec(&api, "cache", json!({"shards": shards, "config": {"slowlog-max-len": value}}));
+        until_ready(&api, || world.start_pods(shards)).await;
+        assert!(world.observations.iter().all(|asked| (asked.load(Relaxed) > 0) == has_old_node));
+        world.clusters["cache"].downgrade_one();
+    }
 }

@@ -4,6 +4,7 @@ use holdfast_cluster::command::parse::slot_ranges;
 use holdfast_cluster::command::{ParseError, parse as parse_cluster};
 use holdfast_cluster::{ClusterCommand, SlotChange, host_and_port};
 use holdfast_wire::id::{BootId, ClusterId, NodeId};
+use holdfast_wire::internal::top::SECONDS_MAX;
 use holdfast_wire::slot::SlotSet;
 
 use crate::messages::bus::StandbyRequest;
@@ -33,8 +34,12 @@ pub(crate) enum ControlCommand {
     Ping,
     /// `HOLDFAST STATE`.
     State,
+    /// `HOLDFAST STATE BRIEF`.
+    BriefState,
     /// `HOLDFAST TRAFFIC`.
     Traffic,
+    /// `HOLDFAST TOP seconds`.
+    Top(u64),
     /// `HOLDFAST FENCE` with a token that is not durable yet.
     Fence(u64),
     /// `HOLDFAST DEAD node boot-id config-epoch`.
@@ -93,7 +98,9 @@ impl ControlCommand {
         match self {
             Self::Ping
             | Self::State
+            | Self::BriefState
             | Self::Traffic
+            | Self::Top(_)
             | Self::Fence(_)
             | Self::Migration(migration::MigrationCommand::List) => false,
             Self::Dead { .. }
@@ -167,9 +174,19 @@ fn holdfast<'a>(args: &[&'a [u8]]) -> Result<ControlRequest<'a>, CommandError> {
     };
     match (name.to_ascii_lowercase().as_slice(), rest) {
         (b"state", []) => Ok(ControlRequest::Command(ControlCommand::State)),
+        (b"state", [form]) if form.eq_ignore_ascii_case(b"brief") => {
+            Ok(ControlRequest::Command(ControlCommand::BriefState))
+        }
         (b"state", _) => Err(CommandError::wrong_arity("holdfast|state")),
         (b"traffic", []) => Ok(ControlRequest::Command(ControlCommand::Traffic)),
         (b"traffic", _) => Err(CommandError::wrong_arity("holdfast|traffic")),
+        (b"top", [seconds]) => match number(seconds)? {
+            seconds @ 1..=SECONDS_MAX => Ok(ControlRequest::Command(ControlCommand::Top(seconds))),
+            _ => {
+                Err(CommandError::text(format!("ERR seconds must be between 1 and {SECONDS_MAX}")))
+            }
+        },
+        (b"top", _) => Err(CommandError::wrong_arity("holdfast|top")),
         (b"fence", [token]) => Ok(ControlRequest::Fence(number(token)?)),
         (b"fence", _) => Err(CommandError::wrong_arity("holdfast|fence")),
         (b"dead", [node, boot_id, config_epoch]) => dead(node, boot_id, config_epoch),

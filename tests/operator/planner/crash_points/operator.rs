@@ -10,6 +10,7 @@ use holdfast::internal::plan::{Step, plan};
 use holdfast::internal::report::{Outcome, report};
 use holdfast::internal::resources::agent_name;
 
+use super::fleet_update;
 use super::scenarios::Scenario;
 use crate::model::World;
 use crate::script::{plan_of, say};
@@ -171,6 +172,10 @@ impl Operator {
         let is_stale = self.shelved.take().map(|old| hide_events(&mut observed, old)).is_some();
         let cluster = self.world.cluster();
         let plan = plan(&cluster, &observed);
+        if self.troubles.is_empty() {
+            crate::roster::check(&self.world, &observed);
+        }
+        let update = self.status.fleet_update.clone();
         if let Some(effect) = self.late.take() {
             let _ = self.carry_out(&effect);
         }
@@ -199,9 +204,20 @@ impl Operator {
             self.die();
             return false;
         }
+        if update != self.status.fleet_update {
+            // Another operator's write has landed, so this one's would name an old version.
+            return false;
+        }
         let mut object = self.world.object();
         object.status = Some(self.status.clone());
-        let status = report(&object, &cluster, &observed, &plan, &outcome).status;
+        let mut report = report(&object, &cluster, &observed, &plan, &outcome);
+        fleet_update::fleet(&self.world, &object).advance(
+            &object,
+            &cluster,
+            &observed,
+            &mut report,
+        );
+        let status = report.status;
         if status != self.status
             && matches!(self.perform(&Effect::Status(Box::new(status))), Seen::Dead)
         {
@@ -268,6 +284,7 @@ impl Operator {
                 self.status = (**status).clone();
                 self.world.agent.status = self.status.clone();
                 self.world.carried = Carried::from_status(Some(status));
+                fleet_update::is_done(&self.world);
             }
         }
         Ok(())
