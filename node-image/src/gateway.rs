@@ -76,6 +76,7 @@ fn settings(options: &Options, config: &Config) -> io::Result<Settings> {
     settings.request_timeout_ms = options.request_timeout_ms;
     settings.splits_transactions = options.splits_transactions;
     settings.closes_on_failure = options.closes_on_failure;
+    settings.may_go_quiet = config.yes(Name::DynamicHz);
     settings.idle_timeout_ms = config.size(Name::Timeout) as u64 * 1000;
     settings.bulk_bytes_max = config.size(Name::ProtoMaxBulkLen);
     settings.input_bytes_max = config.size(Name::ClientQueryBufferLimit);

@@ -230,7 +230,7 @@ fn of_subcommand(container: &str, name: &str) -> Handling {
     let nodes = |merge| Handling::Everywhere(Scope::Nodes, merge);
     match (container, name) {
         ("cluster" | "holdfast" | "debug", _) => of_command(container).unwrap_or(Handling::Plain),
-        ("script", "debug") => Handling::Refused(NODE_ONLY),
+        ("script", "debug") | ("hotkeys", _) => Handling::Refused(NODE_ONLY),
         ("script", "load") => Handling::Script(2),
         ("script", "flush") => Handling::ScriptFlush,
         ("script", "exists") => primaries(Merge::Min),

@@ -8,7 +8,7 @@ use holdfast_wire::slot::SLOTS;
 use crate::budget::Budget;
 use crate::client::{Backlog, Client, Closing, Ending, client_of};
 use crate::command::Describe;
-use crate::links::Links;
+use crate::links::{Links, QUIET_EXTRA_MS};
 use crate::mutant::Mutant;
 use crate::scripts::Scripts;
 use crate::shared::{Settings, Shared, Stats};
@@ -84,8 +84,26 @@ impl Gateway {
 
     /// When [`Gateway::tick`] has something to do next.
     pub fn next_tick_ms(&self) -> u64 {
+        // A node that has not answered must be found silent as soon as under load.
+        if self.quiet_round_ms().is_some()
+            && (self.cx.links.are_all_idle() || self.cx.settings.is(Mutant::SleepsUnanswered))
+        {
+            return self.tick_ms + TICK_MS.1 + QUIET_EXTRA_MS;
+        }
         let is_draining = self.draining.is_some_and(|next| next < self.clients.len());
         self.tick_ms + if self.waiting.is_empty() && !is_draining { TICK_MS.1 } else { TICK_MS.0 }
+    }
+
+    /// When the last round of heartbeats was queued, while the gateway is quiet. It then has a link
+    /// to every node.
+    #[doc(hidden)]
+    pub fn quiet_round_ms(&self) -> Option<u64> {
+        (self.cx.links.is_quiet() && self.may_go_quiet()).then_some(self.tick_ms)
+    }
+
+    fn may_go_quiet(&self) -> bool {
+        let needs_ticks = !self.waiting.is_empty() || self.draining.is_some() || self.is_scarce();
+        self.cx.settings.may_go_quiet && !needs_ticks
     }
 
     /// Runs the timers. Returns the links that must be removed.
@@ -95,6 +113,7 @@ impl Gateway {
             return expired;
         }
         self.cx.links.excuse_pause(now_ms - std::mem::replace(&mut self.tick_ms, now_ms), now_ms);
+        self.cx.links.choose_pace(self.may_go_quiet());
         let version = self.cx.links.version();
         expired.extend(self.cx.links.tick(now_ms, self.cx.settings.request_timeout_ms));
         self.advance_all_since(version);
@@ -341,6 +360,8 @@ impl Gateway {
                     self.cx.links.on_view(link, view, self.cx.now_ms);
                 }
                 Frame::Restricted(id) => self.update(client_of(id), |one, _| one.on_restricted(id)),
+                Frame::Heartbeat => self.cx.links.on_heartbeat(link, false),
+                Frame::Idle => self.cx.links.on_heartbeat(link, true),
                 Frame::Leaving => self.cx.links.on_leaving(link),
                 Frame::Peers(peers) => self.cx.links.on_peers(link, peers),
                 Frame::Refused(reason) => {

@@ -1,6 +1,10 @@
 //! The links to the nodes: what is queued for each, what each serves, and which are silent.
 //!
 //! This part knows nothing of clients.
+//!
+//! While every node says that it is idle, the links are *quiet*: the gateway sends a round of
+//! heartbeats twice a second, and the nodes only answer. That is within the silence that each side
+//! allows anyway, so no request and no pop has to wait for a sign of life first (ADR 62).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,6 +18,10 @@ use crate::scripts::Sha;
 /// After this long without a frame, new requests wait instead of being sent. If the node is lost,
 /// they can then go to its successor, and do not fail.
 pub(crate) const SILENCE_MS: u64 = 1000;
+
+/// What quiet links add to the 100 ms between two heartbeats. The sum must stay below the 700 ms
+/// after which a node doubts its gateway.
+pub(crate) const QUIET_EXTRA_MS: u64 = 400;
 
 /// After this long, a link to a node that owns no slot is closed. A primary may just be slow, and
 /// gets the request timeout or keeps its link until it is replaced.
@@ -54,6 +62,10 @@ pub(crate) struct Link {
     heard_ms: u64,
     heartbeat_ms: u64,
     is_silent: bool,
+    /// The node has said that it is idle, and not before the last quiet round.
+    is_idle: bool,
+    /// The silence after `heard_ms` that was agreed. It holds requests back, but fails none.
+    agreed_ms: u64,
 }
 
 impl Link {
@@ -123,6 +135,10 @@ pub(crate) struct Links {
     home: Option<usize>,
     is_sharded: bool,
     last_number: u64,
+    /// The last tick was a quiet round, and no route has changed since.
+    is_quiet: bool,
+    /// The time after the last tick in which no other was needed.
+    sleep_ms: u64,
 }
 
 impl Links {
@@ -138,6 +154,8 @@ impl Links {
             home: None,
             is_sharded: false,
             last_number: 0,
+            is_quiet: false,
+            sleep_ms: 0,
         }
     }
 
@@ -156,7 +174,7 @@ impl Links {
     pub(crate) fn remove(&mut self, index: usize, now_ms: u64) -> Option<Link> {
         let link = self.links.get_mut(index)?.take()?;
         if link.view.is_some() {
-            self.rebuild(if link.is_silent { link.heard_ms } else { now_ms });
+            self.rebuild(if link.is_silent { link.heard_ms + link.agreed_ms } else { now_ms });
         }
         Some(link)
     }
@@ -198,11 +216,32 @@ impl Links {
     }
 
     pub(crate) fn on_heard(&mut self, index: usize, now_ms: u64) {
-        let Some(link) = self.get_mut(index) else { return };
-        (link.heard_ms, link.is_stalled) = (now_ms, false);
+        let Some(Some(link)) = self.links.get_mut(index) else { return };
+        (link.heard_ms, link.agreed_ms, link.is_stalled) = (now_ms, self.sleep_ms, false);
         if std::mem::take(&mut link.is_silent) {
             self.on_change();
         }
+    }
+
+    pub(crate) fn on_heartbeat(&mut self, index: usize, is_idle: bool) {
+        self.get_mut(index).into_iter().for_each(|link| link.is_idle = is_idle);
+    }
+
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.is_quiet
+    }
+
+    pub(crate) fn are_all_idle(&self) -> bool {
+        self.links.iter().flatten().all(|link| link.is_idle)
+    }
+
+    /// Decides whether the tick that follows is a quiet round.
+    pub(crate) fn choose_pace(&mut self, may_go_quiet: bool) {
+        self.is_quiet = may_go_quiet
+            && self.are_all_idle()
+            && self.serves_every_slot()
+            && self.missing_peers().is_empty();
+        self.sleep_ms = if self.is_quiet { QUIET_EXTRA_MS } else { 0 };
     }
 
     pub(crate) fn on_view(&mut self, index: usize, view: View, now_ms: u64) {
@@ -234,7 +273,8 @@ impl Links {
     }
 
     /// A long time between two ticks is a pause of this process, and not a silence of the nodes.
-    pub(crate) fn excuse_pause(&mut self, pause_ms: u64, now_ms: u64) {
+    pub(crate) fn excuse_pause(&mut self, gap_ms: u64, now_ms: u64) {
+        let pause_ms = gap_ms.saturating_sub(self.sleep_ms);
         for link in self.links.iter_mut().flatten().filter(|_| pause_ms >= SILENCE_MS / 2) {
             link.heard_ms = now_ms.min(link.heard_ms + pause_ms);
         }
@@ -247,13 +287,15 @@ impl Links {
             let Some(link) = link else { continue };
             if now_ms >= link.heartbeat_ms + HEARTBEAT_MS / 2 && link.view.is_some() {
                 link.heartbeat_ms = now_ms;
-                link.send(&Frame::Heartbeat);
+                link.is_idle &= !self.is_quiet;
+                link.send(if self.is_quiet { &Frame::Idle } else { &Frame::Heartbeat });
             }
             let silent_ms = now_ms.saturating_sub(link.heard_ms);
             if silent_ms < SILENCE_MS {
                 continue;
             }
             has_changed |= !std::mem::replace(&mut link.is_silent, true);
+            let silent_ms = silent_ms - link.agreed_ms;
             has_changed |= silent_ms >= EXPIRY_MS && !std::mem::replace(&mut link.is_stalled, true);
             let expiry_ms = if link.is_leaving { LEAVING_MS } else { EXPIRY_MS };
             let is_owner = self.routing.primaries().iter().any(|(owner, _)| *owner == index);
@@ -278,6 +320,7 @@ impl Links {
 
     fn on_change(&mut self) {
         self.version += 1;
+        self.is_quiet = false;
         let home = self.primaries().next().map(|(index, _)| index);
         let view = home.and_then(|home| self.get(home)?.view.as_ref());
         (self.is_sharded, self.home) = (view.map_or(self.is_sharded, |view| view.is_sharded), home);

@@ -28,6 +28,9 @@ pub struct Settings {
     /// A client is closed instead of getting the error `UNKNOWN` or `CLUSTERDOWN`.
     #[doc(hidden)]
     pub closes_on_failure: bool,
+    /// It ticks only twice a second while all nodes are idle.
+    #[doc(hidden)]
+    pub may_go_quiet: bool,
     /// A deliberate bug, for the simulator.
     #[cfg(feature = "mutants")]
     pub mutant: Option<crate::Mutant>,
@@ -44,6 +47,7 @@ impl Default for Settings {
             memory_bytes_max: usize::MAX,
             splits_transactions: false,
             closes_on_failure: false,
+            may_go_quiet: false,
             #[cfg(feature = "mutants")]
             mutant: None,
         }

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -15,11 +16,15 @@ use crate::net::tls::Tls;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
+/// A quiet gateway needs no seeds, and resolves them only once in this many intervals.
+const QUIET_INTERVALS: u32 = 30;
+
 #[derive(Default)]
 pub(super) struct Discovery {
     pub(super) seeds: ArcSwap<Vec<SocketAddr>>,
     pub(super) secret: ArcSwap<String>,
     pub(super) tls: Tls,
+    pub(super) is_quiet: AtomicBool,
 }
 
 impl Discovery {
@@ -30,9 +35,10 @@ impl Discovery {
         let (shared, options, config) =
             (Arc::clone(&discovery), options.clone(), Arc::clone(config));
         let watch = move || {
-            loop {
-                let seeds = options.seeds.iter().flat_map(|seed| resolve(&options, seed));
-                let seeds: Vec<_> = seeds.collect();
+            for interval in (0..QUIET_INTERVALS).cycle() {
+                let is_due = interval == 0 || !shared.is_quiet.load(Relaxed);
+                let due = options.seeds.iter().filter(|_| is_due);
+                let seeds: Vec<_> = due.flat_map(|seed| resolve(&options, seed)).collect();
                 // The former addresses are the better guess while DNS is down.
                 if !seeds.is_empty() {
                     shared.seeds.store(Arc::new(seeds));

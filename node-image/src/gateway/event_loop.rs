@@ -29,8 +29,11 @@ const LISTENERS: Token = Token(usize::MAX - 1);
 
 const READ_BYTES: usize = 64 * 1024;
 
-/// The interval of dialling, of timeouts and of the status.
+/// The interval of dialling, of timeouts and of the status. A quiet gateway does not wake for it.
 const CHORES_MS: u64 = 100;
+
+/// The pause after a quiet round, so that the answers of all nodes share one wake-up.
+const GATHERING: Duration = Duration::from_millis(2);
 
 /// What the sockets of both kinds need.
 pub(super) struct Context {
@@ -90,13 +93,16 @@ impl EventLoop {
         let mut events = Events::with_capacity(1024);
         loop {
             let is_busy = self.has_backlog || self.clients.is_busy() || self.links.is_busy();
-            let due_ms = self.cx.gateway.next_tick_ms().min(self.chores_ms);
+            let sleeps = self.cx.gateway.quiet_round_ms().is_some() && !is_stopping.load(Relaxed);
+            let chores_ms = if sleeps { u64::MAX } else { self.chores_ms };
+            let due_ms = self.cx.gateway.next_tick_ms().min(chores_ms);
             let wait_ms = if is_busy { 0 } else { due_ms.saturating_sub(self.cx.now_ms) };
-            match self.cx.poll.poll(&mut events, Some(Duration::from_millis(wait_ms))) {
+            let result = self.cx.poll.poll(&mut events, Some(Duration::from_millis(wait_ms)));
+            self.cx.now_ms = clock.now_ms();
+            match result {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 result => result?,
             }
-            self.cx.now_ms = clock.now_ms();
             self.turn(&events);
             if self.cx.now_ms >= self.chores_ms {
                 self.chores_ms = self.cx.now_ms + CHORES_MS;
@@ -108,6 +114,10 @@ impl EventLoop {
             }
             self.clients.flush(&mut self.cx);
             self.links.flush(&mut self.cx);
+            let is_round = self.cx.gateway.quiet_round_ms() == Some(self.cx.now_ms);
+            if is_round && !is_busy && events.is_empty() {
+                std::thread::sleep(GATHERING);
+            }
         }
     }
 
@@ -133,7 +143,6 @@ impl EventLoop {
     fn do_chores(&mut self) {
         self.clients.end_lingering(&mut self.cx, self.status.is_draining);
         self.clients.retry_full_sockets(&self.cx);
-        self.cx.memory.sample();
         // An accept may have failed for lack of descriptors.
         self.has_backlog = true;
         for address in self.cx.gateway.take_evicted() {
@@ -142,7 +151,12 @@ impl EventLoop {
         self.status.stats = self.cx.gateway.stats();
         self.status.has_served |= self.status.stats.slots_unserved < u64::from(SLOTS);
         self.status.revision += 1;
-        self.links.dial(&mut self.cx, self.status.stats.slots_unserved > 0);
+        let is_quiet = self.cx.gateway.quiet_round_ms().is_some();
+        // Once more as it goes quiet, which logs the newest link.
+        if !(self.cx.discovery.is_quiet.swap(is_quiet, Relaxed) && is_quiet) {
+            self.cx.memory.sample();
+            self.links.dial(&mut self.cx, self.status.stats.slots_unserved > 0);
+        }
     }
 
     /// Returns true when it is time to exit. Connections still arrive until Kubernetes has taken

@@ -14,7 +14,7 @@ use crate::admin::{self, MetricsText};
 use crate::base::clock::SteadyClock;
 use crate::config::Config;
 
-/// The event loop publishes its status ten times a second. After this long it is stuck.
+/// The event loop publishes its status at least twice a second. After this long it is stuck.
 const STUCK_MS: u64 = 30_000;
 
 #[derive(Debug, Clone, Copy, Default)]

@@ -19,9 +19,9 @@ Options:
 
 The directives are those of the node. control-password-file is required, with the nodes' password.
 Also used: bind, port, tls-*, admin-port, protected-mode, maxclients, maxmemory, timeout,
-tcp-keepalive, client-query-buffer-limit, proto-max-bulk-len, logfile, log-format and loglevel.
-Commands keep their original names, whatever rename-command says. Without a FILE, maxclients
-defaults to 20000.";
+tcp-keepalive, client-query-buffer-limit, proto-max-bulk-len, dynamic-hz, logfile, log-format and
+loglevel. Commands keep their original names, whatever rename-command says. Without a FILE,
+maxclients defaults to 20000.";
 
 /// A Service does not spread clients evenly, and a pod takes over those of one that stops.
 const CLIENTS_MAX: &str = "20000";

@@ -7,6 +7,7 @@ mod division;
 mod isolation;
 mod outages;
 mod overload;
+mod quiet;
 mod slow_clients;
 mod tls;
 

@@ -45,7 +45,7 @@ pub const PAYLOAD_BYTES_MAX: usize = 1024 * 1024;
 /// The bytes of replies that a node may send on a new stream before it gets a [`Frame::Credit`].
 pub const WINDOW_BYTES: u32 = 256 * 1024;
 
-/// Each side sends some frame at least this often.
+/// Each side sends some frame at least this often, unless both have sent `Frame::Idle`.
 pub const HEARTBEAT_MS: u64 = 200;
 
 /// How a gateway introduces itself.

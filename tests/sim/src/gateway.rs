@@ -7,6 +7,9 @@
 //!
 //! A seed has three stages: faults under load, recovery, and then either a drain or the outage of a
 //! shard. In half of the seeds every change is planned, and clients must notice none.
+//!
+//! In a third of the seeds, nodes say that they are idle whatever their load, so that requests and
+//! faults meet a quiet gateway.
 
 mod client;
 mod cluster;
@@ -26,7 +29,7 @@ use link::Link;
 use workload::{GROUPS, Workload};
 
 /// The mutants of the gateway.
-pub const GATEWAY_MUTANTS: [Mutant; 9] = [
+pub const GATEWAY_MUTANTS: [Mutant; 10] = [
     Mutant::RetriesSentWrite,
     Mutant::OvertakesRetry,
     Mutant::IgnoresWoken,
@@ -36,12 +39,15 @@ pub const GATEWAY_MUTANTS: [Mutant; 9] = [
     Mutant::DropsUnreadOutput,
     Mutant::OvertakesBacklog,
     Mutant::AbandonsBacklog,
+    Mutant::SleepsUnanswered,
 ];
 
 const FAULTS_MS: u64 = 4000;
 const RECOVERY_MS_MAX: u64 = 20_000;
 /// The gateway keeps the link of a silent primary at least this long.
 const EXPIRY_MS: u64 = 3000;
+/// By then it sends no more requests to a silent node: a second, a tick and a step.
+const SILENCE_MS_MAX: u64 = 1110;
 /// What the network and the timers may add to a stated time.
 const SLACK_MS: u64 = 1000;
 /// In some seeds, the gateway has so little memory that clients wait for it.
@@ -77,6 +83,7 @@ struct Context {
     /// Clients start no request and read all replies, and every list has an element.
     is_settling: bool,
     is_draining: bool,
+    idle_nodes: [bool; NODES],
     closes_on_failure: bool,
     /// What exiting nodes have sent. The gateway takes it even for clients that do not read.
     backlog_bytes: usize,
@@ -110,6 +117,7 @@ impl World {
         let mut rng = SimRng::new(seed);
         let (is_planned, mut settings) = (rng.percent(50), Settings::default());
         (settings.mutant, settings.splits_transactions) = (mutant, true);
+        settings.may_go_quiet = seed.is_multiple_of(3);
         if !is_planned {
             settings.request_timeout_ms = rng.between(500, 4000);
             settings.closes_on_failure = rng.percent(20);
@@ -127,6 +135,7 @@ impl World {
             is_planned,
             is_settling: false,
             is_draining: false,
+            idle_nodes: [settings.may_go_quiet; NODES],
             closes_on_failure: settings.closes_on_failure,
             backlog_bytes: 0,
             latency_ms_max: [1, 10, latency_ms_max][rng.index(3)],
@@ -165,6 +174,9 @@ impl World {
             }
             let pause_ms = self.cx.rng.between(1, pause_ms_max);
             self.run_for(pause_ms)?;
+            if self.settings.may_go_quiet {
+                self.cx.idle_nodes = std::array::from_fn(|_| self.cx.rng.percent(95));
+            }
             let (client, link) = (self.cx.rng.index(count), self.cx.rng.index(self.links.len()));
             match self.cx.rng.index(if self.cx.is_planned { 6 } else { 10 }) {
                 0 => self.clients.get_mut(client).into_iter().for_each(|c| c.end(&mut self.cx)),
@@ -186,8 +198,28 @@ impl World {
                 && world.clients.iter().all(|client| client.is_answered(&world.cx))
         })?;
         self.cx.coverage.heal_ms_max = self.cx.now_ms - since_ms;
+        if self.settings.may_go_quiet {
+            self.rest()?;
+        }
         self.cx.is_settling = false;
         self.run_for(300)
+    }
+
+    /// The clients stay connected, and send nothing.
+    fn rest(&mut self) -> Verdict {
+        self.cx.fault("rest", 0);
+        self.cx.idle_nodes = [true; NODES];
+        self.run_for(1000)?;
+        self.run_until("L3: it stays active", |world| world.gateway.quiet_round_ms().is_some())?;
+        self.run_for(200)?;
+        self.links.iter_mut().for_each(|link| link.heartbeats = 0);
+        self.run_for(3000)?;
+        // Six rounds and their answers. On a slow network, a late answer wakes the gateway.
+        let count = self.links.iter().map(|link| link.heartbeats).max().unwrap_or(0);
+        if count < 10 || count > 14 && self.cx.latency_ms_max <= 10 {
+            return Err(format!("L3: a quiet link has carried {count} heartbeats in 3 s"));
+        }
+        Ok(())
     }
 
     /// Clients go on sending, and the last faults are still in effect.
@@ -257,6 +289,10 @@ impl World {
         gateway.set_time(cx.now_ms);
         cluster::step(cx);
         link::step_all(links, gateway, cx)?;
+        let heard = |at_ms| links.iter().filter(|it| at_ms < it.heard_ms + SILENCE_MS_MAX).count();
+        if heard(cx.now_ms) < heard(before_ms) && gateway.stats().links > heard(cx.now_ms) as u64 {
+            return Err("L3: requests still go to a node that is silent".into());
+        }
         for client in clients.iter_mut() {
             let had_ended = cx.ledger.has_ended(client.id);
             client.step(gateway, cx)?;

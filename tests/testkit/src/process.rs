@@ -1,11 +1,12 @@
 //! A child process that writes to a log file, can be restarted, and is killed on drop.
 
+use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -59,6 +60,24 @@ impl Process {
     /// The process ID, from the start until [`Self::kill`] or [`Self::wait_for`] sees the exit.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
+    }
+
+    /// Returns a function that tells how often a second its threads have woken since this call.
+    /// Threads that have ended by then do not count.
+    pub fn count_wake_ups(&self) -> impl Fn() -> u64 + use<> {
+        let tasks = format!("/proc/{}/task", self.pid().unwrap());
+        let of_task = |task: std::fs::DirEntry| {
+            let status = std::fs::read_to_string(task.path().join("status")).ok()?;
+            let count =
+                status.lines().find_map(|it| it.strip_prefix("voluntary_ctxt_switches:"))?;
+            Some((task.file_name(), count.trim().parse::<u64>().ok()?))
+        };
+        let read = move || std::fs::read_dir(&tasks).unwrap().flatten().filter_map(of_task);
+        let (before, began) = (read().collect::<BTreeMap<_, _>>(), Instant::now());
+        move || {
+            let counts = read().map(|(task, count)| count - before.get(&task).unwrap_or(&0));
+            counts.sum::<u64>() / began.elapsed().as_secs()
+        }
     }
 
     /// Whether it has been started and has not exited.

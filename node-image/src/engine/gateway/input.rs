@@ -70,6 +70,8 @@ pub(crate) fn next_client(core: &mut Core, index: usize) -> Option<ClientId> {
                 }
                 defer(core, id);
             }
+            Frame::Heartbeat => core.gateways.link(Some(index))?.on_heartbeat(false),
+            Frame::Idle => core.gateways.link(Some(index))?.on_heartbeat(true),
             _ => {}
         }
     }

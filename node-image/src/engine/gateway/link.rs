@@ -51,6 +51,11 @@ pub(super) struct Link {
     heard_ms: u64,
     sent_ms: u64,
     checked_ms: u64,
+    /// What the last heartbeat of each side has said.
+    is_node_idle: bool,
+    is_gateway_idle: bool,
+    /// The gateway waits for the answer to its [`Frame::Idle`].
+    owes_heartbeat: bool,
     /// Why it must be closed.
     failure: Option<String>,
     pub(super) retirement: Option<Retirement>,
@@ -59,6 +64,20 @@ pub(super) struct Link {
 impl Link {
     pub(super) fn put(&mut self, frame: &Frame<'_>) {
         frame.encode(&mut self.outbox);
+    }
+
+    pub(super) fn on_heartbeat(&mut self, is_idle: bool) {
+        (self.is_gateway_idle, self.owes_heartbeat) = (is_idle, is_idle);
+    }
+
+    fn put_heartbeat(&mut self, is_idle: bool) {
+        (self.is_node_idle, self.owes_heartbeat) = (is_idle, false);
+        self.put(if is_idle { &Frame::Idle } else { &Frame::Heartbeat });
+    }
+
+    /// True if it needs no timer, because the node only answers heartbeats.
+    fn is_quiet(&self) -> bool {
+        self.is_node_idle && self.is_gateway_idle && self.retirement.is_none()
     }
 
     pub(super) fn has_room(&self) -> bool {
@@ -167,6 +186,9 @@ fn adopt(core: &mut Core, NewLink { mut socket, gateway_id, address, input }: Ne
         heard_ms: now_ms,
         sent_ms: now_ms,
         checked_ms: now_ms,
+        is_node_idle: false,
+        is_gateway_idle: false,
+        owes_heartbeat: false,
         failure: None,
         retirement: None,
     });
@@ -201,8 +223,9 @@ pub(crate) fn close_if_failed(core: &mut Core, index: usize) {
 pub(super) fn check(core: &mut Core, index: usize, now_ms: u64) {
     retirement::advance(core, index, now_ms);
     let Some(link) = core.gateways.link(Some(index)) else { return };
-    if link.outbox.is_empty() && now_ms - link.sent_ms >= PERIOD_MS {
-        link.put(&Frame::Heartbeat);
+    let is_due = !link.is_quiet() && link.outbox.is_empty() && now_ms - link.sent_ms >= PERIOD_MS;
+    if is_due || link.owes_heartbeat || link.is_node_idle != core.idle.is_idle() {
+        link.put_heartbeat(core.idle.is_idle());
     }
     if now_ms - link.checked_ms < PERIOD_MS {
         return;
@@ -222,7 +245,7 @@ pub(crate) fn send_heartbeats(core: &mut Core) {
     let now_ms = core.shared.clock.now_ms();
     for link in core.gateways.links.iter_mut().flatten() {
         if now_ms - link.sent_ms >= PERIOD_MS {
-            link.put(&Frame::Heartbeat);
+            link.put_heartbeat(false);
             link.write(now_ms);
         }
     }
@@ -231,7 +254,8 @@ pub(crate) fn send_heartbeats(core: &mut Core) {
 /// How long the event loop may wait.
 pub(crate) fn wait_ms(core: &Core) -> u64 {
     let wait_ms = |link: &Link| if link.is_unread { 0 } else { PERIOD_MS };
-    core.gateways.links.iter().flatten().map(wait_ms).min().unwrap_or(u64::MAX)
+    let links = core.gateways.links.iter().flatten();
+    links.filter(|link| link.is_unread || !link.is_quiet()).map(wait_ms).min().unwrap_or(u64::MAX)
 }
 
 /// Whether a reply may never reach this client, because its gateway is silent.

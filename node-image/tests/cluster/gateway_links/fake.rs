@@ -161,7 +161,7 @@ impl State {
 
     fn take(&mut self, frame: Frame<'_>) {
         match frame {
-            Frame::Heartbeat => self.heartbeats += 1,
+            Frame::Heartbeat | Frame::Idle => self.heartbeats += 1,
             Frame::View(view) => {
                 (self.view, self.announcements) = (Some(view), self.announcements + 1);
             }

@@ -79,6 +79,10 @@ pub enum Frame<'a> {
     /// From the node: the stream's user may use only some keys.
     #[doc(hidden)]
     Restricted(u64),
+    /// A heartbeat that also says that its sender is idle, until its next [`Frame::Heartbeat`].
+    /// While both sides are, the gateway sends two a second, and the node only answers each.
+    #[doc(hidden)]
+    Idle,
 }
 
 /// A link carries something that is no frame, and must be closed.
@@ -157,6 +161,7 @@ impl<'a> Frame<'a> {
             15 => Frame::Fence(stream, u64::from_le_bytes(*payload.first_chunk()?)),
             16 => Frame::Leaving,
             17 => Frame::Restricted(stream),
+            18 => Frame::Idle,
             _ => Frame::Unknown,
         })
     }
@@ -200,6 +205,7 @@ impl<'a> Frame<'a> {
             Frame::Fence(stream, number) => put(15, stream, &[&number.to_le_bytes()]),
             Frame::Leaving => put(16, &0, &[]),
             Frame::Restricted(stream) => put(17, stream, &[]),
+            Frame::Idle => put(18, &0, &[]),
         }
     }
 
@@ -275,6 +281,7 @@ mod tests {
             Frame::Fence(14, 15),
             Frame::Leaving,
             Frame::Restricted(16),
+            Frame::Idle,
         ];
         for frame in frames.into_iter().chain(ends.map(|end| Frame::Ended(13, end, "why".into()))) {
             let bytes = encoded(&frame);

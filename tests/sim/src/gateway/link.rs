@@ -63,6 +63,10 @@ pub(super) struct Link {
     /// Once it has read all, the gateway sees the end, and whether that has lost nothing.
     end: Option<bool>,
     written: u64,
+    /// When the gateway last got bytes.
+    pub(super) heard_ms: u64,
+    /// In both directions.
+    pub(super) heartbeats: usize,
 
     inbox: Vec<u8>,
     handled: u64,
@@ -73,6 +77,9 @@ pub(super) struct Link {
     leaving_ms: Option<u64>,
     dismissals: usize,
     sent_ms: u64,
+    is_node_idle: bool,
+    is_gateway_idle: bool,
+    owes_heartbeat: bool,
     streams: BTreeMap<u64, Stream>,
     /// The clients that have ended, each with the offset by which the node must know it.
     client_ends: Vec<(usize, u64)>,
@@ -142,6 +149,7 @@ impl Link {
     fn read(&mut self, gateway: &mut Gateway, cx: &mut Context) -> Verdict {
         let Some(index) = self.index else { return Ok(()) };
         while let Some(chunk) = self.to_gateway.receive(cx.now_ms) {
+            self.heard_ms = cx.now_ms;
             match gateway.on_link_bytes(index, &chunk) {
                 Ok(()) => {}
                 Err(LinkError::Refused(_)) => self.end = Some(false),
@@ -239,6 +247,12 @@ impl Link {
         cx.coverage.frames += 1;
         let id = match frame {
             _ if self.is_refused => return Ok(()),
+            Frame::Heartbeat | Frame::Idle => {
+                self.is_gateway_idle = frame == Frame::Idle;
+                self.owes_heartbeat = self.is_gateway_idle;
+                self.heartbeats += 1;
+                return Ok(());
+            }
             Frame::Open(id, _) if self.leaving_ms.is_some() => {
                 Frame::Ended(id, End::Retry, String::new()).encode(frames);
                 return Ok(());
@@ -286,8 +300,13 @@ impl Link {
     }
 
     fn send(&mut self, cx: &mut Context, mut frames: Vec<u8>) {
-        if cx.now_ms >= self.sent_ms + HEARTBEAT_MS / 2 && !self.is_refused {
-            Frame::Heartbeat.encode(&mut frames);
+        let is_idle = cx.idle_nodes[self.node];
+        let is_quiet = is_idle && self.is_gateway_idle;
+        let is_due = !is_quiet && cx.now_ms >= self.sent_ms + HEARTBEAT_MS / 2;
+        if (is_due || self.owes_heartbeat || self.is_node_idle != is_idle) && !self.is_refused {
+            (self.is_node_idle, self.owes_heartbeat) = (is_idle, false);
+            self.heartbeats += 1;
+            if is_idle { Frame::Idle } else { Frame::Heartbeat }.encode(&mut frames);
         }
         if frames.is_empty() || self.is_broken {
             return;
