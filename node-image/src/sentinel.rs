@@ -22,6 +22,7 @@ mod session;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -43,7 +44,7 @@ pub use session::{Context, Session};
 /// links of a large cluster.
 const CONNECTIONS_MAX: usize = 4000;
 const ACCEPTS_A_TURN: usize = 64;
-/// How often the view is checked for events. A new primary wakes the thread at once.
+/// How often an active node checks the view for events. A new primary wakes the thread at once.
 const EVENTS_EVERY: Duration = Duration::from_millis(100);
 /// How often silent connections are closed, and a port that could not be opened is tried again.
 const SWEEP_EVERY_MS: u64 = 1000;
@@ -99,7 +100,9 @@ struct Port {
 
 impl Port {
     fn turn(&mut self, events: &mut Events) {
-        let idle = self.shared.sentinel.login.load().is_some().then_some(EVENTS_EVERY);
+        let is_quiet = self.shared.idle.is_quiet.load(Relaxed);
+        let interval = if is_quiet { Duration::from_millis(SWEEP_EVERY_MS) } else { EVENTS_EVERY };
+        let idle = self.shared.sentinel.login.load().is_some().then_some(interval);
         let timeout = if self.ready.is_empty() { idle } else { Some(Duration::ZERO) };
         if let Err(error) = self.poll.poll(events, timeout)
             && error.kind() != ErrorKind::Interrupted

@@ -10,9 +10,9 @@ mod standby;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
-use std::time::{Duration, Instant};
+use std::sync::{Condvar, Mutex};
+use std::time::Duration;
 
 use holdfast_node::config::secrets::hex;
 use holdfast_wire::backup_agent::{Instructions, Job, REVISION, Settings, State};
@@ -32,6 +32,8 @@ struct Agent {
     settings: Settings,
     nodes: Nodes,
     state: Mutex<State>,
+    /// Signals instructions in `state`.
+    instructed: Condvar,
     tasks: Mutex<BTreeMap<String, Meter>>,
     load: Meter,
     /// See [`Moment::contact_ms`].
@@ -53,6 +55,7 @@ pub(crate) fn run(settings: &Settings, listener: &TcpListener) -> Result {
         settings: settings.clone(),
         nodes: Nodes::new(settings),
         state: Mutex::new(State { revision: REVISION, ..State::default() }),
+        instructed: Condvar::new(),
         tasks: Mutex::default(),
         load: Meter::default(),
         contact_ms: Mutex::default(),
@@ -104,6 +107,7 @@ impl Agent {
                 .retain(|key, _| instructions.tasks.iter().any(|task| task.key() == *key));
             lock(&self.state).instructions = instructions;
             *lock(&self.contact_ms) = Some(now_ms());
+            self.instructed.notify_all();
         }
         let needs_mandate =
             matches!(self.settings.job, Some(Job::Backup(_))) && self.now().is_renewal_due();
@@ -121,14 +125,12 @@ impl Agent {
 
     /// Waits until `find` returns something for the instructions, or the time is over.
     fn wait<T>(&self, timeout: Duration, find: impl Fn(&Instructions) -> Option<T>) -> Option<T> {
-        let started = Instant::now();
-        loop {
-            let found = find(&lock(&self.state).instructions);
-            if found.is_some() || started.elapsed() >= timeout {
-                return found;
-            }
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        let mut found = None;
+        drop(self.instructed.wait_timeout_while(lock(&self.state), timeout, |state| {
+            found = find(&state.instructions);
+            found.is_none()
+        }));
+        found
     }
 
     /// Records the latest result of an activity that is retried.

@@ -24,8 +24,8 @@ pub(crate) use chain::Chain;
 pub(crate) use history::{Chunk, Found, History};
 pub(crate) use publish::Urgency;
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
 use holdfast_wire::ledger::Lineage;
@@ -33,7 +33,7 @@ use holdfast_wire::log_mark::{self, Position, StreamMark};
 use holdfast_wire::slot::SlotSet;
 
 use crate::error::{Reason, Result, lock};
-use crate::format::Snapshot;
+use crate::format::{OBJECT_BYTES_MAX, Snapshot};
 use chain::next_second;
 use publish::Stored;
 
@@ -84,6 +84,8 @@ pub(crate) struct Archive {
     /// Locked before `live`, and during requests to the store.
     stored: Mutex<Stored>,
     live: Mutex<Live>,
+    /// Signals that `live` has enough for an object.
+    filled: Condvar,
     /// The number of bases that are being uploaded.
     uploads: AtomicUsize,
     /// The number of segments and parts that were stored since [`Archive::take_added`].
@@ -95,7 +97,8 @@ impl Archive {
     /// because retention deletes from a full store without recording that in the catalog.
     pub(crate) fn new(agent: String, is_continuous: bool, cutoff_ms: i64) -> Self {
         let stored = Mutex::new(Stored::new(agent, is_continuous, cutoff_ms));
-        Self { stored, live: Mutex::default(), uploads: 0.into(), added: 0.into() }
+        let (live, filled, uploads, added) = Default::default();
+        Self { stored, live, filled, uploads, added }
     }
 
     pub(crate) fn is_owner(&self) -> bool {
@@ -108,6 +111,17 @@ impl Archive {
 
     pub(crate) fn pending_bytes(&self) -> usize {
         lock(&self.live).history.tail_bytes()
+    }
+
+    /// Waits until the pending bytes fill an object, or the time is over.
+    pub(crate) fn wait_for_object(&self, timeout: Duration) {
+        let is_small = |live: &mut Live| live.history.tail_bytes() < OBJECT_BYTES_MAX;
+        drop(self.filled.wait_timeout_while(lock(&self.live), timeout, is_small));
+    }
+
+    /// The first second that has all writes.
+    pub(crate) fn written_ms(&self) -> i64 {
+        lock(&self.live).written_ms
     }
 
     /// Finds or starts the chain of a primary with these slots. Returns the offset to read from.
@@ -137,6 +151,9 @@ impl Archive {
         }
         let before = chain.news();
         let is_open = live.history.append(stream, start, chunk);
+        if live.history.tail_bytes() >= OBJECT_BYTES_MAX {
+            self.filled.notify_all();
+        }
         // A standby waits for a token, a promotion or a handoff as it does for a write.
         if let Some(chain) = live.history.catalog.open_chain(stream)
             && chain.news() != before

@@ -22,7 +22,7 @@ const CATCH_UP: Duration = Duration::from_secs(5);
 const SAMPLE_BYTES: usize = 256 << 10;
 const HEADER_BYTES_MAX: usize = 128 << 20;
 /// An older mark means that the primary has stopped writing them.
-const MARK_AGE_MS_MAX: i64 = 3000;
+const MARK_AGE_MS_MAX: i64 = 5000;
 
 /// A replica that has everything that the primary had at `position`.
 fn replica(nodes: &Nodes, shard: &Shard, position: &Position) -> Option<Connection> {

@@ -93,7 +93,7 @@ pub(crate) struct Leases {
     /// As a primary: for each voter, the send time of the last request that it granted.
     grants: SortedMap<NodeId, Millis>,
     /// The same for voters that confirmed our slot ownership, with or without a grant.
-    known: SortedMap<NodeId, Millis>,
+    pub(crate) known: SortedMap<NodeId, Millis>,
     pub(crate) next_ask: Millis,
     /// Until when a majority, including this node, confirms its slot ownership. Cached by
     /// `step_lease`: replies only extend it, and whatever may shorten it is followed by that call.

@@ -16,6 +16,8 @@
 //! - **A packet starts a round that is nearly due.** So the rounds merge, and share wake-ups.
 //! - Heartbeats go only to the own shard and to primaries without slots, apart from random ones.
 
+use holdfast_wire::id::NodeId;
+
 use crate::event::Millis;
 use crate::node::Node;
 use crate::peer::{Kind, Peer};
@@ -38,7 +40,7 @@ pub(crate) struct Quiet {
     /// Until when an active peer needs this node.
     needed_until: Millis,
     /// When the last round began, while the node is quiet.
-    round_at: Option<Millis>,
+    pub(crate) round_at: Option<Millis>,
     /// When it last ceased to be settled.
     woke_at: Option<Millis>,
 }
@@ -61,6 +63,25 @@ impl Node {
     #[doc(hidden)]
     pub fn settled_until(&self) -> Millis {
         if self.is_settled() { self.now().plus(GAP_MS_MAX) } else { Millis(0) }
+    }
+
+    /// For a primary that goes without a lease on purpose: the latest time at which it had no
+    /// successor. A majority has since confirmed its slots.
+    #[doc(hidden)]
+    pub fn confirmed_at(&self) -> Option<Millis> {
+        let own = self.may_vote(self.id()).then_some((self.id(), self.now()));
+        let others = self.leases.known.iter().map(|(id, asked)| (*id, *asked));
+        (self.is_lease_on_demand() && self.owns_as_reported() && !self.leases.entering)
+            .then(|| self.latest_of_majority(&others.chain(own).collect::<Vec<_>>()))?
+    }
+
+    /// The latest time that those of a majority of the voters reach.
+    pub(crate) fn latest_of_majority(&self, voters: &[(NodeId, Millis)]) -> Option<Millis> {
+        let is_reached = |at: &Millis| {
+            let later = voters.iter().filter(|(_, time)| time >= at);
+            self.votes_missing(&later.map(|(id, _)| *id)) == 0
+        };
+        voters.iter().map(|(_, time)| *time).filter(is_reached).max()
     }
 
     pub(crate) fn is_settled(&self) -> bool {

@@ -10,6 +10,9 @@
 //!                        also only while it holds its write lease
 //! ```
 //!
+//! A quiet node pings once a round, and adds a round to these times. On a quiet primary, the
+//! voters' confirmation stands in for the lease.
+//!
 //! Times count from the ping, so replies that waited in the socket of a stopped process prove
 //! nothing. Nothing here affects elections.
 
@@ -21,6 +24,7 @@ use crate::event::Millis;
 use crate::lease::Lease;
 use crate::node::Node;
 use crate::peer::Peer;
+use crate::quiet::ROUND_MS;
 
 /// How long an answered ping shows that a peer is up.
 pub const DOWN_AFTER_MS: u64 = 1000;
@@ -93,9 +97,11 @@ impl Node {
     /// the result of the next event.
     pub fn refresh_shard_view(&mut self) -> bool {
         let now = self.now();
-        let is_due = |Contact { asked, seen }| {
-            asked.is_none() && seen.is_none_or(|seen| now.since(seen) >= PING_EVERY_MS)
+        let is_old = |seen| match self.quiet.round_at {
+            Some(round_at) => seen < round_at,
+            None => now.since(seen) >= PING_EVERY_MS,
         };
+        let is_due = |Contact { asked, seen }| asked.is_none() && seen.is_none_or(is_old);
         let due = self.peers.iter().filter(|(_, peer)| is_due(peer.contact)).map(|(id, _)| *id);
         let due: Vec<_> = due.filter(|id| self.link_of(*id).is_some()).collect();
         for id in &due {
@@ -116,7 +122,9 @@ impl Node {
         let serves_until = match (primary, self.leases.shown) {
             (None, _) => Millis(0),
             (Some(id), _) if !self.health.ok || self.has_lost_data(id) => Millis(0),
-            (Some(id), Lease::Until(end)) if id == self.id() => end,
+            (Some(id), Lease::Until(end)) if id == self.id() => {
+                self.confirmed_at().map_or(end, |at| end.max(at.plus(ROUND_MS + self.lease_ms())))
+            }
             (Some(id), _) => self.up_until(id).min(majority_until),
         };
         let is_switching = self.manual.ends.is_some();
@@ -144,18 +152,15 @@ impl Node {
             Some(peer) => peer.contact.seen.filter(|_| peer.well()),
             None => Some(self.now()),
         };
-        seen.map_or(Millis(0), |seen| seen.plus(DOWN_AFTER_MS))
+        let pause_ms = if self.is_lease_on_demand() { ROUND_MS } else { 0 };
+        seen.map_or(Millis(0), |seen| seen.plus(pause_ms + DOWN_AFTER_MS))
     }
 
     fn majority_until(&self) -> Millis {
         let own = self.may_vote(self.id()).then_some(self.id());
         let voters = self.other_voters().into_iter().chain(own);
         let voters: Vec<_> = voters.map(|id| (id, self.up_until(id))).collect();
-        let is_majority_at = |at: &Millis| {
-            let up = voters.iter().filter(|(_, until)| until >= at);
-            self.votes_missing(&up.map(|(id, _)| *id)) == 0
-        };
-        voters.iter().map(|(_, until)| *until).filter(is_majority_at).max().unwrap_or_default()
+        self.latest_of_majority(&voters).unwrap_or_default()
     }
 
     fn host_of(&self, hostname: &str, ip: Option<std::net::IpAddr>) -> String {

@@ -109,12 +109,15 @@ impl Bus {
         }
         self.links.read_unfinished(&mut self.events);
         self.admit_gateways();
+        self.answer_samples();
         self.links.follow_tls_stage(self.now_ms, &mut self.events);
         self.on_time();
         self.work_off();
         self.pass_on_published();
         self.serve_sentinel();
         self.show();
+        let confirmed_at = self.node.confirmed_at().unwrap_or_default();
+        self.shared.idle.confirmed_at_ms.store(confirmed_at.0, Relaxed);
         self.shared.idle.settled_until_ms.store(self.node.settled_until().0, Relaxed);
         self.shared.idle.is_quiet.store(self.node.is_quiet(), Relaxed);
         if has_more {

@@ -27,9 +27,11 @@ use crate::messages::bus::FromBus;
 const IDLE_AFTER_MS: u64 = 5000;
 /// After this long, the lease counts as missing.
 const WAKING_MS_MAX: u64 = 1000;
+/// Two rounds of a quiet bus. Nothing has changed within this time, or the node would be active.
+const CONFIRMATION_MS_MAX: u64 = 2000;
 /// A node wakes this long before a key expires, which is more than one idle tick.
 const EXPIRY_MARGIN_MS: i64 = 1500;
-/// More input between two ticks is work, whatever it is, because it takes memory.
+/// More input in a second is work, whatever it is, because it takes memory.
 const INPUT_BYTES_MAX: u64 = 16 * 1024;
 /// What a new connection counts toward that.
 const CONNECTION_BYTES: u64 = 512;
@@ -43,8 +45,9 @@ pub(crate) struct Idle {
     waking_until_ms: Option<u64>,
     /// While idle: no key or field expires before this Unix time.
     expiry_ms: i64,
-    /// The counts at the last tick.
+    /// The count at the last tick.
     changes: u64,
+    /// The count when this second began.
     input_bytes: u64,
     reported: ReplicationFacts,
 }
@@ -87,7 +90,7 @@ pub(crate) fn on_command(core: &mut Core, command: &Command) -> bool {
     core.idle.is_waking() && (command.is_write() || !command.is_plain || core.durability.applies())
 }
 
-/// What connection pools, exporters and replicas send by themselves.
+/// What connection pools, exporters, replicas and the backup agent send by themselves.
 fn is_passive(command: &Command) -> bool {
     match command.container {
         "" => {
@@ -98,6 +101,7 @@ fn is_passive(command: &Command) -> bool {
         }
         "client" => !command.name.ends_with("pause"),
         "cluster" => matches!(command.name, "info" | "nodes" | "slots" | "shards" | "myid"),
+        "holdfast" => command.name == "nodes",
         "config" => command.name == "get",
         other => matches!(other, "command" | "commandlog" | "latency" | "slowlog"),
     }
@@ -127,11 +131,14 @@ pub(crate) fn end_turn(core: &mut Core) {
 }
 
 /// Lets the node become idle.
-pub(crate) fn cron(core: &mut Core) {
+pub(crate) fn cron(core: &mut Core, is_second: bool) {
     if has_work(core) {
         note_use(core);
     }
-    (core.idle.changes, core.idle.input_bytes) = (core.changes_since_save, input_bytes(core));
+    core.idle.changes = core.changes_since_save;
+    if is_second {
+        core.idle.input_bytes = input_bytes(core);
+    }
     let (state, now_ms) = (&mut core.idle, core.shared.clock.now_ms());
     if std::mem::take(&mut state.is_used) {
         state.used_ms = None;
@@ -157,10 +164,6 @@ fn input_bytes(core: &Core) -> u64 {
 /// True while something needs a lease or frequent ticks.
 fn has_work(core: &Core) -> bool {
     let (config, replication, migrations) = (&core.config, &core.replication, &core.migrations);
-    // These tell others every second that this node is still the primary.
-    let is_watched = config.yes(Name::HoldfastLogMarks)
-        || config.sentinel_port() != 0
-        || replication.standby.is_on();
     let has_waiting_clients = core.count_paused() + replication.waits.count() > 0
         || unblock::has_retries(core)
         || write_lease::withholds_replies(core)
@@ -183,7 +186,7 @@ fn has_work(core: &Core) -> bool {
         || input_bytes(core).abs_diff(core.idle.input_bytes) > INPUT_BYTES_MAX
         || search::recheck_ms(core) != i64::MAX
         || core.pauses.lacks_lease() && !is_settled(core)
-        || is_watched
+        || replication.standby.is_on()
         || has_waiting_clients
         || is_syncing
         || moves_keys
@@ -195,6 +198,16 @@ fn has_work(core: &Core) -> bool {
 pub(crate) fn is_settled(core: &Core) -> bool {
     let until_ms = || core.shared.idle.settled_until_ms.load(Relaxed);
     core.idle.is_idle && core.shared.clock.now_ms() < until_ms()
+}
+
+/// On a settled primary, a recent Unix time at which it had no successor. Without one, it wakes.
+pub(super) fn confirmed_ms(core: &mut Core) -> Option<i64> {
+    let at_ms = core.shared.idle.confirmed_at_ms.load(Relaxed);
+    let age_ms = core.shared.clock.now_ms().saturating_sub(at_ms);
+    if age_ms > CONFIRMATION_MS_MAX {
+        note_use(core);
+    }
+    is_settled(core).then(|| core.now_ms - age_ms as i64)
 }
 
 /// False if a periodic report would wake the bus thread of an idle node for nothing.

@@ -46,7 +46,11 @@ impl EventLoop {
         let hz = core.config.int(Name::Hz).clamp(1, 500);
         self.next_tick_ms = core.now_ms + 1000 / hz;
         let is_second = is_due(&mut self.next_second_ms, core.now_ms, 1000);
-        idle::cron(core);
+        idle::cron(core, is_second);
+        if is_second && core.idle.is_idle() && core.config.yes(Name::HoldfastLogMarks) {
+            // The busy shards' last second cannot be restored before this one's mark.
+            self.next_second_ms -= self.next_second_ms.rem_euclid(1000);
+        }
         if core.cron_paused {
             return;
         }

@@ -1,6 +1,6 @@
 //! A cluster without clients becomes quiet, and no client can tell.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_testkit::{Connection, eventually};
 
@@ -12,33 +12,23 @@ fn is_quiet(client: &mut Connection) -> bool {
 }
 
 /// A new connection for each question would keep the nodes active.
-fn until_quiet(cluster: &Cluster) {
+pub(crate) fn until_quiet(cluster: &Cluster) {
     let mut clients: Vec<_> = cluster.nodes.iter().map(Server::open).collect();
     eventually("the cluster is quiet", || clients.iter_mut().all(is_quiet));
 }
 
-/// How often the threads of a process have gone to sleep.
-fn sleeps(node: &Server) -> u64 {
-    let tasks = std::fs::read_dir(format!("/proc/{}/task", node.pid().unwrap())).unwrap();
-    let of_task = |task: std::fs::DirEntry| {
-        let status = std::fs::read_to_string(task.path().join("status")).ok()?;
-        let count = status.lines().find_map(|it| it.strip_prefix("voluntary_ctxt_switches:"))?;
-        count.trim().parse::<u64>().ok()
-    };
-    tasks.flatten().filter_map(of_task).sum()
-}
-
 #[test]
 fn a_quiet_durable_shard_sleeps_keeps_its_copies_and_serves_at_once() {
-    let options = "--holdfast-min-copies 2 --repl-ping-replica-period 2 --repl-timeout 5";
+    let options = "--holdfast-min-copies 2 --holdfast-log-marks yes \
+                   --repl-ping-replica-period 2 --repl-timeout 5";
     let (cluster, arbiters) = super::durable_mode::shard(&options.split(' ').collect::<Vec<_>>());
     let primary = &cluster.nodes[0];
     until_quiet(&cluster);
-    let total = || cluster.nodes.iter().chain(&arbiters.nodes).map(sleeps).sum::<u64>();
-    let (before, began) = (total(), Instant::now());
+    let nodes = cluster.nodes.iter().chain(&arbiters.nodes);
+    let rates: Vec<_> = nodes.map(|node| node.count_wake_ups()).collect();
     // Longer than `repl-timeout`, and than durable mode waits for a lease.
     std::thread::sleep(Duration::from_secs(7));
-    let rate = (total() - before) / began.elapsed().as_secs();
+    let rate: u64 = rates.iter().map(|rate| rate()).sum();
     assert!(rate < 150, "{rate} wake-ups a second; an active cluster has 400");
     assert_eq!(primary.state().durability.unwrap().copies, 2);
     let info = primary.ask("INFO");

@@ -12,6 +12,7 @@ use holdfast_wire::resp::Value;
 use super::arbiters::add_arbiters;
 use super::client::{Connection, connect, text};
 use super::nodes::{Cluster, Server, free_port, redis_cli};
+use super::quiet::until_quiet;
 
 /// How far each port of a node is from its client port.
 const READ: u16 = 1;
@@ -369,4 +370,26 @@ fn a_client_with_tls_is_given_host_names_and_the_ports_with_tls() {
     assert_eq!(primary.ask("CONFIG SET port 0"), "OK");
     assert!(sentinel(primary).call(&["PING"]).is_err());
     assert_eq!(ask(&identity, ADDRESS), secured);
+}
+
+#[test]
+fn a_quiet_shard_is_reported_as_healthy_and_announces_each_new_primary() {
+    let cluster = shard(1, "");
+    let _arbiters = add_arbiters(&cluster);
+    let [first, second] = &cluster.nodes[..] else { unreachable!() };
+    until_quiet(&cluster);
+    let is_whole = |node| {
+        sentinel(node).text(ADDRESS) == address(first)
+            && list(node, "masters")[0]["flags"] == "master"
+            && list(node, "replicas mymaster")[0]["flags"] == "slave"
+    };
+    first.assert_for(Duration::from_secs(3), "it is whole", || cluster.nodes.iter().all(is_whole));
+    assert!(first.ask("INFO server").contains("holdfast_quiet:1"));
+
+    let mut events = subscriber(first);
+    assert_eq!(sentinel(first).text(FAILOVER), "OK");
+    await_event(&mut events, "+switch-master", &switch(first, second));
+    until_quiet(&cluster);
+    second.signal("STOP");
+    await_event(&mut events, "+switch-master", &switch(second, first));
 }

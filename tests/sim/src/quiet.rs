@@ -2,6 +2,7 @@
 //!
 //! - Q1: a healthy cluster without clients becomes quiet, and stays so with few packets.
 //! - Q2: when a client comes, its primary has a lease within a few round trips.
+//! - Q3: a primary is never confirmed for a time at which a successor accepted writes.
 //! - L2 and F1 hold for a quiet cluster too, and so does recovery from any faults.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,8 @@ const SETTLE_MS_MAX: u64 = 60_000;
 pub(crate) struct IdleHosts {
     hosts: BTreeSet<HostId>,
     reported: BTreeMap<HostId, (u32, ReplicationFacts)>,
+    /// Since when sample slots have accepted writes, by their owner's epoch and host.
+    accepting: BTreeMap<(u64, HostId, u16), u64>,
 }
 
 impl IdleHosts {
@@ -64,6 +67,24 @@ pub(crate) fn without_clients(world: &mut World) -> Result<(), String> {
     }
     end_faults(world)?;
     (0..world.hosts.len()).try_for_each(|host| set_idle(world, host, false))
+}
+
+/// Checks Q3.
+pub(crate) fn check_confirmations(world: &mut World) -> Result<(), String> {
+    if world.idle.hosts.is_empty() {
+        return Ok(());
+    }
+    for (id, host) in world.hosts.iter().enumerate() {
+        let accepting = &mut world.idle.accepting;
+        accepting.entry((host.owns_by, id, host.accepts(world.now))).or_insert(world.now);
+        let Some(at) = host.node.as_ref().and_then(Node::confirmed_at) else { continue };
+        for ((_, other, slots), since) in accepting.range((host.owns_by + 1, 0, 0)..) {
+            if *other != id && slots & host.owns != 0 && host.local(*since) < at {
+                return Err(format!("Q3: host {id} is confirmed after host {other} replaced it"));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn set_idle(world: &mut World, host: HostId, is_idle: bool) -> Result<(), String> {

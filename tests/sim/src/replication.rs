@@ -83,7 +83,9 @@ pub fn check_owners(world: &mut World) -> Result<(), String> {
         twice |= once & accepts;
         once |= accepts;
     }
-    if is_bounded && world.network.is_parted() {
+    if !is_bounded {
+        crate::quiet::check_confirmations(world)?;
+    } else if world.network.is_parted() {
         world.checks.excuse_overlap(world.now);
     }
     world.checks.acceptors(world.now, twice, bound_ms)

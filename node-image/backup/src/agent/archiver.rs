@@ -9,7 +9,6 @@ use super::followers::Followers;
 use crate::archive::follow::SILENCE;
 use crate::archive::{Archive, Catalog, Offer, Urgency};
 use crate::error::{Reason, lock};
-use crate::format::OBJECT_BYTES_MAX;
 use crate::memory::transfers_max;
 use crate::meter::{date, now_ms};
 use crate::net::topology::Shard;
@@ -19,6 +18,8 @@ use crate::store::Store;
 const PUBLISH_INTERVAL: Duration = Duration::from_secs(3);
 /// A new shard should have its base before it gets slots.
 const TOPOLOGY_INTERVAL: Duration = Duration::from_millis(200);
+/// The interval without writes, while every pod is in a shard that has slots and is being read.
+const STABLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Bounds the stream that a restore replays. A daily backup makes further bases unnecessary.
 const BASE_AGE_MS_MAX: i64 = 25 * 3_600_000;
 /// Each attempt fills the store, and so holds up the streams.
@@ -45,14 +46,19 @@ pub(super) fn run(agent: &Agent, store: &dyn Store, archive: &Archive) {
             bases.retain(|_, thread| !thread.is_finished());
             // An agent that was replaced leaves the nodes alone.
             let shards = archive.is_owner().then(|| agent.note("nodes", agent.nodes.shards()));
-            for shard in shards.flatten().unwrap_or_default() {
+            let shards = shards.flatten().unwrap_or_default();
+            let stable_pods = archiver.stable_pods(&shards);
+            for shard in shards {
                 let may_start = bases.len() < transfers_max().div_ceil(2) || shard.slots.is_empty();
                 archiver.followers.ensure(scope, &shard);
                 if may_start && !bases.contains_key(&shard.id) && archiver.needs_base(&shard) {
                     bases.insert(shard.id.clone(), scope.spawn(move || archiver.take_base(&shard)));
                 }
             }
-            sleep(TOPOLOGY_INTERVAL);
+            let started = Instant::now();
+            let is_stable = |pods| bases.is_empty() && stable_pods >= usize::max(pods, 1);
+            agent.wait(STABLE_INTERVAL, |given| (!is_stable(given.seeds.len())).then_some(()));
+            sleep(TOPOLOGY_INTERVAL.saturating_sub(started.elapsed()));
         }
     });
 }
@@ -110,12 +116,18 @@ impl Archiver<'_> {
             if !publish(self.agent, self.store, self.archive, Urgency::IfDue) {
                 sleep(Duration::from_secs(1));
             }
-            while started.elapsed() < PUBLISH_INTERVAL
-                && self.archive.pending_bytes() < OBJECT_BYTES_MAX
-            {
-                sleep(Duration::from_millis(20));
-            }
+            self.archive.wait_for_object(PUBLISH_INTERVAL.saturating_sub(started.elapsed()));
         }
+    }
+
+    /// The pods of the shards that need no close watch. Under writes all do: a successor must be
+    /// found before its backlog has moved on.
+    fn stable_pods(&self, shards: &[Shard]) -> usize {
+        let is_idle = now_ms() - self.archive.written_ms() > SILENCE.as_millis() as i64;
+        let is_stable = |shard: &&Shard| {
+            is_idle && !shard.slots.is_empty() && self.followers.stream_of(shard).is_some()
+        };
+        shards.iter().filter(is_stable).map(|shard| 1 + shard.replicas.len()).sum()
     }
 
     fn needs_base(&self, shard: &Shard) -> bool {

@@ -56,7 +56,7 @@ impl Backups<'_> {
         agent.note("keys", self.retention.check_keys(self.store, self.archive));
         let is_new = |task: &&Task| !lock(&agent.tasks).contains_key(&task.key());
         let next = |instructions: &Instructions| instructions.tasks.iter().find(is_new).cloned();
-        if let Some(task) = agent.wait(Duration::from_millis(500), next) {
+        if let Some(task) = agent.wait(Duration::from_secs(1), next) {
             let meter = lock(&agent.tasks).entry(task.key()).or_default().clone();
             let result = match task.verify {
                 Some(_) => self.verify(&task.backup, &meter),

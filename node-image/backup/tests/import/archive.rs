@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use holdfast_testkit::eventually;
 use holdfast_wire::backup_agent::{BackupJob, Job, Location, State, Task};
@@ -10,6 +11,10 @@ use crate::harness::Import;
 
 /// An open cluster of two shards whose agent archives to `directory` in `store`.
 pub(crate) fn archiving(store: &Path, directory: &str) -> Import {
+    archiving_shards(2, store, directory)
+}
+
+fn archiving_shards(shards: usize, store: &Path, directory: &str) -> Import {
     let job = BackupJob {
         location: Location { url: store.display().to_string(), ..Location::default() },
         directory: directory.to_owned(),
@@ -17,7 +22,7 @@ pub(crate) fn archiving(store: &Path, directory: &str) -> Import {
         retention_ms: None,
     };
     let config = ["holdfast-log-marks", "yes"];
-    let cluster = Import::start_with(2, &config, Job::Backup(job));
+    let cluster = Import::start_with(shards, &config, Job::Backup(job));
     for node in &cluster.nodes {
         assert_eq!(node.ask("CONFIG SET holdfast-bootstrap no"), "OK");
     }
@@ -123,4 +128,31 @@ fn the_list_marks_a_backup_whose_verification_has_failed() {
     }
     complete(Some("1".to_owned()));
     eventually("it is marked", || run("list", store.path(), &[]).unwrap().contains("  corrupt"));
+}
+
+#[test]
+fn the_archive_of_a_quiet_cluster_advances_and_dates_the_next_write_exactly() {
+    let store = tempfile::tempdir().unwrap();
+    // Fewer primaries would need no lease.
+    let mut cluster = archiving_shards(3, store.path(), "cache.default.1");
+    assert_eq!(cluster.nodes[0].ask("SET {b}before 1"), "OK");
+    let mut clients: Vec<_> = cluster.nodes.iter().map(|node| node.connect()).collect();
+    let mut is_quiet =
+        || clients.iter_mut().all(|it| it.text("INFO server").contains("holdfast_quiet:1"));
+    eventually("the cluster is quiet", &mut is_quiet);
+    let rate = cluster.agent.count_wake_ups();
+    let time = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(3);
+    for _ in 0..5 {
+        std::thread::sleep(Duration::from_secs(1));
+        assert!(is_quiet());
+    }
+    assert!(rate() < 30, "the agent wakes {} times a second", rate());
+    cluster.until("the archive advances", |it| it.archived_ms > Some(time.as_millisecond()));
+    let last = jiff::Timestamp::now().to_string();
+    assert_eq!(cluster.nodes[0].ask("SET {b}after 1"), "OK");
+    stop_agent(&mut cluster);
+    let verify = |options: &[&str]| run("verify", store.path(), options).unwrap();
+    assert!(verify(&["--target-time", &time.to_string()]).contains("has 1 key"));
+    assert!(verify(&["--target-time", &last]).contains("has 1 key"));
+    assert!(verify(&[]).contains("has 2 keys"));
 }

@@ -4,6 +4,9 @@
 //! changed. An idle primary writes them too, so that its silence means a failure. A mark is an
 //! option after `REPLCONF GETACK`, where Redis, Valkey and older nodes ignore it.
 //!
+//! A mark says that the stream has every earlier write of the shard. Without a lease, a quiet
+//! primary knows that only up to the voters' last confirmation, so its marks have that time.
+//!
 //! A primary that shuts down ends its stream with a final mark, without which its last writes would
 //! belong to no second that can be restored. If anything is written after all, here or on a
 //! promoted replica, an ordinary mark comes first.
@@ -15,7 +18,7 @@ use holdfast_wire::slot::SlotSet;
 use crate::config::Name;
 use crate::engine::core::Core;
 use crate::engine::persistence::boot;
-use crate::engine::standby;
+use crate::engine::{idle, standby};
 
 /// Times keep increasing if the clock is behind by less than this, as after a failover.
 const SKEW_MS_MAX: i64 = 5000;
@@ -84,10 +87,15 @@ pub(crate) fn whole_slots(core: &Core) -> SlotSet {
 /// Called before effects enter the log.
 #[inline]
 pub(crate) fn before_effects(core: &mut Core) {
+    append_if_due(core, core.now_ms);
+}
+
+#[inline]
+fn append_if_due(core: &mut Core, now_ms: i64) {
     // The lower bound is for a clock that was set back.
     let due_ms = core.replication.marks.due_ms;
-    if !(due_ms - 1000..due_ms).contains(&core.now_ms) {
-        append(core, false);
+    if !(due_ms - 1000..due_ms).contains(&now_ms) {
+        append(core, now_ms, false);
     }
 }
 
@@ -96,8 +104,15 @@ pub(crate) fn before_effects(core: &mut Core) {
 pub(super) fn on_idle(core: &mut Core) {
     let is_closed = core.replication.feed.closed_at.is_some() || core.pauses.is_handing_over();
     let is_due = is_serving(core) || core.replication.marks.was_serving && is_primary(core);
-    if is_due && !is_closed && !core.pauses.writes_paused(core.now_ms) {
+    if !is_due || is_closed {
+        return;
+    }
+    if !core.pauses.writes_paused(core.now_ms) {
         before_effects(core);
+    } else if core.config.yes(Name::HoldfastLogMarks)
+        && let Some(time_ms) = idle::confirmed_ms(core)
+    {
+        append_if_due(core, time_ms);
     }
 }
 
@@ -120,13 +135,12 @@ pub(crate) fn append_final(core: &mut Core) {
     let is_open =
         core.replication.marks.final_end.is_none() && core.replication.feed.closed_at.is_none();
     if has_data && is_open {
-        append(core, true);
+        append(core, core.now_ms, true);
     }
 }
 
 #[cold]
-fn append(core: &mut Core, is_final: bool) {
-    let now_ms = core.now_ms;
+fn append(core: &mut Core, now_ms: i64, is_final: bool) {
     let is_on = core.config.yes(Name::HoldfastLogMarks) && core.is_cluster();
     if is_on && !is_primary(core) {
         return;

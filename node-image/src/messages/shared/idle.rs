@@ -13,6 +13,8 @@ pub(crate) struct IdleState {
     changed: Condvar,
     /// Until when the bus thread goes without a lease on purpose.
     pub(crate) settled_until_ms: AtomicU64,
+    /// Meanwhile, the latest time at which this primary had no successor, or 0.
+    pub(crate) confirmed_at_ms: AtomicU64,
     /// The bus thread sends one round of probes a second.
     pub(crate) is_quiet: AtomicBool,
 }
