@@ -12,7 +12,7 @@ use crate::internal::resources::accounts::{Account, password_in};
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct UserFacts {
-    /// Those with an account first, then the oldest. `None` until the watch has listed them.
+    /// By age, but those in use first and invalid ones last. `None` until they are listed.
     pub objects: Option<Vec<Arc<RedisUser>>>,
     /// The Secrets that were read, by their RedisUser's uid.
     pub secrets: BTreeMap<String, UserSecret>,
@@ -38,7 +38,8 @@ impl UserFacts {
     pub fn listed(mut objects: Vec<Arc<RedisUser>>, accounts: &[Account]) -> Self {
         objects.retain(|user| user.metadata.deletion_timestamp.is_none());
         objects.sort_by_cached_key(|user| {
-            (accounts.iter().all(|it| it.uid != user.id()), user.creation_timestamp())
+            let is_used = accounts.iter().any(|it| it.uid == user.id() && it.is_used());
+            (!is_used, is_reported_invalid(user), user.creation_timestamp())
         });
         Self { objects: Some(objects), ..Self::default() }
     }
@@ -72,4 +73,13 @@ impl UserSecret {
     pub(crate) fn live(&self) -> &Value {
         if let Self::Own(live) = self { live } else { &Value::Null }
     }
+}
+
+/// The planner checks for these faults beyond the limit too, and so notices when they end.
+fn is_reported_invalid(user: &RedisUser) -> bool {
+    let reasons = ["InvalidName", "NameConflict", "InvalidRules", "RulesNotAllowed"];
+    let mut conditions = user.status.iter().flat_map(|status| &status.conditions);
+    conditions.any(|it| {
+        it.observed_generation == user.metadata.generation && reasons.contains(&&*it.reason)
+    })
 }

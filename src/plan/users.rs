@@ -18,7 +18,9 @@ use crate::api::{RedisUser, RedisUserStatus};
 use crate::internal::facts::{Observed, UserFacts, UserSecret};
 use crate::internal::resources::accounts::{self, Account, spec_users};
 use crate::internal::resources::{Connection, Kind, is_within, users_in, users_name};
-use crate::internal::validate::{Cap, ValidatedCluster, fnv64, is_user_name, rotation_due_ms};
+use crate::internal::validate::{
+    Cap, ValidatedCluster, fallbacks, fnv64, for_release, is_user_name, rotation_due_ms,
+};
 use nodes::Nodes;
 pub(crate) use status::{Cause, unserved};
 
@@ -99,7 +101,7 @@ pub(super) fn users(cluster: &ValidatedCluster, observed: &Observed, plan: &mut 
         address: connection::address(cluster, observed),
     };
     let (accounts, steps) = pass.advance(stored);
-    let lines: Vec<_> = accounts.iter().filter_map(|it| it.line(&pass.granted(it)?)).collect();
+    let lines: Vec<_> = accounts.iter().filter_map(|it| it.lines(&pass.granted(it)?)).collect();
     let files = accounts::files(&of_spec, &accounts, &lines);
     if let Some(manifest) = applied {
         for (key, text) in files.as_object().into_iter().flatten() {
@@ -155,6 +157,9 @@ impl Pass<'_> {
             let (uid, username) = (user.id().to_owned(), user.username());
             if let Some(cause) = self.refusal(user, rank, accounts.get(&username)) {
                 steps.extend(unserved(user, &cause, self.observed.at_ms));
+                if accounts.get(&username).is_some_and(|it| it.uid == uid && !it.is_used()) {
+                    accounts.remove(&username);
+                }
             } else {
                 let new = Account { uid, username: username.clone(), ..Account::default() };
                 self.serve(user, accounts.entry(username).or_insert(new), &mut steps);
@@ -195,8 +200,10 @@ impl Pass<'_> {
                 Some(other) => Cause::NameConflict(format!("RedisUser {}", other.name_any())),
                 None => self.nodes_pending(),
             }
+        } else if rank >= UserFacts::MAX {
+            self.cap.as_ref()?.grant(&user.spec.rules).map_or_else(Cause::Rules, |_| Cause::TooMany)
         } else {
-            return (rank >= UserFacts::MAX).then_some(Cause::TooMany);
+            return None;
         })
     }
 
@@ -245,16 +252,24 @@ impl Pass<'_> {
         let mut rejected = std::mem::take(&mut account.rejected);
         rejected.retain(|_, version| self.nodes.may_run(version));
         rejected.extend(self.nodes.rejection(&account.username));
+        // A rejection of a form that was not meant for that version proves nothing.
+        let rejection = |granted: &str| {
+            rejected.iter().find(|it| *it.0 == fnv64(for_release(granted, it.1).as_bytes()))
+        };
         let mut cause = None;
         for rules in [desired, account.rules.take(), account.proven_rules.clone()].iter().flatten()
         {
-            match cap.grant(rules).map(|granted| fnv64(granted.as_bytes())) {
+            match cap.grant(rules) {
                 Err(fault) => cause.get_or_insert(Cause::Rules(fault)),
-                Ok(hash) if let Some(version) = rejected.get(&hash) => {
+                Ok(granted) if let Some((&hash, version)) = rejection(&granted) => {
                     account.rejected.insert(hash, version.clone());
                     cause.get_or_insert(Cause::Rejected(version.clone()))
                 }
-                Ok(_) => {
+                Ok(granted) => {
+                    let known = account.oldest_node.take().filter(|it| self.nodes.may_run(it));
+                    let versions = self.nodes.versions.iter().copied().chain(known.as_deref());
+                    let oldest = versions.map(|it| (fallbacks(&granted, it).len(), it)).max();
+                    account.oldest_node = oldest.filter(|it| it.0 > 0).map(|it| it.1.to_owned());
                     account.rules = Some(rules.clone());
                     return cause;
                 }

@@ -5,8 +5,8 @@ use holdfast_wire::state::NodeState;
 use super::conditions::{Facts, Judgement};
 use crate::api::SecretKey;
 use crate::internal::plan::{Step, passwords};
-use crate::internal::resources::accounts::spec_revision;
-use crate::internal::resources::{Kind, users_text};
+use crate::internal::resources::accounts::{spec_revision, spec_users};
+use crate::internal::resources::{Kind, users_in, users_text};
 use crate::internal::validate::PasswordSource;
 
 impl<'f> Facts<'f, '_> {
@@ -46,8 +46,9 @@ impl<'f> Facts<'f, '_> {
         if let Some(judgement) = self.passwords_not_applied() {
             return judgement;
         }
-        let report =
-            |state: &'f NodeState| (spec_revision(&state.users_revision), &state.users_fault);
+        let report = |state: &'f NodeState| {
+            (spec_revision(&state.users_revision), self.spec_users_fault(state))
+        };
         let users =
             self.taken_over(&desired, report, "RuleRefused", "the users in spec.auth.users");
         // Without any user there may be no file, and so no revision.
@@ -57,6 +58,17 @@ impl<'f> Facts<'f, '_> {
             return (true, "NodesAgree", "spec.auth.users is empty".to_owned());
         }
         users
+    }
+
+    /// A node's errors in the users file, unless they begin after the lines of `spec.auth.users`.
+    pub(super) fn spec_users_fault<'s>(&self, state: &'s NodeState) -> &'s String {
+        static NONE: String = String::new();
+        let is_of_account = || {
+            let first: usize = state.users_fault.split(':').nth(1)?.parse().ok()?;
+            let secret = passwords::users_secret(&self.cluster.name, self.observed)?;
+            Some(first > spec_users(users_in(&secret.live)).lines().count())
+        };
+        if is_of_account() == Some(true) { &NONE } else { &state.users_fault }
     }
 
     fn passwords_not_applied(&self) -> Option<Judgement> {

@@ -23,7 +23,8 @@ impl Facts<'_, '_> {
             let mut states = members.values().map(|member| member.state);
             !members.is_empty()
                 && states.all(|state| {
-                    spec_revision(&state.users_revision) == revision && state.users_fault.is_empty()
+                    spec_revision(&state.users_revision) == revision
+                        && self.spec_users_fault(state).is_empty()
                 })
         });
         let reported = |user: &User| UserStatus {

@@ -142,3 +142,31 @@ fn a_name_passes_on_only_after_every_node_has_removed_its_user() {
     }
     assert_eq!(put(world, "b", json!({})), "NodesAgree b1");
 }
+
+#[test]
+fn a_denial_that_old_nodes_do_not_know_removes_no_user_and_holds_on_new_ones() {
+    let world = &mut cluster();
+    world.spec["auth"]["redisUsers"]["deniedCommands"] = json!(["@search", "keys"]);
+    let forms = ["-@search -keys", "-keys"];
+    for (has_old_nodes, count) in [(true, 2), (false, 1), (true, 2)] {
+        world.has_old_nodes = has_old_nodes;
+        assert_eq!(state(world), "NodesAgree a1");
+        assert_eq!(reason(world, "CredentialsApplied"), "NodesAgree");
+        let lines = world.users_file("cache-0-0").lines();
+        let denials: Vec<_> = lines.filter_map(|line| line.split("+role ").nth(1)).collect();
+        assert_eq!(denials, forms[..count]);
+    }
+    assert_eq!(put(world, "a", json!({"rules": "+@search +get"})), "RulesNotAllowed a1");
+    assert_eq!(put(world, "b", json!({})), "NodesAgree b1");
+}
+
+#[test]
+fn invalid_users_do_not_count_against_the_limit() {
+    let world = &mut cluster();
+    let faults = [json!({"rules": "+gte"}), json!({"rules": "+config"}), json!({"username": "a"})];
+    (0..66).for_each(|number| world.put_user(&number.to_string(), faults[number % 3].clone()));
+    settle(world);
+    assert_eq!(put(world, "b", json!({})), "NodesAgree b1");
+    assert_eq!(world.user_state("9"), "InvalidRules -");
+    assert_eq!(put(world, "9", json!({"rules": "+get"})), "NodesAgree 91");
+}

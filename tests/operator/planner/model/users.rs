@@ -54,11 +54,16 @@ impl World {
         live.and_then(|live| live["stringData"]["users.acl"].as_str()).unwrap_or_default()
     }
 
-    /// Old nodes have no search.
+    /// Old nodes have no search. A user's first valid line counts.
     pub(super) fn users_fault(&self, pod: &str) -> String {
-        let mut lines = self.users_file(pod).lines();
-        let number = lines.position(|line| self.has_old_nodes && line.contains("@search"));
-        number.map(|number| format!("users.acl:{number}: Unknown command.")).unwrap_or_default()
+        let mut names = std::collections::BTreeSet::new();
+        let faulty = self.users_file(pod).lines().enumerate().filter(|(_, line)| {
+            self.has_old_nodes && line.contains("@search") || !names.insert(line.split(' ').nth(1))
+        });
+        faulty
+            .map(|(number, _)| format!("users.acl:{number}: Error."))
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     fn user_secret(&self, uid: &str) -> &Value {
