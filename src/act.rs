@@ -343,6 +343,7 @@ fn needs_write(
         || role(stands) != role(status)
         || stands.durability != status.durability
         || stands.used_consents != status.used_consents
+        || stands.fleet_update != status.fleet_update
         || stands.selector != status.selector
         || (&stands.data_losses, &stands.oom_kills) != (&status.data_losses, &status.oom_kills)
         || Carried::from_status(Some(stands)) != Carried::from_status(Some(status))

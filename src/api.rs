@@ -7,6 +7,7 @@ mod crd;
 #[deny(clippy::indexing_slicing)]
 pub mod directives;
 mod durability;
+mod fleet_update;
 pub mod quantity;
 mod rules;
 mod secrets;
@@ -22,6 +23,7 @@ pub use backup::*;
 pub use consents::UsedConsent;
 pub use crd::{backup_crd, backup_crd_yaml, crd, crd_yaml, user_crd, user_crd_yaml};
 pub use durability::*;
+pub use fleet_update::*;
 pub use rules::{RULES, Rule, Scope as RuleScope, violated_rules};
 pub use secrets::SecretPurpose;
 pub use spec::*;

@@ -34,6 +34,7 @@ pub(crate) mod root {
 pub(crate) mod reconcile {
     use super::resources::CertificatePolicy;
     use super::{act::PublishState, observe::ClusterHistory, plan::Plan};
+    use crate::controller::fleet_update::SharedFleet;
     use crate::controller::reconcile::{ReconcileError, Reconciled, reconcile_once};
     use crate::runtime::{OperatorContext, cache::ClusterKey};
 
@@ -53,8 +54,8 @@ pub(crate) mod reconcile {
         history: &mut ClusterHistory,
         published: &mut PublishState,
     ) -> Result<Option<Pass>, ReconcileError> {
-        let policy = CertificatePolicy::default();
-        let done = Box::pin(reconcile_once(ctx, &policy, key, history, published)).await?;
+        let (policy, fleet) = (CertificatePolicy::default(), SharedFleet::default());
+        let done = Box::pin(reconcile_once(ctx, &policy, &fleet, key, history, published)).await?;
         Ok(done.map(|Reconciled { silent_nodes, is_under_way, plan, agent_poll, .. }| Pass {
             silent_nodes,
             is_under_way,

@@ -7,6 +7,7 @@ mod allocator;
 mod check;
 mod clusters;
 mod connections;
+pub(crate) mod fleet_update;
 mod orphaned_users;
 mod platform;
 mod polling;
@@ -19,12 +20,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use kube::Client;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::internal::resources::CertificatePolicy;
-use crate::internal::validate::Defaults;
+use crate::internal::validate::{Defaults, FleetSettings};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::{Caches, FirstLists, start};
 use crate::runtime::events::Events;
@@ -101,6 +103,17 @@ pub async fn run_with_policy(
     client: Client,
     options: Options,
     certificates: CertificatePolicy,
+    stopped: watch::Receiver<bool>,
+) -> Result<(), ControllerError> {
+    run_with_fleet(client, options, certificates, FleetSettings::default(), stopped).await
+}
+
+#[doc(hidden)]
+pub async fn run_with_fleet(
+    client: Client,
+    options: Options,
+    certificates: CertificatePolicy,
+    fleet: FleetSettings,
     mut stopped: watch::Receiver<bool>,
 ) -> Result<(), ControllerError> {
     let metrics = Arc::new(Metrics::default());
@@ -122,9 +135,10 @@ pub async fn run_with_policy(
             "Acquired the Lease; this operator is now the leader."
         );
         metrics.leader.set(1);
+        let term = run_as_leader(&client, &options, &certificates, &fleet, &metrics, &leadership);
         let ended = tokio::select! {
             why = leadership.keep() => Some(why),
-            () = run_as_leader(&client, &options, &certificates, &metrics, &leadership) => None,
+            () = term => None,
             _ = stopped.wait_for(|stop| *stop) => None,
         };
         metrics.leader.set(0);
@@ -152,6 +166,7 @@ async fn run_as_leader(
     client: &Client,
     options: &Options,
     certificates: &CertificatePolicy,
+    fleet: &FleetSettings,
     metrics: &Arc<Metrics>,
     leadership: &Arc<lease::Leadership>,
 ) {
@@ -183,8 +198,11 @@ async fn run_as_leader(
     for lists in &lists {
         watches.spawn(orphaned_users::report(Arc::clone(&ctx), lists.clone()));
     }
+    let fleet = fleet_update::SharedFleet::new(fleet);
+    let listed = fleet.clone().list(Arc::clone(&ctx), lists.clone());
+    watches.spawn(listed.then(|()| std::future::pending()));
     tokio::select! {
-        () = clusters::reconcile_all(&ctx, certificates, &lists, woken) => {}
+        () = clusters::reconcile_all(&ctx, certificates, &fleet, &lists, woken) => {}
         _ = watches.join_next() => {
             tracing::error!("A watch ended unexpectedly; restarting it.");
         }

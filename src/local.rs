@@ -44,7 +44,7 @@ use tokio::task::JoinHandle;
 
 use crate::controller::{self, ControllerError, Namespaces, Options};
 use crate::internal::resources::CertificatePolicy;
-use crate::internal::validate::Defaults;
+use crate::internal::validate::{Defaults, FleetSettings};
 use crate::runtime::lease::LeaseSettings;
 use crate::runtime::terminal::Printer;
 
@@ -111,12 +111,17 @@ fn at(path: &Path) -> impl FnOnce(io::Error) -> LocalError + '_ {
 
 /// Starts everything, applies the manifests, shows progress, and runs until SIGINT or SIGTERM.
 pub async fn run(args: LocalArgs) -> Result<(), LocalError> {
+    run_with_fleet(args, FleetSettings::default()).await
+}
+
+#[doc(hidden)]
+pub async fn run_with_fleet(args: LocalArgs, fleet: FleetSettings) -> Result<(), LocalError> {
     let folder = Folder::open(args.dir.as_deref())?;
     log_to(&folder.path.join("operator.log"))?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(at(&folder.path))?;
     let mut terminate = signal(SignalKind::terminate()).map_err(at(&folder.path))?;
     let kubernetes = Kubernetes::start(&folder, args.port, own_node_program()?).await?;
-    let (stop_operator, operator) = start_operator(&kubernetes).await?;
+    let (stop_operator, operator) = start_operator(&kubernetes, fleet).await?;
     let outcome = match manifest::apply(&kubernetes.api, &args.manifests) {
         Ok(names) => {
             for name in names {
@@ -189,6 +194,7 @@ fn log_to(path: &Path) -> Result<(), LocalError> {
 
 async fn start_operator(
     kubernetes: &Kubernetes,
+    fleet: FleetSettings,
 ) -> Result<(watch::Sender<bool>, JoinHandle<Result<(), ControllerError>>), LocalError> {
     let client = kubernetes.client().await?;
     let options = Options {
@@ -213,7 +219,7 @@ async fn start_operator(
     };
     let (stop, stopped) = watch::channel(false);
     let operator =
-        controller::run_with_policy(client, options, CertificatePolicy::default(), stopped);
+        controller::run_with_fleet(client, options, CertificatePolicy::default(), fleet, stopped);
     Ok((stop, tokio::spawn(operator)))
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use holdfast::controller::{self, Namespaces, Options};
 use holdfast::internal::resources::CertificatePolicy;
-use holdfast::internal::validate::Defaults;
+use holdfast::internal::validate::{Defaults, FleetSettings};
 use holdfast::runtime::lease::LeaseSettings;
 use holdfast::runtime::logging::{self, LogFormat};
 use holdfast::runtime::terminal::exit_code;
@@ -43,7 +43,12 @@ enum Command {
     Check(Box<RunArgs>),
     /// Run the operator and its nodes on this computer, with an embedded Kubernetes API.
     #[cfg(feature = "local")]
-    Local(holdfast::local::LocalArgs),
+    Local {
+        #[command(flatten)]
+        args: holdfast::local::LocalArgs,
+        #[command(flatten)]
+        fleet: FleetSettings,
+    },
     /// Run one node. It takes the same arguments as redis-server.
     #[cfg(feature = "local")]
     #[command(disable_help_flag = true)]
@@ -82,6 +87,8 @@ struct RunArgs {
     /// Default node image, as REPOSITORY:TAG.
     #[arg(long, default_value = concat!("holdfast/node:", env!("CARGO_PKG_VERSION")))]
     node_image: String,
+    #[command(flatten)]
+    fleet: FleetSettings,
     /// Name of the Lease for leader election.
     #[arg(long, default_value = "holdfast")]
     lease_name: String,
@@ -150,7 +157,10 @@ fn main() -> ExitCode {
         Command::Run(args) => block_on(run(*args)),
         Command::Check(args) => block_on(check(*args)),
         #[cfg(feature = "local")]
-        Command::Local(args) => block_on(async { Ok(holdfast::local::run(args).await?) }),
+        Command::Local { args, fleet } => block_on(async {
+            fleet.check()?;
+            Ok(holdfast::local::run_with_fleet(args, fleet).await?)
+        }),
         #[cfg(feature = "local")]
         Command::Node { args } => {
             holdfast::local::die_with_parent();
@@ -189,6 +199,7 @@ fn block_on(work: impl Future<Output = Result<(), Box<dyn Error>>>) -> Result<()
 }
 
 async fn connect(args: RunArgs) -> Result<(kube::Client, Options), Box<dyn Error>> {
+    args.fleet.check()?;
     logging::start(args.log_format, &args.log_level)?;
     let config = kube::Config::infer().await.map_err(kube::Error::InferConfig);
     let client =
@@ -205,7 +216,7 @@ async fn check(args: RunArgs) -> Result<(), Box<dyn Error>> {
 }
 
 async fn run(args: RunArgs) -> Result<(), Box<dyn Error>> {
-    let certificates = certificate_policy(&args);
+    let (certificates, fleet) = (certificate_policy(&args), args.fleet.clone());
     let (client, options) = connect(args).await?;
     raise_file_limit();
     let (stop, stopped) = tokio::sync::watch::channel(false);
@@ -218,7 +229,7 @@ async fn run(args: RunArgs) -> Result<(), Box<dyn Error>> {
         }
         stop.send_replace(true);
     });
-    Ok(controller::run_with_policy(client, options, certificates, stopped).await?)
+    Ok(controller::run_with_fleet(client, options, certificates, fleet, stopped).await?)
 }
 
 /// The operator keeps a connection to each pod, and a container may start with room for 1,024.

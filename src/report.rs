@@ -17,6 +17,7 @@ mod consents;
 mod credentials;
 mod durability;
 mod events;
+mod fleet_update;
 mod gitops;
 mod in_force;
 mod incidents;
@@ -33,6 +34,7 @@ mod verdict;
 #[cfg(feature = "client")]
 pub(crate) use closed_clients::{ClosedClientLog, GatewayCount};
 pub use events::EventNote;
+pub use fleet_update::Fleet;
 #[cfg(feature = "client")]
 pub(crate) use incidents::{RECENT_MAX, unrecorded_losses};
 #[cfg(feature = "client")]
@@ -110,6 +112,7 @@ pub fn report(
         newer_node_image: newer_node_image(object, cluster),
         node_image: carried.node_image.unwrap_or_default(),
         restart: carried.restart,
+        fleet_update: standing.fleet_update.clone(),
         storage: carried.storage,
         healing_since_ms: carried.healing_since_ms,
         arbiters_by_default: carried.arbiters_by_default,
@@ -119,7 +122,7 @@ pub fn report(
         durability: facts.durability_status(),
         gateway: gateway_status(cluster, observed),
         indexing: facts.indexing(&standing),
-        endpoints: Some(endpoints(cluster, &topology)),
+        endpoints: Some(endpoints(cluster, observed, &topology)),
         volume_size: volume_size(cluster, observed),
         certificate: facts.certificate_status(),
         conditions: facts.conditions(&standing.conditions),
@@ -175,8 +178,16 @@ fn newer_node_image(object: &RedisCluster, cluster: &ValidatedCluster) -> String
 /// The maximum number of external addresses in the status: enough for a client's seed list.
 const EXTERNAL_MAX: usize = 3;
 
-fn endpoints(cluster: &ValidatedCluster, topology: &Topology<'_>) -> Endpoints {
-    let of = |service: &str, port: u16| format!("{service}.{}.svc:{port}", cluster.namespace);
+fn endpoints(
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+    topology: &Topology<'_>,
+) -> Endpoints {
+    let of = |service: &str, port: u16| match observed.object(Kind::Service, service) {
+        Some(_) => format!("{service}.{}.svc:{port}", cluster.namespace),
+        // Another application may have that name, and would get the clients' passwords.
+        None => String::new(),
+    };
     let at = |port| of(&cluster.name, port);
     let tls = cluster.tls.as_ref();
     let password = cluster.password_sources.in_pods.secret(&cluster.name);

@@ -21,6 +21,7 @@ mod acl;
 mod arbiters;
 mod backup;
 mod durability;
+mod fleet_update;
 mod gateway;
 mod image;
 mod metadata;
@@ -33,6 +34,7 @@ mod standby;
 mod users;
 
 pub use acl::{Cap, RuleFault};
+pub(crate) use acl::{fallbacks, for_release};
 pub use arbiters::ArbiterSizing;
 pub use backup::BackupSettings;
 #[cfg(feature = "client")]
@@ -40,6 +42,7 @@ pub(crate) use backup::stage as bootstrap_stage;
 pub(crate) use backup::{cutover, rotation_due_ms};
 pub use durability::DurabilitySettings;
 pub(crate) use durability::DurabilityStage;
+pub use fleet_update::FleetSettings;
 pub use image::DefaultImage;
 pub(crate) use image::image;
 pub use metadata::ObjectSettings;
@@ -141,6 +144,8 @@ pub struct ValidatedCluster {
     pub cluster_domain: String,
     /// The family of the Services' addresses; empty for Kubernetes' choice.
     pub ip_families: Vec<IpFamily>,
+    /// `spec.networking.preferSameZoneReads`.
+    pub prefers_same_zone_reads: bool,
     /// Where the pods may run.
     pub scheduling: Scheduling,
     /// How Prometheus finds the nodes.
@@ -303,6 +308,7 @@ fn filled(object: &RedisCluster, defaults: &Defaults, faults: &mut Faults) -> Va
         operator_namespace: defaults.operator_namespace.clone(),
         cluster_domain: spec.networking.domain().to_owned(),
         ip_families: spec.networking.ip_families.clone(),
+        prefers_same_zone_reads: spec.networking.prefer_same_zone_reads == Some(true),
         scheduling: spec.scheduling.clone(),
         pod_monitor: spec.monitoring.pod_monitor.clone(),
         pod_template: pod_template::check(&spec.pod_template, faults),

@@ -12,8 +12,28 @@ nodeImage:
   # Image repository for clusters that do not set `spec.image.repository`, without a tag.
   repository: holdfast/node
   # Image tag for clusters that do not set `spec.image.tag`. Defaults to the chart's `appVersion`.
-  # Existing clusters keep their image until `kubectl holdfast restart`.
+  # Existing clusters keep their image until `kubectl holdfast restart` or a fleet update.
   tag: ""
+
+fleetUpdates:
+  # Move clusters without their own `spec.image` to `nodeImage`, and stop at the first that does not
+  # become Ready.
+  enabled: false
+  # Most clusters that are updated at the same time.
+  maxConcurrent: 1
+  # Cron expression for the start of each maintenance window. If empty, updates start at any time.
+  window: ""
+  # Length of each window.
+  windowMinutes: 240
+  # IANA time zone of the window.
+  timeZone: UTC
+  # How long an updated cluster must stay healthy before the next ones start.
+  minReadySeconds: 60
+  # Time after which the update of a cluster that is not healthy has failed.
+  timeoutSeconds: 1800
+  # Changes of the tag that are made although they are no upgrade by at most one minor version, as
+  # `FROM:TO`, separated by commas.
+  acceptChanges: ""
 
 # Image pull Secrets for the operator, as `[{name: ...}]`.
 imagePullSecrets: []

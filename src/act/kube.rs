@@ -125,16 +125,36 @@ pub(super) async fn write_status(
     Observation { key, object, .. }: &Observation,
     status: &RedisClusterStatus,
 ) -> Result<(), ActError> {
-    let manifest = serde_json::json!({
+    let mut manifest = serde_json::json!({
         "apiVersion": RedisCluster::api_version(&()),
         "kind": RedisCluster::kind(&()),
         "metadata": { "name": key.name, "uid": object.uid() },
         "status": status,
     });
+    if crate::internal::report::Fleet::needs_version(object, status) {
+        // This reconcile may have written the object already. A start tolerates no edit at all.
+        let cached = ctx.shelves.clusters.get(key, &key.name);
+        let update = |it: &RedisCluster| it.status.as_ref()?.fleet_update.clone();
+        let keeps_image = object.status.iter().all(|old| old.node_image == status.node_image);
+        let cached = cached.as_ref().filter(|it| {
+            update(it) == update(object) && (keeps_image || status.fleet_update.is_none())
+        });
+        manifest["metadata"]["resourceVersion"] =
+            cached.unwrap_or(object).resource_version().into();
+    }
     let resource = ApiResource::erase::<RedisCluster>(&());
     let what = || Effect::Status(status).to_string();
-    let written = apply(ctx, key, &resource, &key.name, &manifest, Some("status"), &what).await?;
-    put(&ctx.shelves.clusters, key, written);
+    let mut written = apply(ctx, key, &resource, &key.name, &manifest, Some("status"), &what).await;
+    // An older CRD must not freeze the rest of the status. No update starts without this field.
+    if written.as_ref().is_err_and(|e| e.cause().contains("fleetUpdate: field not declared"))
+        && object.status.iter().all(|old| old.fleet_update.is_none())
+    {
+        tracing::warn!("Fleet updates need a newer CRD of RedisCluster; upgrade it.");
+        manifest["status"] =
+            serde_json::json!(RedisClusterStatus { fleet_update: None, ..status.clone() });
+        written = apply(ctx, key, &resource, &key.name, &manifest, Some("status"), &what).await;
+    }
+    put(&ctx.shelves.clusters, key, written?);
     Ok(())
 }
 

@@ -56,7 +56,7 @@ pub struct RedisClusterStatus {
     pub arbiters_by_default: bool,
     /// The default node image, pinned when the cluster was created or last restarted. It supplies
     /// whatever `spec.image` omits. Upgrading the operator does not change it; `kubectl holdfast
-    /// restart` does.
+    /// restart` and a fleet update do.
     #[schemars(length(max = 512))]
     pub node_image: String,
     /// The image that the next `kubectl holdfast restart` will roll out. Absent if it is the
@@ -64,6 +64,9 @@ pub struct RedisClusterStatus {
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 512))]
     pub newer_node_image: String,
+    /// The cluster's part in a fleet update. Absent if it has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fleet_update: Option<super::FleetUpdateStatus>,
     /// Hash of the `holdfast.dev/restart` annotation at the time `nodeImage` was pinned.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 16))]
@@ -93,7 +96,7 @@ pub struct RedisClusterStatus {
     /// The operation in progress, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<Operation>,
-    /// Connection details for clients.
+    /// Connection details for clients. A Service is named only once the operator has created it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoints: Option<Endpoints>,
     /// The Secret with the connection details, in the Service Binding layout. Absent if a Secret

@@ -26,6 +26,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::api::RedisCluster;
+use crate::controller::fleet_update::SharedFleet;
 use crate::controller::reconcile::{ReconcileError, Reconciled, reconcile_once};
 use crate::internal::act::PublishState;
 use crate::internal::conditions::ConditionType;
@@ -65,6 +66,7 @@ const RECENT: usize = 4;
 pub(super) async fn reconcile_all(
     ctx: &Arc<OperatorContext>,
     certificates: &CertificatePolicy,
+    fleet: &SharedFleet,
     lists: &[FirstLists],
     mut woken: mpsc::UnboundedReceiver<ClusterKey>,
 ) {
@@ -84,7 +86,8 @@ pub(super) async fn reconcile_all(
                     bells.insert(key.clone(), Arc::clone(&bell));
                     let (ctx, turns) = (Arc::clone(ctx), Arc::clone(&turns));
                     let history = shared.for_another_cluster();
-                    let kept = reconcile_loop(ctx, certificates.clone(), key, history, bell, turns);
+                    let (policy, fleet) = (certificates.clone(), fleet.clone());
+                    let kept = reconcile_loop(ctx, policy, fleet, key, history, bell, turns);
                     tasks.spawn(lists.clone().complete().then(|()| kept));
                 }
             }
@@ -109,6 +112,7 @@ pub(super) async fn reconcile_all(
 async fn reconcile_loop(
     ctx: Arc<OperatorContext>,
     certificates: CertificatePolicy,
+    fleet: SharedFleet,
     key: ClusterKey,
     mut history: ClusterHistory,
     bell: Arc<Notify>,
@@ -122,7 +126,7 @@ async fn reconcile_loop(
         // This reconcile covers all events so far.
         bell.notified().now_or_never();
         let started = Instant::now();
-        let pass = reconcile_once(&ctx, &certificates, &key, &mut history, &mut published);
+        let pass = reconcile_once(&ctx, &certificates, &fleet, &key, &mut history, &mut published);
         let result = turn.run(Box::pin(pass)).await;
         count(&ctx, &key, &result, started.elapsed());
         let wait = match result {
@@ -253,6 +257,7 @@ fn count(
         }
     }
     count_standby(ctx, &cluster, &object);
+    metrics.set_fleet_update(&cluster, status.fleet_update.as_ref().map(|update| update.state));
     // An alert must end when its feature is turned off.
     for kind in ConditionType::ALL.map(ConditionType::as_str) {
         if status.conditions.iter().all(|condition| condition.type_ != kind) {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::fleet_update::SharedFleet;
 use super::polling::{agent_poll, standby_poll};
 use crate::internal::act::{ActError, PublishState, act, publish};
 use crate::internal::observe::{ClusterHistory, Observation, ObserveError, observe};
@@ -43,6 +44,7 @@ pub(crate) struct Reconciled {
 pub(crate) async fn reconcile_once(
     ctx: &OperatorContext,
     certificates: &CertificatePolicy,
+    fleet: &SharedFleet,
     key: &ClusterKey,
     history: &mut ClusterHistory,
     published: &mut PublishState,
@@ -76,7 +78,8 @@ pub(crate) async fn reconcile_once(
         None => report_invalid(object, &spec, observed, &plan, &faults, &outcome),
     };
     report.events.append(&mut history.client_events);
-    let is_under_way = valid_spec.is_some() && report.status.operation.is_some();
+    let has_advanced = fleet.advance(ctx, &observation, &spec, &mut report);
+    let is_under_way = has_advanced || valid_spec.is_some() && report.status.operation.is_some();
     let standby_poll = standby_poll(&spec, &report.status, observed.at_ms);
     Box::pin(publish(ctx, &observation, &outcome.done, report, published)).await?;
 

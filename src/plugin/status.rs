@@ -143,7 +143,8 @@ pub(super) fn whole(current: &Current, verbose: bool, colours: bool) -> String {
             "" => "as a user of spec.auth.users".to_owned(),
             secret => format!("password in Secret {secret} (key {})", endpoints.password_key),
         };
-        let _ = writeln!(text, "Clients: {}, {login}", endpoints.service);
+        let service = if endpoints.service.is_empty() { "no Service" } else { &endpoints.service };
+        let _ = writeln!(text, "Clients: {service}, {login}");
         if !endpoints.replicas.is_empty() {
             let _ = writeln!(text, "Standalone mode; reads from replicas: {}", endpoints.replicas);
         }
@@ -158,9 +159,19 @@ pub(super) fn whole(current: &Current, verbose: bool, colours: bool) -> String {
     if let Some(certificate) = &status.certificate {
         let _ = writeln!(text, "TLS: the certificate is valid until {}", certificate.not_after);
     }
+    text += &images(cluster, status);
+    text.push('\n');
+    text + &shards(&status.shard_status, current, verbose, colours)
+}
+
+fn images(cluster: &RedisCluster, status: &RedisClusterStatus) -> String {
+    let mut text = String::new();
     if !status.node_image.is_empty() && status.current_revision == status.target_revision {
         let image = crate::internal::validate::image(&cluster.spec.image, &status.node_image);
         let _ = writeln!(text, "Every pod runs {image}");
+    }
+    if let Some(update) = &status.fleet_update {
+        let _ = writeln!(text, "Fleet update: {:?}: {}", update.state, update.message);
     }
     if !status.newer_node_image.is_empty() {
         let _ = writeln!(
@@ -170,8 +181,7 @@ pub(super) fn whole(current: &Current, verbose: bool, colours: bool) -> String {
             cluster.name_any()
         );
     }
-    text.push('\n');
-    text + &shards(&status.shard_status, current, verbose, colours)
+    text
 }
 
 /// A line for each node that is building search indexes.

@@ -119,10 +119,14 @@ pub(super) fn by_role(cluster: &ValidatedCluster) -> Vec<Object> {
         let ports: Vec<Value> = client_ports(cluster).into_iter().map(port).collect();
         let mut selector = selector_labels(cluster);
         selector.insert(LABEL_ROLE, role.to_owned());
-        let manifest = json!({
+        let mut manifest = json!({
             "metadata": metadata(cluster, &name, &common_labels(cluster)),
             "spec": {"selector": selector, "ports": ports},
         });
+        if role == "replica" && cluster.prefers_same_zone_reads {
+            // Kubernetes 1.31 does not know the later name, PreferSameZone.
+            manifest["spec"]["trafficDistribution"] = json!("PreferClose");
+        }
         of_family(cluster, name, manifest)
     };
     vec![

@@ -16,6 +16,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
+use crate::api::FleetUpdateState;
 use crate::internal::conditions::ConditionType;
 
 /// Which cluster a value belongs to.
@@ -50,6 +51,7 @@ pub struct ConditionLabels {
 /// All of the operator's metrics.
 pub struct Metrics {
     registry: Mutex<Registry>,
+    fleet_update: Family<[(&'static str, String); 3], Gauge>,
     /// 1 while this process is the leader.
     pub leader: Gauge,
     /// Reconciles of each cluster.
@@ -98,6 +100,7 @@ impl Default for Metrics {
     fn default() -> Self {
         let mut metrics = Self {
             registry: Mutex::new(Registry::with_prefix("holdfast")),
+            fleet_update: Family::default(),
             leader: Gauge::default(),
             reconciles: Family::default(),
             reconcile_errors: Family::default(),
@@ -190,14 +193,11 @@ impl Metrics {
             "Time of a cluster's last successful reconcile, in Unix seconds",
             self.last_success.clone(),
         );
-        self.register_backups(r);
-        for (name, help, family) in self.of_standbys() {
-            r.register(name, help, family.clone());
-        }
+        self.register_features(r);
         self.registry = Mutex::new(registry);
     }
 
-    fn register_backups(&self, registry: &mut Registry) {
+    fn register_features(&self, registry: &mut Registry) {
         registry.register(
             "last_backup_timestamp_seconds",
             "Start of a cluster's newest complete backup in Unix seconds, or 0",
@@ -213,6 +213,26 @@ impl Metrics {
             "Age of the newest time to which a cluster can be restored",
             self.archive_lag.clone(),
         );
+        for (name, help, family) in self.of_standbys() {
+            registry.register(name, help, family.clone());
+        }
+        let help = "1 for a cluster's status.fleetUpdate.state, which is in the label state";
+        registry.register("fleet_update", help, self.fleet_update.clone());
+    }
+
+    #[doc(hidden)]
+    pub fn set_fleet_update(&self, cluster: &ClusterLabels, current: Option<FleetUpdateState>) {
+        use FleetUpdateState::{Failed, Skipped, Starting, Updated, Updating, Waiting};
+        for state in [Skipped, Waiting, Starting, Updating, Failed, Updated] {
+            let ClusterLabels { namespace, name } = cluster.clone();
+            let labels =
+                [("namespace", namespace), ("name", name), ("state", format!("{state:?}"))];
+            if current == Some(state) {
+                self.fleet_update.get_or_create(&labels).set(1);
+            } else {
+                self.fleet_update.remove(&labels);
+            }
+        }
     }
 
     fn of_standbys(&self) -> [(&'static str, &'static str, &Family<ClusterLabels, Gauge>); 5] {
@@ -257,12 +277,14 @@ impl Metrics {
         self.archive_lag.clear();
         self.last_success.clear();
         self.conditions.clear();
+        self.fleet_update.clear();
         self.of_standbys().iter().for_each(|(.., family)| family.clear());
     }
 
     /// Drops what belongs to a cluster that is gone.
     pub fn forget(&self, cluster: &ClusterLabels) {
         self.reconciles.remove(cluster);
+        self.set_fleet_update(cluster, None);
         self.reconcile_errors.remove(cluster);
         self.silent_nodes.remove(cluster);
         self.slots_assigned.remove(cluster);

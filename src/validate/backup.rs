@@ -11,7 +11,7 @@ use crate::api::{
     ANNOTATION_CUTOVER, ANNOTATION_REIMPORT, Backup, Bootstrap, BootstrapStage, Import, Recovery,
     RedisCluster, StoreLocation, ms_of,
 };
-use schedule::Schedule;
+pub(super) use schedule::Schedule;
 pub(crate) use schedule::rotation_due_ms;
 
 /// Both sections, with what the status has recorded about them.

@@ -69,6 +69,12 @@ groups:
         annotations:
           summary: "A container of {{ $labels.namespace }}/{{ $labels.name }} was OOM-killed."
           description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. The OOMKilled condition names the pod and the command that acknowledges the kill."
+      - alert: HoldfastFleetUpdateFailed
+        expr: holdfast_fleet_update{state="Failed"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "The fleet update has stopped at {{ $labels.namespace }}/{{ $labels.name }}."
+          description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. No other cluster is updated until this one is repaired or skipped."
       - alert: HoldfastMemoryUnsafe
         expr: >-
           holdfast_condition{condition="MemorySafe"} == 0

@@ -2310,6 +2310,11 @@ spec:
                           access, repeat the restriction in `clients` or set this to false. Defaults to true.
                         type: boolean
                     type: object
+                  preferSameZoneReads:
+                    description: |-
+                      In standalone mode, the Service `<name>-replicas` prefers the replicas in its client's zone
+                      (`trafficDistribution`). Applied without a restart. Defaults to false.
+                    type: boolean
                   service:
                     description: Type, labels and annotations of the client Service `<name>`. Applied without a restart.
                     properties:
@@ -6139,7 +6144,7 @@ spec:
                     type: string
                 type: object
               endpoints:
-                description: Connection details for clients.
+                description: Connection details for clients. A Service is named only once the operator has created it.
                 properties:
                   external:
                     description: |-
@@ -6177,6 +6182,39 @@ spec:
                     type: string
                   tls:
                     description: Host and TLS port of the client Service. Absent without `spec.tls`.
+                    type: string
+                type: object
+              fleetUpdate:
+                description: The cluster's part in a fleet update. Absent if it has none.
+                properties:
+                  image:
+                    default: ''
+                    description: The image that the update rolls out.
+                    type: string
+                  message:
+                    default: ''
+                    description: The cause, and what to do.
+                    type: string
+                  previousImage:
+                    default: ''
+                    description: The image before the update.
+                    type: string
+                  readySince:
+                    description: Since when the updated cluster is healthy, in RFC 3339 format.
+                    type: string
+                  startedAt:
+                    description: When the update started, in RFC 3339 format.
+                    type: string
+                  state:
+                    default: Waiting
+                    description: '`Skipped`, `Waiting`, `Starting`, `Updating`, `Failed` or `Updated`.'
+                    enum:
+                    - Skipped
+                    - Waiting
+                    - Starting
+                    - Updating
+                    - Failed
+                    - Updated
                     type: string
                 type: object
               formed:
@@ -6279,7 +6317,7 @@ spec:
                 description: |-
                   The default node image, pinned when the cluster was created or last restarted. It supplies
                   whatever `spec.image` omits. Upgrading the operator does not change it; `kubectl holdfast
-                  restart` does.
+                  restart` and a fleet update do.
                 maxLength: 512
                 type: string
               nodes:

@@ -53,6 +53,17 @@ checkov.io/skip1: CKV_K8S_38=an operator works through the API server
 {{- if kindIs "bool" .Values.openshift }}
 - --openshift={{ .Values.openshift }}
 {{- end }}
+{{- $fleet := .Values.fleetUpdates | default dict }}
+{{- if $fleet.enabled }}
+- --fleet-updates
+{{- end }}
+{{- /* These two also apply to the updates that go on after they were turned off. */}}
+{{- $defaults := dict "minReadySeconds" "60" "timeoutSeconds" "1800" }}
+{{- range $name, $value := omit $fleet "enabled" }}
+{{- if and (or $fleet.enabled (hasKey $defaults $name)) (ne (toString $value) (get $defaults $name)) }}
+- {{ printf "--fleet-%s=%v" (kebabcase $name) $value | quote }}
+{{- end }}
+{{- end }}
 {{- $certificates := .Values.certificates | default dict }}
 {{- range $flag, $list := dict "cluster-issuers" $certificates.allowedClusterIssuers "certificate-names" $certificates.allowedNames }}
 {{- if and (kindIs "slice" $list) (not (has "*" $list)) }}

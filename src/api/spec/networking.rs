@@ -44,6 +44,10 @@ pub struct Networking {
     /// Labels and annotations of the headless Service `<name>-nodes`. Applied without a restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub headless_service: Option<Metadata>,
+    /// In standalone mode, the Service `<name>-replicas` prefers the replicas in its client's zone
+    /// (`trafficDistribution`). Applied without a restart. Defaults to false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prefer_same_zone_reads: Option<bool>,
 }
 
 /// An IP family.

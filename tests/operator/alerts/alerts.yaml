@@ -408,3 +408,15 @@ tests:
       - eval_time: 17m
         expr: 'count(ALERTS{alertname="HoldfastStandbyBlocked",alertstate="firing"})'
         exp_samples: []
+  - name: a fleet update fails, and its cluster is repaired
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_fleet_update{name="a",state="Failed"}', values: "1x4 stale"}
+      - {series: 'holdfast_fleet_update{name="b",state="Waiting"}', values: "1x9"}
+    promql_expr_test:
+      - eval_time: 2m
+        expr: 'count(ALERTS{alertname="HoldfastFleetUpdateFailed",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+      - eval_time: 7m
+        expr: 'count(ALERTS{alertname="HoldfastFleetUpdateFailed",alertstate="firing"})'
+        exp_samples: []

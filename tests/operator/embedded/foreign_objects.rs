@@ -36,6 +36,7 @@ async fn until_blocked_by(api: &Api, cluster: &str, names: &[&str]) {
         let status = get(api, &Target::new(&clusters(), "default", cluster))["status"].clone();
         let message = status["conditions"][0]["message"].as_str().unwrap_or_default();
         if status["phase"] == "Blocked" && names.iter().all(|name| message.contains(name)) {
+            assert_eq!(status["endpoints"]["service"], "");
             return;
         }
         assert!(status["phase"] != "Ready" && began.elapsed() < TIMEOUT, "{status}");

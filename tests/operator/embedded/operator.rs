@@ -58,6 +58,8 @@ pub(crate) struct Relay {
     pub(crate) is_failing: AtomicBool,
     /// Refuses each request with the first text in its URI and the second in its body.
     pub(crate) refuses: Mutex<Option<[&'static str; 2]>>,
+    /// Not even [`GONE`] is forbidden.
+    pub(crate) has_every_namespace: bool,
     /// Never answers a request with this text in its URI.
     pub(crate) stalls: Option<&'static str>,
 }
@@ -87,7 +89,7 @@ impl Relay {
         if self.stalls.is_some_and(|text| uri.contains(text)) {
             self.faults.fetch_add(1, Relaxed);
             return std::future::pending().await;
-        } else if uri.contains(&format!("/namespaces/{GONE}/")) {
+        } else if !self.has_every_namespace && uri.contains(&format!("/namespaces/{GONE}/")) {
             fault = Some(Fault::Refused(403));
         } else if let Some([in_uri, in_body]) = refuses
             && uri.contains(in_uri)
@@ -154,6 +156,11 @@ impl Operator {
 
     /// Like `start`, with the API server at `address`.
     pub(crate) fn start_at(address: SocketAddr, folder: &Path) -> Self {
+        Self::start_with(address, folder, "")
+    }
+
+    /// Like `start_at`, with further flags.
+    pub(crate) fn start_with(address: SocketAddr, folder: &Path, flags: &str) -> Self {
         let server = format!("http://{address}");
         let kubeconfig = json!({
             "current-context": "test",
@@ -169,6 +176,7 @@ impl Operator {
             .arg(shipped().unwrap_or_else(|| crate::HOLDFAST.into()))
             .args(["run", "--http-address=127.0.0.1:0", "--log-level=holdfast=error"])
             .args(["--watch-namespace", GONE, "--watch-namespace", "default"])
+            .args(flags.split_whitespace())
             .env_clear();
         command.env("KUBECONFIG", file).env("POD_NAME", "operator");
         command.stdout(Stdio::null()).kill_on_drop(true);

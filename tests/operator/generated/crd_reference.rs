@@ -40,7 +40,7 @@ const KUBERNETES_TYPES: &[(&str, &str)] = &[
 ];
 
 /// The annotations that the operator reads from a RedisCluster.
-const ANNOTATIONS: [(&str, &str); 12] = [
+const ANNOTATIONS: [(&str, &str); 13] = [
     (
         api::ANNOTATION_CUTOVER,
         "Any text. Each change makes an import try its cutover once. The words `full` and \
@@ -84,6 +84,10 @@ const ANNOTATIONS: [(&str, &str); 12] = [
         "An `id` from `status.durability.outages`. That shard goes on with its best remaining \
          copy, and loses the writes that this copy lacks. The operator removes it when done, or if \
          the outage is over.",
+    ),
+    (
+        api::ANNOTATION_SKIP_FLEET_UPDATES,
+        "Any value but `false` keeps the cluster out of [fleet updates](../fleet-updates.md).",
     ),
     (
         api::ANNOTATION_EVICT,

@@ -98,6 +98,7 @@ fn of_operator() -> Families {
     metrics.source_lag.get_or_create(&cluster).set(0);
     metrics.source_lag_limit.get_or_create(&cluster).set(0);
     metrics.last_success.get_or_create(&cluster).set(0.0);
+    metrics.set_fleet_update(&cluster, Some(holdfast::api::FleetUpdateState::Failed));
     let effect = EffectLabels { effect: "Apply".into(), result: "ok".into() };
     metrics.effects.get_or_create(&effect).inc();
     let condition = ConditionLabels { namespace, name, condition: "Ready".into() };

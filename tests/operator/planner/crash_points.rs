@@ -18,6 +18,7 @@
 mod adoption;
 mod backups;
 mod durability;
+mod fleet_update;
 mod gateway;
 mod healing;
 mod operator;
@@ -53,6 +54,7 @@ fn scenarios() -> impl Iterator<Item = &'static Scenario> {
         .into_iter()
         .flatten()
         .chain(users::SCENARIOS)
+        .chain(fleet_update::SCENARIOS)
 }
 
 /// The record of a scenario's fault-free run.

@@ -207,3 +207,17 @@ fn the_connection_secret_never_leads_to_a_foreign_service() {
         assert!(is_named(&world), "{name}");
     }
 }
+
+#[test]
+fn only_the_read_service_prefers_a_zone_and_no_pod_is_replaced_for_it() {
+    let mut world = created(json!({"shards": 1, "mode": "Standalone", "gateway": {}}));
+    let pods = crate::passwords::uids(&world);
+    for (prefers, expected) in [(true, &["cache-replicas"][..]), (false, &[])] {
+        world.spec["networking"] = json!({"preferSameZoneReads": prefers});
+        converge(&mut world);
+        let all = world.objects.iter();
+        let found = all.filter(|(_, it)| it["spec"]["trafficDistribution"] == "PreferClose");
+        assert_eq!(found.map(|(key, _)| &*key.1).collect::<Vec<_>>(), expected);
+    }
+    assert_eq!(crate::passwords::uids(&world), pods);
+}

@@ -203,6 +203,8 @@ fn start_local(program: &Path, directory: &Path) -> Process {
     }
     let (mut process, state) = (Process::new(program, directory), directory.join("state"));
     process.add_args(&["local", "--port", &API_PORT.to_string(), "--dir", state.to_str().unwrap()]);
+    process.add_args(&["--fleet-updates", "--fleet-min-ready-seconds=0"]);
+    process.add_args(&[concat!("--fleet-accept-changes=0.0.1:", env!("CARGO_PKG_VERSION"))]);
     process.spawn(&[]).unwrap();
     eventually("holdfast local starts", || state.join("kubeconfig").exists());
     process
