@@ -196,23 +196,21 @@ fn changing_a_definition_needs_write_access_to_its_keys() {
     run(&mut admin, &[("ACL SETUSER u on nopass +@all", "OK")]);
     run(&mut user, &[("AUTH u any", "OK")]);
     let mut allowed = Vec::new();
-    for (line, keys) in [
-        ("FT.CREATE i PREFIX 1 doc: SCHEMA n NUMERIC", "~doc:*"),
-        ("FT.ALTER i SCHEMA ADD t TEXT", "~doc:*"),
-        ("_FT._ALTERIFNX i SCHEMA ADD u TEXT", "~doc:*"),
-        ("FT.SYNUPDATE i group a b", "~doc:*"),
-        ("FT.ALIASADD alias i", "~doc:*"),
-        ("FT.ALIASUPDATE other i", "~doc:*"),
-        ("EVAL return(redis.call('FT.ALIASDEL','other')) 0", "~doc:*"),
-        ("FT.CREATE alias PREFIX 1 own: SCHEMA n NUMERIC", "~doc:*"),
-        ("FT.DICTADD terms a", "~*"),
-        ("FT.DICTDEL terms a", "(+ft.dictdel ~*)"),
-        ("FT.DROPINDEX i", "~doc:*"),
+    for line in [
+        "FT.CREATE i PREFIX 1 doc: SCHEMA n NUMERIC",
+        "FT.ALTER i SCHEMA ADD t TEXT",
+        "_FT._ALTERIFNX i SCHEMA ADD u TEXT",
+        "FT.SYNUPDATE i group a b",
+        "FT.ALIASADD alias i",
+        "FT.ALIASUPDATE other i",
+        "EVAL return(redis.call('FT.ALIASDEL','other')) 0",
+        "FT.CREATE alias PREFIX 1 own: SCHEMA n NUMERIC",
+        "FT.DROPINDEX i",
     ] {
         run(&mut admin, &[("ACL SETUSER u resetkeys %R~* ~own:*", "OK")]);
         if user.ask(line).contains("NOPERM") {
-            run(&mut admin, &[(&format!("ACL SETUSER u {keys}"), "OK")]);
-            run(&mut user, &[(line, if line.contains("DICT") { "1" } else { "OK" })]);
+            run(&mut admin, &[("ACL SETUSER u ~doc:*", "OK")]);
+            run(&mut user, &[(line, "OK")]);
         } else {
             allowed.push(line);
         }

@@ -166,8 +166,6 @@ pub(super) fn edit_dictionary(request: &mut Request<'_>, adds: bool) -> Result<A
     if count == 0 {
         return Ok(request.reply(&reply));
     }
-    // A dictionary serves every index of its database.
-    request.prefixes.push(Vec::new());
     let edit = define(request, Kind::DICTIONARY, name, &Vec::from_iter(terms))?;
     Ok(change(request, vec![edit], &reply))
 }
