@@ -13,15 +13,18 @@ mod figures;
 mod forecast;
 mod logs;
 mod operations;
+mod preview;
+mod report;
 mod standby;
 mod status;
 mod table;
+mod top;
 mod traffic;
 mod verify;
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -30,11 +33,11 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::{Api, Client, Config, Resource, ResourceExt};
+use kube::{Api, Client, Config, ResourceExt};
 
-use crate::api::{LABEL_CLUSTER, RedisCluster, RedisClusterSpec};
+use crate::api::{LABEL_CLUSTER, RedisCluster};
+use crate::runtime::proxy;
 use crate::runtime::terminal::exit_code;
-use crate::runtime::{manifest, proxy};
 use figures::{Current, Scope};
 
 /// Manage Holdfast RedisClusters.
@@ -162,6 +165,10 @@ enum Command {
         #[command(flatten)]
         options: logs::LogOptions,
     },
+    /// Show the hot and the large keys of all shards.
+    Top(top::Top),
+    /// Write a support bundle: objects, events, node states and logs, without secrets or data.
+    Report(report::Report),
     /// Open an interactive client on a node, or run one command. Redirects are followed.
     Cli {
         /// Name of the cluster.
@@ -370,16 +377,7 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
             show_status(&session, name, all_namespaces, verbose, cached).await
         }
         Command::Plan { name, filename, shards, replicas } => {
-            let cluster = session.cluster(&name).await?;
-            let read = filename.map(|path| spec_in(&path, &name)).transpose()?;
-            let mut next = read.unwrap_or_else(|| cluster.spec.clone());
-            next.shards = shards.unwrap_or(next.shards);
-            next.replicas_per_shard = replicas.unwrap_or(next.replicas_per_shard);
-            let mut forecast = forecast::forecast(&cluster, next.clone());
-            forecast.notes.extend(standby::forecast(&cluster, &next));
-            forecast.notes.extend(traffic::notes(&session, &cluster, &next).await);
-            session.print(&forecast, || forecast.to_string());
-            Ok(())
+            preview::show(&session, &name, filename, shards, replicas).await
         }
         Command::Failover { name, pod, wait } => {
             Box::pin(operations::failover(&session, &name, &pod, wait.duration())).await
@@ -401,6 +399,8 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
             operations::rebalance(&session, &name, wait.duration()).await
         }
         Command::Logs { name, options } => logs::show(&session, &name, &options).await,
+        Command::Top(command) => Box::pin(command.run(&session)).await,
+        Command::Report(command) => Box::pin(command.run(&session)).await,
         Command::Cli { name, pod, args } => cli::open(&session, &name, pod.as_deref(), &args).await,
         Command::Hibernate { name, wait } => {
             operations::hibernate(&session, &name, true, wait.duration()).await
@@ -419,29 +419,6 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
             verify::print_comparison(&views, session.output == Output::Json)
         }
     }
-}
-
-/// The spec of the RedisCluster of that name among the documents of a file.
-fn spec_in(path: &Path, name: &str) -> Result<RedisClusterSpec, PluginError> {
-    let failed =
-        |why: String| PluginError::Refused(format!("failed to read {}: {why}", path.display()));
-    let objects = manifest::read(path).map_err(|e| failed(e.to_string()))?;
-    // kubectl applies them in order.
-    let object = objects
-        .iter()
-        .rfind(|object| object["kind"] == "RedisCluster" && object["metadata"]["name"] == name)
-        .ok_or_else(|| failed(format!("it contains no RedisCluster named {name}")))?;
-    let (version, unknown) = (RedisCluster::api_version(&()), manifest::unknown_fields(object));
-    if object["apiVersion"] != *version {
-        return Err(failed(format!("apiVersion must be {version}")));
-    } else if !unknown.is_empty() {
-        return Err(failed(format!(
-            "correct or remove the unknown fields: {}",
-            unknown.join(", ")
-        )));
-    }
-    let spec = serde_path_to_error::deserialize(&object["spec"]);
-    spec.map_err(|e| failed(format!("in its spec, {e}")))
 }
 
 async fn show_status(

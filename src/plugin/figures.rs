@@ -120,7 +120,7 @@ async fn query_all(
     Ok(names.iter().cloned().zip(states.map(|state| state.map_err(|e| e.to_string()))).collect())
 }
 
-async fn query(
+pub(super) async fn query(
     session: &Session,
     connector: &Connector,
     pod: &Pod,

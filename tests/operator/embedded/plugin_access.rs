@@ -84,7 +84,7 @@ async fn commands_flags_and_names_are_completed() {
     let script = home.path().join("kubectl_complete-holdfast");
     std::fs::write(&script, stdout(Command::new(PLUGIN).args(["completion", "kubectl"]))).unwrap();
     for (line, expected) in [
-        ("re", "restart rebalance resume reimport :4"),
+        ("re", "restart rebalance report resume reimport :4"),
         ("-n default status ", "cache :4"),
         ("status --namespace=other ", ":4"),
         ("status cache ", ":4"),

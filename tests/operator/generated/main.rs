@@ -13,3 +13,4 @@ mod files;
 mod instance_chart;
 mod manual;
 mod metrics;
+mod phrases;
