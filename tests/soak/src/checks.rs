@@ -2,6 +2,8 @@
 
 pub(crate) mod access;
 pub(crate) mod content;
+pub(crate) mod fleet_update;
+pub(crate) mod plugin;
 pub(crate) mod recovery;
 pub(crate) mod resources;
 pub(crate) mod restore;
@@ -37,6 +39,8 @@ pub(crate) enum Check {
     Roles,
     /// Every node has the users, scripts and settings that any primary was given.
     State,
+    /// The plugin reaches every node, and its support bundle has no secret.
+    Plugin,
 }
 
 #[derive(Debug)]

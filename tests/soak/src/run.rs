@@ -15,8 +15,8 @@ use crate::checks::slow_clients::SlowClients;
 use crate::checks::standby::Standby;
 use crate::checks::state::State;
 use crate::checks::{
-    Check, Verdict, access, content, eventually, resources, restore, roles, search, status, users,
-    writes,
+    Check, Verdict, access, content, eventually, plugin, resources, restore, roles, search, status,
+    users, writes,
 };
 use crate::client::Client;
 use crate::cluster::{Cluster, NAME, Pod, condition, manifest};
@@ -104,8 +104,8 @@ impl Run<'_> {
             let losses = self.losses_found();
             // A standby's agent is a client.
             if number % 2 == 1 && self.standby.is_none() {
-                let is_quiet = resources::await_quiet_nodes(self.cluster)?;
-                self.count("episodes that begin with quiet nodes", is_quiet.into());
+                resources::await_quiet_nodes(self.cluster)?;
+                self.count("episodes that begin with quiet nodes", 1);
             }
             users::rotate(self.cluster, number + 1);
             self.episode(episode)?;
@@ -118,6 +118,7 @@ impl Run<'_> {
             }
             state.check(self.cluster)?;
             users::has_rotated(self.cluster, number + 1)?;
+            plugin::at_rest(self.cluster)?;
         }
         let (history_ms, random) = (began_ms..now_ms(), &mut Random::new(plan.seed));
         eventually(|| resources::check_quiet(self.cluster))?;
@@ -187,14 +188,21 @@ impl Run<'_> {
             let slow = scope.spawn(|| slow.map_or(Ok(0), |it| it.run(cluster, &is_over)));
             self.workloads.iter().for_each(|it| it.start(scope, cluster, &is_over));
             let monitor = scope.spawn(|| monitor(cluster, &is_over));
+            let plugin = scope.spawn(|| plugin::during_faults(cluster));
             let logins = scope.spawn(|| users::watch(cluster, &is_over));
             if let Some(standby) = self.standby {
                 scope.spawn(|| standby.watch(&is_over));
             }
             let step_ms = self.steps(episode);
             let actions = recovery::wait(cluster, episode.last_spec(), rules);
+            let actions = actions.and_then(|actions| {
+                let has_run = crate::checks::fleet_update::run(cluster, episode)?;
+                self.count("fleet updates", has_run.into());
+                Ok(actions)
+            });
             is_over.store(true, Relaxed);
             logins.join().unwrap()?;
+            plugin.join().unwrap()?;
             Ok((step_ms, monitor.join().unwrap().and(actions)?, slow.join().unwrap()?))
         })?;
         self.count("slow clients that got everything", served);

@@ -90,12 +90,7 @@ pub(crate) fn check_bounds(cluster: &Cluster<'_>) -> Verdict {
 }
 
 /// Without clients, every data node becomes quiet, whatever has happened to the cluster before.
-/// Returns false if the spec keeps them active.
-pub(crate) fn await_quiet_nodes(cluster: &Cluster<'_>) -> Verdict<bool> {
-    let spec = cluster.object()["spec"].take();
-    if spec["backup"].is_object() || spec["sentinel"]["enabled"] == true {
-        return Ok(false);
-    }
+pub(crate) fn await_quiet_nodes(cluster: &Cluster<'_>) -> Verdict {
     for pod in cluster.refresh().iter().filter(|pod| pod.has_data()) {
         super::eventually(|| {
             let info =
@@ -104,7 +99,7 @@ pub(crate) fn await_quiet_nodes(cluster: &Cluster<'_>) -> Verdict<bool> {
             Check::Growth.require(is_quiet, || format!("{} does not become quiet", pod.name))
         })?;
     }
-    Ok(true)
+    Ok(())
 }
 
 /// Without clients, a period passes in which nothing writes to the API or adds to the store.
