@@ -178,7 +178,7 @@ fn notes(answers: &[Answer], shards: u16) -> Vec<String> {
             }
         }
     }
-    let note = |shard| format!("the large keys of shard {shard} are unknown: no primary was ready");
+    let note = |shard| format!("the large keys of shard {shard} are unknown: no primary searched");
     notes.into_iter().chain(unsearched.into_iter().map(note)).collect()
 }
 

@@ -60,7 +60,8 @@ pub(super) fn name_pods(events: &mut [EventNote], observed: &Observed) {
         for (pod, which) in pods.clone() {
             let Some(incarnation) = &pod.incarnation else { continue };
             let name = format!("{which}{}", pod.name);
-            event.note = event.note.replace(&incarnation.node_id.to_string(), &name);
+            let named = event.note.replace(&incarnation.node_id.to_string(), &name);
+            event.note = named.replace(&format!("{name} ({name})"), &name);
         }
     }
 }

@@ -141,12 +141,13 @@ impl Fleet {
         if !self.is_listed {
             Some("the operator cannot list every watched namespace yet; check its log")
         } else if self.turns.values().any(|turn| turn.state == Failed) {
-            Some("updates have stopped, because that of another cluster has failed")
+            Some("updates have stopped at a cluster whose status.fleetUpdate.state is Failed")
+        } else if !self.settings.is_in_window(now_ms) {
+            Some("waiting for the maintenance window")
         } else {
             let waits = self.turns.len() >= usize::from(self.settings.fleet_max_concurrent)
-                || self.turns.values().any(is_old)
-                || !self.settings.is_in_window(now_ms);
-            waits.then_some("waiting for its turn within the maintenance window")
+                || self.turns.values().any(is_old);
+            waits.then_some("waiting for the clusters whose status.fleetUpdate.state is Updating")
         }
     }
 

@@ -100,7 +100,7 @@ impl Facts<'_, '_> {
             "Resize"
         } else if sets > shards {
             "ScaleIn"
-        } else if sets < shards || has_empty_leader {
+        } else if sets < shards || has_empty_leader && self.topology.unowned.is_empty() {
             "ScaleOut"
         } else if self.moving(false).0 {
             "Rebalance"

@@ -172,6 +172,15 @@ fn a_whole_cluster_is_ready_and_counted() {
 }
 
 #[test]
+fn a_new_pod_beside_a_silent_primary_is_no_scale_out() {
+    let mut fixture = at_rest();
+    fixture.observed.pods[0].view = NodeView::Silent { for_ms: 5 };
+    let new = fixture.state(1);
+    (new.role, new.primary_id, new.peers) = (NodeRole::Primary, String::new(), Vec::new());
+    assert_ne!(fixture.report().status.phase, "Scaling");
+}
+
+#[test]
 fn one_node_that_sees_it_otherwise_is_enough_not_to_be_ready() {
     let mut fixture = at_rest();
     fixture.state(1).peers[0].slots = vec![(0, 16000)];

@@ -23,9 +23,10 @@ const TOKENS_MAX: usize = 400;
 const PUNCTUATION: [char; 9] = ['.', ',', ':', ';', '(', ')', '"', '\'', '`'];
 
 const CONNECTIVES: &str = "\
-    a about after all and apply are as at by container create created delete deleted done fail \
-    failed for from has have imported in is label making move node not of ok on or pod primary \
-    ready replica runs secret service started statefulset the to volume with";
+    a abandon about after all and apply are as at by container create created delete deleted done \
+    fail failed for forget from has have holdfast imported in is joined label make making meet \
+    move node not of ok on or pod primary promote ready replica replicate runs secret service \
+    started statefulset succeeded the to volume with";
 
 /// A number is kept after one of these,
 const COUNTED: &str = "code epoch offset pid port shard shards slot slots statuscode";

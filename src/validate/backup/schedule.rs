@@ -62,7 +62,7 @@ impl Schedule {
             text.eq_ignore_ascii_case("@hourly") || matches!(fields.get(1), Some(&("*" | "?")));
         let cron = text.parse::<Cron>().or_else(|_| from_cron_job(&fields).parse()).ok();
         let schedule = cron.map(|cron| Self::Cron { cron: Box::new(cron), zone, is_hourly });
-        let message = "must be a cron expression of five fields, such as 0 3 * * *";
+        let message = "must be a cron expression of five fields, such as 0 3 * * *, on a real date";
         let valid = schedule.filter(|one| fields.len() <= 5 && one.due_ms(SOME_TIME_MS).is_some());
         valid.map(Some).ok_or(("schedule", message))
     }

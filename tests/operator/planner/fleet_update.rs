@@ -98,7 +98,7 @@ fn a_tag_that_is_not_the_next_version_must_be_accepted() {
     ] {
         for tag in tags {
             let fleet = Clusters::new(|it| {
-                it.fleet_accept_changes = vec!["0.9.0:0.7.0".into(), "0.8.0:0.8.9".into()]
+                it.fleet_accept_changes = vec!["0.9.0:0.7.0".into(), "0.8.0:0.8.9".into()];
             });
             assert_eq!(Clusters { tag, ..fleet }.at(0, 0, "Ready"), Some(state), "{tag}");
         }

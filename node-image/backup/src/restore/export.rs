@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File};
 use std::io::Write;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
@@ -214,7 +214,8 @@ impl RdbFile {
     fn create(out: &Path, index: usize, survey: &Survey<'_>) -> Result<Self> {
         let start = |at: usize| (at * usize::from(SLOTS)).div_ceil(survey.export.shards.into());
         let path = out.join(format!("{}-{}.partial", start(index), start(index + 1) - 1));
-        let file = File::create(&path).map_err(failed(&path))?;
+        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&path);
+        let file = file.map_err(failed(&path))?;
         let mut writer = Writer::new(survey.options);
         survey.functions.libraries().iter().for_each(|source| writer.library(source));
         Ok(Self { path, file, writer, selected_db: None })
