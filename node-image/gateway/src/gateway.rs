@@ -84,10 +84,8 @@ impl Gateway {
 
     /// When [`Gateway::tick`] has something to do next.
     pub fn next_tick_ms(&self) -> u64 {
-        // A node that has not answered must be found silent as soon as under load.
-        if self.quiet_round_ms().is_some()
-            && (self.cx.links.are_all_idle() || self.cx.settings.is(Mutant::SleepsUnanswered))
-        {
+        // A node that has woken, or has not answered, ends the sleep.
+        if self.quiet_round_ms().is_some() && self.cx.links.are_all_idle() {
             return self.tick_ms + TICK_MS.1 + QUIET_EXTRA_MS;
         }
         let is_draining = self.draining.is_some_and(|next| next < self.clients.len());

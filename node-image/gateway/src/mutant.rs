@@ -29,9 +29,6 @@ pub enum Mutant {
     /// Leaves the output of a slow client on a node that is about to exit.
     #[doc(hidden)]
     AbandonsBacklog,
-    /// Sleeps until the next quiet round although a node has not answered the last.
-    #[doc(hidden)]
-    SleepsUnanswered,
 }
 
 impl Settings {

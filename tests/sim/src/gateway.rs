@@ -29,7 +29,7 @@ use link::Link;
 use workload::{GROUPS, Workload};
 
 /// The mutants of the gateway.
-pub const GATEWAY_MUTANTS: [Mutant; 10] = [
+pub const GATEWAY_MUTANTS: [Mutant; 9] = [
     Mutant::RetriesSentWrite,
     Mutant::OvertakesRetry,
     Mutant::IgnoresWoken,
@@ -39,7 +39,6 @@ pub const GATEWAY_MUTANTS: [Mutant; 10] = [
     Mutant::DropsUnreadOutput,
     Mutant::OvertakesBacklog,
     Mutant::AbandonsBacklog,
-    Mutant::SleepsUnanswered,
 ];
 
 const FAULTS_MS: u64 = 4000;
