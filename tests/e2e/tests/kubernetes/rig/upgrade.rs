@@ -51,14 +51,14 @@ fn former_release() -> (String, BTreeSet<String>) {
 }
 
 /// The tag of today's images: that of the installed chart, or else the one that .ci/full loads.
-fn present_tag() -> String {
+pub(super) fn present_tag() -> String {
     let mut helm = context::command("helm");
     helm.args(["get", "values", "holdfast", "-n", OPERATORS, "-o=json"]);
     let values: Value = serde_json::from_slice(&helm.output().unwrap().stdout).unwrap_or_default();
     values["image"]["tag"].as_str().unwrap_or("ci").to_owned()
 }
 
-fn upgrade_chart(chart: &str, tag: &str, flags: &[&str]) {
+pub(super) fn upgrade_chart(chart: &str, tag: &str, flags: &[&str]) {
     let tags = format!("--set=image.tag={tag},nodeImage.tag={tag}");
     helm(&[&["upgrade", "holdfast", chart, &tags], flags].concat());
     run("kubectl", &["-n", OPERATORS, "rollout", "status", "deployment/holdfast"], None);
