@@ -60,9 +60,9 @@ mod tests {
         let single = single.filter(|command| !for_gateway(command).is_fanned_out());
         assert_eq!(
             single.map(full_name).collect::<Vec<_>>().join(" "),
-            "client|setinfo cluster|slot-stats clusterscan latency|doctor latency|graph \
-             latency|histogram latency|history latency|latest memory|doctor memory|malloc-stats \
-             memory|stats msetnx ping"
+            "client|setinfo cluster|slot-stats clusterscan hotkeys|start hotkeys|stop hotkeys|get \
+             hotkeys|reset latency|doctor latency|graph latency|histogram latency|history \
+             latency|latest memory|doctor memory|malloc-stats memory|stats msetnx ping"
         );
     }
 }
