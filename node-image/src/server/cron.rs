@@ -45,6 +45,7 @@ impl EventLoop {
     pub(super) fn tick(&mut self, core: &mut Core) {
         let hz = core.config.int(Name::Hz).clamp(1, 500);
         self.next_tick_ms = core.now_ms + 1000 / hz;
+        let second_due_ms = self.next_second_ms.min(core.now_ms);
         let is_second = is_due(&mut self.next_second_ms, core.now_ms, 1000);
         idle::cron(core, is_second);
         if is_second && core.idle.is_idle() && core.config.yes(Name::HoldfastLogMarks) {
@@ -61,8 +62,8 @@ impl EventLoop {
         let measures =
             !core.idle.is_idle() || core.now_ms.abs_diff(self.measured_ms) >= MEASURE_EVERY_MS;
         if is_second {
-            cut_silent_clients(core);
-            clients::peers::reject_silent(core);
+            cut_silent_clients(core, second_due_ms);
+            clients::peers::reject_silent(core, second_due_ms);
             standalone::dismiss_stranded(core);
             standalone::relayed::close_orphans(core);
             standalone::traffic::publish(core);
@@ -140,9 +141,9 @@ pub(super) fn give_back_memory(core: &mut Core, watch: &Stopwatch) {
     core.latency.note(Event::LazyFree, core.now_ms, began.elapsed());
 }
 
-fn cut_silent_clients(core: &mut Core) {
+/// Silence counts until this check was due. Since then it is the node that has not listened.
+fn cut_silent_clients(core: &mut Core, due_ms: i64) {
     let timeout_ms = core.config.int(Name::Timeout) * 1000;
-    let now_ms = core.now_ms;
     let silent = |c: &clients::Client| {
         // Only a gateway knows whether its client is idle, or has authenticated on another node.
         let normal = c.kind == clients::ClientKind::Normal && !c.is_stream();
@@ -151,11 +152,11 @@ fn cut_silent_clients(core: &mut Core) {
             && !c.is_waiting()
             && !core.monitors.contains(&c.id)
             && c.subscriptions.is_empty()
-            && now_ms - c.active_ms > timeout_ms;
+            && due_ms - c.active_ms > timeout_ms;
         // An unfinished TLS handshake counts as unauthenticated, even if no password is required.
         let opening = c.socket.as_ref().is_some_and(transport::Socket::is_opening);
         let unauthenticated = (opening || !dispatch::is_admitted(core, c))
-            && now_ms - c.stranger_since_ms > UNAUTHENTICATED_MS_MAX;
+            && due_ms - c.stranger_since_ms > UNAUTHENTICATED_MS_MAX;
         normal && (idle || unauthenticated)
     };
     let gone: Vec<ClientId> = core.clients.iter().filter(|c| silent(c)).map(|c| c.id).collect();
@@ -224,7 +225,7 @@ mod tests {
     /// Whether the client is disconnected after this much more time.
     fn is_cut_after(core: &mut Core, id: ClientId, ms: i64) -> bool {
         core.now_ms += ms;
-        cut_silent_clients(core);
+        cut_silent_clients(core, core.now_ms);
         core.clients.get(id).is_none_or(|client| client.close_now)
     }
 

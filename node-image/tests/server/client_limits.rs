@@ -230,3 +230,12 @@ fn a_client_may_send_more_than_the_limit_before_it_reads() {
     client.send_raw(write.repeat(4000).as_bytes());
     assert!((0..4600).all(|_| client.try_receive().is_some()));
 }
+
+#[test]
+fn a_client_is_not_idle_while_the_node_is_busy() {
+    let node = Node::start(&["--timeout", "1", "--enable-debug-command", "yes"]);
+    let mut client = node.client();
+    assert_eq!(client.ask("DEBUG SLEEP 2.2"), "OK");
+    assert_eq!(client.ask("PING"), "PONG");
+    eventually("it is idle", || info(&mut node.client(), "connected_clients") == "1");
+}

@@ -72,10 +72,10 @@ pub(crate) fn reject_surplus(core: &mut Core, id: ClientId) -> Result<(), Comman
     Err(CommandError::new(refusal(core)))
 }
 
-/// Rejects the surplus connections that have not authenticated in time.
-pub(crate) fn reject_silent(core: &mut Core) {
+/// Rejects the surplus connections that should have authenticated by `due_ms`.
+pub(crate) fn reject_silent(core: &mut Core, due_ms: i64) {
     let is_late = |client: &&Client| {
-        client.is_surplus && !client.close_now && core.now_ms - client.created_ms > SURPLUS_MS_MAX
+        client.is_surplus && !client.close_now && due_ms - client.created_ms > SURPLUS_MS_MAX
     };
     let late = core.clients.iter().filter(is_late);
     for (id, is_reported) in late.map(|one| (one.id, one.close_after_reply)).collect::<Vec<_>>() {
