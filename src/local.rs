@@ -152,22 +152,18 @@ pub async fn run_with_fleet(args: LocalArgs, fleet: FleetSettings) -> Result<(),
 async fn show(kubernetes: &Kubernetes) {
     let mut printer = Printer::default();
     let mut changes = kubernetes.api.changes();
-    let mut reported = false;
     if progress::has_bootstrap(&kubernetes.api) {
         eprintln!("export KUBECONFIG={}", kubernetes.kubeconfig.display());
     }
     loop {
         changes.mark_unchanged();
         let progress = progress::current(&kubernetes.api);
-        if !reported {
-            printer.show(&progress.line);
-        }
-        if progress.ready && !reported {
-            reported = true;
+        printer.show(&progress.line);
+        if progress.ready {
             printer.finish();
             println!("{}", progress::usage(&kubernetes.api, &kubernetes.kubeconfig));
         }
-        if changes.changed().await.is_err() {
+        if progress.ready || changes.changed().await.is_err() {
             return std::future::pending().await;
         }
     }

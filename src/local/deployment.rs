@@ -6,11 +6,10 @@
 use std::sync::Arc;
 
 use holdfast_api_store::object::{self, integer, set, text};
-use holdfast_api_store::patch::Patch;
 use holdfast_api_store::{ApiStore, Context, Failure, Target, TypeId};
 use serde_json::{Value, json};
 
-use super::stateful_set::{delete, is_ready, owned, owner_reference, pods, revision};
+use super::stateful_set::{delete, is_ready, owned, owner_reference, patch_status, pods, revision};
 
 const REVISION_LABEL: &str = "pod-template-hash";
 
@@ -49,14 +48,12 @@ pub(super) fn reconcile(
     }
     let (new, old) = running(store, deployment, hash);
     let ready = new.iter().chain(&old).filter(|pod| is_ready(pod)).count();
-    let status = json!({"status": {
+    let status = json!({
         "replicas": new.len() + old.len(), "updatedReplicas": new.len(),
         "readyReplicas": ready, "availableReplicas": ready,
         "observedGeneration": integer(deployment, &["metadata", "generation"]),
-    }});
-    let target =
-        Target::new(&deployments(), object::namespace(deployment), object::name(deployment));
-    store.patch(&target.through("status"), &Patch::Merge(status), context).map(|_| ())
+    });
+    patch_status(store, &deployments(), deployment, &status, context)
 }
 
 /// The pods that are not terminating: those of this template, and the others.
@@ -67,6 +64,8 @@ fn running(store: &ApiStore, deployment: &Value, hash: &str) -> (Vec<Arc<Value>>
 
 #[cfg(test)]
 mod tests {
+    use holdfast_api_store::patch::Patch;
+
     use super::*;
     use crate::local::bootstrap::{empty_store, seed_objects};
     use crate::local::stateful_set::step;

@@ -6,6 +6,7 @@
 //! Retain. It also runs the controllers of Deployments, claims and PodDisruptionBudgets.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use holdfast_api_store::object::{self, integer, items, set, text};
 use holdfast_api_store::patch::Patch;
@@ -17,8 +18,10 @@ use super::api::Api;
 use super::claims::{bind, protect, uses_deleted_claim};
 use super::deployment;
 use crate::api::LABEL_TEMPLATE;
+use crate::internal::validate::fnv64;
 
 const CONTROLLER: &str = "kube-controller-manager";
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The one StorageClass, and what a claim without a class gets.
 pub const STORAGE_CLASS: &str = "standard";
@@ -28,7 +31,13 @@ pub async fn run(api: Api) {
     let mut changes = api.changes();
     loop {
         changes.mark_unchanged();
-        api.write(step);
+        let took = api.write(|store, now_ms| {
+            let began = Instant::now();
+            step(store, now_ms);
+            began.elapsed()
+        });
+        // A step visits every object under the store's lock. Leave most of the time to requests.
+        tokio::time::sleep(PAUSE_MAX.min(4 * took)).await;
         if changes.changed().await.is_err() {
             return;
         }
@@ -163,9 +172,7 @@ pub(super) fn is_ready(pod: &Value) -> bool {
 /// `<name>-<hash of the template>`; the hash is FNV-1a over the canonical JSON.
 pub(super) fn revision(set: &Value) -> String {
     let template = object::at(set, &["spec", "template"]).cloned().unwrap_or_default();
-    let hash = template.to_string().bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    });
+    let hash = fnv64(template.to_string().as_bytes());
     format!("{}-{:010x}", object::name(set), hash & 0xff_ffff_ffff)
 }
 
@@ -242,15 +249,28 @@ fn write_status(
     // The current revision follows only when every pod has been replaced.
     let before = text(set, &["status", "currentRevision"]);
     let current = if before.is_empty() || updated == pods.len() { revision } else { before };
-    let status = json!({"status": {
+    let status = json!({
         "replicas": pods.len(), "readyReplicas": ready, "availableReplicas": ready,
         "updatedReplicas": updated, "currentReplicas": count(&|pod| text(pod, &labels) == current),
         "currentRevision": current, "updateRevision": revision, "collisionCount": 0,
         "observedGeneration": integer(set, &["metadata", "generation"]),
-    }});
-    let of = TypeId::new("apps", "statefulsets");
-    let target = Target::new(&of, object::namespace(set), object::name(set)).through("status");
-    store.patch(&target, &Patch::Merge(status), context).map(|_| ())
+    });
+    patch_status(store, &TypeId::new("apps", "statefulsets"), set, &status, context)
+}
+
+/// Most steps change few objects, and even a patch without effect rebuilds the managed fields.
+pub(super) fn patch_status(
+    store: &mut ApiStore,
+    of: &TypeId,
+    live: &Value,
+    status: &Value,
+    context: &Context<'_>,
+) -> Result<(), Failure> {
+    if status.as_object().into_iter().flatten().all(|(name, new)| live["status"][name] == *new) {
+        return Ok(());
+    }
+    let target = Target::new(of, object::namespace(live), object::name(live)).through("status");
+    store.patch(&target, &Patch::Merge(json!({"status": status})), context).map(|_| ())
 }
 
 /// Counts the pods of a budget; only whole numbers are understood, as the operator writes them.
@@ -278,14 +298,12 @@ fn count_budget(
         Some(least) => least,
         None => expected - integer(budget, &["spec", "maxUnavailable"]).unwrap_or(0),
     };
-    let status = json!({"status": {
+    let status = json!({
         "currentHealthy": healthy, "desiredHealthy": desired, "expectedPods": expected,
         "disruptionsAllowed": (healthy - desired).max(0),
         "observedGeneration": integer(budget, &["metadata", "generation"]),
-    }});
-    let of = TypeId::new("policy", "poddisruptionbudgets");
-    let target = Target::new(&of, namespace, object::name(budget)).through("status");
-    store.patch(&target, &Patch::Merge(status), context).map(|_| ())
+    });
+    patch_status(store, &TypeId::new("policy", "poddisruptionbudgets"), budget, &status, context)
 }
 
 #[cfg(test)]

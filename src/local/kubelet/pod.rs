@@ -148,6 +148,22 @@ impl PodWorker {
             .map_err(|e| ("CreateContainerError", format!("failed to mount the volumes: {e}")))
     }
 
+    /// A changed ConfigMap, Secret or memory limit reaches the process as a file.
+    fn refresh_mounts(&self, container: &Value, mounted: &mut Vec<Option<String>>) {
+        let Kubelet { api, settings, .. } = &*self.kubelet;
+        let version =
+            api.read(|store| render::files_version(store, settings, &self.pod, container));
+        if version == *mounted {
+            return;
+        }
+        match self.mount(container) {
+            Ok(()) => *mounted = version,
+            Err((reason, message)) => {
+                tracing::debug!(reason, message, "A mount could not be refreshed.");
+            }
+        }
+    }
+
     /// Starts and supervises the container. Returns false when the pod is finished.
     async fn run_container(&mut self, container: &Value, command: &Command) -> bool {
         let mut child = match self.start(container, command) {
@@ -224,6 +240,7 @@ impl PodWorker {
     ) -> (bool, Option<ExitStatus>) {
         let mut changes = self.kubelet.api.changes();
         let mut stopped = self.kubelet.stopped.clone();
+        let mut mounted = Vec::new();
         loop {
             if *stopped.borrow() {
                 return (true, end(child, STOP_GRACE).await);
@@ -245,10 +262,7 @@ impl PodWorker {
                         let grace = self.grace();
                         return (true, self.end_gracefully(child, grace).await);
                     }
-                    // A changed ConfigMap, Secret or memory limit reaches the process as a file.
-                    if let Err((reason, message)) = self.mount(container) {
-                        tracing::debug!(reason, message, "A mount could not be refreshed.");
-                    }
+                    self.refresh_mounts(container, &mut mounted);
                     let enacted = &self.pod["status"]["containerStatuses"][0]["resources"];
                     if *enacted != self.pod["spec"]["containers"][0]["resources"] {
                         self.report();

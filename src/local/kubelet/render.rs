@@ -293,6 +293,26 @@ pub(super) fn files(
     Ok((files, folders))
 }
 
+/// Changes whenever the [`files`] of a running pod do, and costs far less.
+pub(super) fn files_version(
+    store: &ApiStore,
+    settings: &Settings,
+    pod: &Value,
+    container: &Value,
+) -> Vec<Option<String>> {
+    let version = |volume: &Value| {
+        let found = match text(volume, &["configMap", "name"]) {
+            "" => find(store, pod, "secrets", volume["secret"]["secretName"].as_str()?),
+            map => find(store, pod, "configmaps", map),
+        };
+        found.ok().map(|found| text(&found, &["metadata", "resourceVersion"]).to_owned())
+    };
+    let hosts = hosts_file(settings, pod, container)
+        .map(|_| crate::local::services::hosts(store, object::namespace(pod)));
+    let versions = items(pod, &["spec", "volumes"]).iter().map(version);
+    versions.chain([hosts, Some(memory::limit_text(pod))]).collect()
+}
+
 /// The files of a Secret: all of its keys, or those that are named, under the names given to them.
 fn secret_files(
     source: &Value,

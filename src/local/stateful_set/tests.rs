@@ -147,3 +147,14 @@ fn a_claim_of_an_unknown_class_stays_pending() {
     let claim = store.get(&Target::new(&claims, "default", "c")).unwrap();
     assert_eq!(text(&claim, &["status", "phase"]), "");
 }
+
+#[test]
+fn a_status_that_is_current_does_not_reach_the_store() {
+    let set = store(0).get(&Target::new(&sets(), "default", "s")).unwrap();
+    // Any patch fails in a store that lacks the StatefulSet.
+    let write = |revision: &str| {
+        write_status(&mut ApiStore::new(1), &set, revision, &Context::new(0, "test"))
+    };
+    assert!(write(&revision(&set)).is_ok());
+    assert!(write("other").is_err());
+}
