@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::facts::{Observed, TakenName};
 use super::plan::Plan;
 use crate::api::RedisCluster;
-use crate::internal::observe as now;
+use crate::internal::{facts, observe as now};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 pub use Observation as Seen;
@@ -40,9 +40,19 @@ pub async fn observe(
     history: &mut ClusterHistory,
 ) -> Result<Option<Observation>, ObserveError> {
     Ok(now::observe(ctx, key, history).await?.map(|mut all| {
-        all.observed.list_peers();
+        list_peers(&mut all.observed);
         Observation::of(all)
     }))
+}
+
+/// Replaces the roster by a list in each node's state.
+fn list_peers(observed: &mut facts::Observed) {
+    let facts::Roster(all) = std::mem::take(&mut observed.roster);
+    for pod in &mut observed.pods {
+        if let facts::NodeView::Answered { state, .. } = &mut pod.view {
+            state.peers.extend(all.values().filter(|peer| peer.node_id != state.node_id).cloned());
+        }
+    }
 }
 
 /// True if the plan needs a name that is taken. The caller must then plan again.

@@ -6,8 +6,6 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::internal::roster::{as_peer, digest};
 use holdfast_wire::state::{BootState, NodeState, PeerState};
 
-use super::{NodeView, Observed};
-
 /// The data nodes that answer, if each is connected to exactly the others and sees them as they
 /// see themselves. Their states then list no peers. Otherwise it is empty.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -24,19 +22,6 @@ impl Roster {
         let expected = digest(all.values());
         (all.len() == nodes.len() && nodes.iter().all(|(_, seen)| *seen == expected))
             .then_some(Self(all))
-    }
-}
-
-impl Observed {
-    /// Replaces the roster by a list in each node's state.
-    pub(crate) fn list_peers(&mut self) {
-        let Roster(all) = std::mem::take(&mut self.roster);
-        for pod in &mut self.pods {
-            if let NodeView::Answered { state, .. } = &mut pod.view {
-                let NodeState { node_id, peers, .. } = &mut **state;
-                peers.extend(all.values().filter(|peer| peer.node_id != *node_id).cloned());
-            }
-        }
     }
 }
 
