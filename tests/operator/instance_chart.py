@@ -52,6 +52,7 @@ class Helm3(unittest.TestCase):
             "spec: {config: {appendonly: yes}}": "spec.persistence",
             "users: {a: {rules: +get, cluster: other}}": "cluster",
             "users: {a: {rules: +get}}": "spec.auth.redisUsers.enabled",
+            "{spec: {auth: {redisUsers: {enabled: true}}}, users: {default: {rules: +get}}}": "users.default",
             f"name: {'a' * 41}": "set `name`",
             "enabled: null": "enabled",
         }.items():

@@ -18,6 +18,9 @@ spec: {{- toYaml $values.spec | nindent 2 }}
 {{- if not (dig "auth" "redisUsers" "enabled" false $values.spec) }}
 {{- fail "`users` needs the cluster's consent: set spec.auth.redisUsers.enabled to true" }}
 {{- end }}
+{{- if eq (lower ($spec.username | default $user)) "default" }}
+{{- fail (printf "users.%s: the user `default` belongs to the cluster; choose another name, or set its password in spec.auth" $user) }}
+{{- end }}
 ---
 apiVersion: holdfast.dev/v1alpha1
 kind: RedisUser
