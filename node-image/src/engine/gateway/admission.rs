@@ -9,6 +9,10 @@ use crate::engine::dispatch::spec::{Command, Flags, Group};
 use crate::messages::reply::CommandError;
 
 const NO_SLOTS: CommandError = CommandError::new("CLUSTERDOWN This node serves no slots");
+const FIRST_SLOT_MOVED: CommandError = CommandError::new("TRYAGAIN Slot 0 has moved");
+
+/// By then a gateway has a node's new view, unless its link is stalled or far behind.
+const VIEW_DELAY_MS_MAX: u64 = 3000;
 
 /// The low bits of a SCAN cursor identify the hash seed. The slot follows.
 pub(crate) const CURSOR_TAG_BITS: u32 = 16;
@@ -60,6 +64,16 @@ pub(crate) fn check_served(
         None => !uses_data || view::serves(core),
     };
     if serves { Ok(()) } else { Err(NO_SLOTS) }
+}
+
+/// Refuses a PUBLISH that was meant for the owner of slot 0. Subscribers could get it after later
+/// ones from the new owner (G5). The refusal must end, because gateways publish on any node while
+/// that owner is down.
+pub(crate) fn check_publish(core: &Core) -> Result<(), CommandError> {
+    match core.gateways.announced.first_slot_lost_ms {
+        Some(lost_ms) if core.now_ms.abs_diff(lost_ms) < VIEW_DELAY_MS_MAX => Err(FIRST_SLOT_MOVED),
+        _ => Ok(()),
+    }
 }
 
 /// Refuses a SCAN whose cursor is in a slot that this node cannot scan.

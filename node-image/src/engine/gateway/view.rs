@@ -18,6 +18,8 @@ pub(super) struct Announced {
     /// The slots that the routing gives to this node.
     owned: SlotSet,
     pub(super) owns_any: bool,
+    /// When it lost slot 0, unless it has that again.
+    pub(super) first_slot_lost_ms: Option<i64>,
 }
 
 /// The routing has just changed from `before`.
@@ -26,6 +28,11 @@ pub(crate) fn on_routing(core: &mut Core, before: &SlotMap) {
     let former = std::mem::replace(&mut announced.owned, core.routing.slots_of(core.routing.my_id));
     if !announced.owned.difference(&former).is_empty() {
         core.gateways.origin.on_gained(core.routing.config_epoch());
+    }
+    if announced.owned.contains(Slot(0)) {
+        announced.first_slot_lost_ms = None;
+    } else if former.contains(Slot(0)) {
+        announced.first_slot_lost_ms = Some(core.now_ms);
     }
     (announced.owns_any, announced.state) = (!announced.owned.is_empty(), None);
     ending::on_routing(core, before);

@@ -218,3 +218,18 @@ fn a_node_without_replicas_says_what_has_not_run_before_it_exits_and_during_a_re
     link.open().run("GET count; SPUBLISH news back", &[&count.to_string(), "1"]);
     listener.expect(&[">[smessage, news, back]"]);
 }
+
+#[test]
+fn a_message_that_follows_the_first_slot_too_late_is_retried() {
+    let cluster = Cluster::create(2, 0, &[]);
+    let [source, target] = &cluster.nodes[..] else { unreachable!() };
+    let link = Link::to(source);
+    link.open().run("PUBLISH a b", &["0"]);
+    migrate(source, "0 0", target);
+    eventually("the slot has moved", || link.view().slots.first().is_some_and(|it| it.0 == 1));
+    link.open().run("DBSIZE; PUBLISH a b", &["0", "Retry: TRYAGAIN"]);
+    link.open().run("MULTI; INCR bar; PUBLISH a b; EXEC", &["OK", "QUEUED", "QUEUED", "[1 0]"]);
+    assert_eq!(source.ask("PUBLISH a b"), "0");
+    source.assert_for(Duration::from_millis(3100), "it serves", || !link.view().slots.is_empty());
+    link.open().run("PUBLISH a b", &["0"]);
+}

@@ -36,6 +36,8 @@ pub(super) struct Node {
     failover_ms: u64,
     /// Until then it refuses requests at random, with an unchanged view.
     pub(super) refuses_until_ms: u64,
+    /// Until then it refuses PUBLISH, because the first slot has left it.
+    pub(super) publishes_from_ms: u64,
     /// Each time that it has ended all its command streams.
     pub(super) dismissals: Vec<End>,
     /// Its epoch when it last gained slots.
@@ -182,7 +184,10 @@ impl Cluster {
         self.owners[group] != target && is_ready(self.owners[group]) && is_ready(target)
     }
 
-    fn assign(&mut self, group: usize, target: usize) {
+    fn assign(&mut self, group: usize, target: usize, now_ms: u64) {
+        if group == 0 {
+            self.nodes[self.shards[self.owners[0]].primary].publishes_from_ms = now_ms + 3000;
+        }
         (self.owners[group], self.migration) = (target, None);
         self.raise_epoch(target);
     }
@@ -223,7 +228,7 @@ pub(super) fn step(cx: &mut Context) {
         let next_ms = now_ms + cx.rng.between(1, 300);
         cx.cluster.migration = Some(Migration { group, target, moved: moved + 1, next_ms });
         if moved == KEYS_PER_GROUP {
-            cx.cluster.assign(group, target);
+            cx.cluster.assign(group, target, now_ms);
         }
     }
     if cx.is_settling || cx.rng.percent(15) {
@@ -259,7 +264,7 @@ pub(super) fn change(cx: &mut Context) {
             cx.fault("change to sharded mode", 0);
         }
         5 | 6 if can_move => {
-            cluster.assign(group, shard);
+            cluster.assign(group, shard, now_ms);
             cx.fault("atomic move", group * 10 + shard);
         }
         7 if can_move => {

@@ -202,7 +202,10 @@ impl Stream {
     fn refusal(&self, cx: &mut Context, name: &str, keys: &[Key], is_asking: bool) -> Option<End> {
         let needs_slots = matches!(name, "publish" | "dbsize");
         let is_flaky = cx.now_ms < cx.cluster.nodes[self.node].refuses_until_ms;
-        if needs_slots && cx.cluster.groups_of(self.node, cx.now_ms).next().is_none()
+        let is_late = cx.now_ms < cx.cluster.nodes[self.node].publishes_from_ms
+            && cx.cluster.owner(0) != self.node / 2;
+        if name == "publish" && is_late
+            || needs_slots && cx.cluster.groups_of(self.node, cx.now_ms).next().is_none()
             || is_flaky && !keys.is_empty() && cx.rng.percent(30)
         {
             return Some(End::Retry);

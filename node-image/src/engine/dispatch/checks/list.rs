@@ -211,10 +211,12 @@ const STREAM_SERVED: Check = Check {
         }
         let command = (request.command, request.some_have);
         gateway::admission::check_served(core, command, request.slot).map_err(Stop::Refuse)?;
-        if request.command.name != "scan" || request.in_multi {
-            return Ok(());
+        match request.command.name {
+            _ if request.in_multi => Ok(()),
+            "publish" => gateway::admission::check_publish(core).map_err(Stop::Refuse),
+            "scan" => gateway::admission::check_cursor(core, request.args).map_err(Stop::Refuse),
+            _ => Ok(()),
         }
-        gateway::admission::check_cursor(core, request.args).map_err(Stop::Refuse)
     },
     is_idle: |_, _| true,
     passes: None,
