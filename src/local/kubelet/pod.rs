@@ -159,6 +159,7 @@ impl PodWorker {
         match self.mount(container) {
             Ok(()) => *mounted = version,
             Err((reason, message)) => {
+                mounted.clear();
                 tracing::debug!(reason, message, "A mount could not be refreshed.");
             }
         }
