@@ -21,7 +21,7 @@ mod user;
 pub use crate::compat::conditions;
 pub use backup::*;
 pub use consents::UsedConsent;
-pub use crd::{backup_crd, backup_crd_yaml, crd, crd_yaml, user_crd, user_crd_yaml};
+pub use crd::{backup_crd, backup_crd_yaml, crd, crd_yaml};
 pub use durability::*;
 pub use fleet_update::*;
 pub use rules::{RULES, Rule, Scope as RuleScope, violated_rules};

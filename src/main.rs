@@ -159,7 +159,7 @@ fn main() -> ExitCode {
         #[cfg(feature = "local")]
         Command::Local { args, fleet } => block_on(async {
             fleet.check()?;
-            Ok(holdfast::local::run_with_fleet(args, fleet).await?)
+            Ok(args.run_with_fleet(fleet).await?)
         }),
         #[cfg(feature = "local")]
         Command::Node { args } => {
@@ -179,7 +179,7 @@ fn main() -> ExitCode {
 fn print_crd(backups: bool, users: bool) -> Result<(), Box<dyn Error>> {
     let text = match (backups, users) {
         (true, _) => holdfast::api::backup_crd_yaml(),
-        (_, true) => holdfast::api::user_crd_yaml(),
+        (_, true) => holdfast::api::RedisUser::definition_yaml(),
         _ => holdfast::api::crd_yaml(),
     };
     let text = text.map_err(StartError::Crd)?;
@@ -229,7 +229,7 @@ async fn run(args: RunArgs) -> Result<(), Box<dyn Error>> {
         }
         stop.send_replace(true);
     });
-    Ok(controller::run_with_fleet(client, options, certificates, fleet, stopped).await?)
+    Ok(options.run_with_fleet(client, certificates, fleet, stopped).await?)
 }
 
 /// The operator keeps a connection to each pod, and a container may start with room for 1,024.

@@ -9,6 +9,7 @@ pub const ANNOTATION_SKIP_FLEET_UPDATES: &str = "holdfast.dev/skip-fleet-updates
 /// A cluster's part in a fleet update.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
 pub struct FleetUpdateStatus {
     /// `Skipped`, `Waiting`, `Starting`, `Updating`, `Failed` or `Updated`.
     pub state: FleetUpdateState,
@@ -28,6 +29,7 @@ pub struct FleetUpdateStatus {
 
 /// How far a cluster's update has come.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum FleetUpdateState {
     /// It is outdated, but is not updated as it is now.
     Skipped,

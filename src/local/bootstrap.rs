@@ -71,7 +71,7 @@ pub fn seed_objects(store: &mut ApiStore, now_ms: i64) -> Result<(), Failure> {
     apply(&classes, name, class)?;
     let definitions = TypeId::new("apiextensions.k8s.io", "customresourcedefinitions");
     apply(&definitions, crate::api::RedisBackup::crd_name(), json!(crate::api::backup_crd()))?;
-    apply(&definitions, RedisUser::crd_name(), json!(crate::api::user_crd()))?;
+    apply(&definitions, RedisUser::crd_name(), json!(RedisUser::definition()))?;
     apply(&definitions, RedisCluster::crd_name(), json!(crate::api::crd()))
 }
 

@@ -58,7 +58,7 @@ static PHRASES: LazyLock<BTreeSet<Vec<String>>> = LazyLock::new(|| {
 });
 
 static SCHEMAS: LazyLock<[Value; 2]> = LazyLock::new(|| {
-    let crds = [crate::api::crd(), crate::api::user_crd()];
+    let crds = [crate::api::crd(), crate::api::RedisUser::definition()];
     crds.map(|crd| json!(crd)["spec"]["versions"][0]["schema"]["openAPIV3Schema"].clone())
 });
 

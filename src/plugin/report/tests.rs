@@ -46,7 +46,7 @@ fn filled(schema: &Value) -> Value {
 
 #[test]
 fn no_field_of_a_crd_passes_credentials_or_the_keys_of_a_map() {
-    for crd in [crate::api::crd(), crate::api::backup_crd(), crate::api::user_crd()] {
+    for crd in [crate::api::crd(), crate::api::backup_crd(), crate::api::RedisUser::definition()] {
         let object = filled(&json!(crd)["spec"]["versions"][0]["schema"]["openAPIV3Schema"]);
         let kept = Filter::default().object(&object).to_string();
         assert!(kept.contains("\"message\"") && !kept.contains("canary"), "{kept}");

@@ -10,7 +10,10 @@ fn the_definition_in_the_repository_is_the_one_that_the_types_make() {
     assert_fresh("crds/redisclusters.yaml", &crd_yaml().unwrap());
     for file in ["crds/redisbackups.yaml", "charts/holdfast/files/redisbackups.yaml"] {
         assert_fresh(file, &holdfast::api::backup_crd_yaml().unwrap());
-        assert_fresh(&file.replace("backups", "users"), &holdfast::api::user_crd_yaml().unwrap());
+        assert_fresh(
+            &file.replace("backups", "users"),
+            &holdfast::api::RedisUser::definition_yaml().unwrap(),
+        );
     }
 }
 

@@ -284,7 +284,7 @@ fn the_backup_reference_is_fresh() {
 
 #[test]
 fn the_user_reference_is_fresh() {
-    let crd = serde_json::to_value(api::user_crd()).unwrap();
+    let crd = serde_json::to_value(api::RedisUser::definition()).unwrap();
     let root = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"];
     let text =
         page("RedisUser API", "src/api", "A `RedisUser` is a [self-service user](../users.md).");

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use holdfast::api::{RedisCluster, RedisUserPolicy, crd, user_crd};
+use holdfast::api::{RedisCluster, RedisUser, RedisUserPolicy, crd};
 use holdfast::internal::validate::{Cap, Defaults, validate};
 use holdfast_api_store::schema;
 use serde_json::Value;
@@ -43,7 +43,8 @@ fn manifests(page: &str) -> Vec<String> {
 pub fn check(manifest: &str) -> Result<(), String> {
     static CRD: LazyLock<Value> = LazyLock::new(|| serde_json::to_value(crd()).unwrap());
     let mut value: Value = serde_norway::from_str(manifest).map_err(|error| error.to_string())?;
-    let of_user = (value["kind"] == "RedisUser").then(|| serde_json::json!(user_crd()));
+    let of_user =
+        (value["kind"] == "RedisUser").then(|| serde_json::json!(RedisUser::definition()));
     let root =
         &of_user.as_ref().unwrap_or(&CRD)["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     let unknown = schema::unknown_fields(root, &mut value, false);
