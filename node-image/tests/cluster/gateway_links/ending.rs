@@ -228,7 +228,7 @@ fn a_message_that_follows_the_first_slot_too_late_is_retried() {
     migrate(source, "0 0", target);
     eventually("the slot has moved", || link.view().slots.first().is_some_and(|it| it.0 == 1));
     link.open().run("DBSIZE; PUBLISH a b", &["0", "Retry: TRYAGAIN"]);
-    link.open().run("MULTI; INCR bar; PUBLISH a b; EXEC", &["OK", "QUEUED", "QUEUED", "[1 0]"]);
+    link.open().run("MULTI; INCR bar; PUBLISH a b; EXEC", &["OK", "QUEUED", "QUEUED", "[1, 0]"]);
     assert_eq!(source.ask("PUBLISH a b"), "0");
     source.assert_for(Duration::from_millis(3100), "it serves", || !link.view().slots.is_empty());
     link.open().run("PUBLISH a b", &["0"]);
