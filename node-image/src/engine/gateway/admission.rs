@@ -66,10 +66,23 @@ pub(crate) fn check_served(
     if serves { Ok(()) } else { Err(NO_SLOTS) }
 }
 
+/// Checks the commands that belong to a slot although they have no key.
+pub(crate) fn check_keyless(
+    core: &Core,
+    command: &Command,
+    args: &[&[u8]],
+) -> Result<(), CommandError> {
+    match command.name {
+        "publish" => check_publish(core),
+        "scan" => check_cursor(core, args),
+        _ => Ok(()),
+    }
+}
+
 /// Refuses a PUBLISH that was meant for the owner of slot 0. Subscribers could get it after later
 /// ones from the new owner (G5). The refusal must end, because gateways publish on any node while
 /// that owner is down.
-pub(crate) fn check_publish(core: &Core) -> Result<(), CommandError> {
+fn check_publish(core: &Core) -> Result<(), CommandError> {
     match core.gateways.announced.first_slot_lost_ms {
         Some(lost_ms) if core.now_ms.abs_diff(lost_ms) < VIEW_DELAY_MS_MAX => Err(FIRST_SLOT_MOVED),
         _ => Ok(()),
@@ -77,7 +90,7 @@ pub(crate) fn check_publish(core: &Core) -> Result<(), CommandError> {
 }
 
 /// Refuses a SCAN whose cursor is in a slot that this node cannot scan.
-pub(crate) fn check_cursor(core: &Core, args: &[&[u8]]) -> Result<(), CommandError> {
+fn check_cursor(core: &Core, args: &[&[u8]]) -> Result<(), CommandError> {
     let cursor = args.get(1).and_then(|cursor| str::from_utf8(cursor).ok());
     let cursor = cursor.and_then(|text| if text.is_empty() { Some(0) } else { text.parse().ok() });
     match cursor.filter(|_| core.is_sharded()).map(cursor_slot) {

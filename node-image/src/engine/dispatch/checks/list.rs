@@ -211,12 +211,10 @@ const STREAM_SERVED: Check = Check {
         }
         let command = (request.command, request.some_have);
         gateway::admission::check_served(core, command, request.slot).map_err(Stop::Refuse)?;
-        match request.command.name {
-            _ if request.in_multi => Ok(()),
-            "publish" => gateway::admission::check_publish(core).map_err(Stop::Refuse),
-            "scan" => gateway::admission::check_cursor(core, request.args).map_err(Stop::Refuse),
-            _ => Ok(()),
+        if request.in_multi {
+            return Ok(());
         }
+        gateway::admission::check_keyless(core, request.command, request.args).map_err(Stop::Refuse)
     },
     is_idle: |_, _| true,
     passes: None,
