@@ -22,7 +22,7 @@ use super::topology::{self, Leader, Member, Topology};
 use super::{Context, Plan, Step, WaitingFor};
 use crate::api::QuorumLoss;
 use crate::internal::facts::{Observed, Obstacle, ObstacleKind, PodFact};
-use crate::internal::resources::{Object, arbiter_objects, arbiters_name, pod_name};
+use crate::internal::resources::{Object, arbiters_name, pod_name};
 use crate::internal::validate::ValidatedCluster;
 pub(super) use pods::are_current;
 
@@ -141,7 +141,7 @@ pub(super) fn objects(context: &Context<'_>) -> Vec<Object> {
     let may_vote =
         context.voting.voters.has_arbiters() || context.topology.members.values().all(is_new);
     if are_desired(context) || may_vote && context.observed.arbiter_set().is_some() {
-        arbiter_objects(context.cluster, context.cluster_id)
+        context.arbiter_objects().to_vec()
     } else {
         Vec::new()
     }

@@ -1,5 +1,6 @@
 //! The input that all parts of the planner share: the spec, the facts and the derived topology.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_wire::id::ClusterId;
@@ -13,7 +14,9 @@ use super::topology::{Member, Topology, shards_to_keep};
 use super::waiting::WaitingFor;
 use crate::api::Carried;
 use crate::internal::facts::{NodeView, Observed, PodFact, StatefulSetFact, VolumeFact};
-use crate::internal::resources::{TEMPLATE_VERSION, revision};
+use crate::internal::resources::{
+    Object, TEMPLATE_VERSION, arbiter_objects, arbiter_revision, revision,
+};
 use crate::internal::validate::ValidatedCluster;
 
 pub(super) struct Context<'a> {
@@ -36,6 +39,8 @@ pub(super) struct Context<'a> {
     has_zones: bool,
     sets_by_shard: BTreeMap<u16, &'a StatefulSetFact>,
     pods_by_position: BTreeMap<(u16, u16), &'a PodFact>,
+    arbiter_objects: OnceCell<Vec<Object>>,
+    arbiter_revision: OnceCell<String>,
 }
 
 impl<'a> Context<'a> {
@@ -65,7 +70,18 @@ impl<'a> Context<'a> {
             // Reversed, so that the first of several stays.
             sets_by_shard: observed.stateful_sets.iter().rev().map(|it| (it.shard, it)).collect(),
             pods_by_position: observed.pods.iter().map(|it| ((it.shard, it.ordinal), it)).collect(),
+            arbiter_objects: OnceCell::new(),
+            arbiter_revision: OnceCell::new(),
         })
+    }
+
+    /// The arbiters' desired objects, with the StatefulSet last.
+    pub(super) fn arbiter_objects(&self) -> &[Object] {
+        self.arbiter_objects.get_or_init(|| arbiter_objects(self.cluster, self.cluster_id))
+    }
+
+    pub(super) fn arbiter_revision(&self) -> &str {
+        self.arbiter_revision.get_or_init(|| arbiter_revision(self.cluster, self.cluster_id))
     }
 
     /// The pod's failure domain: its zone, or its Kubernetes node.

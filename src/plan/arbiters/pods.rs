@@ -9,9 +9,7 @@ use crate::internal::plan::rollout::{
     cannot_start, delete, what_cannot_be_mounted, what_is_not_whole,
 };
 use crate::internal::plan::{Context, Plan, Step, WaitingFor};
-use crate::internal::resources::{
-    arbiter_objects, arbiter_pod_name, arbiter_revision, arbiters_name,
-};
+use crate::internal::resources::{arbiter_pod_name, arbiters_name};
 
 /// A terminating pod that is silent for this long is on a lost Kubernetes node.
 const STRANDED_MS: u64 = 30_000;
@@ -30,12 +28,12 @@ pub(in crate::internal::plan) fn are_current(context: &Context<'_>) -> bool {
 
 /// Until then, a new pod would be made from the old template.
 fn has_current_template(context: &Context<'_>) -> bool {
-    let desired = arbiter_objects(context.cluster, context.cluster_id).pop();
+    let desired = context.arbiter_objects().last();
     context.observed.arbiter_set().zip(desired).is_some_and(|(a, b)| a.applied_hash == b.hash)
 }
 
 fn outdated<'a>(context: &Context<'a>) -> impl Iterator<Item = &'a PodFact> {
-    let revision = arbiter_revision(context.cluster, context.cluster_id);
+    let revision = context.arbiter_revision();
     context.observed.arbiters.iter().filter(move |pod| pod.revision != revision)
 }
 
