@@ -4,6 +4,7 @@
 mod heap;
 
 use std::error::Error;
+use std::mem::ManuallyDrop;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -16,12 +17,16 @@ use holdfast::runtime::lease::LeaseSettings;
 use holdfast::runtime::logging::{self, LogFormat};
 use holdfast::runtime::terminal::exit_code;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// For `holdfast node`, whose accounting and release of memory rely on this allocator.
 #[cfg(feature = "local")]
 #[global_allocator]
 static ALLOCATOR: holdfast_node::Allocator = holdfast_node::Allocator;
+
+/// A third of a reconcile is allocation. A second thread would mostly wait for the shared heap.
+const OPERATOR_THREADS: usize = 1;
 
 /// A Kubernetes operator for Redis Cluster, with online scaling, rolling updates and automatic
 /// failover.
@@ -154,12 +159,15 @@ enum StartError {
 
 fn main() -> ExitCode {
     let done = match Cli::parse().command {
-        Command::Run(args) => block_on(run(*args)),
-        Command::Check(args) => block_on(check(*args)),
+        Command::Run(args) => runtime(OPERATOR_THREADS).and_then(|runtime| {
+            // A large cluster's reconcile may still be computing, and would panic without timers.
+            ManuallyDrop::new(runtime).block_on(run(*args))
+        }),
+        Command::Check(args) => runtime(1).and_then(|runtime| runtime.block_on(check(*args))),
         #[cfg(feature = "local")]
-        Command::Local { args, fleet } => block_on(async {
+        Command::Local { args, fleet } => runtime(OPERATOR_THREADS + 1).and_then(|runtime| {
             fleet.check()?;
-            Ok(args.run_with_fleet(fleet).await?)
+            Ok(runtime.block_on(args.run_with_fleet(fleet))?)
         }),
         #[cfg(feature = "local")]
         Command::Node { args } => {
@@ -187,15 +195,16 @@ fn print_crd(backups: bool, users: bool) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn block_on(work: impl Future<Output = Result<(), Box<dyn Error>>>) -> Result<(), Box<dyn Error>> {
+fn runtime(threads: usize) -> Result<Runtime, Box<dyn Error>> {
     #[cfg(target_env = "gnu")]
     heap::share();
     tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
+        .worker_threads(threads)
+        // A reconcile takes milliseconds between two waits, so sockets are polled more often.
+        .event_interval(8)
         .enable_all()
         .build()
-        .map_err(StartError::Runtime)?
-        .block_on(work)
+        .map_err(|e| StartError::Runtime(e).into())
 }
 
 async fn connect(args: RunArgs) -> Result<(kube::Client, Options), Box<dyn Error>> {

@@ -94,6 +94,10 @@ impl<K: Cacheable> Cache<K> {
         entry.object()
     }
 
+    pub(crate) fn count(&self, cluster: &ClusterKey) -> usize {
+        self.lock().current.get(cluster).map_or(0, BTreeMap::len)
+    }
+
     /// Clusters that have an object here.
     pub fn clusters(&self) -> Vec<ClusterKey> {
         self.lock().current.keys().cloned().collect()
