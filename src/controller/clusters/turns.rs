@@ -53,7 +53,11 @@ impl Turns {
         };
         tokio::select! {
             biased;
-            turn = self.routine.take() => turn,
+            turn = self.routine.take() => {
+                // A failover may be behind a burst of triages, so those get the thread first.
+                drop(self.triage.take().await);
+                turn
+            }
             turn = overtake => turn,
         }
     }
@@ -94,5 +98,29 @@ impl Turn<'_> {
             Ok(done) => done,
             Err(_) => work.await,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use futures::future::join_all;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_routine_reconcile_waits_for_earlier_triages_only() {
+        let (turns, bell) = (Turns::new(), Notify::new());
+        let count = turns.triage.running.available_permits();
+        let mut earlier = join_all((0..count).map(|_| turns.triage.take())).await;
+        let mut routine = Box::pin(turns.take(&bell, true, || async { false }));
+        let mut later = Box::pin(turns.triage.take());
+        assert!(
+            routine.as_mut().now_or_never().is_none() && later.as_mut().now_or_never().is_none()
+        );
+        earlier.pop();
+        assert!(
+            later.as_mut().now_or_never().is_none() && routine.as_mut().now_or_never().is_some()
+        );
     }
 }
