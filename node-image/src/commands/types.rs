@@ -169,6 +169,10 @@ impl types::Keyspace for Keyspace<'_> {
     }
 
     fn find(&mut self, term: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
+        self.find_at_most(term, usize::MAX).map(Option::unwrap_or_default)
+    }
+
+    fn find_at_most(&mut self, term: &[u8], max: usize) -> Result<Option<Vec<Vec<u8>>>, Error> {
         let core = &*self.0.core;
         if core.is_sharded() && !core.routing.has_every_slot() && !self.is_partial() {
             return Err(Error::new(
@@ -176,9 +180,11 @@ impl types::Keyspace for Keyspace<'_> {
                  its name, or use standalone mode",
             ));
         }
-        let mut keys = core.store.keys_with_term(self.0.db, term);
+        let Some(mut keys) = core.store.few_keys_with_term(self.0.db, term, max) else {
+            return Ok(None);
+        };
         keys.retain(|key| shard_keys::is_shown(&self.0, key) && self.0.keys().contains(key));
-        Ok(keys)
+        Ok(Some(keys))
     }
 
     fn is_partial(&self) -> bool {

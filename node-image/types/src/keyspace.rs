@@ -30,6 +30,12 @@ pub trait Keyspace {
     /// shard has slots, because the answer would be incomplete, unless [`Self::is_partial`].
     fn find(&mut self, term: &[u8]) -> Result<Vec<Vec<u8>>, Error>;
 
+    /// The same, but it may give up with `None` if there are more than `max`.
+    #[doc(hidden)]
+    fn find_at_most(&mut self, term: &[u8], max: usize) -> Result<Option<Vec<Vec<u8>>>, Error> {
+        Ok(Some(self.find(term)?).filter(|keys| keys.len() <= max))
+    }
+
     /// Whether a gateway joins the reply with those of the other shards.
     fn is_partial(&self) -> bool {
         false

@@ -84,16 +84,23 @@ impl Terms {
 impl Store {
     /// The visible keys whose values have this term, sorted. Some may have expired.
     pub fn keys_with_term(&self, db: usize, term: &[u8]) -> Vec<Vec<u8>> {
+        self.few_keys_with_term(db, term, usize::MAX).unwrap_or_default()
+    }
+
+    /// The same, unless there are more than `max`.
+    #[doc(hidden)]
+    pub fn few_keys_with_term(&self, db: usize, term: &[u8], max: usize) -> Option<Vec<Vec<u8>>> {
         let start = posting(term, b"");
         let slots = self.dbs.get(db).into_iter().flat_map(|db| &db.terms.by_slot);
         let visible = slots.filter(|(slot, _)| !self.is_hidden(**slot));
         let keys = visible.flat_map(|(_, terms)| {
             let postings = terms.postings.range::<Posting, _>(&start..);
-            postings.map_while(|posting| posting.strip_prefix(&*start).map(<[u8]>::to_vec))
+            postings.map_while(|posting| posting.strip_prefix(&*start))
         });
-        let mut keys: Vec<Vec<u8>> = keys.collect();
+        let mut keys: Vec<&[u8]> = keys.take(max.saturating_add(1)).collect();
+        (keys.len() <= max).then_some(())?;
         keys.sort_unstable();
-        keys
+        Some(keys.into_iter().map(<[u8]>::to_vec).collect())
     }
 }
 
@@ -124,6 +131,10 @@ mod tests {
         store.hide_slots([key_slot(b"hidden")].into_iter().collect());
         assert_eq!(store.keys_with_term(0, b"a=b"), [b"kept"]);
         assert_eq!(store.keys_with_term(0, b"c=d"), [&b"kept"[..], b"relabelled"]);
+        assert_eq!(
+            [1, 2].map(|max| store.few_keys_with_term(0, b"c=d", max).is_some()),
+            [false, true]
+        );
         store.flush_all();
         assert!(store.keys_with_term(0, b"c=d").is_empty());
         while store.reclaim(1) {}

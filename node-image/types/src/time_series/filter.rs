@@ -60,19 +60,7 @@ pub(super) fn matching(keys: &mut dyn Keyspace, args: &[&[u8]]) -> Result<Vec<Ve
     keys.afford(values * VALUE_BYTES, "this number of values in FILTER")?;
     let filters: Option<Vec<_>> = args.iter().map(|arg| Filter::parse(arg)).collect();
     let filters = filters.ok_or(Error::new("ERR TSDB: failed parsing labels"))?;
-    let mut fewest: Option<Vec<Vec<u8>>> = None;
-    for filter in &filters {
-        let Filter { name, values: Some(values), is_negated: false } = filter else { continue };
-        let mut found = Vec::new();
-        for value in values {
-            found.append(&mut keys.find(&term(name, value))?);
-        }
-        let best = fewest.take().filter(|best| best.len() <= found.len()).unwrap_or(found);
-        if fewest.insert(best).len() <= FEW_KEYS {
-            break;
-        }
-    }
-    let mut found = fewest.ok_or(Error::new("ERR TSDB: please provide at least one matcher"))?;
+    let mut found = candidates(&filters, |term, max| keys.find_at_most(term, max))?;
     found.sort();
     found.dedup();
     found.retain(|key| {
@@ -86,4 +74,54 @@ pub(super) fn matching(keys: &mut dyn Keyspace, args: &[&[u8]]) -> Result<Vec<Ve
         ));
     }
     Ok(found)
+}
+
+/// The keys of a filter that has at most four times as many as any other. The filters are tried
+/// with a rising limit, so a wide one is never read to its end.
+fn candidates(
+    filters: &[Filter<'_>],
+    mut find_at_most: impl FnMut(&[u8], usize) -> Result<Option<Vec<Vec<u8>>>, Error>,
+) -> Result<Vec<Vec<u8>>, Error> {
+    let positive = filters.iter().filter(|filter| !filter.is_negated);
+    let indexed: Vec<_> = positive.filter_map(|it| Some((it.name, it.values.as_ref()?))).collect();
+    let mut max = match indexed.len() {
+        0 => return Err(Error::new("ERR TSDB: please provide at least one matcher")),
+        1 => usize::MAX,
+        _ => FEW_KEYS,
+    };
+    // A filter goes on with the value at which it stopped.
+    let mut searches: Vec<_> =
+        indexed.iter().map(|(name, values)| (name, values.iter().peekable(), Vec::new())).collect();
+    loop {
+        for (name, values, found) in &mut searches {
+            while let Some(value) = values.peek()
+                && let Some(keys) = find_at_most(&term(name, value), max - found.len().min(max))?
+            {
+                found.extend(keys);
+                values.next();
+            }
+            if values.peek().is_none() {
+                return Ok(std::mem::take(found));
+            }
+        }
+        max = max.saturating_mul(4);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wide_filter_is_not_read_to_its_end_in_either_order() {
+        for args in [["metric=cpu", "host=(a,b)"], ["host=(a,b)", "metric=cpu"]] {
+            let (filters, mut read) = (args.map(|it| Filter::parse(it.as_bytes()).unwrap()), 0);
+            let found = candidates(&filters, |term, max| {
+                let len = if term == b"metric=cpu" { 100_000 } else { 50 };
+                read += max.min(len);
+                Ok((len <= max).then(|| vec![Vec::new(); len]))
+            });
+            assert!(found.unwrap().len() == 100 && read < 1000, "{args:?}: {read}");
+        }
+    }
 }
