@@ -7,8 +7,9 @@
 //!            └── one column a field: tag ──> postings, (number, id), or vector handle ──> id
 //! ```
 //!
-//! Postings hold only ids. They yield candidates, and the document decides what matches. A removal
-//! needs the document's terms anyway, because the key's former value is gone by then.
+//! The postings of a term also have its frequencies and positions, so most matches are counted
+//! without their documents. A document decides the rest, and gives the exact score. A removal
+//! needs its terms anyway, because the key's former value is gone by then.
 //!
 //! A key keeps its id while it is rewritten. So a write touches only the fields that differ, and a
 //! query that takes many steps meets each key once, without a snapshot.
@@ -17,37 +18,45 @@
 //!
 //! - A document is in exactly the postings and columns that its terms and entries name.
 //! - A document that enters the index has a higher `serial` than all before it.
-//! - Each change of an existing document's terms or entries appends its id to `rewrites`.
+//! - Each change of an existing document's terms or entries appends its id to `rewrites`. So does
+//!   a document that enters with an id below `id_end`.
 
+pub(crate) mod block;
 mod column;
 mod dictionary;
 mod document;
 mod growth;
 mod keys;
+mod lengths;
+mod occurrences;
 mod postings;
 mod record;
 mod slab;
+mod text_postings;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use holdfast_store::{Store, heap};
 use holdfast_vectors::Worker;
-use holdfast_wire::slot::{Slot, SlotSet, key_slot};
+use holdfast_wire::slot::{SLOTS, Slot, SlotSet, key_slot};
 use roaring::RoaringBitmap;
 
 use crate::rows::{Row, Value};
 use crate::schema::{Schema, shown};
 pub(crate) use column::{Column, Vectors, sortable_bits};
-pub(crate) use dictionary::Dictionary;
-pub(crate) use document::{Document, Occurrence, Terms};
+pub(crate) use dictionary::{Dictionary, IdList};
+pub(crate) use document::{Document, Terms};
 pub use growth::Contents;
 pub(crate) use growth::{Fits, Room, is_large};
 use keys::Keys;
-pub(crate) use postings::Postings;
+pub(crate) use lengths::{Lengths, WINDOW};
+pub(crate) use occurrences::Occurrences;
 use record::Extract;
 pub(crate) use record::Record;
 use slab::Slab;
+pub(crate) use text_postings::TextPostings;
 
 /// How many rewrites a run may miss between two steps, before it must look at every document.
 const REWRITES_KEPT: usize = if cfg!(test) { 64 } else { 8192 };
@@ -77,7 +86,8 @@ pub(crate) struct Index {
     room: Arc<Room>,
     documents: Slab<Document>,
     ids: Keys,
-    terms: Dictionary,
+    terms: Dictionary<TextPostings>,
+    lengths: Lengths,
     /// One for each field.
     columns: Vec<Column>,
     /// The documents that change when that time has passed.
@@ -85,6 +95,9 @@ pub(crate) struct Index {
     /// The keys for which there was no memory, each with a part of what it needed.
     refused: BTreeMap<Box<[u8]>, usize>,
     slot_lens: BTreeMap<Slot, u32>,
+    /// The keys of `slot_lens`.
+    slots: SlotSet,
+    id_end: Id,
     next_serial: u64,
     /// The latest of `rewrite_count` rewrites.
     rewrites: VecDeque<Id>,
@@ -102,6 +115,7 @@ struct Totals {
     length: usize,
     records: usize,
     occurrences: usize,
+    occurrence_bytes: usize,
     dormant: usize,
 }
 
@@ -111,6 +125,7 @@ impl Totals {
         self.length = operation(self.length, document.length() as usize);
         self.records = operation(self.records, document.records());
         self.occurrences = operation(self.occurrences, document.occurrences());
+        self.occurrence_bytes = operation(self.occurrence_bytes, document.occurrence_bytes());
         self.dormant = operation(self.dormant, document.is_dormant.into());
     }
 }
@@ -125,9 +140,12 @@ impl Index {
             documents: Slab::default(),
             ids: Keys::default(),
             terms: Dictionary::default(),
+            lengths: Lengths::default(),
             due: BTreeSet::new(),
             refused: BTreeMap::new(),
             slot_lens: BTreeMap::new(),
+            slots: SlotSet::new(),
+            id_end: 0,
             next_serial: 0,
             rewrites: VecDeque::new(),
             rewrite_count: 0,
@@ -144,7 +162,7 @@ impl Index {
 
     /// Makes the index reflect a key, whatever has happened to it.
     pub(crate) fn refresh(&mut self, source: &Source<'_>, key: &[u8]) {
-        if !self.schema.prefixes.iter().any(|prefix| key.starts_with(prefix)) {
+        if !self.covers(key) {
             return;
         }
         let stored = source.store.stored_key(source.db, key);
@@ -214,6 +232,10 @@ impl Index {
         &self.schema
     }
 
+    pub(crate) fn covers(&self, key: &[u8]) -> bool {
+        self.schema.prefixes.iter().any(|prefix| key.starts_with(prefix))
+    }
+
     pub(crate) fn contains(&self, key: &[u8]) -> bool {
         self.id(key).and_then(|id| self.document(id)).is_some()
     }
@@ -225,6 +247,10 @@ impl Index {
 
     pub(crate) fn len(&self) -> usize {
         self.ids.len() - self.totals.dormant
+    }
+
+    pub(crate) fn has_refused(&self) -> bool {
+        !self.refused.is_empty()
     }
 
     pub(crate) fn failures(&self) -> u64 {
@@ -261,7 +287,30 @@ impl Index {
         self.documents.ids()
     }
 
-    pub(crate) fn terms(&self) -> &Dictionary {
+    /// Above the id of every document so far.
+    pub(crate) fn id_end(&self) -> Id {
+        self.id_end
+    }
+
+    pub(crate) fn unused_ids(&self, ids: Range<Id>) -> impl Iterator<Item = Id> {
+        self.documents.unused(ids)
+    }
+
+    /// Whether some ids are in use, but have no [`Index::document`].
+    pub(crate) fn has_dormant(&self) -> bool {
+        self.totals.dormant > 0
+    }
+
+    /// The slots that have a document.
+    pub(crate) fn slots(&self) -> &SlotSet {
+        &self.slots
+    }
+
+    pub(crate) fn lengths(&self) -> &Lengths {
+        &self.lengths
+    }
+
+    pub(crate) fn terms(&self) -> &Dictionary<TextPostings> {
         &self.terms
     }
 
@@ -301,7 +350,7 @@ impl Index {
             ("num_terms", self.terms.len() as f64),
             ("num_records", self.totals.records as f64),
             ("num_offsets", self.totals.occurrences as f64),
-            ("offset_vectors_sz_mb", mb(self.totals.occurrences * size_of::<Occurrence>())),
+            ("offset_vectors_sz_mb", mb(self.totals.occurrence_bytes)),
             ("inverted_sz_mb", mb(self.terms.heap_bytes() + columns - vectors)),
             ("vector_index_sz_mb", mb(vectors)),
             ("doc_table_size_mb", mb(self.table_bytes())),
@@ -325,6 +374,8 @@ impl Index {
     fn table_bytes(&self) -> usize {
         self.totals.heap_bytes
             + self.documents.heap_bytes()
+            + self.lengths.heap_bytes()
+            + usize::from(SLOTS) / 8
             + heap::tree::<(i64, Id), ()>(self.due.len())
             + heap::tree::<Slot, u32>(self.slot_lens.len())
             + heap::array::<Id>(self.rewrites.capacity())
@@ -387,7 +438,7 @@ impl Index {
             self.totals.count(&document, usize::wrapping_sub);
         }
         if self.ids.last().is_none() {
-            self.rewrites = VecDeque::new();
+            (self.rewrites, self.lengths) = Default::default();
         }
     }
 
@@ -398,6 +449,7 @@ impl Index {
         let is_changed =
             document.update(id, extract, &self.schema, &mut self.terms, &mut self.columns);
         self.totals.count(document, usize::wrapping_add);
+        self.lengths.set(id, document.length());
         if document.due_ms != due_ms {
             if let Some(former_ms) = document.due_ms {
                 self.due.remove(&(former_ms, id));
@@ -410,19 +462,29 @@ impl Index {
                 document.serial = self.next_serial;
                 self.next_serial += 1;
                 *self.slot_lens.entry(document.slot).or_default() += 1;
+                self.slots.insert(document.slot);
+                if id < self.id_end {
+                    self.note_rewrite(id);
+                }
+                self.id_end = self.id_end.max(id + 1);
             }
             (false, true) => match self.slot_lens.get_mut(&document.slot) {
                 Some(len @ 2..) => *len -= 1,
-                _ => _ = self.slot_lens.remove(&document.slot),
-            },
-            (false, false) if is_changed => {
-                if self.rewrites.len() == REWRITES_KEPT {
-                    self.rewrites.pop_front();
+                _ => {
+                    self.slot_lens.remove(&document.slot);
+                    self.slots.remove(document.slot);
                 }
-                self.rewrites.push_back(id);
-                self.rewrite_count += 1;
-            }
+            },
+            (false, false) if is_changed => self.note_rewrite(id),
             _ => {}
         }
+    }
+
+    fn note_rewrite(&mut self, id: Id) {
+        if self.rewrites.len() == REWRITES_KEPT {
+            self.rewrites.pop_front();
+        }
+        self.rewrites.push_back(id);
+        self.rewrite_count += 1;
     }
 }

@@ -119,7 +119,7 @@ pub(crate) struct Proximity {
 }
 
 impl Proximity {
-    const PHRASE: Self = Self { slop: Some(0), is_in_order: true };
+    pub(crate) const PHRASE: Self = Self { slop: Some(0), is_in_order: true };
 }
 
 /// KNN or VECTOR_RANGE.

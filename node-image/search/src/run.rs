@@ -1,7 +1,8 @@
 //! Answers a task in short steps, between which the index may change.
 //!
 //! ```text
-//!   postings and columns ── gather ──┐
+//!   postings ── windows ─────────────┐
+//!   postings and columns ── gather ──┤
 //!   the graph, or a scan of vectors ─┼─> pending ids ── match, score ──> best rows ── load
 //!   documents rewritten meanwhile ───┘
 //! ```
@@ -15,10 +16,10 @@
 //!
 //! Invariants:
 //!
-//! - A document that entered the index after the first step is left out. So a key has one id for
+//! - A document that entered the index after the run began is left out. So a key has one id for
 //!   the whole run, no key appears twice, and the run ends however many writes there are.
-//! - A document that matches throughout becomes pending. While it is unchanged, it stays where the
-//!   gathering will find it. Otherwise it is among the index's rewrites.
+//! - A document that matches throughout becomes pending, or a window counts it. While it is
+//!   unchanged, it stays where the run will find it. Otherwise it is among the index's rewrites.
 
 mod best;
 mod gather;
@@ -31,6 +32,7 @@ mod scoring;
 mod select;
 #[cfg(test)]
 mod tests;
+mod windows;
 
 use std::sync::Arc;
 

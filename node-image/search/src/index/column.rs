@@ -6,7 +6,7 @@ use holdfast_store::heap;
 use holdfast_vectors::{Handle, VectorIndex};
 
 use super::Id;
-use super::dictionary::Dictionary;
+use super::dictionary::{Dictionary, IdList};
 use super::document::Entry;
 use super::postings::Postings;
 use super::record::Item;
@@ -23,7 +23,7 @@ pub(crate) struct Column {
 enum Values {
     /// Text is in the index's dictionary, and shapes are only in their documents.
     None,
-    Tags(Dictionary),
+    Tags(Dictionary<Postings>),
     /// Numbers or geohashes, by [`sortable_bits`].
     Numbers(BTreeSet<(u64, Id)>),
     Vectors(Vectors),
@@ -55,7 +55,7 @@ impl Vectors {
 }
 
 impl Column {
-    pub(crate) fn tags(&self) -> Option<&Dictionary> {
+    pub(crate) fn tags(&self) -> Option<&Dictionary<Postings>> {
         if let Values::Tags(tags) = &self.values { Some(tags) } else { None }
     }
 
@@ -117,7 +117,11 @@ impl Column {
                 number.to_bits()
             }
             (Item::Number(number), _) => number.to_bits(),
-            (Item::Tag(tag, _), Values::Tags(tags)) => tags.insert(&tag, id)?.into(),
+            (Item::Tag(tag, _), Values::Tags(tags)) => {
+                let tag = tags.add(&tag)?;
+                tags.edit(tag, |postings| postings.insert(id));
+                tag.into()
+            }
             (Item::Vector(vector), Values::Vectors(vectors)) => {
                 let handle = vectors.index.add(vector);
                 vectors.owners.insert(handle, id);

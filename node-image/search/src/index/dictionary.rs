@@ -16,18 +16,32 @@ use std::sync::Arc;
 use holdfast_store::heap;
 
 use super::Id;
-use super::postings::Postings;
 use super::slab::Slab;
 
+/// The documents of a term or a tag.
+pub(crate) trait IdList: Default {
+    fn len(&self) -> usize;
+
+    /// The ids from this one on, ascending.
+    fn ids_from(&self, first: Id) -> impl Iterator<Item = Id>;
+
+    fn remove(&mut self, id: Id);
+
+    fn heap_bytes(&self) -> usize;
+
+    /// The new block that one more id needs, if the old one is of another size class.
+    fn moved_bytes(&self) -> usize;
+}
+
 #[derive(Debug, Default)]
-pub(crate) struct Dictionary {
+pub(crate) struct Dictionary<P> {
     ids: BTreeMap<Arc<[u8]>, u32>,
-    terms: Slab<(Arc<[u8]>, Postings)>,
+    terms: Slab<(Arc<[u8]>, P)>,
     generation: u64,
     term_bytes: usize,
 }
 
-impl Dictionary {
+impl<P: IdList> Dictionary<P> {
     pub(crate) fn len(&self) -> usize {
         self.ids.len()
     }
@@ -44,37 +58,37 @@ impl Dictionary {
         self.terms.get(term).map_or(&[], |(text, _)| text)
     }
 
-    pub(crate) fn postings(&self, term: u32) -> Option<&Postings> {
+    pub(crate) fn postings(&self, term: u32) -> Option<&P> {
         self.terms.get(term).map(|(_, postings)| postings)
     }
 
     /// The terms from this text on, in the order of their bytes.
-    pub(crate) fn from(&self, first: &[u8]) -> impl Iterator<Item = (&[u8], u32)> + use<'_> {
+    pub(crate) fn from(&self, first: &[u8]) -> impl Iterator<Item = (&[u8], u32)> + use<'_, P> {
         let range = self.ids.range::<[u8], _>((Bound::Included(first), Bound::Unbounded));
         range.map(|(text, term)| (&**text, *term))
     }
 
-    /// Adds a document to a term, and returns the term's id.
-    pub(super) fn insert(&mut self, text: &[u8], id: Id) -> Option<u32> {
-        let Some(term) = self.id(text) else {
+    /// The id of a term, which is added if need be. A new one must then get a document.
+    pub(super) fn add(&mut self, text: &[u8]) -> Option<u32> {
+        self.id(text).or_else(|| {
             let text: Arc<[u8]> = text.into();
-            let term = self.terms.insert((Arc::clone(&text), Postings::One(id)))?;
+            let term = self.terms.insert((Arc::clone(&text), P::default()))?;
             self.term_bytes += heap::shared(text.len());
             self.generation += 1;
             self.ids.insert(text, term);
-            return Some(term);
-        };
-        let (_, postings) = self.terms.get_mut(term)?;
-        self.term_bytes -= postings.heap_bytes();
-        postings.insert(id);
-        self.term_bytes += postings.heap_bytes();
-        Some(term)
+            Some(term)
+        })
     }
 
     pub(super) fn remove(&mut self, term: u32, id: Id) {
+        self.edit(term, |postings| postings.remove(id));
+    }
+
+    /// Removes the term if that leaves it no document.
+    pub(super) fn edit(&mut self, term: u32, edit: impl FnOnce(&mut P)) {
         let Some((text, postings)) = self.terms.get_mut(term) else { return };
         self.term_bytes -= postings.heap_bytes();
-        postings.remove(id);
+        edit(postings);
         self.term_bytes += postings.heap_bytes();
         if postings.len() == 0 {
             self.term_bytes -= heap::shared(text.len());

@@ -9,9 +9,12 @@ use holdfast_wire::slot::Slot;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::Id;
+use super::block::NewPosting;
 use super::column::Column;
 use super::dictionary::Dictionary;
+use super::occurrences::{Builder, Occurrences};
 use super::record::{Extract, Item};
+use super::text_postings::TextPostings;
 use crate::query::STEM_MARK;
 use crate::schema::{FieldKind, Schema};
 use crate::text;
@@ -21,9 +24,6 @@ const VALUE_GAP: u32 = 100;
 
 /// The most terms that are remembered while one document is indexed.
 const KNOWN_TERMS_MAX: usize = 4096;
-
-/// A longer list is not copied to a block of its exact size. Its unused pages are not resident.
-const COPIED_OCCURRENCES_MAX: usize = 1 << 18;
 
 /// The part of a field's weight that a stem gets. As in Redis.
 const STEM_WEIGHT: f32 = 0.2;
@@ -61,17 +61,11 @@ pub(super) struct Entry {
 pub(crate) struct Terms {
     /// Of the text that this was made from, so that a write to another field costs little.
     digest: u128,
-    /// Sorted.
-    occurrences: Box<[Occurrence]>,
+    occurrences: Box<[u8]>,
+    record_bytes: u8,
     spans: Box<[Span]>,
     length: u32,
     pub(crate) frequency_max: u32,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Occurrence {
-    pub(crate) term: u32,
-    pub(crate) position: u32,
 }
 
 /// The positions of a text field.
@@ -128,19 +122,19 @@ impl Document {
     }
 
     pub(super) fn occurrences(&self) -> usize {
-        self.terms.as_ref().map_or(0, |terms| terms.occurrences.len())
+        self.terms.as_ref().map_or(0, |terms| terms.occurrences().len())
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
         let terms = self.terms.as_ref().map_or(0, |terms| {
             heap::boxed::<Terms>()
-                + heap::array::<Occurrence>(terms.occurrences.len())
+                + heap::block(terms.occurrences.len())
                 + heap::array::<Span>(terms.spans.len())
         });
         heap::shared(self.key.len()) + heap::array::<Entry>(self.entries.len()) + terms
     }
 
-    pub(super) fn occurrence_count(&self) -> usize {
+    pub(super) fn occurrence_bytes(&self) -> usize {
         self.terms.as_ref().map_or(0, |terms| terms.occurrences.len())
     }
 
@@ -154,17 +148,17 @@ impl Document {
         id: Id,
         extract: Extract<'_>,
         schema: &Schema,
-        dictionary: &mut Dictionary,
+        dictionary: &mut Dictionary<TextPostings>,
         columns: &mut [Column],
     ) -> bool {
         (self.is_dormant, self.score) = (extract.is_dormant, extract.score);
         self.value_bytes = extract.value_bytes.try_into().unwrap_or(u32::MAX);
         let (digest, has_other_text) = (extract.digest, !self.has_text_of(&extract));
         if has_other_text {
-            for occurrences in self.terms.iter().flat_map(|terms| terms.by_term()) {
-                occurrences.iter().take(1).for_each(|it| dictionary.remove(it.term, id));
+            for (term, _) in self.terms.iter().flat_map(|terms| terms.occurrences().by_term()) {
+                dictionary.remove(term, id);
             }
-            let reused = self.terms.take().map(|it| it.occurrences.into_vec()).unwrap_or_default();
+            let reused = self.terms.take().map(|it| it.occurrences).unwrap_or_default();
             self.terms =
                 digest.map(|it| Terms::new(it, &extract, schema, dictionary, id, reused).into());
         }
@@ -207,15 +201,8 @@ pub(super) fn digest(extract: &Extract<'_>) -> Option<u128> {
 }
 
 impl Terms {
-    /// The occurrences of each term and stem.
-    pub(crate) fn by_term(&self) -> impl Iterator<Item = &[Occurrence]> {
-        self.occurrences.chunk_by(|left, right| left.term == right.term)
-    }
-
-    pub(crate) fn of_term(&self, term: u32) -> &[Occurrence] {
-        let start = self.occurrences.partition_point(|it| it.term < term);
-        let rest = self.occurrences.get(start..).unwrap_or_default();
-        rest.split_at(rest.iter().take_while(|it| it.term == term).count()).0
+    pub(crate) fn occurrences(&self) -> Occurrences<'_> {
+        Occurrences { bytes: &self.occurrences, record_bytes: self.record_bytes.into() }
     }
 
     /// The bit of the field at a position, and what an occurrence there adds to a frequency.
@@ -228,11 +215,11 @@ impl Terms {
         digest: u128,
         extract: &Extract<'_>,
         schema: &Schema,
-        dictionary: &mut Dictionary,
+        dictionary: &mut Dictionary<TextPostings>,
         id: Id,
-        mut occurrences: Vec<Occurrence>,
+        reused: Box<[u8]>,
     ) -> Self {
-        occurrences.clear();
+        let mut occurrences = Builder::reusing(reused);
         // The ids of a term and of its stem, so that each is looked up and stemmed once.
         let mut known: BTreeMap<(String, bool), [Option<u32>; 2]> = BTreeMap::new();
         let mut spans = Vec::new();
@@ -254,30 +241,41 @@ impl Terms {
                         let stem =
                             is_stemmed.then(|| extract.language.indexed_stem(term)).flatten();
                         let stem = stem.map(|stem| [&[STEM_MARK], stem.as_bytes()].concat());
-                        [Some(term.as_bytes()), stem.as_deref()]
-                            .map(|it| dictionary.insert(it?, id))
+                        [Some(term.as_bytes()), stem.as_deref()].map(|it| dictionary.add(it?))
                     });
-                    occurrences
-                        .extend(ids.iter().flatten().map(|&term| Occurrence { term, position }));
+                    ids.iter().flatten().for_each(|term| occurrences.push(*term, position));
                     position = position.saturating_add(1);
                     length = length.saturating_add(span.frequency(false));
                 }
             }
             spans.push(Span { end: position, ..span });
         }
-        occurrences.sort_unstable();
-        if occurrences.len() <= COPIED_OCCURRENCES_MAX {
-            heap::shrink(&mut occurrences);
-        }
         heap::shrink(&mut spans);
-        let (occurrences, spans) = (occurrences.into(), spans.into());
-        let terms = Self { digest, occurrences, spans, length, frequency_max: 0 };
-        let frequency = |all: &[Occurrence]| {
-            let is_stem =
-                all.first().is_some_and(|it| dictionary.text(it.term).starts_with(&[STEM_MARK]));
-            all.iter().map(|it| terms.field_at(it.position, is_stem).1).fold(0, u32::saturating_add)
-        };
-        Self { frequency_max: terms.by_term().map(frequency).max().unwrap_or(0), ..terms }
+        let ((occurrences, record_bytes), spans) = (occurrences.finish(position), spans.into());
+        let terms = Self { digest, occurrences, record_bytes, spans, length, frequency_max: 0 };
+        let all = terms.occurrences().by_term();
+        let frequencies = all.map(|(term, own)| terms.add_posting(id, term, own, dictionary));
+        Self { frequency_max: frequencies.max().unwrap_or(0), ..terms }
+    }
+
+    /// Returns the term's frequency.
+    fn add_posting(
+        &self,
+        id: Id,
+        term: u32,
+        occurrences: Occurrences<'_>,
+        dictionary: &mut Dictionary<TextPostings>,
+    ) -> u32 {
+        let is_stem = dictionary.text(term).starts_with(&[STEM_MARK]);
+        let (mut fields, mut frequency) = (0, 0u32);
+        for (bit, added) in occurrences.positions().map(|it| self.field_at(it, is_stem)) {
+            (fields, frequency) = (fields | bit, frequency.saturating_add(added));
+        }
+        // A phrase has no stems.
+        let positions = occurrences.positions().take_while(|_| !is_stem);
+        let new = NewPosting::new(id, frequency, fields, positions);
+        dictionary.edit(term, |postings| postings.insert(&new));
+        frequency
     }
 }
 

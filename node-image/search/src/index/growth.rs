@@ -10,17 +10,18 @@ use holdfast_store::{Value, heap};
 use holdfast_types::json_path::Content;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::occurrences::RECORD_BYTES_MAX;
 use super::record::{Extract, Record, scalars, select};
-use super::{Dictionary, Document, Index, Occurrence};
+use super::{Dictionary, Document, IdList, Index};
 use crate::schema::{Field, FieldKind};
 use crate::text;
 
 /// The most that one byte of a value can take: a text of distinct, short terms.
 const BYTES_PER_BYTE_MAX: usize = 64;
 /// What a term or a tag takes in a dictionary, besides its bytes.
-const TERM_BYTES: usize = 104;
+const TERM_BYTES: usize = 120;
 /// The occurrences of a document are collected in a list that doubles.
-const OCCURRENCE_BYTES: usize = 2 * size_of::<Occurrence>();
+const OCCURRENCE_BYTES: usize = 2 * RECORD_BYTES_MAX;
 /// What a tag or a number takes while it is indexed.
 const ITEM_BYTES: usize = 96;
 /// A document that is indexed stays so if a write needs no more than this, and its old occurrences.
@@ -88,8 +89,7 @@ impl Room {
         old: Option<&Document>,
     ) -> Refused {
         let bytes = extract.texts.iter().map(|(_, text)| text.len()).sum();
-        let granted =
-            old.map_or(0, |old| REWRITE_BYTES + OCCURRENCE_BYTES * old.occurrence_count());
+        let granted = old.map_or(0, |old| REWRITE_BYTES + OCCURRENCE_BYTES * old.occurrences());
         self.check(index, bytes, granted, |count| {
             let mut texts = extract.texts.iter();
             texts.try_for_each(|(at, text)| count.text(*at, index.schema.fields.get(*at)?, text))
@@ -233,12 +233,6 @@ impl<'a> Count<'a> {
 
     fn text(&mut self, at: usize, field: &Field, text: &[u8]) -> Option<()> {
         let (index, schema, has_moves) = (self.index, &self.index.schema, self.has_moves);
-        let new = |dictionary: Option<&Dictionary>, term: &[u8]| match dictionary
-            .and_then(|it| it.postings(it.id(term)?))
-        {
-            Some(postings) => usize::from(has_moves) * postings.moved_bytes(),
-            None => TERM_BYTES + term.len(),
-        };
         match field.kind {
             FieldKind::Text { is_stemmed, .. } => {
                 for (_, term) in text::tokens(text).filter(|(_, term)| !schema.is_stopped(term)) {
@@ -247,7 +241,7 @@ impl<'a> Count<'a> {
                         *self.seen.entry(xxh3_64(term.as_bytes())).or_insert_with(|| {
                             let stem =
                                 is_stemmed.then(|| schema.language.indexed_stem(&term)).flatten();
-                            bytes = new(Some(&index.terms), term.as_bytes());
+                            bytes = posting_bytes(Some(&index.terms), term.as_bytes(), has_moves);
                             bytes *= 1 + usize::from(stem.is_some());
                             stem.is_some()
                         });
@@ -258,10 +252,19 @@ impl<'a> Count<'a> {
             FieldKind::Tag { separator, .. } => {
                 let tags = index.column(at).and_then(|column| column.tags());
                 let mut all = text.split(|byte| Some(*byte) == separator);
-                all.try_for_each(|tag| self.add(ITEM_BYTES + tag.len() + new(tags, tag)))
+                all.try_for_each(|tag| {
+                    self.add(ITEM_BYTES + tag.len() + posting_bytes(tags, tag, has_moves))
+                })
             }
             FieldKind::Shape => self.add(text.len() / 2 * ITEM_BYTES),
             _ => self.add(ITEM_BYTES + text.len()),
         }
+    }
+}
+
+fn posting_bytes(all: Option<&Dictionary<impl IdList>>, term: &[u8], has_moves: bool) -> usize {
+    match all.and_then(|all| all.postings(all.id(term)?)) {
+        Some(postings) => usize::from(has_moves) * postings.moved_bytes(),
+        None => TERM_BYTES + term.len(),
     }
 }

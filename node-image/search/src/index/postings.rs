@@ -1,10 +1,10 @@
-//! The ids of the documents that have a term.
+//! The ids of the documents that have a tag, or lack a field.
 //!
 //! ```text
 //!   One(id)  <──>  Few(sorted ids)  <──>  Many(bitmap)
 //! ```
 //!
-//! Most terms are in very few documents, and a bitmap takes over 100 bytes for one id.
+//! Most tags are in very few documents, and a bitmap takes over 100 bytes for one id.
 //!
 //! Invariant: `Few` has at most [`FEW_MAX`] ids, and `Many` at least half as many.
 
@@ -12,6 +12,7 @@ use holdfast_store::heap;
 use roaring::RoaringBitmap;
 
 use super::Id;
+use super::dictionary::IdList;
 
 const FEW_MAX: usize = 64;
 
@@ -42,16 +43,46 @@ impl Default for Postings {
     }
 }
 
-impl Postings {
-    pub(crate) fn len(&self) -> usize {
+impl IdList for Postings {
+    fn len(&self) -> usize {
         if let Self::Many(many) = self { many.len as usize } else { self.few().len() }
     }
 
-    /// The ids from this one on, ascending.
-    pub(crate) fn from(&self, first: Id) -> impl Iterator<Item = Id> {
+    fn ids_from(&self, first: Id) -> impl Iterator<Item = Id> {
         let many = if let Self::Many(many) = self { Some(many.ids.range(first..)) } else { None };
         let few = self.few().iter().copied().skip_while(move |id| *id < first);
         few.chain(many.into_iter().flatten())
+    }
+
+    fn remove(&mut self, id: Id) {
+        if let Self::Many(many) = self
+            && many.len as usize > FEW_MAX / 2
+        {
+            many.len -= u32::from(many.ids.remove(id));
+            return many.note_change();
+        }
+        let mut ids = Vec::with_capacity(self.len().saturating_sub(1));
+        ids.extend(self.ids_from(0).filter(|other| *other != id));
+        *self = Self::of(ids);
+    }
+
+    fn heap_bytes(&self) -> usize {
+        match self {
+            Self::One(_) => 0,
+            Self::Few(ids) => heap::array::<Id>(ids.len()),
+            Self::Many(many) => many.heap_bytes,
+        }
+    }
+
+    fn moved_bytes(&self) -> usize {
+        let next = heap::array::<Id>(self.few().len() + 1);
+        if matches!(self, Self::Many(_)) || next == self.heap_bytes() { 0 } else { next }
+    }
+}
+
+impl Postings {
+    pub(crate) fn contains(&self, id: Id) -> bool {
+        if let Self::Many(many) = self { many.ids.contains(id) } else { self.few().contains(&id) }
     }
 
     pub(super) fn insert(&mut self, id: Id) {
@@ -63,32 +94,6 @@ impl Postings {
             let (below, above) = self.few().split_at(at);
             *self = Self::of([below, &[id], above].concat());
         }
-    }
-
-    pub(super) fn remove(&mut self, id: Id) {
-        if let Self::Many(many) = self
-            && many.len as usize > FEW_MAX / 2
-        {
-            many.len -= u32::from(many.ids.remove(id));
-            return many.note_change();
-        }
-        let mut ids = Vec::with_capacity(self.len().saturating_sub(1));
-        ids.extend(self.from(0).filter(|other| *other != id));
-        *self = Self::of(ids);
-    }
-
-    pub(super) fn heap_bytes(&self) -> usize {
-        match self {
-            Self::One(_) => 0,
-            Self::Few(ids) => heap::array::<Id>(ids.len()),
-            Self::Many(many) => many.heap_bytes,
-        }
-    }
-
-    /// The new block that one more id needs, if the old one is of another size class.
-    pub(super) fn moved_bytes(&self) -> usize {
-        let next = heap::array::<Id>(self.few().len() + 1);
-        if matches!(self, Self::Many(_)) || next == self.heap_bytes() { 0 } else { next }
     }
 
     fn of(ids: Vec<Id>) -> Self {

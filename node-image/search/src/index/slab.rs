@@ -9,6 +9,8 @@
 //!
 //! Invariants: `free` has exactly the ids below `end` without a value. An empty page has no memory.
 
+use std::ops::Range;
+
 use holdfast_store::heap;
 use roaring::RoaringBitmap;
 
@@ -88,6 +90,11 @@ impl<T> Slab<T> {
         let mut ids = RoaringBitmap::new();
         ids.insert_range(..self.end);
         ids - &self.free
+    }
+
+    /// The ids of a range that have no value.
+    pub(super) fn unused(&self, ids: Range<u32>) -> impl Iterator<Item = u32> {
+        self.free.range(ids.clone()).chain(self.end.max(ids.start)..ids.end)
     }
 
     /// Counts a bit for each id, which is about the most that `free` takes.

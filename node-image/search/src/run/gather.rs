@@ -14,7 +14,7 @@ use roaring::RoaringBitmap;
 
 use super::Work;
 use super::matcher::{LOOKUP_WORK, Probe, distance_work};
-use crate::index::{Dictionary, Id, Index, Postings, Vectors, sortable_bits};
+use crate::index::{Dictionary, Id, IdList, Index, Vectors, sortable_bits};
 use crate::query::{Clause, Node, Reach, STEM_MARK};
 use crate::text::Pattern;
 
@@ -301,7 +301,7 @@ impl Walk {
     /// a new term, and returns the next one unless it is done with the term.
     pub(super) fn advance(
         &mut self,
-        dictionary: &Dictionary,
+        dictionary: &Dictionary<impl IdList>,
         has_stems: bool,
         prefix: &[u8],
         work: &mut Work,
@@ -326,7 +326,7 @@ impl Walk {
 
     fn term(
         &mut self,
-        all: &Dictionary,
+        all: &Dictionary<impl IdList>,
         text: &[u8],
         out: &mut RoaringBitmap,
         work: &mut Work,
@@ -338,7 +338,7 @@ impl Walk {
 
     fn pattern(
         &mut self,
-        all: &Dictionary,
+        all: &Dictionary<impl IdList>,
         has_stems: bool,
         pattern: &Pattern,
         out: &mut RoaringBitmap,
@@ -352,8 +352,8 @@ impl Walk {
 }
 
 /// Copies ids from `first` on, and returns the next one if some are left.
-fn copy(postings: &Postings, first: Id, out: &mut RoaringBitmap, work: &mut Work) -> Option<Id> {
-    let (mut rest, count) = (postings.from(first), work.left().max(1));
+fn copy(postings: &impl IdList, first: Id, out: &mut RoaringBitmap, work: &mut Work) -> Option<Id> {
+    let (mut rest, count) = (postings.ids_from(first), work.left().max(1));
     out.extend(rest.by_ref().take(count).inspect(|_| work.spend(1)));
     rest.next()
 }

@@ -5,7 +5,7 @@ use holdfast_wire::slot::SlotSet;
 use super::Work;
 use super::best::Best;
 use super::gather::Walk;
-use crate::index::Index;
+use crate::index::{Dictionary, IdList, Index};
 use crate::rows::Row;
 use crate::task::Task;
 use crate::text::Pattern;
@@ -33,15 +33,28 @@ impl Listing {
         best: &mut Best,
         work: &mut Work,
     ) -> bool {
-        let (dictionary, pattern) = match task {
-            Task::TagValues(field) => (index.column(*field).and_then(|it| it.tags()), None),
+        match task {
+            Task::TagValues(field) => {
+                let tags = index.column(*field).and_then(|it| it.tags());
+                tags.is_none_or(|tags| self.list(tags, None, index, slots, best, work))
+            }
             Task::SimilarTerms { term, distance } => {
                 let pattern = Pattern::Fuzzy(term.clone(), DISTANCE_MAX.min(*distance));
-                (Some(index.terms()), Some(pattern))
+                self.list(index.terms(), Some(pattern), index, slots, best, work)
             }
-            _ => (None, None),
-        };
-        let Some(dictionary) = dictionary else { return true };
+            _ => true,
+        }
+    }
+
+    fn list(
+        &mut self,
+        dictionary: &Dictionary<impl IdList>,
+        pattern: Option<Pattern>,
+        index: &Index,
+        slots: &SlotSet,
+        best: &mut Best,
+        work: &mut Work,
+    ) -> bool {
         let count = &mut self.count;
         self.walk.advance(dictionary, pattern.is_some(), &[], work, |text, term, first, work| {
             if let Some(pattern) = &pattern {
@@ -51,7 +64,7 @@ impl Listing {
             if first == 0 {
                 *count = 0;
             }
-            for (seen, id) in dictionary.postings(term)?.from(first).enumerate() {
+            for (seen, id) in dictionary.postings(term)?.ids_from(first).enumerate() {
                 if *count > 0 && pattern.is_none() {
                     break;
                 }

@@ -105,9 +105,7 @@ impl Loader {
         let value = match &self.sort {
             None => None,
             Some(Origin::Distance(at)) => probe.distance(*at, document, work).map(Value::Number),
-            Some(Origin::Field(at))
-                if field(at).is_some_and(|it| it.is_indexed && it.kind == FieldKind::Numeric) =>
-            {
+            Some(Origin::Field(at)) if self.sorted_numbers(schema).is_some() => {
                 document.numbers(*at).next().map(Value::Number)
             }
             Some(origin) => {
@@ -123,6 +121,13 @@ impl Loader {
             }
         };
         value.unwrap_or_default()
+    }
+
+    /// The field whose first indexed number is the sort key.
+    pub(super) fn sorted_numbers(&self, schema: &Schema) -> Option<usize> {
+        let Some(Origin::Field(at)) = self.sort else { return None };
+        let field = schema.fields.get(at)?;
+        (field.is_indexed && field.kind == FieldKind::Numeric).then_some(at)
     }
 
     /// Completes a row.

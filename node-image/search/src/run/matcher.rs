@@ -1,5 +1,6 @@
 //! Decides whether one document matches a query, and with which score.
 
+use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 
 use holdfast_store::geo::Point;
@@ -7,7 +8,7 @@ use holdfast_vectors::{Handle, Reader, Vector};
 
 use super::Work;
 use super::scoring::Scoring;
-use crate::index::{Document, Index, Occurrence, Terms, Vectors};
+use crate::index::{Dictionary, Document, IdList, Index, Occurrences, Terms, Vectors};
 use crate::query::{Clause, Node, Proximity, Query, Reach, STEM_MARK, Scope, VectorClause};
 use crate::rows::compare_numbers;
 use crate::text::Pattern;
@@ -35,6 +36,9 @@ pub(super) struct Resolved {
     rarity: Option<f64>,
 }
 
+/// How many documents had a term, or a field's tag, when a run bounded its scores.
+pub(super) type DocumentCounts = BTreeMap<(Option<usize>, u32), usize>;
+
 pub(super) struct Matcher<'a, 'b> {
     pub(super) probe: &'a Probe<'b>,
     pub(super) document: &'a Document,
@@ -42,6 +46,7 @@ pub(super) struct Matcher<'a, 'b> {
     pub(super) scoring: Option<Scoring>,
     /// For each term of the query.
     pub(super) terms: &'a mut [Resolved],
+    pub(super) counts: &'a DocumentCounts,
     pub(super) work: &'a mut Work,
 }
 
@@ -204,12 +209,14 @@ impl Matcher<'_, '_> {
             resolved.id = dictionary.id(text);
         }
         let id = resolved.id?;
-        let (occurrences, is_stem) = (terms.of_term(id), text.starts_with(&[STEM_MARK]));
+        let (occurrences, is_stem) =
+            (terms.occurrences().of_term(id), text.starts_with(&[STEM_MARK]));
         self.work.spend(2 + occurrences.len() / 4);
         let frequency = frequency(terms, occurrences, is_stem, scope, at)?;
         let Some(scoring) = self.scoring else { return Some(0.0) };
-        let rarity =
-            resolved.rarity.or_else(|| Some(scoring.rarity(dictionary.postings(id)?.len())));
+        let rarity = resolved
+            .rarity
+            .or_else(|| Some(scoring.rarity(count(self.counts, dictionary, (None, id))?)));
         resolved.rarity = rarity;
         Some(scoring.term(self.document, frequency, rarity?))
     }
@@ -217,8 +224,7 @@ impl Matcher<'_, '_> {
     /// The score is that of the best term.
     fn pattern(&mut self, pattern: &Pattern, scope: Scope, mut at: Positions<'_>) -> Option<f64> {
         let (dictionary, terms) = (self.probe.index.terms(), self.document.terms.as_deref()?);
-        let scores = terms.by_term().filter_map(|occurrences| {
-            let id = occurrences.first()?.term;
+        let scores = terms.occurrences().by_term().filter_map(|(id, occurrences)| {
             let text = dictionary.text(id);
             self.work.spend(pattern.cost(text) + occurrences.len() / 32);
             (text.first().is_some_and(|it| *it != STEM_MARK) && pattern.matches(text))
@@ -226,7 +232,7 @@ impl Matcher<'_, '_> {
             self.work.spend(occurrences.len() / 4);
             let frequency = frequency(terms, occurrences, false, scope, at.as_deref_mut())?;
             let Some(scoring) = self.scoring else { return Some(0.0) };
-            let rarity = scoring.rarity(dictionary.postings(id)?.len());
+            let rarity = scoring.rarity(count(self.counts, dictionary, (None, id))?);
             Some(scoring.term(self.document, frequency, rarity))
         });
         scores.reduce(f64::max)
@@ -243,7 +249,8 @@ impl Matcher<'_, '_> {
                 || patterns.iter().any(|pattern| pattern.matches(text))
             {
                 let Some(scoring) = self.scoring else { return Some(0.0) };
-                let rarity = scoring.rarity(dictionary.postings(id as u32)?.len());
+                let rarity =
+                    scoring.rarity(count(self.counts, dictionary, (Some(field), id as u32))?);
                 let score = scoring.term(self.document, 1.0, rarity);
                 total = Some(total.map_or(score, |total| scoring.either(total, score)));
             }
@@ -252,21 +259,29 @@ impl Matcher<'_, '_> {
     }
 }
 
+fn count(
+    counts: &DocumentCounts,
+    all: &Dictionary<impl IdList>,
+    term: (Option<usize>, u32),
+) -> Option<usize> {
+    counts.get(&term).copied().or_else(|| Some(all.postings(term.1)?.len()))
+}
+
 /// How often a term occurs, if it does in the scope. As in Redis, all fields count then.
 fn frequency(
     terms: &Terms,
-    occurrences: &[Occurrence],
+    occurrences: Occurrences<'_>,
     is_stem: bool,
     scope: Scope,
     mut positions: Positions<'_>,
 ) -> Option<f64> {
     let (mut total, mut is_in_scope) = (0.0, false);
-    for occurrence in occurrences {
-        let (bit, frequency) = terms.field_at(occurrence.position, is_stem);
+    for position in occurrences.positions() {
+        let (bit, frequency) = terms.field_at(position, is_stem);
         total += f64::from(frequency);
         if scope & bit != 0 {
             is_in_scope = true;
-            positions.iter_mut().for_each(|positions| positions.push(occurrence.position));
+            positions.iter_mut().for_each(|positions| positions.push(position));
         }
     }
     is_in_scope.then_some(total)

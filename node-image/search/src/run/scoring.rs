@@ -5,6 +5,7 @@ use crate::task::Scorer;
 
 /// Redis has it as a `float`, which shows in the ninth digit of a score.
 const K1: f64 = 1.2f32 as f64;
+const B: f64 = 0.75;
 
 const TANH_FACTOR: f64 = 4.0;
 
@@ -14,6 +15,22 @@ pub(super) struct Scoring {
     scorer: Scorer,
     documents: f64,
     average_length: f64,
+}
+
+/// The part of BM25 that depends on the document, in single precision.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Saturation {
+    base: f32,
+    per_length: f32,
+}
+
+impl Saturation {
+    /// [`Scoring::term`] for a rarity of 1. It rises with the frequency, and falls with the length.
+    #[inline]
+    pub(super) fn of(self, frequency: f32, length: u16) -> f32 {
+        frequency * (K1 + 1.0) as f32
+            / (frequency + self.base + self.per_length * f32::from(length))
+    }
 }
 
 impl Scoring {
@@ -38,7 +55,7 @@ impl Scoring {
                 let has_text = self.average_length > 0.0;
                 let length = f64::from(document.length()) / self.average_length;
                 let length = if has_text { length } else { 1.0 };
-                rarity * frequency * (K1 + 1.0) / (frequency + K1 * (0.25 + 0.75 * length))
+                rarity * frequency * (K1 + 1.0) / (frequency + K1 * (1.0 - B + B * length))
             }
             Scorer::Bm25 => {
                 rarity * frequency / (frequency + K1 * (0.5 + 0.5 * self.average_length))
@@ -46,6 +63,16 @@ impl Scoring {
             Scorer::TfIdf | Scorer::TfIdfDocNorm => frequency * rarity,
             Scorer::DisMax | Scorer::DocScore => frequency,
         }
+    }
+
+    /// `None` unless a score is the sum of its terms' BM25 scores, times that of the document.
+    pub(super) fn saturation(self) -> Option<Saturation> {
+        let (base, per_length) = match self.average_length {
+            0.0 => (K1, 0.0),
+            average => (K1 * (1.0 - B), K1 * B / average),
+        };
+        let saturation = Saturation { base: base as f32, per_length: per_length as f32 };
+        (self.scorer == Scorer::Bm25Std).then_some(saturation)
     }
 
     /// For a range or another clause without a term.

@@ -5,6 +5,7 @@
 //! too few, it is exact: it measures the candidates or scans all vectors, whichever costs less.
 
 mod visit;
+mod windowed;
 
 use holdfast_types::Error;
 use holdfast_vectors::{Handle, Vector};
@@ -15,9 +16,10 @@ use super::Work;
 use super::best::Best;
 use super::gather::{Cursor, SCANNED_VECTORS_MAX, Scan, beam_max, is_bounded, visits_max};
 use super::load::Loader;
-use super::matcher::{MATCH_WORK_MAX, Matcher, Probe, Resolved, distance_work};
+use super::matcher::{DocumentCounts, MATCH_WORK_MAX, Matcher, Probe, Resolved, distance_work};
 use super::repeats::Repeats;
 use super::scoring::Scoring;
+use super::windows::Windows;
 use crate::aggregate::Folding;
 use crate::index::{Document, Id, Index, Source};
 use crate::query::{Clause, Reach, VectorClause};
@@ -49,6 +51,7 @@ pub(super) struct Select {
     cursor: Cursor,
     gathered: RoaringBitmap,
     gather_work: usize,
+    windows: Option<Box<Windows>>,
     pending: RoaringBitmap,
     /// Only for KNN, which can meet a document several times.
     visited: RoaringBitmap,
@@ -58,6 +61,7 @@ pub(super) struct Select {
     /// The vector of each vector clause.
     targets: Vec<Vector>,
     terms: Vec<Resolved>,
+    counts: DocumentCounts,
     scoring: Option<Scoring>,
     loader: Loader,
     /// Only if rows get their fields at the end: the documents that were rewritten meanwhile.
@@ -82,7 +86,10 @@ pub(super) enum Outcome {
 /// What adds to the pending documents, once none is left.
 #[derive(Debug, Clone, Copy)]
 enum Stage {
-    /// A KNN query gives up after `work_max`, and then walks with this beam or else scans.
+    /// Between `Gather` and `Windows`.
+    Choose,
+    Windows,
+    /// It gives up after `work_max`. A KNN query then walks with this beam, or else scans.
     Gather {
         work_max: usize,
         beam: Option<usize>,
@@ -134,6 +141,8 @@ impl Select {
             cursor: Cursor::default(),
             gathered: RoaringBitmap::new(),
             gather_work: 0,
+            windows: None,
+            counts: DocumentCounts::new(),
             pending: RoaringBitmap::new(),
             visited: RoaringBitmap::new(),
             total: 0,
@@ -164,8 +173,11 @@ impl Select {
             };
         } else if selection.batch.is_some() {
             select.stage = Stage::Batch;
-        } else if selection.limit == 0 && selection.fold.is_none() {
-            select.scoring = None;
+        } else {
+            select.scoring.take_if(|_| selection.limit == 0 && selection.fold.is_none());
+            if query.in_keys.is_empty() {
+                select.stage = Stage::Choose;
+            }
         }
         Ok(select)
     }
@@ -175,7 +187,8 @@ impl Select {
         let bitmaps =
             [&self.gathered, &self.pending, &self.visited].into_iter().chain(&self.rewritten);
         let racing = if matches!(self.stage, Stage::Gather { .. }) { self.gather_work } else { 0 };
-        bitmaps.map(RoaringBitmap::serialized_size).sum::<usize>() + racing / 8
+        let windows = self.windows.as_ref().map_or(0, |windows| windows.heap_bytes());
+        bitmaps.map(RoaringBitmap::serialized_size).sum::<usize>() + racing / 8 + windows
     }
 
     /// Frees some of its groups. Returns true once none is left.
@@ -206,6 +219,8 @@ impl Select {
         let is_done = loop {
             match self.stage {
                 _ if !self.pending.is_empty() => self.visit_pending(&step, best, work)?,
+                Stage::Choose => self.stage = self.choose(&step, best, work),
+                Stage::Windows => self.advance_windows(&step, best, work)?,
                 Stage::Batch => self.visit_batch(&step, best, work)?,
                 Stage::Done { is_exact } if is_exact || best.len() == best.limit() => break true,
                 Stage::Done { .. } => self.stage = self.scan_from(Handle(0), &step),
@@ -292,6 +307,9 @@ impl Select {
                 None => *rewritten = index.all_ids(),
             }
         }
+        if let Some(windows) = &mut self.windows {
+            return windows.note_changed(index.rewrites_since(seen));
+        }
         if matches!(self.stage, Stage::Done { .. } | Stage::Batch) {
             return;
         }
@@ -343,6 +361,7 @@ impl Select {
         } else if self.gather_work >= work_max {
             let is_lax = query.root.clause == Clause::All && query.in_keys.is_empty();
             self.stage = match beam {
+                _ if self.knn.is_none() => Stage::Choose,
                 Some(beam) => Stage::Walk { beam, is_lax },
                 None => self.scan_from(Handle(0), step),
             };
@@ -425,7 +444,8 @@ impl Select {
         // In Redis, the `*` before a KNN clause is no clause.
         let is_bare = self.knn.is_some() && step.probe.query.root.clause == Clause::All;
         let scoring = scoring.filter(|_| !is_bare);
-        Matcher { probe: &step.probe, document, scoring, terms: &mut self.terms, work }.score()
+        let Self { terms, counts, .. } = self;
+        Matcher { probe: &step.probe, document, scoring, terms, counts, work }.score()
     }
 }
 

@@ -4,6 +4,7 @@ mod answers;
 mod bounds;
 mod costs;
 mod model;
+mod pruning;
 
 use holdfast_store::hash::Hash;
 use holdfast_store::store::Change;

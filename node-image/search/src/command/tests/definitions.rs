@@ -133,7 +133,7 @@ fn the_report_has_the_layout_of_redis() {
         (&resp2, "[identifier name attribute name type TEXT WEIGHT 1 SORTABLE]"),
         (&resp2, "type VECTOR algorithm FLAT data_type UINT8 dim 1 distance_metric L2]"),
         (&resp2, " num_docs 4 "),
-        (&resp2, " offset_bits_per_record_avg 64 "),
+        (&resp2, " offset_bits_per_record_avg 40 "),
         (&resp2, " hash_indexing_failures 1 "),
         (&resp2, " indexing 0 percent_indexed 1 "),
         (&resp2, " last indexing error key p9]"),

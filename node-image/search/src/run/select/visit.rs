@@ -73,7 +73,7 @@ impl Select {
         Ok(())
     }
 
-    fn visit(
+    pub(super) fn visit(
         &mut self,
         id: Id,
         step: &StepInput<'_>,

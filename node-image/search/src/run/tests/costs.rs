@@ -45,6 +45,8 @@ fn a_selective_query_takes_one_step_and_the_same_work_over_ten_times_the_documen
         "@n:[70 79]",
         "@half:{0} @id:{7}",
         "@half:{0} @n:[70 79]",
+        "(@half:{0} @n:[70 79]) | w8",
+        "@id:{7} -*99",
         "@n:[0 inf] common -@half:{0} (w7 | @id:{8})",
         "*mon @v:[VECTOR_RANGE 1e9 $v] @id:{7}",
         "(@id:{7})=>[KNN 3 @v $v]",

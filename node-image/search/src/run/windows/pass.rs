@@ -1,0 +1,294 @@
+//! Evaluates a plan for one window: which ids match, and the most that each can score.
+//!
+//! Each leaf adds its score to the bound of every id that it has, even if a clause above it then
+//! fails. No weight is negative, so that only loosens the bound.
+
+use std::ops::{Range, RangeBounds};
+
+use super::bits::Bits;
+use super::bounds::Bounds;
+use super::plan::{Leaf, Part};
+use crate::index::block::{BLOCK_LEN, Block, Posting, count_below};
+use crate::index::{Id, IdList, Index, WINDOW};
+use crate::run::Work;
+use crate::run::listing::DOCUMENT_WORK;
+use crate::run::scoring::Saturation;
+
+const SEEK_WORK: usize = 4;
+pub(super) const POSTINGS_PER_WORK: usize = 8;
+
+/// Searching for an id costs as much as reading this many postings.
+const POSTINGS_PER_SEEK: usize = 24;
+
+pub(super) struct Pass<'a> {
+    pub(super) index: &'a Index,
+    pub(super) ids: Range<Id>,
+    pub(super) saturation: Saturation,
+    pub(super) bounds: &'a mut Bounds,
+    /// For a pattern. All 0 otherwise.
+    pub(super) spare_bounds: &'a mut Bounds,
+    /// Once it is spent, the pass ends and its results are meaningless.
+    pub(super) work: Work,
+}
+
+pub(super) struct Matches {
+    pub(super) sure: Bits,
+    /// Those that may match. Some may also be in `sure`.
+    pub(super) unsure: Bits,
+}
+
+/// The ids that are still of interest.
+#[derive(Clone, Copy)]
+pub(super) struct Within<'a> {
+    bits: &'a Bits,
+    len: usize,
+}
+
+impl Matches {
+    pub(super) const NONE: Self = Self { sure: Bits::NONE, unsure: Bits::NONE };
+}
+
+impl<'a> Within<'a> {
+    pub(super) const ALL: Self = Self { bits: &Bits::ALL, len: WINDOW };
+
+    pub(super) fn new(bits: &'a Bits) -> Self {
+        Self { bits, len: bits.len() }
+    }
+}
+
+#[inline]
+pub(super) fn offset(id: Id) -> usize {
+    id as usize % WINDOW
+}
+
+impl<'a> Pass<'a> {
+    /// Adds the matches of a part to `out`.
+    pub(super) fn evaluate(&mut self, part: &mut Part, within: Within<'_>, out: &mut Matches) {
+        self.work.spend(2);
+        match part {
+            _ if self.work.is_spent() => {}
+            Part::All(weight) => self.accept(within.bits, *weight, out),
+            Part::Term(leaf) => self.term::<false>(leaf, within, out),
+            Part::Pattern(leaves) => self.pattern(leaves, within, out),
+            Part::Phrase(leaves) => self.phrase(leaves, within, out),
+            Part::Tags(field, leaves) => {
+                self.work.spend(leaves.len() / POSTINGS_PER_WORK);
+                leaves.iter_mut().for_each(|leaf| self.tag(*field, leaf, within, out));
+            }
+            Part::Range(field, range) => {
+                let mut found = within.bits.clone();
+                self.work.spend(within.len * DOCUMENT_WORK / 2);
+                found.retain(|at| {
+                    let document = self.index.document(self.ids.start + at as Id);
+                    document.filter(|_| !self.work.is_spent()).is_some_and(|document| {
+                        let mut numbers = document.numbers(*field).inspect(|_| self.work.spend(1));
+                        numbers.any(|number| range.contains(&number))
+                    })
+                });
+                out.sure.add(&found);
+            }
+            Part::And(parts) => {
+                let found = self.intersect(parts, within, Self::evaluate);
+                out.sure.add(&found.sure);
+                out.unsure.add(&found.unsure);
+            }
+            Part::Or(parts) => parts.iter_mut().for_each(|part| self.evaluate(part, within, out)),
+            Part::Not(part) => {
+                let (mut found, mut others) = (Matches::NONE, within.bits.clone());
+                self.evaluate(part, within, &mut found);
+                others.subtract(&found.sure);
+                found.unsure.intersect(&others);
+                others.subtract(&found.unsure);
+                out.sure.add(&others);
+                out.unsure.add(&found.unsure);
+            }
+            Part::Optional(part) => {
+                self.evaluate(part, within, out);
+                out.sure.add(within.bits);
+            }
+            Part::Unknown => out.unsure.add(within.bits),
+        }
+    }
+
+    /// Evaluates each part for the matches of those before it. No id is both sure and unsure.
+    pub(super) fn intersect<T>(
+        &mut self,
+        parts: &mut [T],
+        within: Within<'_>,
+        evaluate: impl Fn(&mut Self, &mut T, Within<'_>, &mut Matches),
+    ) -> Matches {
+        let (mut left, mut unsure) = (Bits::NONE, Bits::NONE);
+        for (count, part) in parts.iter_mut().enumerate() {
+            let mut found = Matches::NONE;
+            evaluate(self, part, if count == 0 { within } else { Within::new(&left) }, &mut found);
+            found.unsure.subtract(&found.sure);
+            unsure.add(&found.unsure);
+            left = found.sure;
+            left.add(&found.unsure);
+            if left.is_empty() {
+                break;
+            }
+        }
+        unsure.intersect(&left);
+        left.subtract(&unsure);
+        Matches { sure: left, unsure }
+    }
+
+    /// With `TAKES_BEST`, a bound is raised to the term's score instead of by it.
+    pub(super) fn term<const TAKES_BEST: bool>(
+        &mut self,
+        leaf: &mut Leaf,
+        within: Within<'_>,
+        out: &mut Matches,
+    ) {
+        if leaf.next >= self.ids.end {
+            return;
+        }
+        let (mut bounds, own) = (std::mem::take(self.bounds), *leaf);
+        let values = if leaf.weight > 0.0 { bounds.values_mut() } else { &mut [] };
+        let (lengths, saturation) =
+            (self.index.lengths().of_window(self.ids.start), self.saturation);
+        leaf.next = self.select(leaf, within, &mut |block, places| {
+            score::<TAKES_BEST>(own, saturation, block, places, lengths, values, out);
+        });
+        bounds.touch(&out.sure);
+        bounds.touch(&out.unsure);
+        *self.bounds = bounds;
+    }
+
+    /// Visits the places in each block of the postings that are `within`, in ascending order.
+    /// Returns the new [`Leaf::next`].
+    pub(super) fn select(
+        &mut self,
+        leaf: &Leaf,
+        within: Within<'_>,
+        visit: &mut dyn FnMut(&'a Block, &[u8]),
+    ) -> Id {
+        self.work.spend(SEEK_WORK);
+        let postings = self.index.terms().postings(leaf.term).filter(|_| !self.work.is_spent());
+        let Some(postings) = postings else { return 0 };
+        let Range { start, end } = self.ids;
+        if self.prefers_seeks(leaf, within) {
+            self.work.spend(within.len * SEEK_WORK);
+            let mut blocks = postings.blocks_from(start).iter().peekable();
+            for id in within.bits.iter().map(|at| start + at as Id) {
+                while blocks.next_if(|block| block.last() < id).is_some() {}
+                let Some(block) = blocks.peek() else { return Id::MAX };
+                let place = count_below(block.heads(), id);
+                if block.heads().get(place).is_some_and(|head| Posting::from(head).id == id) {
+                    visit(block, &[place as u8]);
+                }
+            }
+            return end;
+        }
+        let mut places: [u8; BLOCK_LEN] = std::array::from_fn(|place| place as u8);
+        for (count, block) in postings.blocks_from(start).iter().enumerate() {
+            let heads = block.heads();
+            let first = if count == 0 { count_below(heads, start) } else { 0 };
+            let stop = if block.last() < end { heads.len() } else { count_below(heads, end) };
+            let mut chosen = first..stop;
+            if within.len < WINDOW {
+                chosen = 0..0;
+                // A branch would be mispredicted for every other posting.
+                for (head, place) in heads.get(first..stop).unwrap_or_default().iter().zip(first..)
+                {
+                    places
+                        .get_mut(chosen.end % BLOCK_LEN)
+                        .into_iter()
+                        .for_each(|it| *it = place as u8);
+                    chosen.end += usize::from(within.bits.contains(offset(Posting::from(head).id)));
+                }
+            }
+            self.work.spend(1 + (stop - first + chosen.len()) / (2 * POSTINGS_PER_WORK));
+            visit(block, places.get(chosen).unwrap_or_default());
+            if let Some(head) = heads.get(stop) {
+                return Posting::from(head).id;
+            }
+        }
+        Id::MAX
+    }
+
+    fn prefers_seeks(&self, leaf: &Leaf, within: Within<'_>) -> bool {
+        let windows = (self.index.id_end() as usize).div_ceil(WINDOW);
+        within.len * POSTINGS_PER_SEEK * windows < leaf.len
+    }
+
+    fn pattern(&mut self, leaves: &mut [Leaf], within: Within<'_>, out: &mut Matches) {
+        let mut found = Matches::NONE;
+        self.work.spend(leaves.len() / POSTINGS_PER_WORK);
+        std::mem::swap(self.bounds, self.spare_bounds);
+        leaves.iter_mut().for_each(|leaf| self.term::<true>(leaf, within, &mut found));
+        std::mem::swap(self.bounds, self.spare_bounds);
+        out.sure.add(&found.sure);
+        out.unsure.add(&found.unsure);
+        found.sure.add(&found.unsure);
+        self.bounds.raise(&found.sure, |at| self.spare_bounds.get(at));
+        self.spare_bounds.clear();
+    }
+
+    fn tag(&mut self, field: usize, leaf: &mut Leaf, within: Within<'_>, out: &mut Matches) {
+        if leaf.next >= self.ids.end || self.work.is_spent() {
+            return;
+        }
+        let postings = self.index.column(field).and_then(|it| it.tags()?.postings(leaf.term));
+        let Some(postings) = postings else { return };
+        let (mut found, Range { start, end }) = (Bits::NONE, self.ids.clone());
+        if self.prefers_seeks(leaf, within) {
+            self.work.spend(within.len * SEEK_WORK);
+            found.add(within.bits);
+            found.retain(|at| postings.contains(start + at as Id));
+        } else {
+            let beyond = postings
+                .ids_from(start)
+                .try_for_each(|id| (id < end).then(|| found.insert(offset(id))).ok_or(id));
+            leaf.next = beyond.err().unwrap_or(Id::MAX);
+            self.work.spend(SEEK_WORK + found.len() / POSTINGS_PER_WORK);
+            found.intersect(within.bits);
+        }
+        self.accept(&found, leaf.weight, out);
+    }
+
+    /// Adds matches that score as a term which occurs once.
+    fn accept(&mut self, found: &Bits, weight: f32, out: &mut Matches) {
+        out.sure.add(found);
+        if weight > 0.0 {
+            let lengths = self.index.lengths().of_window(self.ids.start);
+            self.work.spend(found.len() / POSTINGS_PER_WORK);
+            self.bounds.raise(found, |at| weight * self.saturation.of(1.0, length(lengths, at)));
+        }
+    }
+}
+
+/// Most of a query's time is spent here.
+#[inline(never)]
+fn score<const TAKES_BEST: bool>(
+    Leaf { weight, inside, outside, .. }: Leaf,
+    saturation: Saturation,
+    block: &Block,
+    places: &[u8],
+    lengths: &[u16],
+    bounds: &mut [f32],
+    out: &mut Matches,
+) {
+    let heads = block.heads();
+    for place in places {
+        let Some(posting) = heads.get(usize::from(*place)).map(Posting::from) else { return };
+        let at = offset(posting.id);
+        if posting.fields() & !outside != 0 {
+            out.sure.insert(at);
+        } else if posting.fields() & inside != 0 {
+            out.unsure.insert(at);
+        } else {
+            continue;
+        }
+        if let Some(bound) = bounds.get_mut(at) {
+            let score = weight * saturation.of(posting.frequency_max(), length(lengths, at));
+            *bound = if TAKES_BEST { bound.max(score) } else { *bound + score };
+        }
+    }
+}
+
+#[inline]
+fn length(lengths: &[u16], offset: usize) -> u16 {
+    lengths.get(offset).copied().unwrap_or(0)
+}
