@@ -11,6 +11,11 @@
 //! Invariant: after [`Indexes::follow`], an index without a backfill reflects every key that is not
 //! hidden.
 
+mod backfill;
+mod prefixes;
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -23,10 +28,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::catalog::{Arguments, Catalog, Key, Kind};
 use crate::index::{Contents, Fits, Index, Room, Source, is_large};
 use crate::schema::Schema;
-
-/// The keys that one step of a backfill indexes, and the buckets that it may visit for them.
-const BACKFILL_KEYS: usize = 8;
-const BACKFILL_BUCKETS: usize = 256;
+use backfill::Backfill;
+use prefixes::Prefixes;
 
 /// The catalog of a node, and the indexes that it defines.
 #[derive(Default)]
@@ -34,11 +37,16 @@ pub struct Indexes {
     catalog: Catalog,
     /// The digest of the catalog that `built` reflects.
     followed: u64,
-    built: BTreeMap<Key, Built>,
+    /// Sorted by name.
+    built: Vec<Built>,
+    prefixes: Prefixes,
+    /// Those that have not ended, by a number that is not used again.
+    backfills: BTreeMap<u64, Backfill>,
+    backfill_count: u64,
     /// Counts the indexes that were started, altered or dropped.
     generation: u64,
     dropped: Vec<Index>,
-    heap_bytes: usize,
+    totals: Totals,
     room: Arc<Room>,
     /// A large key that a slot migration is still filling. Each refresh would read all of it.
     arriving: Option<(usize, Box<[u8]>)>,
@@ -73,11 +81,14 @@ pub struct Summary {
 }
 
 pub(crate) struct Built {
+    name: Key,
+    short_prefixes: Vec<Vec<u8>>,
     pub(crate) index: Index,
     arguments: Arguments,
     /// The generation in which it began. A run is valid for only one.
     pub(crate) generation: u64,
-    backfill: Option<Backfill>,
+    /// The number of its latest backfill.
+    backfill: Option<u64>,
     /// It has left out the keys from before its creation, and FT.ALTER does not add them.
     has_skipped: bool,
     /// This node saw its creation, and has got keys only through writes since.
@@ -86,23 +97,29 @@ pub(crate) struct Built {
     inherited_backlog: usize,
 }
 
+/// What each command needs to know of all indexes.
 #[derive(Default)]
-struct Backfill {
-    cursor: u64,
-    visited: usize,
-    percent: u8,
-    /// The keys with large values, by size. They come last, so that a document that was refused
-    /// before a restart does not take the place of those that were not.
-    large: BTreeSet<(usize, Vec<u8>)>,
-    is_scanned: bool,
+struct Totals {
+    heap_bytes: usize,
+    /// The positions of the indexes that may have a backlog.
+    backlogged: BTreeSet<usize>,
+}
+
+impl Totals {
+    fn add(&mut self, at: usize, built: &Built) {
+        self.heap_bytes += built.index.heap_bytes();
+        self.backlogged.extend((built.index.backlog() + built.inherited_backlog > 0).then_some(at));
+    }
+
+    fn edit<T>(&mut self, at: usize, built: &mut Built, edit: impl FnOnce(&mut Index) -> T) -> T {
+        self.heap_bytes -= built.index.heap_bytes();
+        let result = edit(&mut built.index);
+        self.add(at, built);
+        result
+    }
 }
 
 impl Built {
-    /// The progress of its backfill, if it has one.
-    pub(crate) fn backfill_percent(&self) -> Option<u8> {
-        self.backfill.as_ref().map(|backfill| backfill.percent)
-    }
-
     /// Whether it may have keys that SKIPINITIALSCAN was meant to leave out.
     pub(crate) fn may_have_skipped_keys(&self) -> bool {
         self.index.schema().skips_initial_scan
@@ -113,42 +130,10 @@ impl Built {
     fn is_crowded(&self) -> bool {
         self.index.backlog() > self.inherited_backlog + VECTOR_BACKLOG_MAX
     }
-
-    fn backfill_some(&mut self, source: &Source<'_>) {
-        let Some(backfill) = &mut self.backfill else { return };
-        let (index, mut indexed) = (&mut self.index, 0);
-        if backfill.is_scanned {
-            backfill.large.pop_first().inspect(|(_, key)| index.refresh(source, key));
-        }
-        for _ in 0..if backfill.is_scanned { 0 } else { BACKFILL_BUCKETS } {
-            backfill.cursor = source.store.scan_stored(source.db, backfill.cursor, 1, |view| {
-                backfill.visited += 1;
-                if covers(index, view.key) && (!self.has_skipped || index.id(view.key).is_some()) {
-                    indexed += 1;
-                    match source.store.entry_bytes(source.db, view.key).filter(|it| is_large(*it)) {
-                        Some(bytes) => _ = backfill.large.insert((bytes, view.key.to_vec())),
-                        None => index.refresh(source, view.key),
-                    }
-                }
-            });
-            backfill.is_scanned = backfill.cursor == 0;
-            if backfill.is_scanned || indexed >= BACKFILL_KEYS {
-                break;
-            }
-        }
-        let done = backfill.visited.saturating_sub(backfill.large.len());
-        backfill.percent = (done * 100 / source.store.len(source.db).max(1)).min(99) as u8;
-        self.backfill.take_if(|backfill| backfill.is_scanned && backfill.large.is_empty());
-        self.inherited_backlog = self.index.backlog();
-    }
 }
 
 fn is_arriving(store: &Store, db: usize, key: &[u8]) -> bool {
     store.hidden_slots().contains(key_slot(key)) && store.entry_bytes(db, key).is_some_and(is_large)
-}
-
-fn covers(index: &Index, key: &[u8]) -> bool {
-    index.schema().prefixes.iter().any(|prefix| key.starts_with(prefix))
 }
 
 impl Indexes {
@@ -167,10 +152,7 @@ impl Indexes {
         contents: Contents<'_>,
         fits: &dyn Fn(usize) -> bool,
     ) -> Result<usize, usize> {
-        let covering = || {
-            let all = self.built.iter().filter(|(name, _)| name.db == db);
-            all.map(|(_, built)| &built.index).filter(|index| covers(index, key))
-        };
+        let covering = || self.covering(db, key).map(|built| &built.index);
         let bounds = covering().map(|index| index.growth(contents, None).unwrap_or(usize::MAX));
         let bound = bounds.fold(0, usize::saturating_add);
         if bound == 0 || fits(bound) {
@@ -198,18 +180,16 @@ impl Indexes {
         self.built.is_empty() && self.followed == self.catalog.digest()
     }
 
-    /// The memory of the indexes, as of the last call that changed them.
+    /// The memory of the indexes.
     #[inline]
     pub fn heap_bytes(&self) -> usize {
-        self.heap_bytes
+        self.totals.heap_bytes
     }
 
     /// Applies the changes of the catalog and of the keys. The feed is on while an index exists.
     pub fn follow(&mut self, store: &mut Store, now_ms: i64) {
-        let (changes, generation) = (store.take_changes(), self.generation);
-        let has_changes = !changes.is_empty();
         let (mut replaced, mut keys) = (BTreeSet::new(), Vec::new());
-        for change in changes {
+        for change in store.take_changes() {
             match change {
                 Change::Key(db, key) if is_arriving(store, db, &key) => {
                     let former = self.arriving.replace((db, key));
@@ -219,38 +199,32 @@ impl Indexes {
                 Change::Swapped(left, right) => replaced.extend([left, right]),
                 Change::Flushed(db, _) => _ = replaced.insert(db),
                 Change::Visibility(_) => self.note_moved_keys(),
-                _ => replaced.extend(self.built.keys().map(|key| key.db)),
+                _ => replaced.extend(self.built.iter().map(|built| built.name.db)),
             }
         }
         keys.extend(self.arriving.take_if(|(db, key)| !is_arriving(store, *db, key)));
         if !replaced.is_empty() || self.followed != self.catalog.digest() {
             self.rebuild(store, &replaced);
         }
-        for (name, built) in &mut self.built {
-            let source = Source { store, db: name.db, now_ms };
-            for (_, key) in keys.iter().filter(|(db, _)| *db == name.db) {
-                built.index.refresh(&source, key);
+        for (db, key) in keys {
+            for at in self.prefixes.covering(db, &key) {
+                let Some(built) = self.built.get_mut(at) else { continue };
+                self.totals.edit(at, built, |it| it.refresh(&Source { store, db, now_ms }, &key));
             }
-        }
-        if has_changes || generation != self.generation {
-            self.measure();
         }
     }
 
     /// Keys arrive that may be older than the indexes.
     #[doc(hidden)]
     pub fn note_moved_keys(&mut self) {
-        self.built.values_mut().for_each(|built| built.has_only_later_keys = false);
+        self.built.iter_mut().for_each(|built| built.has_only_later_keys = false);
     }
 
     /// Does one step of a backfill. Returns false if there is none.
     pub fn backfill(&mut self, store: &Store, now_ms: i64) -> bool {
-        let first = self.built.iter_mut().find(|(_, built)| built.backfill.is_some());
-        let Some((name, built)) = first.filter(|_| !self.lacks_memory && !self.is_paused) else {
-            return false;
-        };
-        built.backfill_some(&Source { store, db: name.db, now_ms });
-        self.measure();
+        let first = self.backfills.first_key_value().filter(|_| self.may_backfill());
+        let Some((&number, &Backfill { db, .. })) = first else { return false };
+        self.backfill_some(number, &Source { store, db, now_ms });
         true
     }
 
@@ -258,25 +232,29 @@ impl Indexes {
     #[doc(hidden)]
     pub fn retry(&mut self, store: &Store, now_ms: i64, room_bytes: usize) {
         let share = room_bytes / self.built.len().max(1);
-        for (name, built) in &mut self.built {
-            built.index.retry(&Source { store, db: name.db, now_ms }, share);
+        for (at, built) in self.built.iter_mut().enumerate() {
+            let source = Source { store, db: built.name.db, now_ms };
+            if built.index.has_refused() {
+                self.totals.edit(at, built, |index| index.retry(&source, share));
+            }
         }
-        self.measure();
     }
 
     /// Empties the largest index, which a backfill then builds again. Returns the bytes that
     /// [`Indexes::take_dropped`] gains.
     #[doc(hidden)]
     pub fn restart_largest(&mut self) -> usize {
-        let all = self.built.iter_mut().filter(|(_, built)| !built.has_skipped);
-        let Some((key, built)) = all.max_by_key(|(_, it)| it.index.heap_bytes()) else { return 0 };
-        let empty = Index::new(built.index.schema().clone(), xxh3_64(&key.name)).within(&self.room);
+        let all = self.built.iter().enumerate().filter(|(_, built)| !built.has_skipped);
+        let Some((at, built)) = all.max_by_key(|(_, it)| it.index.heap_bytes()) else { return 0 };
+        let empty = self.empty_index(&built.name, built.index.schema().clone());
         let freed = built.index.heap_bytes().saturating_sub(empty.heap_bytes());
-        self.dropped.push(std::mem::replace(&mut built.index, empty));
+        let backfill = Some(self.start_backfill(built.name.db));
+        let Some(built) = self.built.get_mut(at) else { return 0 };
+        self.dropped.push(self.totals.edit(at, built, |index| std::mem::replace(index, empty)));
         self.generation += 1;
-        (built.generation, built.inherited_backlog) = (self.generation, 0);
-        built.backfill = Some(Backfill::default());
-        self.measure();
+        (built.generation, built.inherited_backlog, built.backfill) =
+            (self.generation, 0, backfill);
+        self.drop_unused_backfills();
         freed
     }
 
@@ -287,7 +265,7 @@ impl Indexes {
 
     /// Whether vectors wait for a graph.
     pub fn has_backlog(&self) -> bool {
-        self.built.values().any(|built| built.index.backlog() > 0)
+        self.backlogged().any(|built| built.index.backlog() > 0)
     }
 
     /// Stops or continues the backfills. A query that needs a stopped one fails.
@@ -309,23 +287,25 @@ impl Indexes {
 
     /// Whether an index has a backfill that has not stopped for lack of memory.
     pub fn has_backfill(&self) -> bool {
-        !self.lacks_memory && self.built.values().any(|built| built.backfill.is_some())
+        !self.lacks_memory && !self.backfills.is_empty()
     }
 
     /// Reviews the queues of the graphs, and returns whether some writers must wait. With
     /// `is_inherited`, the recent writes were of a kind that cannot be slowed.
     pub fn review_backlog(&mut self, is_inherited: bool) -> bool {
-        for built in self.built.values_mut() {
+        self.totals.backlogged.retain(|at| {
+            let Some(built) = self.built.get_mut(*at) else { return false };
             let bound = if is_inherited { usize::MAX } else { built.inherited_backlog };
-            built.inherited_backlog = built.index.backlog().min(bound);
-        }
-        self.built.values().any(Built::is_crowded)
+            let backlog = built.index.backlog();
+            built.inherited_backlog = backlog.min(bound);
+            backlog > 0
+        });
+        self.backlogged().any(Built::is_crowded)
     }
 
     /// Whether a write to this key must wait for a graph to catch up.
     pub fn holds(&self, db: usize, key: &[u8]) -> bool {
-        let mut of_db = self.built.iter().filter(|(name, _)| name.db == db);
-        of_db.any(|(_, built)| built.is_crowded() && covers(&built.index, key))
+        self.covering(db, key).any(Built::is_crowded)
     }
 
     /// Changes whenever [`Indexes::workers`] does.
@@ -335,7 +315,7 @@ impl Indexes {
 
     /// What another thread must call, to build the graphs.
     pub fn workers(&self) -> Vec<Worker> {
-        self.built.values().flat_map(|built| built.index.workers()).collect()
+        self.built.iter().flat_map(|built| built.index.workers()).collect()
     }
 
     /// The indexes that are no longer used. Dropping a large one takes long.
@@ -345,13 +325,13 @@ impl Indexes {
 
     /// For INFO, metrics and the operator.
     pub fn summary(&self) -> Summary {
-        let percents = || self.built.values().filter_map(Built::backfill_percent);
-        let sum = |of: fn(&Built) -> usize| self.built.values().map(of).sum();
+        let percents = || self.built.iter().filter_map(|built| self.backfill_percent(built));
+        let sum = |of: fn(&Built) -> usize| self.built.iter().map(of).sum();
         Summary {
             indexes: self.built.len(),
             documents: sum(|built| built.index.len()),
-            heap_bytes: self.heap_bytes,
-            failures: self.built.values().map(|built| built.index.failures()).sum(),
+            heap_bytes: self.totals.heap_bytes,
+            failures: self.built.iter().map(|built| built.index.failures()).sum(),
             backfills: percents().count(),
             backfill_percent: percents().min().unwrap_or(100),
             lacks_memory: self.lacks_memory && percents().next().is_some(),
@@ -365,47 +345,77 @@ impl Indexes {
     pub(crate) fn apply(&mut self, change: &Catalog, store: &mut Store, now_ms: i64) -> Catalog {
         self.follow(store, now_ms);
         let news = self.catalog.merge(change);
-        let is_new = |key: &&Key| !self.built.contains_key(key);
+        let is_new = |key: &&Key| self.get(key).is_none();
         let new: Vec<Key> =
             news.definitions().map(|(key, _)| key).filter(is_new).cloned().collect();
         self.follow(store, now_ms);
         for key in new {
-            if let Some(built) = self.built.get_mut(&key) {
+            if let Some(built) = self.position(&key).and_then(|at| self.built.get_mut(at)) {
                 let skipped = built.backfill.take_if(|_| built.index.schema().skips_initial_scan);
                 (built.has_skipped, built.has_only_later_keys) = (skipped.is_some(), true);
             }
         }
+        self.drop_unused_backfills();
         news
     }
 
     /// Does a step of what must precede a query. Returns true once the index is complete.
     pub(crate) fn prepare(&mut self, name: &Key, source: &Source<'_>) -> bool {
-        let Some(built) = self.built.get_mut(name) else { return true };
-        let before = built.index.heap_bytes();
-        if !self.lacks_memory && !self.is_paused {
-            built.backfill_some(source);
+        let Some(at) = self.position(name) else { return true };
+        if let Some(number) = self.built.get(at).and_then(|built| built.backfill)
+            && self.may_backfill()
+        {
+            self.backfill_some(number, source);
         }
-        let is_ready = built.backfill.is_none() && built.index.refresh_due(source);
-        self.heap_bytes = (self.heap_bytes + built.index.heap_bytes()).saturating_sub(before);
-        is_ready
+        let Some(built) = self.built.get_mut(at) else { return true };
+        built.backfill.is_none_or(|number| !self.backfills.contains_key(&number))
+            && self.totals.edit(at, built, |index| index.refresh_due(source))
     }
 
     pub(crate) fn get(&self, name: &Key) -> Option<&Built> {
-        self.built.get(name)
+        self.built.get(self.position(name)?)
+    }
+
+    /// The progress of an index's backfill, if it has one.
+    pub(crate) fn backfill_percent(&self, built: &Built) -> Option<u8> {
+        Some(self.backfills.get(&built.backfill?)?.percent)
+    }
+
+    fn position(&self, name: &Key) -> Option<usize> {
+        self.built.binary_search_by(|built| built.name.cmp(name)).ok()
+    }
+
+    fn covering(&self, db: usize, key: &[u8]) -> impl Iterator<Item = &Built> {
+        let near = self.prefixes.covering(db, key).filter_map(|at| self.built.get(at));
+        near.filter(|built| built.index.covers(key))
+    }
+
+    fn backlogged(&self) -> impl Iterator<Item = &Built> {
+        self.totals.backlogged.iter().filter_map(|at| self.built.get(*at))
+    }
+
+    fn may_backfill(&self) -> bool {
+        !self.lacks_memory && !self.is_paused
+    }
+
+    fn empty_index(&self, name: &Key, schema: Schema) -> Index {
+        Index::new(schema, xxh3_64(&name.name)).within(&self.room)
     }
 
     /// Starts, extends and drops indexes. Those of the `replaced` databases start again.
     fn rebuild(&mut self, store: &mut Store, replaced: &BTreeSet<usize>) {
-        let mut former = std::mem::take(&mut self.built);
-        let was_fed = !former.is_empty();
+        let mut former: BTreeMap<_, _> =
+            self.built.drain(..).map(|it| (it.name.clone(), it)).collect();
+        let (was_fed, catalog, mut started) =
+            (!former.is_empty(), self.catalog.clone(), BTreeMap::new());
         self.followed = self.catalog.digest();
         self.generation += 1;
-        let definitions = self.catalog.definitions().filter(|(key, _)| key.kind == Kind::INDEX);
+        let definitions = catalog.definitions().filter(|(key, _)| key.kind == Kind::INDEX);
         for (key, arguments) in definitions {
             let mut kept = former.remove(key);
             let is_current = !replaced.contains(&key.db);
             if let Some(built) = kept.take_if(|built| is_current && built.arguments == *arguments) {
-                self.built.insert(key.clone(), built);
+                self.built.push(built);
                 continue;
             }
             let extended = kept.take_if(|built| {
@@ -415,30 +425,33 @@ impl Indexes {
             let has_skipped = extended.as_ref().is_some_and(|built| built.has_skipped);
             let has_only_later_keys = extended.as_ref().is_some_and(|it| it.has_only_later_keys);
             // A definition of a later release stays in the catalog, and a query says what is wrong.
-            let index = extended.map(|built| built.index).or_else(|| {
-                let schema = Schema::parse(arguments).ok()?;
-                Some(Index::new(schema, xxh3_64(&key.name)).within(&self.room))
-            });
+            let index = extended
+                .map(|built| built.index)
+                .or_else(|| Some(self.empty_index(key, Schema::parse(arguments).ok()?)));
             let Some(index) = index else { continue };
+            let backfill = || *started.entry(key.db).or_insert_with(|| self.start_backfill(key.db));
+            let backfill = (store.len(key.db) > 0).then(backfill);
             let built = Built {
+                name: key.clone(),
+                short_prefixes: prefixes::shortened(&index.schema().prefixes),
                 inherited_backlog: index.backlog(),
                 index,
                 arguments: Arguments::clone(arguments),
                 generation: self.generation,
                 has_skipped,
                 has_only_later_keys,
-                backfill: (store.len(key.db) > 0).then(Backfill::default),
+                backfill,
             };
-            self.built.insert(key.clone(), built);
+            self.built.push(built);
         }
         self.dropped.extend(former.into_values().map(|built| built.index));
+        self.drop_unused_backfills();
+        let prefixes = self.built.iter().map(|it| (it.name.db, &*it.short_prefixes));
+        (self.prefixes, self.totals) = (Prefixes::new(prefixes), Totals::default());
+        self.built.iter().enumerate().for_each(|(at, built)| self.totals.add(at, built));
         if was_fed == self.built.is_empty() {
             store.set_change_feed(!was_fed);
             store.take_changes();
         }
-    }
-
-    fn measure(&mut self) {
-        self.heap_bytes = self.built.values().map(|built| built.index.heap_bytes()).sum();
     }
 }

@@ -145,7 +145,7 @@ impl Job {
     /// The progress of the backfill that it waits for, if it does.
     pub fn backfill_percent(&self, indexes: &Indexes) -> Option<u8> {
         let State::Running(running) = &self.state else { return None };
-        indexes.get(&running.index)?.backfill_percent()
+        indexes.backfill_percent(indexes.get(&running.index)?)
     }
 
     /// The error if its time is up.
@@ -216,7 +216,7 @@ impl Running {
         let Some(built) = built.filter(|built| Some(built.generation) == self.generation) else {
             return Ok(Step::Done(Response::unavailable("the index has changed")));
         };
-        let backfill_percent = built.backfill_percent();
+        let backfill_percent = node.indexes.backfill_percent(built);
         let only_reports = matches!(self.tasks[..], [Task::Statistics]);
         if !(is_ready || only_reports && backfill_percent.is_some() || slots.is_empty()) {
             return match backfill_percent.filter(|_| node.indexes.lacks_memory) {
