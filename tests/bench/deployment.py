@@ -4,7 +4,7 @@ import contextlib
 import shlex
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -15,6 +15,13 @@ SINGLE = ("bare", "tls")
 def run(*args: object) -> str:
     words = [str(arg) for arg in args]
     return subprocess.run(words, check=True, capture_output=True, text=True, timeout=120).stdout
+
+
+def write(file: Path, requests: Iterable[list[str]]) -> Path:
+    with file.open("w") as out:
+        for args in requests:
+            out.write(f"*{len(args)}\r\n" + "".join(f"${len(arg)}\r\n{arg}\r\n" for arg in args))
+    return file
 
 
 @dataclass
