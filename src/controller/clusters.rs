@@ -13,7 +13,7 @@
 //!
 //! A reconcile that is due waits for its turn (`clusters/turns.rs`).
 
-mod hand_over;
+mod offload;
 mod turns;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -128,7 +128,7 @@ async fn reconcile_loop(
         bell.notified().now_or_never();
         let started = Instant::now();
         let pass = reconcile_once(&ctx, &certificates, &fleet, &key, &mut history, &mut published);
-        let result = turn.run(hand_over::if_large(ctx.shelves.pods.count(&key), pass)).await;
+        let result = turn.run(offload::if_large(ctx.shelves.pods.count(&key), pass)).await;
         count(&ctx, &key, &result, started.elapsed());
         let wait = match result {
             Ok(None) => break,

@@ -99,21 +99,21 @@ impl IdList for TextPostings {
 
 impl Many {
     fn insert(&mut self, new: &NewPosting) {
-        let (id, mut at) = (new.posting.id, self.place_of(new.posting.id));
+        let (id, mut at) = (new.posting.id, self.block_for(new.posting.id));
         if let Some(full) = self.blocks.get(at).filter(|block| block.len() == BLOCK_LEN) {
             if full.last() < id {
                 at += 1;
                 self.replace(at, 0, [Block::default()]);
             } else {
                 self.replace(at, 1, full.halves());
-                at = self.place_of(id);
+                at = self.block_for(id);
             }
         }
         self.edit(at, |block| block.insert(new));
     }
 
     fn remove(&mut self, id: Id) {
-        let at = self.place_of(id);
+        let at = self.block_for(id);
         self.edit(at, |block| block.remove(id));
         for first in [at, at.saturating_sub(1)] {
             if let Some([left, right, ..]) = self.blocks.get(first..)
@@ -125,7 +125,7 @@ impl Many {
     }
 
     /// The block that an id belongs into. That of a new document is mostly the last.
-    fn place_of(&self, id: Id) -> usize {
+    fn block_for(&self, id: Id) -> usize {
         match self.blocks.last() {
             Some(block) if block.last() < id => self.blocks.len() - 1,
             _ => self.blocks.partition_point(|block| block.last() < id),

@@ -24,8 +24,8 @@ pub(super) struct Backfill {
     cursor: u64,
     visited: usize,
     /// What the scan has found for each index, with the size of a large value, or else 0. Large
-    /// ones wait until the scan has ended, so that a document that was refused before a restart does
-    /// not take the place of those that were not.
+    /// ones wait until the scan has ended, so that a document that was refused before a restart
+    /// does not take the place of those that were not.
     found: BTreeSet<(usize, Box<[u8]>, Key)>,
     is_scanned: bool,
     is_split_off: bool,
@@ -53,7 +53,7 @@ impl Indexes {
             };
             let position = self.position(name).filter(|at| self.is_waiting(*at, number));
             if let Some(at) = position
-                && self.must_leave(at, *bytes, &backfill)
+                && self.needs_own_scan(at, *bytes, &backfill)
             {
                 self.split_off(at, &mut backfill);
                 is_split = true;
@@ -116,7 +116,7 @@ impl Indexes {
         self.built.get(at).is_some_and(|built| built.backfill == Some(number))
     }
 
-    fn must_leave(&self, at: usize, large_bytes: usize, shared: &Backfill) -> bool {
+    fn needs_own_scan(&self, at: usize, large_bytes: usize, shared: &Backfill) -> bool {
         let least = LEAVING_DOCUMENTS.max(shared.visited / LEAVING_KEYS_PER_DOCUMENT);
         let len = self.built.get(at).map_or(0, |built| built.index.len());
         !shared.is_split_off && (large_bytes > 0 || len >= least)

@@ -148,15 +148,15 @@ impl<'a> Pass<'a> {
         let values = if leaf.weight > 0.0 { bounds.values_mut() } else { &mut [] };
         let (lengths, saturation) =
             (self.index.lengths().of_window(self.ids.start), self.saturation);
-        leaf.next = self.select(leaf, within, &mut |block, places| {
-            score::<TAKES_BEST>(own, saturation, block, places, lengths, values, out);
+        leaf.next = self.select(leaf, within, &mut |block, ordinals| {
+            score::<TAKES_BEST>(own, saturation, block, ordinals, lengths, values, out);
         });
         bounds.touch(&out.sure);
         bounds.touch(&out.unsure);
         *self.bounds = bounds;
     }
 
-    /// Visits the places in each block of the postings that are `within`, in ascending order.
+    /// Visits the ordinals in each block of the postings that are `within`, in ascending order.
     /// Returns the new [`Leaf::next`].
     pub(super) fn select(
         &mut self,
@@ -174,14 +174,14 @@ impl<'a> Pass<'a> {
             for id in within.bits.iter().map(|at| start + at as Id) {
                 while blocks.next_if(|block| block.last() < id).is_some() {}
                 let Some(block) = blocks.peek() else { return Id::MAX };
-                let place = count_below(block.heads(), id);
-                if block.heads().get(place).is_some_and(|head| Posting::from(head).id == id) {
-                    visit(block, &[place as u8]);
+                let ordinal = count_below(block.heads(), id);
+                if block.heads().get(ordinal).is_some_and(|head| Posting::from(head).id == id) {
+                    visit(block, &[ordinal as u8]);
                 }
             }
             return end;
         }
-        let mut places: [u8; BLOCK_LEN] = std::array::from_fn(|place| place as u8);
+        let mut ordinals: [u8; BLOCK_LEN] = std::array::from_fn(|ordinal| ordinal as u8);
         for (count, block) in postings.blocks_from(start).iter().enumerate() {
             let heads = block.heads();
             let first = if count == 0 { count_below(heads, start) } else { 0 };
@@ -190,17 +190,18 @@ impl<'a> Pass<'a> {
             if within.len < WINDOW {
                 chosen = 0..0;
                 // A branch would be mispredicted for every other posting.
-                for (head, place) in heads.get(first..stop).unwrap_or_default().iter().zip(first..)
+                for (head, ordinal) in
+                    heads.get(first..stop).unwrap_or_default().iter().zip(first..)
                 {
-                    places
+                    ordinals
                         .get_mut(chosen.end % BLOCK_LEN)
                         .into_iter()
-                        .for_each(|it| *it = place as u8);
+                        .for_each(|it| *it = ordinal as u8);
                     chosen.end += usize::from(within.bits.contains(offset(Posting::from(head).id)));
                 }
             }
             self.work.spend(1 + (stop - first + chosen.len()) / (2 * POSTINGS_PER_WORK));
-            visit(block, places.get(chosen).unwrap_or_default());
+            visit(block, ordinals.get(chosen).unwrap_or_default());
             if let Some(head) = heads.get(stop) {
                 return Posting::from(head).id;
             }
@@ -265,14 +266,14 @@ fn score<const TAKES_BEST: bool>(
     Leaf { weight, inside, outside, .. }: Leaf,
     saturation: Saturation,
     block: &Block,
-    places: &[u8],
+    ordinals: &[u8],
     lengths: &[u16],
     bounds: &mut [f32],
     out: &mut Matches,
 ) {
     let heads = block.heads();
-    for place in places {
-        let Some(posting) = heads.get(usize::from(*place)).map(Posting::from) else { return };
+    for ordinal in ordinals {
+        let Some(posting) = heads.get(usize::from(*ordinal)).map(Posting::from) else { return };
         let at = offset(posting.id);
         if posting.fields() & !outside != 0 {
             out.sure.insert(at);

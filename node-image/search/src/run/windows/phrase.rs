@@ -11,7 +11,7 @@ struct Located<'a> {
     /// Empty if the posting lacks the positions.
     gaps: &'a [u8],
     /// In the phrase.
-    place: u32,
+    ordinal: u32,
     /// Each position is in a field that the query asks for.
     is_in_scope: bool,
 }
@@ -19,7 +19,7 @@ struct Located<'a> {
 impl Located<'_> {
     /// Where the phrase may start.
     fn starts(self) -> impl Iterator<Item = u32> {
-        positions(self.gaps).map(move |position| position.wrapping_sub(self.place))
+        positions(self.gaps).map(move |position| position.wrapping_sub(self.ordinal))
     }
 
     /// The same modulo 64, which rules out most documents without a comparison.
@@ -48,8 +48,8 @@ impl<'a> Pass<'a> {
         }
         // A row for each term, and a column for each candidate.
         table.reserve_exact(len * leaves.len());
-        for (leaf, place) in leaves {
-            self.locate(leaf, *place, Within::new(&candidates), &mut table);
+        for (leaf, ordinal) in leaves {
+            self.locate(leaf, *ordinal, Within::new(&candidates), &mut table);
         }
         let mut columns = 0..;
         candidates.retain(|at| {
@@ -64,7 +64,13 @@ impl<'a> Pass<'a> {
         out.sure.add(&candidates);
     }
 
-    fn locate(&mut self, leaf: &Leaf, place: u32, within: Within<'_>, row: &mut Vec<Located<'a>>) {
+    fn locate(
+        &mut self,
+        leaf: &Leaf,
+        ordinal: u32,
+        within: Within<'_>,
+        row: &mut Vec<Located<'a>>,
+    ) {
         self.select(leaf, within, &mut |block, chosen| {
             let (mut ends, mut end) = ([0u16; BLOCK_LEN], 0);
             let count = chosen.last().map_or(0, |last| usize::from(*last) + 1);
@@ -77,7 +83,7 @@ impl<'a> Pass<'a> {
                 let posting = Posting::from(heads.get(usize::from(*at))?);
                 let end = usize::from(*ends.get(usize::from(*at))?);
                 let gaps = gaps.get(end - posting.position_bytes()..end)?;
-                Some(Located { gaps, place, is_in_scope: posting.fields() & leaf.outside == 0 })
+                Some(Located { gaps, ordinal, is_in_scope: posting.fields() & leaf.outside == 0 })
             }));
         });
     }

@@ -27,7 +27,7 @@ pub(super) enum Part {
     Term(Leaf),
     /// The terms of a pattern, of which only the best is scored.
     Pattern(Vec<Leaf>),
-    /// Each term with its place in the phrase, the rarest first.
+    /// Each term with its ordinal in the phrase, the rarest first.
     Phrase(Vec<(Leaf, u32)>),
     /// With the field.
     Tags(usize, Vec<Leaf>),

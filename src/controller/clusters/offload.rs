@@ -8,11 +8,11 @@ const MANY_PODS: usize = 50;
 
 /// For a large cluster, another thread takes over the other tasks during each poll.
 pub(super) fn if_large<F: Future>(pods: usize, work: F) -> impl Future<Output = F::Output> + Unpin {
-    let hands_over =
+    let offloads =
         pods >= MANY_PODS && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
     let mut work = Box::pin(work);
     std::future::poll_fn(move |cx| {
-        if hands_over { block_in_place(|| work.as_mut().poll(cx)) } else { work.as_mut().poll(cx) }
+        if offloads { block_in_place(|| work.as_mut().poll(cx)) } else { work.as_mut().poll(cx) }
     })
 }
 
