@@ -57,7 +57,7 @@ impl Cpu {
 
 /// Starts to load the cache line in which `value` begins.
 #[inline]
-pub(crate) fn prefetch<T: ?Sized>(value: &T) {
+pub fn prefetch<T: ?Sized>(value: &T) {
     let address = std::ptr::from_ref(value).cast::<i8>();
     // SAFETY: a prefetch changes nothing and never faults. Every x86-64 CPU has it.
     #[cfg(target_arch = "x86_64")]

@@ -22,6 +22,7 @@
 //! - Ties are broken by key and never by [`NodeId`], so a restored graph evolves as its original.
 
 mod append;
+mod cache;
 mod edit;
 mod insertion;
 mod links;

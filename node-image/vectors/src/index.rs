@@ -10,7 +10,8 @@
 //! queue and the graph share each vector's memory with it.
 //!
 //! Invariants: the worker inserts by ascending handle. The graph holds every live handle below
-//! `unlinked_from`, and any other handle in it has a removal that is not committed yet.
+//! `unlinked_from`, and higher ones only after a restore. Any other handle in it has a removal that
+//! is not committed yet.
 
 mod reader;
 #[cfg(test)]
@@ -22,7 +23,7 @@ use std::sync::Arc;
 
 pub use reader::Reader;
 use worker::Shared;
-pub use worker::Worker;
+pub use worker::{GraphProgress, Worker};
 
 use crate::heap;
 use crate::space::{Space, Vector};

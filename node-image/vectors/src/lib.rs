@@ -22,3 +22,9 @@ pub use element::Element;
 pub use graph::{Found, Graph, GraphError, NodeId, Restoring, SavedNode};
 pub use index::{Handle, Reader, VectorIndex, Worker};
 pub use space::{Metric, Space, Storage, Vector, VectorError};
+
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::cpu::prefetch;
+    pub use crate::index::GraphProgress;
+}

@@ -96,6 +96,12 @@ impl Vector {
         Arc::strong_count(&self.0) > 1
     }
 
+    /// The same on every processor.
+    pub(crate) fn digest(&self, space: &Space) -> u64 {
+        let range = if space.is_quantized { self.0.extra.to_bits() } else { 0 };
+        xxhash_rust::xxh3::xxh3_64_with_seed(self.0.blocks.as_flattened(), range)
+    }
+
     /// Starts to load what [`Self::blocks`] reads.
     #[inline]
     pub(crate) fn prefetch_header(&self) {

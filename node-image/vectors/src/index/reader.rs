@@ -24,7 +24,7 @@ impl<'a> Reader<'a> {
         Self { index, query, linked, has_removed: has_removed.unwrap_or(false) }
     }
 
-    /// The live handles from this one on are not in the graph. It never decreases.
+    /// The graph has the live handles below this one. It never decreases.
     pub fn unlinked_from(&self) -> Handle {
         self.linked.as_ref().map_or(Handle(0), |linked| linked.unlinked_from)
     }
@@ -51,6 +51,25 @@ impl<'a> Reader<'a> {
             visit(*handle, self.index.space.distance(&self.query, vector));
         }
         rest.next().map(|(handle, _)| *handle)
+    }
+
+    /// Like [`Self::scan`], but it may leave out what the graph has had from its start.
+    #[doc(hidden)]
+    pub fn scan_unlinked(
+        &self,
+        from: Handle,
+        count: usize,
+        visit: &mut dyn FnMut(Handle, f64),
+    ) -> Option<Handle> {
+        let linked = self.linked.as_deref().filter(|linked| from < linked.gaps_end);
+        let Some(Linked { gaps, gaps_end, .. }) = linked else {
+            return self.scan(from, count, visit);
+        };
+        let mut rest = gaps[gaps.partition_point(|gap| *gap < from)..].iter();
+        for gap in rest.by_ref().take(count) {
+            self.distance(*gap).into_iter().for_each(|distance| visit(*gap, distance));
+        }
+        Some(*rest.next().unwrap_or(gaps_end))
     }
 
     /// The `count` nearest handles in the graph that `accepts`, the nearest first, from a beam of

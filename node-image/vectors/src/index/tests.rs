@@ -13,7 +13,8 @@ fn everything(index: &VectorIndex, query: &Vector) -> Vec<(Handle, f64)> {
     assert_eq!(reader.within(f64::MAX, 0.01, 1, usize::MAX, &mut |_| true).unwrap(), found);
     let mut from = Some(reader.unlinked_from());
     while let Some(handle) = from {
-        from = reader.scan(handle, 7, &mut |handle, distance| found.push((handle, distance)));
+        from =
+            reader.scan_unlinked(handle, 7, &mut |handle, distance| found.push((handle, distance)));
     }
     assert!(found.iter().all(|(handle, distance)| reader.distance(*handle) == Some(*distance)));
     found.sort_by_key(|(handle, _)| *handle);
@@ -108,4 +109,110 @@ fn a_graph_without_a_live_vector_goes_at_once_and_later_vectors_stay() {
     assert_eq!((0..10).take_while(|_| worker.step()).count(), 3);
     assert_eq!(index.shared.as_ref().unwrap().read().0.graph.len(), 1);
     assert_eq!(everything(&index, &vector), [(handle, 0.0)]);
+}
+
+/// An index with these vectors in its queue.
+fn queued(space: Space, vectors: &[Vector]) -> (VectorIndex, Worker) {
+    let mut index = VectorIndex::hnsw(space, 8, 40, 1);
+    vectors.iter().for_each(|vector| _ = index.add(vector.clone()));
+    let worker = index.worker().unwrap();
+    (index, worker)
+}
+
+fn saved(space: Space, vectors: &[Vector]) -> Vec<u8> {
+    let ((mut index, worker), mut bytes) = (queued(space, vectors), Vec::new());
+    while worker.step() {}
+    index.remove(Handle(0));
+    while worker.step() {}
+    worker.save(&mut bytes, false).unwrap();
+    bytes
+}
+
+#[track_caller]
+fn assert_all_are_seen(index: &VectorIndex) {
+    let seen = everything(index, &Random(0).vector(&index.space));
+    assert!(seen.iter().map(|(handle, _)| handle).eq(index.vectors.keys()));
+}
+
+/// Of 2,000.
+fn recall(index: &VectorIndex) -> usize {
+    let found = (0..200).map(|seed| {
+        let query = Random(seed + 100).vector(&index.space);
+        let (reader, mut all) = (index.reader(&query), Vec::new());
+        reader.scan(Handle(0), usize::MAX, &mut |_, distance| all.push(distance));
+        all.sort_by(f64::total_cmp);
+        let near = reader.nearest(10, 10, usize::MAX, &mut |_| true).unwrap();
+        near.iter().filter(|(_, distance)| *distance <= all[9]).count()
+    });
+    found.sum()
+}
+
+#[test]
+fn a_stale_cache_leaves_only_the_new_vectors_to_insert_and_keeps_the_recall() {
+    let (space, mut random) = (floats(8, Metric::L2), Random(1));
+    let mut vectors: Vec<_> = (0..4500).map(|_| random.vector(&space)).collect();
+    (2000..2020).for_each(|at| vectors[at] = vectors[1999].clone());
+    let bytes = saved(space, &vectors[..3001]);
+    for (gone, new) in [(0, 0), (300, 300), (1400, 0), (1400, 1400)] {
+        let mut now = vectors[1 + gone..3001 + new].to_vec();
+        now.sort_by_cached_key(|_| random.below(1 << 30));
+        let [(index, worker), (rebuilt, other)] = [(); 2].map(|()| queued(space, &now));
+        assert_eq!(worker.restore(&mut &*bytes).unwrap(), 3000 - gone);
+        assert_eq!(index.backlog(), new);
+        while (0..100).all(|_| worker.step()) {
+            assert_all_are_seen(&index);
+        }
+        assert_all_are_seen(&index);
+        while other.step() {}
+        let [restored, rebuilt] = [&index, &rebuilt].map(recall);
+        assert!(restored * 100 >= rebuilt * 97, "{gone} {new}: {restored} {rebuilt}");
+    }
+}
+
+/// An empty input that runs something when it is read.
+struct Meanwhile<F>(F);
+
+impl<F: FnMut()> std::io::Read for Meanwhile<F> {
+    fn read(&mut self, _: &mut [u8]) -> std::io::Result<usize> {
+        self.0();
+        Ok(0)
+    }
+}
+
+#[test]
+fn writes_during_a_restore_are_kept() {
+    use std::io::Read;
+    let (space, mut random) = (floats(8, Metric::L2), Random(1));
+    let vectors: Vec<_> = (0..120).map(|_| random.vector(&space)).collect();
+    let bytes = saved(space, &vectors[..100]);
+    for stride in [1, 3] {
+        let (mut index, worker) = queued(space, &vectors[..1]);
+        index.remove(Handle(0));
+        vectors.iter().for_each(|vector| _ = index.add(vector.clone()));
+        let write = Meanwhile(|| {
+            (1..=120).step_by(stride).for_each(|handle| index.remove(Handle(handle)));
+            (0..5).for_each(|_| _ = index.add(random.vector(&space)));
+        });
+        assert_eq!(worker.restore(&mut bytes[..99].chain(write).chain(&bytes[99..])).unwrap(), 99);
+        while worker.step() {
+            assert_all_are_seen(&index);
+        }
+        assert_eq!(worker.progress().linked, index.len());
+    }
+}
+
+#[test]
+fn a_damaged_cache_only_costs_a_rebuild() {
+    let (space, mut random) = (floats(8, Metric::L2), Random(1));
+    let vectors: Vec<_> = (0..30).map(|_| random.vector(&space)).collect();
+    let bytes = saved(space, &vectors);
+    for at in 0..bytes.len() {
+        let ((index, worker), mut damaged) = (queued(space, &vectors), bytes.clone());
+        damaged[at] ^= 1 << random.below(8);
+        assert!(
+            worker.restore(&mut &*damaged).is_err() && worker.restore(&mut &bytes[..at]).is_err()
+        );
+        while worker.step() {}
+        assert_all_are_seen(&index);
+    }
 }

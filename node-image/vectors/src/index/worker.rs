@@ -12,8 +12,13 @@
 //!
 //! Invariant: at most one change is being planned or is in `planned`.
 
+mod cache;
+
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Weak};
+
+pub use cache::GraphProgress;
 
 use super::Handle;
 use crate::graph::{Change, Graph, NodeId, mix};
@@ -50,6 +55,9 @@ pub(super) struct Linked {
     pub(super) graph: Graph,
     pub(super) unlinked_from: Handle,
     ids: BTreeMap<Handle, NodeId>,
+    /// Sorted. Any other live handle below `gaps_end` has been in the graph from its start.
+    pub(super) gaps: Vec<Handle>,
+    pub(super) gaps_end: Handle,
 }
 
 #[derive(Debug, Default)]
@@ -64,19 +72,29 @@ struct Queue {
     is_all_removed: bool,
     planned: Option<Planned>,
     /// For the worker to free, without a lock.
-    unused: Option<(Graph, BTreeMap<Handle, NodeId>, BTreeSet<Handle>)>,
+    unused: Option<Box<dyn Any + Send>>,
+    /// A vector has been on its way into the graph.
+    has_begun: bool,
+    /// Any of the insertions may be on its way.
+    is_restoring: bool,
+    /// A save has no memory for the pages that a step would copy.
+    is_frozen: bool,
+    unsaved: usize,
 }
 
 #[derive(Debug)]
 enum Planned {
     Change(Handle, Change),
     Clearing,
+    /// With the vectors of its gaps.
+    Restoring(Box<Linked>, BTreeMap<Handle, Vector>),
 }
 
 impl Shared {
     pub(super) fn new(space: Space, m: usize, ef_construction: usize, seed: u64) -> Self {
         let graph = Graph::new(space, m);
-        let linked = RwLock::new(Linked { graph, unlinked_from: Handle(0), ids: BTreeMap::new() });
+        let (unlinked_from, ids, gaps, gaps_end) = Default::default();
+        let linked = RwLock::new(Linked { graph, unlinked_from, ids, gaps, gaps_end });
         Self { linked, queue: Mutex::default(), turn: Mutex::new(()), ef_construction, seed }
     }
 
@@ -87,7 +105,7 @@ impl Shared {
     pub(super) fn queue_removal(&self, handle: Handle, is_last: bool) {
         let mut queue = self.queue();
         queue.is_all_removed |= is_last;
-        if queue.insertions.remove(&handle).is_none() {
+        if queue.insertions.remove(&handle).is_none() || queue.is_restoring {
             queue.removals.insert(handle);
         }
     }
@@ -106,9 +124,11 @@ impl Shared {
     }
 
     fn step(&self) -> bool {
-        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self.turn();
         let mut queue = self.queue();
-        if let Some(unused) = queue.unused.take() {
+        if queue.is_frozen {
+            return false;
+        } else if let Some(unused) = queue.unused.take() {
             drop(queue);
             drop(unused);
             return true;
@@ -124,7 +144,7 @@ impl Shared {
             let (handle, vector) = if let Some(handle) = removal {
                 (handle, None)
             } else if let Some((handle, vector)) = queue.insertions.pop_first() {
-                queue.is_inserting = true;
+                (queue.is_inserting, queue.has_begun) = (true, true);
                 (handle, Some(vector))
             } else {
                 return false;
@@ -157,20 +177,37 @@ impl Shared {
             && let Ok(mut linked) = self.linked.try_write()
             && let Some(planned) = queue.planned.take()
         {
-            let Planned::Change(handle, change) = planned else {
-                let (graph, ids) = (linked.graph.take(), std::mem::take(&mut linked.ids));
-                queue.unused = Some((graph, ids, std::mem::take(&mut queue.removals)));
-                return;
+            let (handle, change) = match planned {
+                Planned::Change(handle, change) => (handle, change),
+                Planned::Clearing => {
+                    let (graph, ids) = (linked.graph.take(), std::mem::take(&mut linked.ids));
+                    let removals = std::mem::take(&mut queue.removals);
+                    queue.unused = Some(Box::new((graph, ids, removals)));
+                    return;
+                }
+                Planned::Restoring(restored, gaps) => {
+                    *linked = *restored;
+                    return queue.on_restored(gaps, linked.gaps_end);
+                }
             };
+            queue.unsaved += 1;
             let id = linked.graph.commit(change);
             if std::mem::take(&mut queue.is_inserting) {
                 linked.ids.insert(handle, id);
                 linked.unlinked_from = Handle(handle.0 + 1);
+                if linked.gaps.last().is_some_and(|last| *last <= handle) {
+                    linked.unlinked_from = linked.unlinked_from.max(linked.gaps_end);
+                    (linked.gaps, linked.gaps_end) = Default::default();
+                }
             } else {
                 linked.ids.remove(&handle);
                 queue.removals.remove(&handle);
             }
         }
+    }
+
+    fn turn(&self) -> MutexGuard<'_, ()> {
+        self.turn.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn linked(&self) -> RwLockReadGuard<'_, Linked> {
