@@ -9,6 +9,8 @@ pub(super) struct Bounds {
     values: Vec<f32>,
     /// A bit for each 64 values that may not be 0.
     touched: u64,
+    /// At least the highest value.
+    highest: f32,
 }
 
 impl Bounds {
@@ -18,12 +20,13 @@ impl Bounds {
         &mut self.values
     }
 
-    pub(super) fn touch(&mut self, changed: &Bits) {
+    pub(super) fn touch(&mut self, changed: &Bits, highest: f32) {
+        self.highest = self.highest.max(highest);
         self.touched |= changed.used_words();
     }
 
     pub(super) fn raise(&mut self, of: &Bits, by: impl Fn(usize) -> f32) {
-        self.touch(of);
+        self.touch(of, f32::INFINITY);
         let values = self.values_mut();
         of.iter().for_each(|at| values.get_mut(at).into_iter().for_each(|it| *it += by(at)));
     }
@@ -34,6 +37,9 @@ impl Bounds {
 
     /// Visits those of a set that reach `least`.
     pub(super) fn each_from(&mut self, least: f32, of: &Bits, mut visit: impl FnMut(usize, f32)) {
+        if self.highest < least {
+            return;
+        }
         let groups = self.values_mut().as_chunks::<64>().0;
         for (at, group) in ones(of.used_words()).filter_map(|at| Some((at, groups.get(at)?))) {
             // Without an early exit, this is vectorised.
@@ -45,6 +51,7 @@ impl Bounds {
     }
 
     pub(super) fn clear(&mut self) {
+        self.highest = 0.0;
         let groups = self.values.as_chunks_mut::<64>().0;
         for at in ones(std::mem::take(&mut self.touched)) {
             groups.get_mut(at).into_iter().for_each(|group| group.fill(0.0));

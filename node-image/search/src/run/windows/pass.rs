@@ -5,6 +5,8 @@
 
 use std::ops::{Range, RangeBounds};
 
+use holdfast_vectors::internal::prefetch;
+
 use super::bits::Bits;
 use super::bounds::Bounds;
 use super::plan::{Leaf, Part};
@@ -148,11 +150,13 @@ impl<'a> Pass<'a> {
         let values = if leaf.weight > 0.0 { bounds.values_mut() } else { &mut [] };
         let (lengths, saturation) =
             (self.index.lengths().of_window(self.ids.start), self.saturation);
+        let mut highest = 0.0f32;
         leaf.next = self.select(leaf, within, &mut |block, ordinals| {
-            score::<TAKES_BEST>(own, saturation, block, ordinals, lengths, values, out);
+            let best = score::<TAKES_BEST>(own, saturation, block, ordinals, lengths, values, out);
+            highest = highest.max(best);
         });
-        bounds.touch(&out.sure);
-        bounds.touch(&out.unsure);
+        bounds.touch(&out.sure, highest);
+        bounds.touch(&out.unsure, highest);
         *self.bounds = bounds;
     }
 
@@ -182,7 +186,11 @@ impl<'a> Pass<'a> {
             return end;
         }
         let mut ordinals: [u8; BLOCK_LEN] = std::array::from_fn(|ordinal| ordinal as u8);
-        for (count, block) in postings.blocks_from(start).iter().enumerate() {
+        let blocks = postings.blocks_from(start);
+        for (count, block) in blocks.iter().enumerate() {
+            if let Some(ahead) = blocks.get(count + 2).filter(|_| block.last() < end) {
+                ahead.heads().as_flattened().iter().step_by(64).for_each(prefetch);
+            }
             let heads = block.heads();
             let first = if count == 0 { count_below(heads, start) } else { 0 };
             let stop = if block.last() < end { heads.len() } else { count_below(heads, end) };
@@ -260,7 +268,7 @@ impl<'a> Pass<'a> {
     }
 }
 
-/// Most of a query's time is spent here.
+/// Most of a query's time is spent here. Returns the highest bound that it has set.
 #[inline(never)]
 fn score<const TAKES_BEST: bool>(
     Leaf { weight, inside, outside, .. }: Leaf,
@@ -270,10 +278,10 @@ fn score<const TAKES_BEST: bool>(
     lengths: &[u16],
     bounds: &mut [f32],
     out: &mut Matches,
-) {
-    let heads = block.heads();
+) -> f32 {
+    let (heads, mut highest) = (block.heads(), 0.0);
     for ordinal in ordinals {
-        let Some(posting) = heads.get(usize::from(*ordinal)).map(Posting::from) else { return };
+        let Some(posting) = heads.get(usize::from(*ordinal)).map(Posting::from) else { break };
         let at = offset(posting.id);
         if posting.fields() & !outside != 0 {
             out.sure.insert(at);
@@ -285,8 +293,10 @@ fn score<const TAKES_BEST: bool>(
         if let Some(bound) = bounds.get_mut(at) {
             let score = weight * saturation.of(posting.frequency_max(), length(lengths, at));
             *bound = if TAKES_BEST { bound.max(score) } else { *bound + score };
+            highest = if *bound > highest { *bound } else { highest };
         }
     }
+    highest
 }
 
 #[inline]
