@@ -19,15 +19,16 @@ mod reducers;
 mod steps;
 mod sum;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use holdfast_types::Error;
 
 use crate::command::Joining;
 use crate::command::arguments::{Reader, over_limit};
-use crate::command::columns::{COLUMNS_MAX, Columns, Origin};
+use crate::command::columns::{COLUMNS_MAX, Columns, DIGITS, Origin};
 use crate::expression::Expression;
-use crate::rows::{Name, Ranking, Rows};
+use crate::rows::{Name, Ranking, Row, Rows, Value, compare_numbers, format_number};
 use crate::schema::{Field, FieldKind, Schema, shown};
 use fold::End;
 pub(crate) use fold::{Fold, Folded, Folding, UNFOLDABLE};
@@ -49,6 +50,8 @@ pub(crate) struct Pipeline {
     has_load: bool,
     /// The shards fill in the columns.
     is_split: bool,
+    /// The columns that leave the pipeline as a document has them.
+    stored: BTreeSet<Name>,
 }
 
 /// What the shards do of a pipeline.
@@ -166,6 +169,17 @@ impl Pipeline {
                 Operation::Filter(_) | Operation::Window(_) => {}
             }
         }
+        let is_kept = |name: &Name| {
+            self.steps.iter().all(|step| match step {
+                Operation::Apply(_, computed) => computed != name,
+                Operation::Group(grouping) => grouping.keys.contains(name),
+                _ => true,
+            })
+        };
+        let loads = self.columns.loads().into_iter();
+        let loads =
+            loads.filter(|it| it.source.starts_with('$') || schema.field(&*it.source).is_some());
+        self.stored = loads.map(|load| load.name).filter(is_kept).collect();
         Ok(())
     }
 
@@ -249,8 +263,26 @@ impl Pipeline {
             step.run(&mut rows, joining)?;
             joining.spend(0)?;
         }
+        rows.rows.iter_mut().for_each(|row| self.keep_digits(row));
         joining.spend_on_names(&rows.rows)?;
         Ok(rows)
+    }
+
+    /// A reply rounds numbers to 12 digits, which is meant only for computed ones.
+    fn keep_digits(&self, row: &mut Row) {
+        let texts: Vec<_> = row.fields.extract_if(.., |it| it.0.starts_with(DIGITS)).collect();
+        for (name, value) in row.fields.iter_mut().filter(|it| self.stored.contains(&it.0)) {
+            let Value::Number(number) = *value else { continue };
+            if let Some((_, text)) = texts.iter().find(|it| it.0.strip_prefix(DIGITS) == Some(name))
+            {
+                *value = text.clone();
+            } else if format_number(number)
+                .parse()
+                .is_ok_and(|it| compare_numbers(it, number).is_ne())
+            {
+                *value = Value::text(format!("{number:?}"));
+            }
+        }
     }
 
     fn read_load(&mut self, args: &mut Reader<'_>) -> Result<(), Error> {

@@ -15,6 +15,9 @@ pub(crate) const COLUMNS_MAX: usize = 1024;
 /// The name of a document's payload in its row. It is never shown as a field.
 pub(super) const PAYLOAD: &str = "\0payload";
 
+/// Precedes the name of a column, for the text of a number that a double cannot hold. Never shown.
+pub(crate) const DIGITS: &str = "\0digits ";
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Origin {
     Key,
@@ -68,7 +71,7 @@ impl Columns {
     }
 
     /// What the shards must send.
-    pub(super) fn loads(&self) -> Vec<Load> {
+    pub(crate) fn loads(&self) -> Vec<Load> {
         let loads = self.columns.iter().filter_map(|(name, origin)| {
             let (source, is_typed) = match origin {
                 Origin::Stored(source) | Origin::Normalized(source) => (source, false),
@@ -107,7 +110,7 @@ impl Columns {
             }
             row.fields.push((name.clone(), value));
         }
-        row.fields.extend(sent.into_iter().filter(|_| self.has_all));
+        row.fields.extend(sent.into_iter().filter(|it| self.has_all || it.0.starts_with(DIGITS)));
         holdfast_types::heap::shrink(&mut row.fields);
         built_bytes
     }

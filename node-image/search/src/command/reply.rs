@@ -2,7 +2,7 @@
 
 use holdfast_wire::resp::{Protocol, ReplyBuf, format_double};
 
-use super::columns::PAYLOAD;
+use super::columns::{DIGITS, PAYLOAD};
 use crate::rows::{Name, Row, Value, format_number};
 
 /// A small reply, or a part of one. RESP2 has arrays in place of sets and maps.
@@ -192,7 +192,7 @@ fn write_part(out: &mut ReplyBuf, row: &Row, part: Part) {
 }
 
 fn write_fields(out: &mut ReplyBuf, fields: &[(Name, Value)]) {
-    let shown = fields.iter().filter(|(name, _)| **name != *PAYLOAD);
+    let shown = fields.iter().filter(|(name, _)| **name != *PAYLOAD && !name.starts_with(DIGITS));
     out.map(shown.clone().count());
     for (name, value) in shown {
         out.bulk_str(name);

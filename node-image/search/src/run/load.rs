@@ -1,11 +1,14 @@
 //! Reads the fields and the sort key of a row from the store.
 
+use std::ops::Range;
+
 use holdfast_types::Error;
 use holdfast_types::json_path::Node;
 
 use super::Work;
 use super::markup::Marker;
 use super::matcher::Probe;
+use crate::command::columns::DIGITS;
 use crate::index::{Document, Record, Source};
 use crate::query::Query;
 use crate::rows::{Name, Ranking, Row, Value, format_number};
@@ -28,6 +31,9 @@ pub(super) const ROW_TOO_LARGE: Error = Error::new(
     "SEARCH_LIMIT_OVER A row exceeds twice the size of its document plus 16 MiB. Return each \
      field once, or use shorter TAGS",
 );
+
+/// A double lacks some of their digits.
+const LONG_INTEGERS: Range<f64> = (1u64 << f64::MANTISSA_DIGITS) as f64..f64::INFINITY;
 
 #[derive(Debug)]
 pub(super) struct Loader {
@@ -165,6 +171,14 @@ impl Loader {
                         .map_or(Ok(None), |it| read(it, origin, load, selection, schema, room))?,
                 };
                 let Some(value) = value else { continue };
+                if matches!(value, Value::Number(it) if LONG_INTEGERS.contains(&it.abs()))
+                    && let Some(record) = record.filter(|_| !matches!(origin, Origin::Distance(_)))
+                    && let untyped = (Load { is_typed: false, ..load.clone() })
+                    && let Some(text) = read(record, origin, &untyped, selection, schema, room)?
+                {
+                    room = room.checked_sub(text.bytes()).ok_or(ROW_TOO_LARGE)?;
+                    fields.push((format!("{DIGITS}{}", load.name).into(), text));
+                }
                 room = room.checked_sub(value.bytes()).ok_or(ROW_TOO_LARGE)?;
                 match fields.iter_mut().take(whole).find(|(name, _)| *name == load.name) {
                     Some((_, former)) => *former = value,

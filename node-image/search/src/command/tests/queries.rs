@@ -295,3 +295,21 @@ fn a_late_join_fails_only_if_it_is_long() {
     server.tick_ms = 15.0;
     server.check("FT.AGGREGATE i * TIMEOUT 4 => -SEARCH_TIMEOUT Timeout limit was reached");
 }
+
+#[test]
+fn a_loaded_number_keeps_its_digits() {
+    Server::new().check(
+        r#"
+            FT.CREATE i SCHEMA n NUMERIC id NUMERIC => OK
+            HSET a n 1700000000.123456 id 9007199254740993 => OK
+            FT.AGGREGATE i * LOAD 2 n id => [1 [n 1700000000.123456 id 9007199254740993]]
+            FT.AGGREGATE i * LOAD 1 n FILTER @n>1 SORTBY 1 @n => [1 [n 1700000000.123456]]
+            FT.AGGREGATE i * FILTER @id>1 SORTBY 1 @id => [1 [id 9007199254740993]]
+            FT.AGGREGATE i * GROUPBY 1 @n => [1 [n 1700000000.123456]]
+            FT.AGGREGATE i * LOAD 1 n APPLY @n+1 AS n => [1 [n 1700000001.12]]
+            FT.CREATE j ON JSON SCHEMA $.n AS n NUMERIC => OK
+            JSON.SET b $ '{"n":0.1234567890123456,"id":9007199254740993}' => OK
+            FT.AGGREGATE j * LOAD 2 n $.id => [1 [n 0.1234567890123456 $.id 9007199254740993]]
+        "#,
+    );
+}
