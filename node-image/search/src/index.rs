@@ -21,6 +21,7 @@
 //! - Each change of an existing document's terms or entries appends its id to `rewrites`. So does
 //!   a document that enters with an id below `id_end`.
 
+mod append;
 pub(crate) mod block;
 mod column;
 mod dictionary;
@@ -32,6 +33,9 @@ mod occurrences;
 mod postings;
 mod record;
 mod slab;
+mod statistics;
+mod term_cache;
+mod terms;
 mod text_postings;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -43,11 +47,11 @@ use holdfast_vectors::Worker;
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet, key_slot};
 use roaring::RoaringBitmap;
 
-use crate::rows::{Row, Value};
 use crate::schema::{Schema, shown};
+pub use append::Append;
 pub(crate) use column::{Column, Vectors, sortable_bits};
 pub(crate) use dictionary::{Dictionary, IdList};
-pub(crate) use document::{Document, Terms};
+pub(crate) use document::Document;
 pub use growth::Contents;
 pub(crate) use growth::{Fits, Room, is_large};
 use keys::Keys;
@@ -56,6 +60,9 @@ pub(crate) use occurrences::Occurrences;
 use record::Extract;
 pub(crate) use record::Record;
 use slab::Slab;
+use term_cache::TermCache;
+pub(crate) use terms::Terms;
+use terms::TextWriter;
 pub(crate) use text_postings::TextPostings;
 
 /// How many rewrites a run may miss between two steps, before it must look at every document.
@@ -66,6 +73,9 @@ const DUE_PER_STEP: usize = 16;
 
 /// The same for [`Index::retry`].
 const RETRIES_PER_STEP: usize = 256;
+
+/// In a usual text.
+const BYTES_PER_TERM: usize = 8;
 
 /// Identifies a document in its index. The id of a removed one is used again.
 pub(crate) type Id = u32;
@@ -87,6 +97,7 @@ pub(crate) struct Index {
     documents: Slab<Document>,
     ids: Keys,
     terms: Dictionary<TextPostings>,
+    term_cache: TermCache,
     lengths: Lengths,
     /// One for each field.
     columns: Vec<Column>,
@@ -94,8 +105,9 @@ pub(crate) struct Index {
     due: BTreeSet<(i64, Id)>,
     /// The keys for which there was no memory, each with a part of what it needed.
     refused: BTreeMap<Box<[u8]>, usize>,
-    slot_lens: BTreeMap<Slot, u32>,
-    /// The keys of `slot_lens`.
+    /// See [`Index::size`].
+    slot_sizes: BTreeMap<Slot, (u64, u64)>,
+    /// The keys of `slot_sizes`.
     slots: SlotSet,
     id_end: Id,
     next_serial: u64,
@@ -140,10 +152,11 @@ impl Index {
             documents: Slab::default(),
             ids: Keys::default(),
             terms: Dictionary::default(),
+            term_cache: TermCache::default(),
             lengths: Lengths::default(),
             due: BTreeSet::new(),
             refused: BTreeMap::new(),
-            slot_lens: BTreeMap::new(),
+            slot_sizes: BTreeMap::new(),
             slots: SlotSet::new(),
             id_end: 0,
             next_serial: 0,
@@ -271,6 +284,7 @@ impl Index {
         heap::array::<Column>(self.columns.capacity())
             + self.columns.iter().map(Column::heap_bytes).sum::<usize>()
             + self.terms.heap_bytes()
+            + self.term_cache.heap_bytes()
             + self.table_bytes()
             + self.ids.heap_bytes()
     }
@@ -318,11 +332,6 @@ impl Index {
         self.columns.get(field)
     }
 
-    /// The average of [`Document::length`].
-    pub(crate) fn average_length(&self) -> f64 {
-        self.totals.length as f64 / self.len().max(1) as f64
-    }
-
     /// Above the serial of every document so far.
     pub(crate) fn next_serial(&self) -> u64 {
         self.next_serial
@@ -338,35 +347,6 @@ impl Index {
         Some(self.rewrites.range(self.rewrites.len().checked_sub(missed)?..).copied())
     }
 
-    /// The numbers of FT.INFO. Each is a sum over shards. Only `num_docs` depends on the slots.
-    pub(crate) fn statistics(&self, slots: &SlotSet) -> Row {
-        let documents = self.slot_lens.iter().filter(|(slot, _)| slots.contains(**slot));
-        let mb = |bytes: usize| bytes as f64 / f64::from(1 << 20);
-        let columns: usize = self.columns.iter().map(Column::heap_bytes).sum();
-        let vectors: usize = self.vectors().map(Vectors::heap_bytes).sum();
-        let numbers = [
-            ("num_docs", documents.map(|(_, len)| f64::from(*len)).sum::<f64>() + 0.0),
-            ("max_doc_id", self.next_serial as f64),
-            ("num_terms", self.terms.len() as f64),
-            ("num_records", self.totals.records as f64),
-            ("num_offsets", self.totals.occurrences as f64),
-            ("offset_vectors_sz_mb", mb(self.totals.occurrence_bytes)),
-            ("inverted_sz_mb", mb(self.terms.heap_bytes() + columns - vectors)),
-            ("vector_index_sz_mb", mb(vectors)),
-            ("doc_table_size_mb", mb(self.table_bytes())),
-            ("key_table_size_mb", mb(self.ids.heap_bytes())),
-            ("total_index_memory_sz_mb", mb(self.heap_bytes())),
-            ("hash_indexing_failures", self.failures as f64),
-            ("indexing failures", self.failures as f64),
-        ];
-        let numbers = numbers.map(|(name, number)| (name.into(), Value::Number(number)));
-        let texts = self.last_failure.iter().flat_map(|(reason, key)| {
-            [("last indexing error", reason), ("last indexing error key", key)]
-        });
-        let texts = texts.map(|(name, text)| (name.into(), Value::text(text)));
-        Row { fields: numbers.into_iter().chain(texts).collect(), ..Row::default() }
-    }
-
     fn vectors(&self) -> impl Iterator<Item = &Vectors> {
         self.columns.iter().filter_map(Column::vectors)
     }
@@ -377,7 +357,7 @@ impl Index {
             + self.lengths.heap_bytes()
             + usize::from(SLOTS) / 8
             + heap::tree::<(i64, Id), ()>(self.due.len())
-            + heap::tree::<Slot, u32>(self.slot_lens.len())
+            + heap::tree::<Slot, (u64, u64)>(self.slot_sizes.len())
             + heap::array::<Id>(self.rewrites.capacity())
     }
 
@@ -438,16 +418,23 @@ impl Index {
             self.totals.count(&document, usize::wrapping_sub);
         }
         if self.ids.last().is_none() {
-            (self.rewrites, self.lengths) = Default::default();
+            (self.rewrites, self.lengths, self.term_cache) = Default::default();
         }
     }
 
     fn update(&mut self, id: Id, extract: Extract<'_>, due_ms: Option<i64>) {
         let Some(document) = self.documents.get_mut(id) else { return };
-        let was_dormant = document.is_dormant;
+        let (was_dormant, former_length) = (document.is_dormant, document.length());
+        let added = extract.text_bytes() / BYTES_PER_TERM;
+        self.term_cache.fit(self.totals.occurrences.max(added), self.terms.len().max(added));
         self.totals.count(document, usize::wrapping_sub);
-        let is_changed =
-            document.update(id, extract, &self.schema, &mut self.terms, &mut self.columns);
+        let (dictionary, cache) = (&mut self.terms, &mut self.term_cache);
+        let mut text = TextWriter { id, schema: &self.schema, dictionary, cache };
+        let is_changed = if extract.is_appended {
+            document.append(extract, &mut text, &mut self.columns)
+        } else {
+            document.update(extract, &mut text, &mut self.columns)
+        };
         self.totals.count(document, usize::wrapping_add);
         self.lengths.set(id, document.length());
         if document.due_ms != due_ms {
@@ -457,24 +444,25 @@ impl Index {
             self.due.extend(due_ms.map(|due_ms| (due_ms, id)));
             document.due_ms = due_ms;
         }
+        if (was_dormant, former_length) != (document.is_dormant, document.length()) {
+            let (count, length) = self.slot_sizes.entry(document.slot).or_default();
+            *count = *count + u64::from(was_dormant) - u64::from(document.is_dormant);
+            *length = *length + u64::from(document.length()) - u64::from(former_length);
+            if *count == 0 {
+                self.slot_sizes.remove(&document.slot);
+                self.slots.remove(document.slot);
+            }
+        }
         match (was_dormant, document.is_dormant) {
             (true, false) => {
                 document.serial = self.next_serial;
                 self.next_serial += 1;
-                *self.slot_lens.entry(document.slot).or_default() += 1;
                 self.slots.insert(document.slot);
                 if id < self.id_end {
                     self.note_rewrite(id);
                 }
                 self.id_end = self.id_end.max(id + 1);
             }
-            (false, true) => match self.slot_lens.get_mut(&document.slot) {
-                Some(len @ 2..) => *len -= 1,
-                _ => {
-                    self.slot_lens.remove(&document.slot);
-                    self.slots.remove(document.slot);
-                }
-            },
             (false, false) if is_changed => self.note_rewrite(id),
             _ => {}
         }

@@ -12,6 +12,7 @@
 //! hidden.
 
 mod backfill;
+mod changes;
 mod prefixes;
 #[cfg(test)]
 mod tests;
@@ -19,15 +20,14 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use holdfast_store::store::{Change, Store};
+use holdfast_store::store::Store;
 use holdfast_vectors::Worker;
 use holdfast_wire::internal::VECTOR_BACKLOG_MAX;
-use holdfast_wire::slot::key_slot;
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::catalog::{Arguments, Catalog, Key, Kind};
-use crate::index::{Contents, Fits, Index, Room, Source, is_large};
-use crate::schema::Schema;
+use crate::index::{Contents, Fits, Index, Room, Source};
+use crate::schema::{FieldKind, Schema};
 use backfill::Backfill;
 use prefixes::Prefixes;
 
@@ -43,7 +43,7 @@ pub struct Indexes {
     /// Those that have not ended, by a number that is not used again.
     backfills: BTreeMap<u64, Backfill>,
     backfill_count: u64,
-    /// Counts the indexes that were started, altered or dropped.
+    /// Counts the indexes that were started, completed, altered or dropped.
     generation: u64,
     dropped: Vec<Index>,
     totals: Totals,
@@ -78,6 +78,17 @@ pub struct Summary {
     pub vector_backlog: usize,
     /// The part of that which a backfill, a replication stream or a slot import has left.
     pub inherited_backlog: usize,
+}
+
+/// The graph of a vector field.
+#[derive(Debug)]
+pub struct IndexGraph {
+    /// The same after a restart, and for no other field or options.
+    pub id: u64,
+    /// Builds, saves and restores it.
+    pub worker: Worker,
+    /// Its index has no backfill.
+    pub has_all_vectors: bool,
 }
 
 pub(crate) struct Built {
@@ -127,13 +138,13 @@ impl Built {
             && self.index.keys().last().is_some()
     }
 
+    fn is_whole(&self, backfills: &BTreeMap<u64, Backfill>) -> bool {
+        self.backfill.is_none_or(|number| !backfills.contains_key(&number))
+    }
+
     fn is_crowded(&self) -> bool {
         self.index.backlog() > self.inherited_backlog + VECTOR_BACKLOG_MAX
     }
-}
-
-fn is_arriving(store: &Store, db: usize, key: &[u8]) -> bool {
-    store.hidden_slots().contains(key_slot(key)) && store.entry_bytes(db, key).is_some_and(is_large)
 }
 
 impl Indexes {
@@ -184,34 +195,6 @@ impl Indexes {
     #[inline]
     pub fn heap_bytes(&self) -> usize {
         self.totals.heap_bytes
-    }
-
-    /// Applies the changes of the catalog and of the keys. The feed is on while an index exists.
-    pub fn follow(&mut self, store: &mut Store, now_ms: i64) {
-        let (mut replaced, mut keys) = (BTreeSet::new(), Vec::new());
-        for change in store.take_changes() {
-            match change {
-                Change::Key(db, key) if is_arriving(store, db, &key) => {
-                    let former = self.arriving.replace((db, key));
-                    keys.extend(former.filter(|it| Some(it) != self.arriving.as_ref()));
-                }
-                Change::Key(db, key) => keys.push((db, key)),
-                Change::Swapped(left, right) => replaced.extend([left, right]),
-                Change::Flushed(db, _) => _ = replaced.insert(db),
-                Change::Visibility(_) => self.note_moved_keys(),
-                _ => replaced.extend(self.built.iter().map(|built| built.name.db)),
-            }
-        }
-        keys.extend(self.arriving.take_if(|(db, key)| !is_arriving(store, *db, key)));
-        if !replaced.is_empty() || self.followed != self.catalog.digest() {
-            self.rebuild(store, &replaced);
-        }
-        for (db, key) in keys {
-            for at in self.prefixes.covering(db, &key) {
-                let Some(built) = self.built.get_mut(at) else { continue };
-                self.totals.edit(at, built, |it| it.refresh(&Source { store, db, now_ms }, &key));
-            }
-        }
     }
 
     /// Keys arrive that may be older than the indexes.
@@ -268,6 +251,12 @@ impl Indexes {
         self.backlogged().any(|built| built.index.backlog() > 0)
     }
 
+    /// The same for the indexes without a backfill.
+    #[doc(hidden)]
+    pub fn has_urgent_backlog(&self) -> bool {
+        self.backlogged().any(|it| it.is_whole(&self.backfills) && it.index.backlog() > 0)
+    }
+
     /// Stops or continues the backfills. A query that needs a stopped one fails.
     pub fn set_lacks_memory(&mut self, lacks_memory: bool) {
         self.lacks_memory = lacks_memory;
@@ -295,6 +284,8 @@ impl Indexes {
     pub fn review_backlog(&mut self, is_inherited: bool) -> bool {
         self.totals.backlogged.retain(|at| {
             let Some(built) = self.built.get_mut(*at) else { return false };
+            // A new graph waits for the backfill.
+            let is_inherited = is_inherited || !built.is_whole(&self.backfills);
             let bound = if is_inherited { usize::MAX } else { built.inherited_backlog };
             let backlog = built.index.backlog();
             built.inherited_backlog = backlog.min(bound);
@@ -316,6 +307,23 @@ impl Indexes {
     /// What another thread must call, to build the graphs.
     pub fn workers(&self) -> Vec<Worker> {
         self.built.iter().flat_map(|built| built.index.workers()).collect()
+    }
+
+    /// Like [`Indexes::workers`].
+    #[doc(hidden)]
+    pub fn graphs(&self) -> Vec<IndexGraph> {
+        let mut graphs = Vec::new();
+        for built @ Built { name, index, .. } in &self.built {
+            graphs.extend(index.schema().fields.iter().enumerate().filter_map(|(at, field)| {
+                let FieldKind::Vector(it) = &field.kind else { return None };
+                let worker = index.column(at)?.vectors()?.index.worker()?;
+                let texts = [&field.name, it.algorithm.name(), it.element, it.metric].join(" ");
+                let options = format!("{} {texts} {} {}", name.db, it.degree, it.ef_construction);
+                let id = xxh3_64_with_seed(options.as_bytes(), xxh3_64(&name.name));
+                Some(IndexGraph { id, worker, has_all_vectors: built.is_whole(&self.backfills) })
+            }));
+        }
+        graphs
     }
 
     /// The indexes that are no longer used. Dropping a large one takes long.
@@ -368,7 +376,7 @@ impl Indexes {
             self.backfill_some(number, source);
         }
         let Some(built) = self.built.get_mut(at) else { return true };
-        built.backfill.is_none_or(|number| !self.backfills.contains_key(&number))
+        built.is_whole(&self.backfills)
             && self.totals.edit(at, built, |index| index.refresh_due(source))
     }
 

@@ -45,5 +45,6 @@ pub use indexes::{Indexes, Summary};
 pub mod internal {
     pub use crate::catalog::{Exchanged, Section};
     pub use crate::cluster::serve_cursor;
-    pub use crate::index::Contents;
+    pub use crate::index::{Append, Contents};
+    pub use crate::indexes::IndexGraph;
 }

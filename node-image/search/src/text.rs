@@ -2,6 +2,7 @@
 
 mod pattern;
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use holdfast_types::Error;
@@ -9,13 +10,6 @@ use rust_stemmers::{Algorithm, Stemmer};
 
 use crate::schema::shown;
 pub(crate) use pattern::{Pattern, is_within_distance};
-
-/// Sorted.
-const DEFAULT_STOP_WORDS: [&str; 33] = [
-    "a", "an", "and", "are", "as", "at", "be", "but", "by", "for", "if", "in", "into", "is", "it",
-    "no", "not", "of", "on", "or", "such", "that", "the", "their", "then", "there", "these",
-    "they", "this", "to", "was", "will", "with",
-];
 
 /// The first is the default.
 const LANGUAGES: [(&str, Algorithm); 18] = [
@@ -60,6 +54,10 @@ impl Language {
         LANGUAGES.get(self.0).map_or("", |(name, _)| name)
     }
 
+    pub(crate) fn number(self) -> u64 {
+        self.0 as u64
+    }
+
     /// The stem of a folded term, unless that is the term itself.
     pub(crate) fn stem(self, term: &str) -> Option<String> {
         let (_, algorithm) = LANGUAGES.get(self.0).filter(|_| term.len() <= STEMMED_BYTES_MAX)?;
@@ -73,8 +71,15 @@ impl Language {
     }
 }
 
+#[rustfmt::skip]
 pub(crate) fn is_stopped_by_default(term: &str) -> bool {
-    term.len() <= 5 && DEFAULT_STOP_WORDS.binary_search(&term).is_ok()
+    matches!(
+        term,
+        "a" | "an" | "and" | "are" | "as" | "at" | "be" | "but" | "by" | "for" | "if" | "in"
+            | "into" | "is" | "it" | "no" | "not" | "of" | "on" | "or" | "such" | "that" | "the"
+            | "their" | "then" | "there" | "these" | "they" | "this" | "to" | "was" | "will"
+            | "with"
+    )
 }
 
 /// Whether a byte ends a token, unless it follows a backslash.
@@ -83,7 +88,7 @@ pub(crate) fn is_separator(byte: u8) -> bool {
 }
 
 /// Each token's bytes in the text, and its folded term.
-pub(crate) fn tokens(text: &[u8]) -> impl Iterator<Item = (Range<usize>, String)> {
+pub(crate) fn tokens(text: &[u8]) -> impl Iterator<Item = (Range<usize>, Cow<'_, str>)> {
     let mut end = 0;
     let ranges = std::iter::from_fn(move || {
         let start = end + text.get(end..)?.iter().position(|byte| !is_separator(*byte))?;
@@ -93,10 +98,14 @@ pub(crate) fn tokens(text: &[u8]) -> impl Iterator<Item = (Range<usize>, String)
         }
         Some(start..end)
     });
-    ranges.filter_map(|range| {
+    let valid = str::from_utf8(text).unwrap_or_default();
+    ranges.filter_map(move |range| {
         let term = match text.get(range.clone())? {
-            token if token.contains(&b'\\') => fold(&unescape(token, |_| true)),
-            token => fold(token),
+            token if token.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9')) => {
+                valid.get(range.clone()).map_or_else(|| fold(token).into(), Cow::Borrowed)
+            }
+            token if token.contains(&b'\\') => fold(&unescape(token, |_| true)).into(),
+            token => fold(token).into(),
         };
         (!term.is_empty()).then_some((range, term))
     })
@@ -145,7 +154,6 @@ mod tests {
         let text = "a_B c-d e\\-f g\nh 3.14 r\\ s t\\\\u v\\w ÄÖß ΣΑΣ σας \\";
         let terms: Vec<_> = tokens(text.as_bytes()).map(|(_, term)| term).collect();
         assert_eq!(terms.join("|"), "a_b|c|d|e-f|g|h|3|14|r s|t\\u|vw|äöß|σασ|σασ");
-        assert!(DEFAULT_STOP_WORDS.is_sorted());
     }
 
     #[test]

@@ -10,6 +10,7 @@
 //! a write finds its place by binary search, and a query decodes nothing but positions.
 
 use holdfast_store::heap;
+use holdfast_vectors::internal::prefetch;
 
 use super::Id;
 use crate::query::Scope;
@@ -98,6 +99,7 @@ impl Posting {
 
 impl NewPosting {
     /// The positions must ascend.
+    #[inline]
     pub(super) fn new(
         id: Id,
         frequency: u32,
@@ -165,6 +167,19 @@ impl Block {
     pub(super) fn moved_bytes(&self) -> usize {
         let needed = usize::from(self.used) + HEAD_BYTES + 3;
         if needed > self.bytes.len() { heap::block(needed) } else { 0 }
+    }
+
+    /// An empty one with the least memory of a full one.
+    pub(super) fn roomy() -> Self {
+        Self { bytes: vec![0; heap::block(BLOCK_LEN * HEAD_BYTES)].into(), ..Self::default() }
+    }
+
+    /// Starts to load what a posting at its end moves.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        let end = usize::from(self.used) + HEAD_BYTES + 1;
+        let moved = self.bytes.get(self.len() * HEAD_BYTES..end).unwrap_or(&self.bytes);
+        moved.iter().step_by(64).chain(moved.last()).for_each(prefetch);
     }
 
     /// It must be neither full nor have the id.

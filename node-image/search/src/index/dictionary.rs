@@ -14,9 +14,10 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use holdfast_store::heap;
+use holdfast_vectors::internal::prefetch;
 
-use super::Id;
 use super::slab::Slab;
+use super::{Id, TextPostings};
 
 /// The documents of a term or a tag.
 pub(crate) trait IdList: Default {
@@ -100,5 +101,18 @@ impl<P: IdList> Dictionary<P> {
 
     pub(super) fn heap_bytes(&self) -> usize {
         self.term_bytes + self.terms.heap_bytes() + heap::tree::<Arc<[u8]>, u32>(self.ids.len())
+    }
+}
+
+impl Dictionary<TextPostings> {
+    /// Starts to load what a new document changes. Each pass follows one more pointer of each term.
+    pub(super) fn prefetch(&self, terms: &[u32]) {
+        terms.iter().for_each(|term| self.terms.prefetch(*term));
+        for depth in 0..3 {
+            for (text, postings) in terms.iter().filter_map(|term| self.terms.get(*term)) {
+                prefetch(&**text);
+                postings.prefetch(depth);
+            }
+        }
     }
 }

@@ -88,12 +88,19 @@ impl Room {
         extract: &Extract<'_>,
         old: Option<&Document>,
     ) -> Refused {
-        let bytes = extract.texts.iter().map(|(_, text)| text.len()).sum();
+        let bytes = extract.text_bytes();
         let granted = old.map_or(0, |old| REWRITE_BYTES + OCCURRENCE_BYTES * old.occurrences());
         self.check(index, bytes, granted, |count| {
             let mut texts = extract.texts.iter();
             texts.try_for_each(|(at, text)| count.text(*at, index.schema.fields.get(*at)?, text))
         })
+    }
+
+    /// Whether values of so many bytes surely fit, beside a copy of the document that gets them.
+    pub(super) fn allows_append(&self, bytes: usize, document: &Document) -> bool {
+        let bound = bytes.saturating_mul(BYTES_PER_BYTE_MAX) + document.heap_bytes();
+        self.unchecked.load(Ordering::Relaxed) + bound < STEP_BYTES
+            || (self.fits)(bound).then(|| self.unchecked.store(0, Ordering::Relaxed)).is_some()
     }
 
     fn check(

@@ -12,6 +12,12 @@ pub(super) const RECORD_BYTES_MAX: usize = 8;
 /// A longer list is not copied to a block of its exact size. Its unused pages are not resident.
 const COPIED_BYTES_MAX: usize = 2 << 20;
 
+/// Saves a usual list from growing in steps.
+const FIRST_BYTES: usize = 1024;
+
+/// The end of a longer run is found by binary search.
+const FEW_RECORDS: usize = 16;
+
 /// A list, or a part of one.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Occurrences<'a> {
@@ -25,6 +31,7 @@ impl Builder {
     pub(super) fn reusing(former: Box<[u8]>) -> Self {
         let mut bytes = former.into_vec();
         bytes.clear();
+        bytes.reserve(FIRST_BYTES);
         Self(bytes)
     }
 
@@ -33,29 +40,41 @@ impl Builder {
     }
 
     /// Returns the list and the size of its records.
-    pub(super) fn finish(mut self, position_max: u32) -> (Box<[u8]>, u8) {
-        let records = self.0.as_chunks_mut::<RECORD_BYTES_MAX>().0;
-        records.sort_unstable_by_key(|record| u64::from_le_bytes(*record).rotate_left(32));
-        let (len, mut size) = (records.len(), RECORD_BYTES_MAX);
+    pub(super) fn finish(self, position_max: u32) -> (Box<[u8]>, u8) {
+        let mut size = RECORD_BYTES_MAX;
         if self.0.len() <= COPIED_BYTES_MAX {
             size -= (position_max | 1).leading_zeros() as usize / 8;
+        }
+        (self.into_records(size), size as u8)
+    }
+
+    pub(super) fn into_records(mut self, size: usize) -> Box<[u8]> {
+        let records = self.0.as_chunks_mut::<RECORD_BYTES_MAX>().0;
+        records.sort_unstable_by_key(|record| u64::from_le_bytes(*record).rotate_left(32));
+        let len = records.len();
+        if size < RECORD_BYTES_MAX || self.0.len() <= COPIED_BYTES_MAX {
             for at in 0..len {
                 self.0.copy_within(at * RECORD_BYTES_MAX..(at + 1) * RECORD_BYTES_MAX, at * size);
             }
             self.0.truncate(len * size);
             heap::shrink(&mut self.0);
         }
-        (self.0.into(), size as u8)
+        self.0.into()
     }
 }
 
 impl Occurrences<'_> {
     pub(crate) fn len(self) -> usize {
-        self.bytes.len() / self.record_bytes
+        // Most terms occur once, and a division is slow.
+        if self.bytes.len() < 2 * self.record_bytes {
+            self.bytes.len().min(1)
+        } else {
+            self.bytes.len() / self.record_bytes
+        }
     }
 
-    pub(crate) fn positions(self) -> impl Iterator<Item = u32> {
-        self.bytes.chunks(self.record_bytes).map(|record| {
+    pub(crate) fn positions(mut self) -> impl Iterator<Item = u32> {
+        std::iter::from_fn(move || self.bytes.split_off(..self.record_bytes)).map(|record| {
             let bytes = record.get(TERM_BYTES..).unwrap_or_default();
             bytes.iter().rfold(0, |position, byte| position << 8 | u32::from(*byte))
         })
@@ -67,23 +86,31 @@ impl Occurrences<'_> {
     }
 
     pub(crate) fn of_term(mut self, term: u32) -> Self {
+        self.bytes = self.bytes.split_at(self.bytes_below(term)).1;
+        self.take(term)
+    }
+
+    /// Above every position that a record can hold.
+    pub(super) fn position_end(self) -> usize {
+        1 << (8 * (self.record_bytes - TERM_BYTES))
+    }
+
+    /// The size of the records of all lower terms.
+    pub(super) fn bytes_below(self, term: u32) -> usize {
         let (mut first, mut len) = (0, self.len() + 1);
         while len > 1 {
             let half = len / 2;
             let is_below = self.term_at(first + half - 1).is_some_and(|it| it < term);
             (first, len) = (first + half * usize::from(is_below), len - half);
         }
-        self.bytes = self.bytes.split_at(first * self.record_bytes).1;
-        self.take(term)
+        first * self.record_bytes
     }
 
     /// Splits off the leading records of a term.
     fn take(&mut self, term: u32) -> Self {
-        let mut len = 0;
-        while self.term_at(len) == Some(term) {
-            len += 1;
-        }
-        Self { bytes: self.bytes.split_off(..len * self.record_bytes).unwrap_or_default(), ..*self }
+        let few = (0..FEW_RECORDS).find(|at| self.term_at(*at) != Some(term));
+        let bytes = few.map_or_else(|| self.bytes_below(term + 1), |len| len * self.record_bytes);
+        Self { bytes: self.bytes.split_off(..bytes).unwrap_or_default(), ..*self }
     }
 
     #[inline]

@@ -6,7 +6,7 @@ use holdfast_store::string::Text;
 use holdfast_types::json_path::{Content, Node};
 use holdfast_vectors::{Vector, VectorError};
 
-use super::document::digest;
+use super::terms::digest;
 use crate::rows::{Value, format_number};
 use crate::schema::{Field, FieldKind, Schema, shown};
 use crate::shape;
@@ -23,6 +23,8 @@ pub(crate) enum Record<'a> {
 #[derive(Debug, Default)]
 pub(super) struct Extract<'a> {
     pub(super) is_dormant: bool,
+    /// It has only the values that follow those of the document.
+    pub(super) is_appended: bool,
     pub(super) score: f64,
     pub(super) language: Language,
     pub(super) value_bytes: usize,
@@ -50,6 +52,10 @@ type Failure = String;
 impl Extract<'_> {
     pub(super) fn dormant() -> Self {
         Self { is_dormant: true, ..Self::default() }
+    }
+
+    pub(super) fn text_bytes(&self) -> usize {
+        self.texts.iter().map(|(_, text)| text.len()).sum()
     }
 }
 
@@ -148,6 +154,7 @@ impl<'a> Record<'a> {
         let language = language.and_then(|value| Language::parse(&value.to_text()?).ok());
         let mut extract = Extract {
             is_dormant: false,
+            is_appended: false,
             score: score.filter(|score| score.is_finite()).unwrap_or(schema.score),
             language: language.unwrap_or(schema.language),
             value_bytes,

@@ -12,6 +12,7 @@
 use std::ops::Range;
 
 use holdfast_store::heap;
+use holdfast_vectors::internal::prefetch;
 use roaring::RoaringBitmap;
 
 const PAGE_LEN: usize = 256;
@@ -79,6 +80,13 @@ impl<T> Slab<T> {
     pub(super) fn get(&self, id: u32) -> Option<&T> {
         let (page, at) = split(id);
         self.pages.get(page)?.slots.get(at)?.as_ref()
+    }
+
+    pub(super) fn prefetch(&self, id: u32) {
+        let (page, at) = split(id);
+        // The value can end in the line where the next one begins.
+        let slots = self.pages.get(page).and_then(|page| page.slots.get(at..));
+        slots.unwrap_or_default().iter().take(2).for_each(prefetch);
     }
 
     pub(super) fn get_mut(&mut self, id: u32) -> Option<&mut T> {

@@ -3,10 +3,14 @@
 //! Invariant: `Many` has at least two blocks, none of them empty.
 
 use holdfast_types::heap;
+use holdfast_vectors::internal::prefetch;
 
 use super::Id;
 use super::block::{BLOCK_LEN, Block, NewPosting, Posting, count_below};
 use super::dictionary::IdList;
+
+/// A term with so many blocks is likely to fill the next, whose unused part then matters little.
+const COMMON_BLOCKS: usize = 4;
 
 #[derive(Debug)]
 pub(crate) enum TextPostings {
@@ -45,6 +49,21 @@ impl TextPostings {
                 *self = Self::Many(many);
             }
             Self::Many(many) => many.insert(new),
+        }
+    }
+
+    /// Starts to load what is so many pointers further on the way to its end.
+    #[inline]
+    pub(super) fn prefetch(&self, depth: usize) {
+        match (self, depth) {
+            (Self::One(block), 0) => block.prefetch(),
+            (Self::One(_), _) => {}
+            (Self::Many(many), 0) => {
+                prefetch(&**many);
+                prefetch(&many.block_bytes);
+            }
+            (Self::Many(many), 1) => many.blocks.last().into_iter().for_each(prefetch),
+            (Self::Many(many), _) => many.blocks.last().into_iter().for_each(Block::prefetch),
         }
     }
 
@@ -103,7 +122,8 @@ impl Many {
         if let Some(full) = self.blocks.get(at).filter(|block| block.len() == BLOCK_LEN) {
             if full.last() < id {
                 at += 1;
-                self.replace(at, 0, [Block::default()]);
+                let is_common = self.blocks.len() >= COMMON_BLOCKS;
+                self.replace(at, 0, [if is_common { Block::roomy() } else { Block::default() }]);
             } else {
                 self.replace(at, 1, full.halves());
                 at = self.block_for(id);

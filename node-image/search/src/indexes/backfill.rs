@@ -71,6 +71,8 @@ impl Indexes {
         backfill.percent = (done * 100 / source.store.len(source.db).max(1)).min(99) as u8;
         if !backfill.is_scanned || !backfill.found.is_empty() {
             self.backfills.insert(number, backfill);
+        } else {
+            self.generation += 1;
         }
         if is_split {
             self.drop_unused_backfills();

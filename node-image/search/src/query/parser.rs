@@ -363,7 +363,7 @@ impl<'a> Parser<'a> {
             if self.is_stopped(&term) {
                 self.count_clause()?;
             } else {
-                terms.push(self.term(term.into_bytes(), false)?);
+                terms.push(self.term(term.as_bytes().into(), false)?);
             }
         }
         self.node(if terms.is_empty() {

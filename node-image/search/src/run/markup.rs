@@ -141,7 +141,7 @@ impl Marker {
         };
         let tokens =
             text::tokens(text).filter(|(_, term)| !index.schema().is_stopped(term)).enumerate();
-        let (mut known, mut matches) = (BTreeMap::<String, Option<usize>>::new(), Vec::new());
+        let (mut known, mut matches) = (BTreeMap::<_, Option<usize>>::new(), Vec::new());
         work.spend(text.len());
         for (position, (bytes, term)) in tokens {
             if work.is_spent() {

@@ -35,7 +35,11 @@ impl Saturation {
 
 impl Scoring {
     pub(super) fn new(scorer: Scorer, index: &Index) -> Self {
-        Self { scorer, documents: index.len() as f64, average_length: index.average_length() }
+        Self {
+            scorer,
+            documents: index.len() as f64,
+            average_length: index.size().1 as f64 / index.len().max(1) as f64,
+        }
     }
 
     /// The inverse document frequency of a term that this many documents have.

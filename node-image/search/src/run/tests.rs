@@ -1,6 +1,7 @@
 //! Tests of indexes and runs on a real store, and what they have in common.
 
 mod answers;
+mod appends;
 mod bounds;
 mod costs;
 mod model;

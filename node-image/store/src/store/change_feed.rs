@@ -104,6 +104,13 @@ impl Store {
         swaps.chain(tables).chain(slots.map(Change::Visibility)).chain(keys).collect()
     }
 
+    /// Whether [`Store::take_changes`] will name this key.
+    #[doc(hidden)]
+    pub fn has_pending_change(&self, db: usize, key: &[u8]) -> bool {
+        let pending = self.feed.0.as_ref().zip(self.dbs.get(db));
+        pending.is_some_and(|(pending, db)| pending.keys.contains(&(db.id, key.into())))
+    }
+
     /// A key, even if it is hidden or has expired. This changes nothing, and is no access.
     pub fn stored_key(&self, db: usize, key: &[u8]) -> Option<KeyView<'_>> {
         self.entry(db, self.locate(key), key).map(KeyView::from)
