@@ -16,11 +16,15 @@ mod statistics;
 mod table;
 #[cfg(test)]
 mod tests;
+pub(crate) mod valkey;
+
+use std::sync::Arc;
 
 use holdfast_types::Error;
 use holdfast_wire::resp::Protocol;
 
 use crate::catalog::{Arguments, Catalog, Edit, Key, Kind};
+use crate::corpus::Corpus;
 use crate::schema::{Schema, shown};
 use crate::task::Batch;
 use arguments::Reader;
@@ -42,6 +46,7 @@ pub(crate) struct Command {
 /// What a command depends on, apart from its arguments and the catalog.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Settings {
+    /// Also see [`Settings::is_valkey`].
     pub(crate) default_dialect: u32,
     /// The most documents that a search pages through, or that enter a pipeline as rows.
     pub(crate) results_max: usize,
@@ -52,6 +57,7 @@ pub(crate) struct Settings {
     pub(crate) streams: bool,
     /// Where the command's cursor goes on.
     pub(crate) batch: Option<Batch>,
+    pub(crate) corpus: Option<Arc<Corpus>>,
 }
 
 #[derive(Debug)]
@@ -78,6 +84,13 @@ pub(crate) enum Action {
         count: Option<usize>,
         deletes: bool,
     },
+}
+
+impl Settings {
+    /// Whether commands and replies are those of valkey-search, where it differs from Redis.
+    pub(crate) fn is_valkey(&self) -> bool {
+        self.default_dialect == 0
+    }
 }
 
 impl Command {
@@ -151,7 +164,7 @@ impl<'a> Request<'a> {
     /// Takes the name of an index.
     fn target(&mut self) -> Result<Target<'a>, Error> {
         let name = self.args.bytes()?;
-        let (key, arguments) = self.resolve(name).ok_or_else(|| no_index(name))?;
+        let (key, arguments) = self.resolve(name).ok_or_else(|| self.no_index(name))?;
         let schema = Schema::parse(&arguments[..])?;
         self.prefixes.extend_from_slice(&schema.prefixes);
         Ok(Target { key, name, arguments, schema })
@@ -166,10 +179,17 @@ impl<'a> Request<'a> {
     fn reply(&self, item: &Item) -> Action {
         Action::Reply(item.encode(self.settings.protocol))
     }
-}
 
-fn no_index(name: &[u8]) -> Error {
-    Error::text(format!("SEARCH_INDEX_NOT_FOUND Index not found: {}", shown(name)))
+    /// Clients look for one of several texts.
+    fn no_index(&self, name: &[u8]) -> Error {
+        let (name, db) = (shown(name), self.db);
+        let text = if self.settings.is_valkey() {
+            format!("Index with name '{name}' not found in database {db}")
+        } else {
+            format!("SEARCH_INDEX_NOT_FOUND Index not found: {name}")
+        };
+        Error::text(text + " (Unknown Index name: no such index)")
+    }
 }
 
 fn cursor(request: &mut Request<'_>) -> Result<Action, Error> {

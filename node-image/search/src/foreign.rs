@@ -49,6 +49,8 @@ pub struct Definitions {
     hides_aliases: bool,
     /// How many indexes it has, if it refuses to list them.
     unlisted: usize,
+    /// The server has valkey-search.
+    is_valkey: bool,
 }
 
 /// What a request of a replication stream has done to the definitions.
@@ -87,6 +89,7 @@ impl Definitions {
             b"Vk-Search" => ("search indexes", valkey::indexes(&record, &mut found)),
             _ => return Ok(false),
         };
+        self.is_valkey |= &record.name == b"Vk-Search";
         if is_whole.is_none() {
             let first = found.reading.map(|name| format!(" from `{}` on", shown(&name)));
             self.unread.push(format!(

@@ -16,6 +16,7 @@ mod catalog;
 mod cluster;
 mod codec;
 mod command;
+mod corpus;
 mod cursor;
 mod expression;
 mod foreign;

@@ -31,6 +31,8 @@ pub(crate) const STEM_MARK: u8 = 0xff;
 pub(crate) struct QueryOptions {
     /// 0 means 1.
     pub(crate) dialect: u32,
+    /// Where valkey-search reads a query differently, that applies.
+    pub(crate) is_valkey: bool,
     pub(crate) params: Vec<(Vec<u8>, Vec<u8>)>,
     pub(crate) is_verbatim: bool,
     pub(crate) keeps_stop_words: bool,

@@ -22,6 +22,7 @@
 //!   unchanged, it stays where the run will find it. Otherwise it is among the index's rewrites.
 
 mod best;
+mod counting;
 mod gather;
 mod listing;
 mod load;
@@ -43,11 +44,19 @@ use crate::index::{Index, Source};
 use crate::rows::{Ranking, Row, Rows};
 use crate::task::Task;
 use best::Best;
+use counting::Counting;
 use listing::Listing;
 use select::{Outcome, Select};
 
 /// The work of a step. A unit is about 25 nanoseconds, such as one comparison of short strings.
 const STEP_WORK: usize = 4000;
+
+/// A coordinator with a larger share of the memory asks again. No client gets this.
+pub(crate) const NEEDS_ROOM: Error = Error::new("TRYAGAIN The rows need more memory");
+
+/// Rows within this size, or of this number, are not worth a second request or a second thread.
+const SMALL_BYTES: usize = 256 << 10;
+const FEW_ROWS: usize = 256;
 
 /// How often a run tries to load only its page, before it loads the skipped rows too.
 const LATE_LOAD_TRIES: usize = 3;
@@ -71,6 +80,7 @@ enum Stage {
     Selecting(Box<Select>),
     /// The slots have changed.
     Abandoned(Box<Select>),
+    Counting(Counting),
     Listing(Listing),
     /// The rows move into one list. With the total.
     Finishing(u64),
@@ -113,6 +123,12 @@ impl Run {
         Self { task, step_work: STEP_WORK, slots: None, stage: Stage::New, best, outdated_tries: 0 }
     }
 
+    /// It fails with [`NEEDS_ROOM`] if its rows need more.
+    pub(crate) fn within(mut self, bytes_max: usize) -> Self {
+        self.best.bytes_max = bytes_max;
+        self
+    }
+
     /// Returns the answer after its last step. It starts again if the slots differ from before.
     ///
     /// The index must be the same in each step, and must reflect the source.
@@ -122,7 +138,15 @@ impl Run {
         source: &Source<'_>,
         slots: &SlotSet,
     ) -> Result<Option<Rows>, Error> {
-        self.step_with(index, source, slots, &mut Work::new(self.step_work))
+        let rows = self.step_with(index, source, slots, &mut Work::new(self.step_work));
+        let tolerated = if matches!(rows, Ok(Some(_))) { SMALL_BYTES } else { 0 };
+        let fits = self.row_bytes() <= self.best.bytes_max.max(tolerated);
+        let rows = rows.and_then(|rows| if fits { Ok(rows) } else { Err(NEEDS_ROOM) });
+        if rows.is_err() && self.best.len() <= FEW_ROWS {
+            // Many failed runs can wait for the end of one turn.
+            self.best.clear_some(&mut Work::new(STEP_WORK));
+        }
+        rows
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
@@ -132,7 +156,7 @@ impl Run {
     }
 
     /// The part of its memory that its answer will take.
-    pub(crate) fn row_bytes(&self) -> usize {
+    fn row_bytes(&self) -> usize {
         let groups =
             if let Stage::Selecting(select) = &self.stage { select.group_bytes() } else { 0 };
         // Groups are freed as they become rows.
@@ -179,6 +203,7 @@ impl Run {
                         && self.outdated_tries < LATE_LOAD_TRIES;
                     Stage::Selecting(Select::new(selection, index, loads_late)?.into())
                 }
+                Task::Count(_) => Stage::Counting(Counting::new(index, slots, &mut self.best)),
                 Task::Statistics => {
                     return Ok(Some(Rows { total: 1, rows: vec![index.statistics(slots)] }));
                 }
@@ -202,6 +227,9 @@ impl Run {
                         None
                     }
                 }
+            }
+            (Stage::Counting(counting), Task::Count(counted)) => {
+                counting.advance(counted, (index, slots), best, work)?
             }
             (Stage::Listing(listing), task) => {
                 listing.advance(task, index, slots, best, work).then(|| best.len() as u64)

@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 pub(crate) mod tests;
+mod valkey;
 mod vector;
 
 use holdfast_types::{Error, json_path};
@@ -9,6 +10,7 @@ use holdfast_types::{Error, json_path};
 use crate::expression::Expression;
 use crate::rows::Name;
 use crate::text::{self, Language};
+pub(crate) use valkey::{from_valkey, is_default_punctuation};
 pub(crate) use vector::{Algorithm, VectorOptions};
 
 const FIELDS_MAX: usize = 1024;

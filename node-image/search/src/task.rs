@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::aggregate::Fold;
+use crate::corpus::{Corpus, Counted};
 use crate::query::Query;
 use crate::rows::Name;
 pub(crate) use crate::rows::Ranking;
@@ -12,6 +13,8 @@ pub(crate) use crate::rows::Ranking;
 pub(crate) enum Task {
     /// A row for each selected document.
     Select(Box<Selection>),
+    /// The rows of [`Corpus::row`].
+    Count(Arc<Counted>),
     /// One row with the numbers of FT.INFO under their names there.
     Statistics,
     /// A row with the index's last key, unless it has none.
@@ -32,6 +35,8 @@ pub(crate) struct Selection {
     pub(crate) query: Query,
     /// `None` if nothing reads the scores.
     pub(crate) scorer: Option<Scorer>,
+    /// Without it, scores use the statistics of this shard.
+    pub(crate) corpus: Option<Arc<Corpus>>,
     pub(crate) ranking: Ranking,
     /// Only the first rows of the ranking are returned, in order.
     pub(crate) limit: usize,

@@ -21,7 +21,7 @@ pub type MayAccess = Box<dyn Fn(&[u8], bool) -> bool + Send>;
 /// What the node's configuration sets.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// For a query without DIALECT.
+    /// For a query without DIALECT. 0 is that of valkey-search.
     pub default_dialect: u32,
     /// The most that the offset and the count of a LIMIT may add up to.
     pub results_max: usize,
@@ -100,6 +100,9 @@ pub struct Call {
     /// Random. It tells this call's change and cursor from others.
     pub(super) nonce: u64,
     pub(super) cursors: SharedCursors,
+    /// The client speaks RESP3, but gets the arrays of RESP2.
+    pub(super) needs_resp3_nulls: bool,
+    pub(super) sees_shards: bool,
     may_access: MayAccess,
     pub(super) reservation: Reservation,
 }
@@ -122,12 +125,37 @@ impl Call {
     ) -> Self {
         let Limits { default_dialect, results_max, timeout_ms, bytes_max } = limits;
         let args = args.iter().map(|arg| arg.to_vec()).collect();
-        let (streams, batch) = (true, None);
-        let settings =
-            Settings { default_dialect, results_max, timeout_ms, protocol, streams, batch };
+        let mut settings = Settings {
+            default_dialect,
+            results_max,
+            timeout_ms,
+            protocol,
+            streams: true,
+            ..Settings::default()
+        };
+        let needs_resp3_nulls = settings.is_valkey() && protocol == Protocol::Resp3;
+        if needs_resp3_nulls {
+            settings.protocol = Protocol::Resp2;
+        }
         let (command, reservation) =
             (Command { db, args, settings }, Reservation::new(cursors.0.room.clone(), bytes_max));
-        Self { command, catalog, bytes_max, nonce, cursors, may_access, reservation }
+        Self {
+            command,
+            catalog,
+            bytes_max,
+            nonce,
+            cursors,
+            needs_resp3_nulls,
+            sees_shards: true,
+            may_access,
+            reservation,
+        }
+    }
+
+    /// To the client of a gateway, the whole cluster is one node.
+    #[doc(hidden)]
+    pub fn hide_shards(&mut self) {
+        self.sees_shards = false;
     }
 
     /// What the command does, by the catalog as it is known so far.

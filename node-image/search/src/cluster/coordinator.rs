@@ -1,19 +1,23 @@
 //! The coordinator's side: takes one command to the shards, and makes its reply.
 
+mod cursors;
+
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use holdfast_types::Error;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 
-use super::call::{Call, may_hold};
+use super::call::Call;
 use super::message::{Answer, Ask, Part, Request, Response};
-use super::shard::{NEEDS_ROOM, timeout};
+use super::shard::timeout;
 use crate::aggregate::UNFOLDABLE;
-use crate::catalog::{Catalog, Edit, Key, Kind};
+use crate::catalog::{Catalog, Edit};
 use crate::codec::MALFORMED;
-use crate::command::{Action, Command, Joined, Progress, Read};
-use crate::cursor::Cursor;
+use crate::command::{Action, Joined, Progress, Read, valkey};
+use crate::corpus::{Corpus, Counted, UNCOUNTABLE};
+use crate::run::NEEDS_ROOM;
 
 /// The first and the longest pause before slots are asked for again.
 const PAUSE_MS_MIN: u64 = 1;
@@ -27,6 +31,9 @@ const UNSERVED_MS_MAX: u64 = 30_000;
 
 /// How long [`spread`] waits for an answer.
 const NODE_WAIT_MS: u64 = 5000;
+
+const OLD_NODE: Error =
+    Error::new("ERR search-default-dialect 0 needs Holdfast 0.4.0 on every node; update them");
 
 /// The nodes, as a coordinator reaches them. Calls may block.
 pub trait Cluster {
@@ -52,7 +59,8 @@ pub trait Cluster {
 /// Runs a command, and returns its reply. If [`Cluster::exchange`] has cut it short with an error
 /// before it changed the catalog, it may be run again.
 pub fn coordinate(call: &mut Call, cluster: &mut dyn Cluster) -> Result<Vec<u8>, Error> {
-    let reply = Coordinator::new(call, cluster).repeat(Coordinator::attempt);
+    let mut reply = Coordinator::new(call, cluster).repeat(Coordinator::attempt);
+    reply.iter_mut().filter(|_| call.needs_resp3_nulls).for_each(valkey::replace_nulls);
     // A call that is run again may first wait for a thread, whose commands wait for this memory.
     call.reservation.reset();
     reply
@@ -111,6 +119,15 @@ struct Coordinator<'a> {
     proposed: Option<Proposal>,
     /// A node may have accepted a proposal without saying so.
     is_in_doubt: bool,
+    corpus: Counts,
+}
+
+/// The statistics that the shards score with.
+enum Counts {
+    Unknown,
+    /// With the digest of the catalog.
+    OfAll(u64, Arc<Corpus>),
+    OfEachShard,
 }
 
 /// A change that may have been accepted.
@@ -132,6 +149,7 @@ impl<'a> Coordinator<'a> {
             has_agreed: false,
             proposed: None,
             is_in_doubt: false,
+            corpus: Counts::Unknown,
         }
     }
 
@@ -187,6 +205,7 @@ impl<'a> Coordinator<'a> {
 
     fn read(&mut self, mut read: Read) -> Result<Joined, Stop> {
         self.timeout_ms = read.timeout_ms;
+        read.is_local &= self.call.sees_shards;
         read.bytes_max = self.call.bytes_max;
         // A command that cannot wait runs alone, on the command thread.
         let mut pause_ms = PAUSE_MS_MIN;
@@ -195,13 +214,15 @@ impl<'a> Coordinator<'a> {
                 .map_err(|_| timeout(" while other queries had the memory for rows"))?;
             pause_ms = (2 * pause_ms).min(TURN_PAUSE_MS_MAX);
         }
-        let (command, bytes_max) = (self.call.command.clone(), self.call.reservation.bytes());
+        let (mut command, bytes_max) = (self.call.command.clone(), self.call.reservation.bytes());
+        command.settings.corpus = self.count(&read)?;
         let ask = if command.settings.streams {
             Ask::Read { command, bytes_max }
         } else {
             Ask::Run { command, writes: false }
         };
-        let parts = self.cover(SlotSet::full(), &ask)?;
+        let parts =
+            self.cover(if read.is_local { self.own_slots()? } else { SlotSet::full() }, &ask)?;
         if parts.iter().any(|part| part.rows.len() != read.tasks.len()) {
             return Err(MALFORMED.into());
         }
@@ -214,6 +235,40 @@ impl<'a> Coordinator<'a> {
             self.call.check_room(cursor)?;
         }
         Ok(joined)
+    }
+
+    fn own_slots(&self) -> Result<SlotSet, Error> {
+        let own = self.cluster.nodes().into_iter().find(|(node, _)| *node == self.cluster.own_id());
+        let slots = own.map(|(_, slots)| slots).filter(|slots| !slots.is_empty());
+        slots
+            .ok_or(Error::new("ERR LOCALONLY needs a primary with slots; ask one, or leave it out"))
+    }
+
+    /// The statistics of all shards, if there are several and the scores need them.
+    fn count(&mut self, read: &Read) -> Result<Option<Arc<Corpus>>, Stop> {
+        let digest = self.call.catalog.digest();
+        match &self.corpus {
+            Counts::OfEachShard => return Ok(None),
+            Counts::OfAll(of, corpus) if *of == digest => return Ok(Some(Arc::clone(corpus))),
+            _ => {}
+        }
+        let is_divided = self.cluster.nodes().iter().all(|(_, slots)| slots.len() < SLOTS);
+        if !is_divided || read.is_local || Counted::of(&read.tasks).is_none() {
+            return Ok(None);
+        }
+        let (command, bytes_max) = (self.call.command.clone(), self.call.reservation.bytes());
+        match self.cover(SlotSet::full(), &Ask::Count { command, bytes_max }) {
+            Ok(parts) => {
+                let corpus = Arc::new(Corpus::sum(parts.into_iter().flat_map(|part| part.rows)));
+                self.corpus = Counts::OfAll(digest, Arc::clone(&corpus));
+                Ok(Some(corpus))
+            }
+            Err(Stop::Failed(it)) if it == UNCOUNTABLE || it == too_large(self.call.bytes_max) => {
+                self.corpus = Counts::OfEachShard;
+                Ok(None)
+            }
+            Err(stop) => Err(stop),
+        }
     }
 
     /// What follows from a shard's error.
@@ -284,9 +339,14 @@ impl<'a> Coordinator<'a> {
             let requests = self.requests(&missing, ask);
             let asked: Vec<_> = requests.iter().map(|(id, it)| (*id, it.slots.clone())).collect();
             let (mut is_outdated, mut has_progress) = (false, false);
-            let mut reason = format!("no node serves slot {first}");
-            for ((node, slots), response) in asked.into_iter().zip(self.cluster.exchange(requests))
-            {
+            let mut reason = format!("no node serves slot {first}, or it moves key by key");
+            let responses = self.cluster.exchange(requests);
+            if ask.is_newer() && responses.iter().any(Response::rejects_encoding) {
+                let settings = &mut self.call.command.settings;
+                (settings.streams, self.corpus) = (false, Counts::OfEachShard);
+                return Err(if settings.is_valkey() { OLD_NODE.into() } else { Stop::Outdated });
+            }
+            for ((node, slots), response) in asked.into_iter().zip(responses) {
                 self.is_in_doubt |= matches!(ask, Ask::Propose(_))
                     && matches!(response.0, Answer::Part(_) | Answer::Unavailable(_));
                 match response.0 {
@@ -301,9 +361,6 @@ impl<'a> Coordinator<'a> {
                         is_outdated |= !self.call.catalog.merge(&theirs).is_empty();
                         has_progress |= self.known.get(&node) != Some(&theirs);
                         self.known.insert(node, theirs);
-                    }
-                    _ if response.rejects_encoding() && matches!(ask, Ask::Read { .. }) => {
-                        (self.call.command.settings.streams, is_outdated) = (false, true);
                     }
                     Answer::Unavailable(why) => reason = format!("node {node}: {why}"),
                     Answer::Failed(error) => return Err(self.stop_at(error)),
@@ -345,7 +402,7 @@ impl<'a> Coordinator<'a> {
         let request = |(node, slots): (NodeId, SlotSet)| {
             let news = self.known.get(&node).map(|theirs| catalog.newer_than(theirs));
             let (slots, mut ask) = (slots.intersection(missing), ask.clone());
-            if let Ask::Read { bytes_max, .. } = &mut ask
+            if let Ask::Read { bytes_max, .. } | Ask::Count { bytes_max, .. } = &mut ask
                 && !self.call.reservation.is_all()
             {
                 // Twice its part, because documents are not spread evenly.
@@ -356,64 +413,6 @@ impl<'a> Coordinator<'a> {
             (node, Request { digest, news, is_own_change, slots, wait_ms, ask })
         };
         nodes.map(request).collect()
-    }
-
-    /// A read moves the cursor on, so it is sent only once.
-    fn use_cursor(
-        &mut self,
-        id: u64,
-        count: Option<usize>,
-        deletes: bool,
-    ) -> Result<Vec<u8>, Error> {
-        let request = Request {
-            digest: 0,
-            news: Catalog::default(),
-            is_own_change: false,
-            slots: SlotSet::new(),
-            wait_ms: if self.timeout_ms == 0 { UNSERVED_MS_MAX } else { self.left_ms() },
-            ask: Ask::Cursor { command: self.call.command.clone(), id, count, deletes },
-        };
-        let (own, nodes) = (self.cluster.own_id(), self.cluster.nodes());
-        let mut answer = self.answer_for_cursor(&request).0;
-        for (node, _) in nodes.into_iter().filter(|(node, _)| *node != own && may_hold(*node, id)) {
-            if !matches!(answer, Answer::Reply(_)) {
-                let response = self.cluster.exchange(vec![(node, request.clone())]).pop();
-                answer = response.map_or(answer, |response| response.0);
-            }
-        }
-        match answer {
-            Answer::Reply(reply) => Ok(reply),
-            Answer::Failed(error) => Err(error),
-            _ => Err(Error::new(
-                "ERR The node that holds the cursor did not answer; run the query again",
-            )),
-        }
-    }
-
-    fn answer_for_cursor(&mut self, request: &Request) -> Response {
-        let (cursors, now_ms) = (self.call.cursors.clone(), self.cluster.now_ms());
-        request.answer_with(&cursors, now_ms, |name, command| self.next_batch(name, command))
-    }
-
-    /// The client's permissions were checked for the index that `name` stands for now.
-    fn next_batch(&mut self, name: &[u8], command: Command) -> Result<Cursor, Error> {
-        let entry = |kind| self.call.catalog.get(&Key::new(command.db, kind, name));
-        let aliased = entry(Kind::ALIAS).filter(|_| entry(Kind::INDEX).is_none());
-        let index = aliased.and_then(|it| it.first()).map_or(name, |it| it.as_ref());
-        if command.args.get(1).is_none_or(|own| own != index) {
-            return Err(Error::new(
-                "ERR The alias now names another index; read the cursor by its own index's name",
-            ));
-        }
-        self.check_time()?;
-        self.call.command = command;
-        self.repeat(|this| match this.call.plan()? {
-            Action::Read(read) => match this.read(read)? {
-                Joined::Cursor(batch) => Ok(batch),
-                Joined::Reply(_) => Err(MALFORMED.into()),
-            },
-            _ => Err(MALFORMED.into()),
-        })
     }
 
     fn left_ms(&self) -> u64 {

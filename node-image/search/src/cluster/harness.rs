@@ -3,6 +3,9 @@
 
 #![allow(clippy::unwrap_used)]
 
+#[cfg(test)]
+mod scores;
+
 use holdfast_store::hash::Hash;
 use holdfast_store::{HashSeed, Store, StoreConfig, Value};
 use holdfast_types::harness::Pair;
@@ -84,6 +87,7 @@ struct Shard {
     indexes: Indexes,
     cursors: SharedCursors,
     protocol: Protocol,
+    dialect: u32,
     /// The next response.
     forged: Option<Response>,
 }
@@ -92,9 +96,10 @@ impl Shard {
     fn new(data: &[u8]) -> Self {
         let config = StoreConfig { databases: 1, cluster: false, seed: HashSeed([7; 16]) };
         let protocol = if data.len().is_multiple_of(2) { Protocol::Resp3 } else { Protocol::Resp2 };
+        let dialect = if data.len() % 3 == 1 { 0 } else { 2 };
         let (store, (indexes, cursors, forged)) = (Store::new(config), Default::default());
         let (mut shard, mut pair) =
-            (Self { store, indexes, cursors, protocol, forged }, Pair::default());
+            (Self { store, indexes, cursors, protocol, dialect, forged }, Pair::default());
         pair.run(&JSON.split(' ').map(str::as_bytes).collect::<Vec<_>>());
         let (key, object) = pair.primary.keys.pop_first().unwrap();
         shard.store.insert(0, &key, Value::Object(object), None, NOW_MS);
@@ -124,8 +129,12 @@ impl Shard {
             return self.store.insert(0, key, hash.into(), None, NOW_MS);
         }
         self.indexes.workers().iter().for_each(|worker| _ = worker.step());
-        let limits =
-            Limits { default_dialect: 2, results_max: 1000, timeout_ms: 0, bytes_max: 1 << 20 };
+        let limits = Limits {
+            default_dialect: self.dialect,
+            results_max: 1000,
+            timeout_ms: 0,
+            bytes_max: 1 << 20,
+        };
         let state = (self.indexes.catalog().clone(), self.cursors.clone());
         let mut call = Call::new((0, self.protocol, Box::new(|_, _| true)), args, limits, state, 1);
         if let Ok(reply) = coordinate(&mut call, self) {

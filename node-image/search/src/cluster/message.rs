@@ -7,6 +7,7 @@ use holdfast_wire::slot::SlotSet;
 use crate::catalog::Catalog;
 use crate::codec::{MALFORMED, Reader, Writer};
 use crate::command::{Command, Settings};
+use crate::corpus::Corpus;
 use crate::rows::{Name, Row, Rows, Value};
 use crate::task::Batch;
 
@@ -41,10 +42,20 @@ pub(super) enum Ask {
     Propose(Catalog),
     /// Run the tasks of a command, unless their rows take more memory. Release 0.3.0 lacks it.
     Read { command: Command, bytes_max: usize },
+    /// Like `Read`, but count what its scores depend on.
+    Count { command: Command, bytes_max: usize },
     /// Run the tasks of a command without [`Settings::streams`], or delete its documents.
     Run { command: Command, writes: bool },
     /// Run a command for a cursor that the node holds.
     Cursor { command: Command, id: u64, count: Option<usize>, deletes: bool },
+}
+
+impl Ask {
+    /// Whether a node of release 0.3.0 cannot decode it.
+    pub(super) fn is_newer(&self) -> bool {
+        matches!(self, Self::Read { .. } | Self::Count { .. })
+            || matches!(self, Self::Run { command, .. } if command.settings.corpus.is_some())
+    }
 }
 
 impl Command {
@@ -145,8 +156,8 @@ impl Request {
                 out.number(2 + u64::from(*writes));
                 command.write(&mut out);
             }
-            Ask::Read { command, bytes_max } => {
-                out.number(7);
+            Ask::Read { command, bytes_max } | Ask::Count { command, bytes_max } => {
+                out.number(7 + u64::from(matches!(self.ask, Ask::Count { .. })));
                 command.write(&mut out);
                 out.list(command.settings.batch.iter(), |out, batch| {
                     out.bytes(&batch.after);
@@ -162,13 +173,16 @@ impl Request {
                 out.number(count.unwrap_or(0) as u64);
             }
         }
+        if let Ask::Read { command, .. } | Ask::Run { command, .. } = &self.ask {
+            command.settings.corpus.iter().for_each(|corpus| corpus.write(&mut out));
+        }
         out.0
     }
 
     /// Reads [`Request::encode`]'s bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let mut input = open(bytes)?;
-        let request = Self {
+        let mut request = Self {
             digest: input.number()?,
             is_own_change: input.number()? != 0,
             wait_ms: input.number()?,
@@ -181,11 +195,16 @@ impl Request {
                 kind @ (2 | 3) => {
                     Ask::Run { command: Command::read(&mut input)?, writes: kind == 3 }
                 }
-                7 => {
+                kind @ (7 | 8) => {
                     let mut command = Command::read(&mut input)?;
                     command.settings.streams = true;
                     command.settings.batch = input.list(read_batch)?.pop();
-                    Ask::Read { command, bytes_max: input.size()? }
+                    let bytes_max = input.size()?;
+                    if kind == 7 {
+                        Ask::Read { command, bytes_max }
+                    } else {
+                        Ask::Count { command, bytes_max }
+                    }
                 }
                 kind @ (4 | 5) => Ask::Cursor {
                     command: Command::read(&mut input)?,
@@ -196,6 +215,11 @@ impl Request {
                 _ => return Err(MALFORMED),
             },
         };
+        if let Ask::Read { command, .. } | Ask::Run { command, .. } = &mut request.ask
+            && !input.0.is_empty()
+        {
+            command.settings.corpus = Some(Corpus::read(&mut input)?.into());
+        }
         input.end().map(|()| request)
     }
 }
@@ -216,6 +240,12 @@ impl Response {
     #[doc(hidden)]
     pub fn rejects_encoding(&self) -> bool {
         matches!(&self.0, Answer::Unavailable(reason) if *reason == MALFORMED.0)
+    }
+
+    /// Whether the coordinator will ask again, once it has its turn at more memory.
+    #[doc(hidden)]
+    pub fn needs_room(&self) -> bool {
+        self.0 == Answer::Failed(crate::run::NEEDS_ROOM)
     }
 
     /// The number of its rows, by which the work to encode, join or drop it grows.

@@ -11,6 +11,7 @@ use super::message::{Answer, Ask, Part, Request, Response};
 use crate::catalog::{Catalog, Key};
 use crate::codec::MALFORMED;
 use crate::command::{Action, Command};
+use crate::corpus::Counted;
 use crate::cursor::Cursor;
 use crate::index::{Index, Source};
 use crate::indexes::Indexes;
@@ -20,9 +21,6 @@ use crate::task::Task;
 
 /// The keys that one step deletes.
 const DELETED_KEYS: usize = 32;
-
-/// A coordinator with a larger share of the memory asks again. No client gets this.
-pub(super) const NEEDS_ROOM: Error = Error::new("TRYAGAIN The rows need more memory");
 
 /// The parts of a node that a step uses.
 pub struct Node<'a> {
@@ -184,6 +182,12 @@ impl Job {
             Ask::Read { command, bytes_max } => {
                 self.state = State::Running(Running::new(&command, false, bytes_max, node)?);
             }
+            Ask::Count { command, bytes_max } => {
+                let mut running = Running::new(&command, false, bytes_max, node)?;
+                let counted = Counted::of(&running.tasks).unwrap_or_default();
+                running.tasks = vec![Task::Count(counted.into())];
+                self.state = State::Running(running);
+            }
             Ask::Run { command, writes } => {
                 self.state = State::Running(Running::new(&command, writes, usize::MAX, node)?);
             }
@@ -238,10 +242,9 @@ impl Running {
             return Ok(Step::Delete(self.index.db, keys));
         }
         if let Some(task) = self.tasks.get(self.rows.len()).filter(|_| !slots.is_empty()) {
-            let run = self.run.get_or_insert_with(|| Run::new(task.clone()));
+            let run = self.run.get_or_insert_with(|| Run::new(task.clone()).within(self.bytes_max));
             let Some(rows) = run.step(&built.index, &source, slots)? else {
-                let fits = run.row_bytes() <= self.bytes_max;
-                return if fits { Ok(Step::Working) } else { Err(NEEDS_ROOM) };
+                return Ok(Step::Working);
             };
             self.run = None;
             self.rows.push(rows);

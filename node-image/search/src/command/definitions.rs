@@ -6,9 +6,9 @@ use holdfast_types::Error;
 
 use super::arguments::over_limit;
 use super::reply::Item;
-use super::{Action, Request, no_index};
+use super::{Action, Request};
 use crate::catalog::{Edit, Key, Kind};
-use crate::schema::{Schema, shown};
+use crate::schema::{Schema, from_valkey, shown};
 use crate::text::fold;
 
 /// Of one kind, in all databases together. Every write is offered to every index.
@@ -36,11 +36,18 @@ impl Mode {
 pub(super) fn create(request: &mut Request<'_>, mode: Mode) -> Result<Action, Error> {
     let name = request.args.bytes()?;
     if request.entry(Kind::INDEX, name).is_some() {
-        return mode.refuse(request, Error::new("SEARCH_INDEX_EXISTS Index already exists"));
+        let error = if request.settings.is_valkey() {
+            Error::text(format!("Index {} in database {} already exists.", shown(name), request.db))
+        } else {
+            Error::new("SEARCH_INDEX_EXISTS Index already exists")
+        };
+        return mode.refuse(request, error);
     }
-    let arguments = request.args.take_rest();
-    let definition = define(request, Kind::INDEX, name, arguments)?;
-    request.prefixes = Schema::parse(arguments)?.prefixes;
+    let given = request.args.take_rest();
+    check_size(given.iter().map(|it| it.len()))?;
+    let arguments = if request.settings.is_valkey() { from_valkey(given)? } else { given.to_vec() };
+    let definition = define(request, Kind::INDEX, name, &arguments)?;
+    request.prefixes = Schema::parse(&arguments)?.prefixes;
     // The new index takes the queries of an alias with its name.
     if let Some((_, hidden)) = request.resolve(name) {
         request.concern(hidden);
@@ -78,7 +85,8 @@ pub(super) fn drop_index(
 ) -> Result<Action, Error> {
     let name = request.args.bytes()?;
     let Some((key, arguments)) = request.resolve(name) else {
-        return mode.refuse(request, no_index(name));
+        let error = request.no_index(name);
+        return mode.refuse(request, error);
     };
     request.concern(arguments);
     let args = &mut request.args;
@@ -102,7 +110,7 @@ pub(super) fn add_alias(request: &mut Request<'_>, mode: Mode) -> Result<Action,
 pub(super) fn update_alias(request: &mut Request<'_>) -> Result<Action, Error> {
     let (alias, name) = (request.args.bytes()?, request.args.bytes()?);
     let arguments = request.entry(Kind::INDEX, name).ok_or_else(|| {
-        Error::text(format!("{} (or the name is an alias itself)", no_index(name).0))
+        Error::text(format!("{} (or the name is an alias itself)", request.no_index(name).0))
     })?;
     if request.entry(Kind::INDEX, alias).is_some() {
         return Err(Error::new(

@@ -6,9 +6,11 @@ use holdfast_types::Error;
 
 use super::arguments::{Reader, over_limit};
 use super::columns::{COLUMNS_MAX, Columns, PAYLOAD};
+use super::valkey::COMPLETENESS;
 use super::{Request, Target};
 use crate::aggregate::Fold;
 use crate::catalog::Kind;
+use crate::corpus::Corpus;
 use crate::query::{Query, QueryOptions};
 use crate::rows::{self, Ranking, Row, Rows, Value};
 use crate::schema::shown;
@@ -37,6 +39,7 @@ pub(super) struct Options {
     scoring: Scoring,
     payload: Vec<u8>,
     results_max: usize,
+    corpus: Option<Arc<Corpus>>,
 }
 
 /// What a command wants of the documents that match.
@@ -89,13 +92,15 @@ impl<'a> Wanted<'a> {
 impl Options {
     pub(super) fn new(request: &Request<'_>, target: &Target<'_>) -> Self {
         let synonyms = request.entry(Kind::SYNONYMS, &target.key.name).cloned();
-        let dialect = request.settings.default_dialect;
+        let is_valkey = request.settings.is_valkey();
+        let dialect = if is_valkey { 2 } else { request.settings.default_dialect };
         Self {
-            query: QueryOptions { dialect, synonyms, ..QueryOptions::default() },
+            query: QueryOptions { dialect, is_valkey, synonyms, ..QueryOptions::default() },
             timeout_ms: None,
             scoring: Scoring::Shard(Scorer::Bm25Std),
             payload: Vec::new(),
             results_max: request.settings.results_max,
+            corpus: request.settings.corpus.clone(),
         }
     }
 
@@ -139,6 +144,7 @@ impl Options {
                 let value = shown(args.bytes()?);
                 return Err(args.invalid(format!("`{value}` is not supported")));
             }
+            other if COMPLETENESS.contains(&other) => {}
             _ => return Err(args.unknown()),
         }
         Ok(())
@@ -177,6 +183,7 @@ impl Options {
         let selection = Selection {
             query,
             scorer,
+            corpus: self.corpus.clone(),
             ranking: if is_unranked { Ranking::Any } else { ranking },
             limit: shard_limit.unwrap_or(self.results_max),
             skipped: if shard_limit.is_some() { skipped } else { 0 },

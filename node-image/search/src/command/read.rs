@@ -33,6 +33,8 @@ pub(crate) struct Read {
     pub(crate) timeout_ms: u64,
     /// The node's limit for what the join builds.
     pub(crate) bytes_max: usize,
+    /// It reads only the slots of the node that got it.
+    pub(crate) is_local: bool,
     pub(super) is_profiled: bool,
     protocol: Protocol,
     finish: Finish,
@@ -74,8 +76,17 @@ impl Request<'_> {
     ) -> Action {
         let timeout_ms = timeout_ms.unwrap_or(self.settings.timeout_ms);
         let (protocol, finish) = (self.settings.protocol, Box::new(finish));
-        let (bytes_max, is_profiled) = (usize::MAX, false);
-        Action::Read(Read { index, tasks, timeout_ms, bytes_max, is_profiled, protocol, finish })
+        let (bytes_max, is_local, is_profiled) = (usize::MAX, false, false);
+        Action::Read(Read {
+            index,
+            tasks,
+            timeout_ms,
+            bytes_max,
+            is_local,
+            is_profiled,
+            protocol,
+            finish,
+        })
     }
 }
 

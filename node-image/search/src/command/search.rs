@@ -31,6 +31,7 @@ struct Search {
     ranking: Ranking,
     limit: (usize, usize),
     markup: Markup,
+    is_local: bool,
 }
 
 impl Search {
@@ -40,7 +41,7 @@ impl Search {
         let text = args.bytes()?;
         let mut parts = BTreeSet::from([Part::Key, Part::Fields]);
         let (mut returned, mut ranking, mut limit) = (None, Ranking::Score, (0, 10));
-        let mut markup = Markup::default();
+        let (mut markup, mut is_local) = (Markup::default(), false);
         while let Some(keyword) = args.keyword() {
             match keyword.as_str() {
                 "NOCONTENT" => _ = parts.remove(&Part::Fields),
@@ -59,6 +60,7 @@ impl Search {
                         is_descending: args.is_descending(),
                     };
                 }
+                "LOCALONLY" => is_local = true,
                 "LIMIT" => limit = read_limit(args)?,
                 "FILTER" => options.query.numeric_filters.push(read_array(args)?),
                 "GEOFILTER" => options.query.geo_filters.push(read_array(args)?),
@@ -71,7 +73,12 @@ impl Search {
             parts.remove(&Part::Fields);
         }
         let query = Query::parse(text, &target.schema, &options.query)?;
-        Ok(Self { query, options, parts, returned, ranking, limit, markup })
+        if let Some((_, name)) =
+            query.knn().filter(|_| options.query.is_valkey && ranking == Ranking::Score)
+        {
+            ranking = Ranking::Field { name, is_descending: false };
+        }
+        Ok(Self { query, options, parts, returned, ranking, limit, markup, is_local })
     }
 
     fn columns(&self, schema: &Schema) -> Result<Columns, Error> {
@@ -126,14 +133,19 @@ pub(super) fn search(request: &mut Request<'_>, target: Target<'_>) -> Result<Ac
         ..Wanted::all(&columns, ranking)
     };
     let (task, merger) = options.select(query, wanted);
-    Ok(request.read(target.key, vec![task], options.timeout_ms, move |mut answers, joining| {
-        let mut found = merger.merge(answers.pop())?;
-        let rows = found.rows.get_mut(offset..).unwrap_or_default();
-        columns.fill(rows, joining)?;
-        joining.spend_on_names(rows)?;
-        let parts = Vec::from_iter(parts);
-        Ok(Joined::Reply(reply::results(joining.protocol, found.total, rows, &parts)))
-    }))
+    let mut action =
+        request.read(target.key, vec![task], options.timeout_ms, move |mut answers, joining| {
+            let mut found = merger.merge(answers.pop())?;
+            let rows = found.rows.get_mut(offset..).unwrap_or_default();
+            columns.fill(rows, joining)?;
+            joining.spend_on_names(rows)?;
+            let parts = Vec::from_iter(parts);
+            Ok(Joined::Reply(reply::results(joining.protocol, found.total, rows, &parts)))
+        });
+    if let Action::Read(read) = &mut action {
+        read.is_local = search.is_local;
+    }
+    Ok(action)
 }
 
 pub(super) fn profile(request: &mut Request<'_>, target: Target<'_>) -> Result<Action, Error> {

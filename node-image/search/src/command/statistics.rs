@@ -3,6 +3,7 @@
 use holdfast_types::Error;
 
 use super::reply::Item::{self, Double, Integer, List, Status};
+use super::valkey::{COMPLETENESS, Report};
 use super::{Action, Progress, Request, Target};
 use crate::cursor::CURSORS_MAX;
 use crate::rows::{Name, Row, Value};
@@ -16,8 +17,21 @@ type Entries = Vec<(&'static str, Item)>;
 
 pub(super) fn plan(request: &mut Request<'_>, target: Target<'_>) -> Result<Action, Error> {
     let Target { key, schema, .. } = target;
+    let mut report = request.settings.is_valkey().then_some(Report::Local);
+    while let Some(keyword) = request.args.keyword() {
+        match keyword.as_str() {
+            "LOCAL" => report = Some(Report::Local),
+            "PRIMARY" => report = Some(Report::Primary),
+            "CLUSTER" => report = Some(Report::Cluster),
+            other if COMPLETENESS.contains(&other) => {}
+            _ => return Err(request.args.unknown()),
+        }
+    }
     Ok(request.read(key.clone(), vec![Task::Statistics], None, move |mut answers, joining| {
         let numbers = add_up(answers.pop().unwrap_or_default().rows);
+        if let Some(report) = report {
+            return Ok(joining.reply(&report.of(&key.name, &schema, &numbers, joining.progress)));
+        }
         let label = |(name, item)| (Status(name), item);
         let mut entries = vec![label(("index_name", Item::bulk(&key.name)))];
         entries.extend(definition(&schema).into_iter().map(label));

@@ -56,7 +56,7 @@ pub static COMMANDS: &[CommandInfo] = &[
         .about("Returns how a query is parsed."),
     read("ft.explaincli", -3, "1.0.0", "O(1)", |it| explain(it, true))
         .about("Returns how a query is parsed, as a list of lines."),
-    read("ft.info", 2, "1.0.0", "O(1)", |it| on_index(it, statistics::plan))
+    read("ft.info", -2, "1.0.0", "O(1)", |it| on_index(it, statistics::plan))
         .about("Returns the definition and the statistics of an index."),
     read("ft._list", 1, "2.0.0", "O(N) where N is the number of indexes", list)
         .about("Returns the names of the indexes."),

@@ -3,6 +3,7 @@
 mod definitions;
 mod divisions;
 mod queries;
+mod valkey;
 
 use holdfast_store::hash::Hash;
 use holdfast_store::{HashSeed, Store, StoreConfig, Value};

@@ -90,6 +90,14 @@ impl Definitions {
                     continue;
                 };
                 let has_extras = pairs.get("cursor_stats").is_some();
+                self.is_valkey = pairs.get("backfill_in_progress").is_some();
+                if is_holdfast && self.is_valkey {
+                    let why = "with search-default-dialect 0, it omits options; allow the import \
+                               to run HOLDFAST SEARCH-CATALOG";
+                    unread.push((key.clone(), why.to_owned()));
+                    listed.insert(key, Listed::default());
+                    continue;
+                }
                 is_redis |= has_extras && !is_holdfast;
                 if db == 0 || !is_redis {
                     let mut one = if has_extras { extras(db, name, call)? } else { <_>::default() };

@@ -67,7 +67,11 @@ fn combined(shards: &[&Definitions]) -> (Vec<String>, String) {
 #[track_caller]
 fn assert_defines(definitions: &Definitions, expected: &[&str]) {
     let (entries, notices) = combined(&[definitions]);
-    assert_eq!((entries.iter().map(String::as_str).collect(), &*notices), (expected.to_vec(), ""));
+    let advice = if definitions.is_valkey { union::DIALECT } else { "" };
+    assert_eq!(
+        (entries.iter().map(String::as_str).collect(), &*notices),
+        (expected.to_vec(), advice)
+    );
 }
 
 const PLAIN_RULE: &str = "HASH 1 '' 0 0 0 0 1.0 0";
@@ -199,6 +203,7 @@ fn a_valkey_index_is_read_with_its_database() {
     for (db, punctuation, why) in [(4, PUNCTUATION, "spec.databases above 4"), (0, ",", "PUNCT")] {
         let (entries, notices) = combined(&[&of_aux(&valkey_record(db, punctuation))]);
         assert!(entries.is_empty() && notices.contains("`idx`") && notices.contains(why), "{why}");
+        assert!(notices.contains("search-default-dialect"));
     }
 }
 
@@ -328,9 +333,11 @@ fn valkey_describes_its_indexes_in_each_database() {
         attributes [[identifier g attribute g type TAG SEPARATOR , CASESENSITIVE 0 size 1] \
         [identifier t attribute t type TEXT WITH_SUFFIX_TRIE 1 NO_STEM 0] \
         [identifier v attribute v type VECTOR index [capacity 9 dimensions 4 distance_metric IP \
-         size 0 data_type FLOAT32 algorithm [name HNSW m 8 ef_construction 50 ef_runtime 20]]]]]";
+         size 0 data_type FLOAT32 algorithm [name HNSW m 8 ef_construction 50 ef_runtime 20]]]] \
+        backfill_in_progress 0]";
     let mut shard = Definitions::default();
     ask(&mut shard, &[("0 FT._LIST", "[]"), ("1 FT._LIST", "[a]"), ("1 FT.INFO", described)]);
+    assert!(combined(&[&shard]).1.contains("search-default-dialect"));
     assert_defines(
         &shard,
         &["1 a: PREFIX 0 SCORE 1 ON HASH SCHEMA g TAG SEPARATOR , t TEXT WITHSUFFIXTRIE v VECTOR \

@@ -6,6 +6,9 @@ use super::{Definitions, catalog_of};
 use crate::catalog::{Arguments, Catalog, Key, Kind};
 use crate::schema::{FieldKind, Schema, shown};
 
+pub(super) const DIALECT: &str = "applications of valkey-search need `search-default-dialect: 0` \
+    in spec.config; set it before they connect";
+
 /// One shard's entry, and whether it is from FT.INFO.
 type Candidate<'a> = (&'a Arguments, bool);
 
@@ -23,6 +26,8 @@ impl Definitions {
             own.merge(&shard.own);
             if shard.own.is_empty() {
                 notices.extend(shard.unread.iter().cloned());
+                notices
+                    .extend((shard.is_valkey && !shard.foreign.is_empty()).then(|| DIALECT.into()));
                 for (key, arguments) in &shard.foreign {
                     all.entry(key).or_default().push((arguments, shard.described.contains(key)));
                 }

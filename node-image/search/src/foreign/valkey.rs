@@ -13,6 +13,7 @@ use holdfast_types::Field;
 use super::{Draft, Found, name_of};
 use crate::catalog::Kind;
 use crate::codec::Reader;
+use crate::schema::is_default_punctuation;
 use crate::text::is_stopped_by_default;
 
 const VERSION: u16 = 1;
@@ -22,7 +23,6 @@ const LANGUAGES: &str = "english english french german spanish italian portugues
     turkish dutch indonesian arabic";
 
 /// The defaults, with which text is split and stemmed as it is here.
-const PUNCTUATION: &[u8] = br#",.<>{}[]"':;!@#$%^&*()-+=~/\|?"#;
 const STOP_LIST_LEN: usize = 33;
 const STEM_SIZE_MIN: u64 = 4;
 
@@ -47,10 +47,7 @@ pub(super) fn indexes(record: &ModuleAux<'_>, found: &mut Found) -> Option<()> {
 
 /// Adds the options for text that are not the defaults. FT.CREATE refuses two of them by name.
 pub(super) fn text_options(draft: &mut Draft, punctuation: &[u8], stopped: &[&[u8]], stem: u64) {
-    // The first releases with text lack the question mark.
-    let is_default = punctuation.iter().all(|byte| PUNCTUATION.contains(byte))
-        && PUNCTUATION.iter().all(|byte| *byte == b'?' || punctuation.contains(byte));
-    if !is_default {
+    if !is_default_punctuation(punctuation) {
         draft.pair("PUNCTUATION", punctuation);
     }
     let is_usual = |term: &&[u8]| str::from_utf8(term).is_ok_and(is_stopped_by_default);

@@ -163,6 +163,7 @@ impl<'a> Parser<'a> {
                 clause.is_exact = one_of(&["ADHOC_BF", "BATCHES"])? == 0;
             }
             // These tune how Redis searches, and allow it to return less than we do.
+            (b"EF_RUNTIME", _) if self.options.is_valkey => _ = count()?,
             (b"BATCH_SIZE", _) if is_knn => _ = count()?,
             (b"SHARD_K_RATIO", _) if is_knn && positive()? > 1.0 => return Err(invalid()),
             (b"SHARD_K_RATIO", _) if is_knn => {}

@@ -10,7 +10,7 @@ use super::scanner::{Scanner, is, unescape};
 use super::{Clause, Node};
 use crate::schema::{Field, FieldKind, shown};
 use crate::shape::{self, Relation};
-use crate::text;
+use crate::text::{self, Pattern};
 
 const UNITS: [(&str, f64); 4] = [("m", 1.0), ("km", 1000.0), ("mi", 1609.34), ("ft", 0.3048)];
 
@@ -141,9 +141,9 @@ impl<'a> Parser<'a> {
         };
         let (mut tags, mut patterns) = (Vec::new(), Vec::new());
         loop {
-            self.input.peek();
             self.count_tag()?;
-            match self.pattern(fold)? {
+            match self.tag(fold)? {
+                Err(tag) if tag.is_empty() && self.options.is_valkey => {}
                 Ok(pattern) => patterns.push(pattern),
                 Err(mut tag) => {
                     while let Some(term) = self.input.peek().and_then(|_| self.input.term()) {
@@ -168,6 +168,20 @@ impl<'a> Parser<'a> {
             found.map_or(Clause::Nothing, |(field, _)| Clause::Tags { field, tags, patterns });
         let weight = if self.options.has_unscored_tags { 0.0 } else { 1.0 };
         Ok(Node { weight, ..self.node(clause)? })
+    }
+
+    /// See [`Parser::pattern`]. In valkey-search, only a final star is special.
+    fn tag(&mut self, fold: fn(&[u8]) -> Vec<u8>) -> Result<Result<Pattern, Vec<u8>>, Error> {
+        if !self.options.is_valkey {
+            self.input.peek();
+            return self.pattern(fold);
+        }
+        let text = self.input.literal_tag();
+        let backslashes = |text: &[u8]| text.iter().rev().take_while(|it| **it == b'\\').count();
+        match text.strip_suffix(b"*").filter(|start| backslashes(start).is_multiple_of(2)) {
+            Some(start) => self.counted(Pattern::Prefix(fold(&unescape(start)))).map(Ok),
+            None => Ok(Err(fold(&unescape(text)))),
+        }
     }
 
     fn comparison(&mut self, mention: &Mention<'a>, operator: &str) -> Result<Node, Error> {

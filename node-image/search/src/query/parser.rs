@@ -75,7 +75,7 @@ pub(super) fn parse(text: &[u8], schema: &Schema, options: &QueryOptions) -> Res
     };
     let listed = bits(&|name, _| options.in_fields.iter().any(|it| **it == *name));
     let mut parser = Parser {
-        input: Scanner::new(text, !is_legacy),
+        input: Scanner::new(text, !is_legacy && !options.is_valkey),
         schema,
         options,
         is_legacy,
@@ -213,7 +213,7 @@ impl<'a> Parser<'a> {
         node
     }
 
-    fn counted(&mut self, pattern: Pattern) -> Result<Pattern, Error> {
+    pub(super) fn counted(&mut self, pattern: Pattern) -> Result<Pattern, Error> {
         self.patterns += 1;
         let len = match &pattern {
             Pattern::Prefix(_) | Pattern::Suffix(_) => 0,
@@ -239,7 +239,8 @@ impl<'a> Parser<'a> {
             Vec::from_iter(self.expression(b"")?)
         };
         let is_knn = |it: &mut Scanner<'_>| it.eat("=>") && it.eat("[");
-        if !self.is_legacy && self.outer_operands <= 1 && self.input.attempt(is_knn) {
+        let is_filter = self.outer_operands <= 1 || self.options.is_valkey;
+        if !self.is_legacy && is_filter && self.input.attempt(is_knn) {
             self.knn()?;
         }
         if self.input.peek().is_some() {

@@ -89,6 +89,15 @@ impl<'a> Scanner<'a> {
         self.take_term(self.name_len().max(self.number_len()))
     }
 
+    /// All before the next `|` or `}` that is not escaped, without the spaces around it.
+    pub(super) fn literal_tag(&mut self) -> &'a [u8] {
+        let mut len = 0;
+        while let Some(byte) = self.rest.get(len).filter(|byte| !b"|}".contains(byte)) {
+            len += if *byte == b'\\' { 2 } else { 1 };
+        }
+        self.take(len.min(self.rest.len())).trim_ascii()
+    }
+
     /// The text between the adjacent quote and its counterpart.
     pub(super) fn quoted(&mut self) -> Option<&'a [u8]> {
         let len = self.quoted_len()?;

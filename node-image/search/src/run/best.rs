@@ -34,6 +34,7 @@ pub(super) struct Best {
     page: Vec<Row>,
     list: Vec<Row>,
     heap_bytes: usize,
+    pub(super) bytes_max: usize,
 }
 
 #[derive(Debug)]
@@ -42,7 +43,17 @@ struct Ranked(Row, Option<Ranking>);
 impl Best {
     pub(super) fn new(ranking: Option<Ranking>, limit: usize) -> Self {
         let (fresh, settled, page, list) = Default::default();
-        Self { ranking, limit, fresh, fresh_work: 0, settled, page, list, heap_bytes: 0 }
+        Self {
+            ranking,
+            limit,
+            fresh,
+            fresh_work: 0,
+            settled,
+            page,
+            list,
+            heap_bytes: 0,
+            bytes_max: usize::MAX,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -93,14 +104,14 @@ impl Best {
         true
     }
 
-    /// Completes the rows of this step.
+    /// Completes the rows of this step. `load` also gets the memory that is left.
     pub(super) fn settle(
         &mut self,
-        mut load: impl FnMut(&mut Row, Id) -> Result<(), Error>,
+        mut load: impl FnMut(&mut Row, Id, usize) -> Result<(), Error>,
     ) -> Result<(), Error> {
         self.fresh_work = 0;
         for (Ranked(mut row, _), (id, _)) in std::mem::take(&mut self.fresh) {
-            load(&mut row, id)?;
+            load(&mut row, id, self.bytes_max.saturating_sub(self.heap_bytes))?;
             self.add(row);
         }
         Ok(())
@@ -122,10 +133,12 @@ impl Best {
         Some(loaded)
     }
 
-    /// Adds a complete row, regardless of the limit.
+    /// Adds a complete row, regardless of the limit, unless one ranks the same.
     pub(super) fn add(&mut self, row: Row) {
-        self.heap_bytes += heap_bytes(&row);
-        self.settled.insert(Ranked(row, self.ranking.clone()));
+        let bytes = heap_bytes(&row);
+        if self.settled.insert(Ranked(row, self.ranking.clone())) {
+            self.heap_bytes += bytes;
+        }
     }
 
     /// Returns the rows in order, from its last call.

@@ -64,6 +64,8 @@ pub(super) struct Walk {
 pub(super) struct Scan {
     pub(super) next: Handle,
     pub(super) end: Handle,
+    /// The graph has been walked, so its vectors may be left out.
+    pub(super) follows_walk: bool,
 }
 
 /// The widest beam in the graph. A larger `k` or EF_RUNTIME gets an exact answer.
@@ -241,7 +243,8 @@ impl Cursor {
     ) -> bool {
         let Some((clause, vectors, reader)) = probe.vector(position) else { return true };
         let Reach::Radius(radius) = clause.reach else { return true };
-        let mut scan = self.scan.unwrap_or(Scan { next: Handle(0), end: vectors.end });
+        let mut scan =
+            self.scan.unwrap_or(Scan { next: Handle(0), end: vectors.end, follows_walk: false });
         let walks = vectors.has_graph && clause.ef <= beam_max(vectors);
         if self.scan.is_none() && walks && vectors.index.len() > SCANNED_VECTORS_MAX {
             while self.part < GRAPH_DELAY_TURNS {
@@ -257,6 +260,7 @@ impl Cursor {
                     work.spend(found.len() * LOOKUP_WORK);
                     out.extend(found.into_iter().filter_map(|(handle, _)| vectors.owner(handle)));
                     scan.next = reader.unlinked_from();
+                    scan.follows_walk = scan.next > Handle(0);
                 }
                 None => work.spend(visits_max * distance_work(vectors)),
             }
@@ -284,7 +288,8 @@ impl Scan {
         work: &mut Work,
     ) -> bool {
         let cost = distance_work(vectors);
-        let next = reader.scan(self.next, count, &mut |handle, distance| {
+        let scan = if self.follows_walk { Reader::scan_unlinked } else { Reader::scan };
+        let next = scan(reader, self.next, count, &mut |handle, distance| {
             work.spend(cost);
             if accepts(distance) {
                 work.spend(LOOKUP_WORK);

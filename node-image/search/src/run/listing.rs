@@ -14,7 +14,7 @@ use crate::text::Pattern;
 const DISTANCE_MAX: usize = 4;
 
 pub(super) const DOCUMENT_WORK: usize = 4;
-const ROW_WORK: usize = 16;
+pub(super) const ROW_WORK: usize = 16;
 
 #[derive(Debug, Default)]
 pub(super) struct Listing {

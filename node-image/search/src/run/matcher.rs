@@ -8,9 +8,11 @@ use holdfast_vectors::{Handle, Reader, Vector};
 
 use super::Work;
 use super::scoring::Scoring;
+use crate::corpus::{Corpus, TagField};
 use crate::index::{Dictionary, Document, IdList, Index, Occurrences, Terms, Vectors};
 use crate::query::{Clause, Node, Proximity, Query, Reach, STEM_MARK, Scope, VectorClause};
 use crate::rows::compare_numbers;
+use crate::task::Selection;
 use crate::text::Pattern;
 
 pub(super) const LOOKUP_WORK: usize = 8;
@@ -22,6 +24,7 @@ pub(super) const MATCH_WORK_MAX: usize = 1 << 21;
 pub(super) struct Probe<'a> {
     pub(super) index: &'a Index,
     pub(super) query: &'a Query,
+    pub(super) corpus: Option<&'a Corpus>,
     /// For each vector clause.
     readers: Vec<Option<(&'a Vectors, Reader<'a>)>>,
 }
@@ -37,7 +40,7 @@ pub(super) struct Resolved {
 }
 
 /// How many documents had a term, or a field's tag, when a run bounded its scores.
-pub(super) type DocumentCounts = BTreeMap<(Option<usize>, u32), usize>;
+pub(super) type DocumentCounts = BTreeMap<(TagField, u32), usize>;
 
 pub(super) struct Matcher<'a, 'b> {
     pub(super) probe: &'a Probe<'b>,
@@ -59,12 +62,13 @@ pub(super) fn distance_work(vectors: &Vectors) -> usize {
 
 impl<'a> Probe<'a> {
     /// `targets` has the vector of each vector clause.
-    pub(super) fn new(index: &'a Index, query: &'a Query, targets: &[Vector]) -> Self {
+    pub(super) fn new(index: &'a Index, selection: &'a Selection, targets: &[Vector]) -> Self {
+        let (query, corpus) = (&selection.query, selection.corpus.as_deref());
         let readers = query.vectors.iter().zip(targets).map(|(clause, target)| {
             let vectors = index.column(clause.field)?.vectors()?;
             Some((vectors, vectors.index.reader(target)))
         });
-        Self { index, query, readers: readers.collect() }
+        Self { index, query, corpus, readers: readers.collect() }
     }
 
     pub(super) fn vector(&self, position: usize) -> Option<(&VectorClause, &Vectors, &Reader<'a>)> {
@@ -214,9 +218,9 @@ impl Matcher<'_, '_> {
         self.work.spend(2 + occurrences.len() / 4);
         let frequency = frequency(terms, occurrences, is_stem, scope, at)?;
         let Some(scoring) = self.scoring else { return Some(0.0) };
-        let rarity = resolved
-            .rarity
-            .or_else(|| Some(scoring.rarity(count(self.counts, dictionary, (None, id))?)));
+        let rarity = resolved.rarity.or_else(|| {
+            Some(scoring.rarity(count(self.probe.corpus, self.counts, dictionary, (None, id))?))
+        });
         resolved.rarity = rarity;
         Some(scoring.term(self.document, frequency, rarity?))
     }
@@ -232,7 +236,8 @@ impl Matcher<'_, '_> {
             self.work.spend(occurrences.len() / 4);
             let frequency = frequency(terms, occurrences, false, scope, at.as_deref_mut())?;
             let Some(scoring) = self.scoring else { return Some(0.0) };
-            let rarity = scoring.rarity(count(self.counts, dictionary, (None, id))?);
+            let rarity =
+                scoring.rarity(count(self.probe.corpus, self.counts, dictionary, (None, id))?);
             Some(scoring.term(self.document, frequency, rarity))
         });
         scores.reduce(f64::max)
@@ -249,8 +254,12 @@ impl Matcher<'_, '_> {
                 || patterns.iter().any(|pattern| pattern.matches(text))
             {
                 let Some(scoring) = self.scoring else { return Some(0.0) };
-                let rarity =
-                    scoring.rarity(count(self.counts, dictionary, (Some(field), id as u32))?);
+                let rarity = scoring.rarity(count(
+                    self.probe.corpus,
+                    self.counts,
+                    dictionary,
+                    (Some(field), id as u32),
+                )?);
                 let score = scoring.term(self.document, 1.0, rarity);
                 total = Some(total.map_or(score, |total| scoring.either(total, score)));
             }
@@ -260,11 +269,13 @@ impl Matcher<'_, '_> {
 }
 
 fn count(
+    corpus: Option<&Corpus>,
     counts: &DocumentCounts,
     all: &Dictionary<impl IdList>,
-    term: (Option<usize>, u32),
+    term: (TagField, u32),
 ) -> Option<usize> {
-    counts.get(&term).copied().or_else(|| Some(all.postings(term.1)?.len()))
+    let global = corpus.and_then(|corpus| corpus.count(term.0, all.text(term.1)));
+    global.or_else(|| counts.get(&term).copied()).or_else(|| Some(all.postings(term.1)?.len()))
 }
 
 /// How often a term occurs, if it does in the scope. As in Redis, all fields count then.

@@ -1,5 +1,6 @@
 //! The formulas of the scorers, with the constants of Redis 8.
 
+use crate::corpus::Corpus;
 use crate::index::{Document, Index};
 use crate::task::Scorer;
 
@@ -34,12 +35,10 @@ impl Saturation {
 }
 
 impl Scoring {
-    pub(super) fn new(scorer: Scorer, index: &Index) -> Self {
-        Self {
-            scorer,
-            documents: index.len() as f64,
-            average_length: index.size().1 as f64 / index.len().max(1) as f64,
-        }
+    pub(super) fn new(scorer: Scorer, index: &Index, corpus: Option<&Corpus>) -> Self {
+        let (documents, length) = corpus.map_or(index.size(), |it| (it.documents, it.length));
+        let average_length = length as f64 / documents.max(1) as f64;
+        Self { scorer, documents: documents as f64, average_length }
     }
 
     /// The inverse document frequency of a term that this many documents have.

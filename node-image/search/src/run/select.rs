@@ -12,7 +12,6 @@ use holdfast_vectors::{Handle, Vector};
 use holdfast_wire::slot::SlotSet;
 use roaring::RoaringBitmap;
 
-use super::Work;
 use super::best::Best;
 use super::gather::{Cursor, SCANNED_VECTORS_MAX, Scan, beam_max, is_bounded, visits_max};
 use super::load::Loader;
@@ -20,6 +19,7 @@ use super::matcher::{DocumentCounts, MATCH_WORK_MAX, Matcher, Probe, Resolved, d
 use super::repeats::Repeats;
 use super::scoring::Scoring;
 use super::windows::Windows;
+use super::{NEEDS_ROOM, SMALL_BYTES, Work};
 use crate::aggregate::Folding;
 use crate::index::{Document, Id, Index, Source};
 use crate::query::{Clause, Reach, VectorClause};
@@ -99,10 +99,7 @@ enum Stage {
         beam: usize,
         is_lax: bool,
     },
-    Scan {
-        scan: Scan,
-        is_exact: bool,
-    },
+    Scan(Scan),
     /// The documents are visited in the order of their keys, and never become pending.
     Batch,
     Done {
@@ -149,7 +146,9 @@ impl Select {
             knn: query.vectors.iter().position(is_knn),
             targets: targets.collect::<Result<_, _>>()?,
             terms: vec![Resolved::default(); query.term_count],
-            scoring: selection.scorer.map(|scorer| Scoring::new(scorer, index)),
+            scoring: selection
+                .scorer
+                .map(|it| Scoring::new(it, index, selection.corpus.as_deref())),
             loader: Loader::new(selection, index.schema())?,
             rewritten: (loads_late && query.knn().is_none()).then(RoaringBitmap::new),
             folding: selection.fold.as_ref().map(Folding::new),
@@ -213,7 +212,7 @@ impl Select {
         best: &mut Best,
         work: &mut Work,
     ) -> Result<Outcome, Error> {
-        let probe = Probe::new(index, &selection.query, &self.targets);
+        let probe = Probe::new(index, selection, &self.targets);
         let step = StepInput { probe, selection, source, slots };
         self.follow_rewrites(&step);
         let is_done = loop {
@@ -226,7 +225,7 @@ impl Select {
                 Stage::Done { .. } => self.stage = self.scan_from(Handle(0), &step),
                 Stage::Gather { work_max, beam } => self.gather(work_max, beam, &step, work),
                 Stage::Walk { beam, is_lax } => self.walk(beam, is_lax, best.limit(), &step, work),
-                Stage::Scan { scan, is_exact } => self.scan(scan, is_exact, &step, best, work),
+                Stage::Scan(scan) => self.scan(scan, &step, best, work),
             }
             if work.spent > MATCH_WORK_MAX {
                 return Err(Error::new(
@@ -240,11 +239,7 @@ impl Select {
         };
         self.fold_repeats(&step, best, work)?;
         work.spend(best.fresh_work());
-        let loads_now = self.rewritten.is_none() && self.folding.is_none();
-        best.settle(|row, id| match index.document(id).filter(|_| loads_now) {
-            Some(document) => self.loader.load(row, document, selection, &step.probe, source),
-            None => Ok(()),
-        })?;
+        self.load_fresh(&step, best)?;
         if let Some(limit) = selection.lower_limit
             && (self.total > best.limit() as u64 || best.heap_bytes() > SMALL_RESULT_BYTES_MAX)
         {
@@ -273,6 +268,16 @@ impl Select {
             }
         }
         Ok(Outcome::Done(if self.knn.is_some() { best.len() as u64 } else { self.total }))
+    }
+
+    fn load_fresh(&self, step: &StepInput<'_>, best: &mut Best) -> Result<(), Error> {
+        let StepInput { probe, selection, source, .. } = step;
+        let loads_now = self.rewritten.is_none() && self.folding.is_none();
+        best.settle(|row, id, room_bytes| match probe.index.document(id).filter(|_| loads_now) {
+            Some(it) if least_bytes(it, step) > room_bytes.max(SMALL_BYTES) => Err(NEEDS_ROOM),
+            Some(document) => self.loader.load(row, document, selection, probe, source),
+            None => Ok(()),
+        })
     }
 
     /// Returns false unless the document still has the row's place in the ranking. Its score may
@@ -321,7 +326,7 @@ impl Select {
         let is_due = |id: &Id| !self.visited.contains(*id) && self.document(*id, step).is_some();
         let ids: Vec<_> = ids.filter(is_due).collect();
         match self.stage {
-            Stage::Scan { .. } => self.pending.extend(ids),
+            Stage::Scan(_) => self.pending.extend(ids),
             _ => self.gathered.extend(ids),
         }
     }
@@ -409,20 +414,13 @@ impl Select {
         let end = vectors.map_or(next, |(_, vectors, _)| vectors.end);
         let is_exact = next == Handle(0);
         if next < end {
-            Stage::Scan { scan: Scan { next, end }, is_exact }
+            Stage::Scan(Scan { next, end, follows_walk: !is_exact })
         } else {
             Stage::Done { is_exact }
         }
     }
 
-    fn scan(
-        &mut self,
-        mut scan: Scan,
-        is_exact: bool,
-        step: &StepInput<'_>,
-        best: &Best,
-        work: &mut Work,
-    ) {
+    fn scan(&mut self, mut scan: Scan, step: &StepInput<'_>, best: &Best, work: &mut Work) {
         let bound = best.worst().and_then(|row| row.distance).unwrap_or(f64::NAN);
         let accepts = |distance| compare_numbers(distance, bound).is_le();
         let vector = self.knn.and_then(|position| step.probe.vector(position));
@@ -431,7 +429,7 @@ impl Select {
             scan.advance(vectors, reader, count, accepts, &mut self.pending, work)
         });
         self.stage =
-            if is_done { Stage::Done { is_exact } } else { Stage::Scan { scan, is_exact } };
+            if is_done { Stage::Done { is_exact: !scan.follows_walk } } else { Stage::Scan(scan) };
     }
 
     fn score(
@@ -454,6 +452,14 @@ impl Stage {
     fn exact(vectors: usize) -> Self {
         Self::Gather { work_max: vectors / 4, beam: None }
     }
+}
+
+/// What a document's row is known to take before it is copied. A hash has unused memory too.
+fn least_bytes(document: &Document, step: &StepInput<'_>) -> usize {
+    let is_whole = step.selection.loads_all
+        && step.selection.markup.summary.is_none()
+        && step.probe.index.schema().payload_field.is_none();
+    if is_whole { document.value_bytes as usize / 2 } else { 0 }
 }
 
 fn is_full(best: &Best, work: &Work) -> bool {

@@ -110,6 +110,7 @@ impl Node {
         Selection {
             query: parsed.unwrap_or_else(|error| panic!("{query}: {error:?}")),
             scorer: None,
+            corpus: None,
             ranking: Ranking::Any,
             limit: usize::MAX,
             skipped: 0,

@@ -25,10 +25,9 @@ use roaring::RoaringBitmap;
 use super::Work;
 use super::gather::is_bounded;
 use super::listing::DOCUMENT_WORK;
-use super::matcher::DocumentCounts;
+use super::matcher::{DocumentCounts, Probe};
 use super::scoring::{Saturation, Scoring};
 use crate::index::{Id, Index, WINDOW, sortable_bits};
-use crate::query::Node;
 use crate::rows::{Row, Value};
 use bits::Bits;
 use bounds::Bounds;
@@ -81,14 +80,10 @@ pub(super) struct Windows {
 
 impl Windows {
     /// `None` if gathering is likely to be cheaper.
-    pub(super) fn new(
-        query: &Node,
-        index: &Index,
-        wanted: Wanted,
-        work: &mut Work,
-    ) -> Option<Self> {
+    pub(super) fn new(probe: &Probe<'_>, wanted: Wanted, work: &mut Work) -> Option<Self> {
+        let (index, query) = (probe.index, &probe.query.root);
         let scoring = if let Wanted::ByScore(scoring) = wanted { Some(scoring) } else { None };
-        let mut planner = Planner::new(index, scoring.filter(|it| it.saturation().is_some()));
+        let mut planner = Planner::new(probe, scoring.filter(|it| it.saturation().is_some()));
         let root = planner.plan(query, 1.0);
         work.spend(planner.work.spent);
         let (len_max, saturation) = (root.len_max(), planner.scoring.and_then(Scoring::saturation));

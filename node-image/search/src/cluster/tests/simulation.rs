@@ -295,7 +295,7 @@ impl Simulation {
             {
                 request.digest = self.shards.all[number].indexes.catalog().digest();
             }
-            if self.has_old_shard && number == 0 && matches!(request.ask, Ask::Read { .. }) {
+            if self.has_old_shard && number == 0 && request.ask.is_newer() {
                 response = Response::unavailable("ERR Malformed search data");
             } else {
                 let job = job.get_or_insert_with(|| Job::new(request.clone()));

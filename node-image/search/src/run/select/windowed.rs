@@ -63,7 +63,7 @@ impl Select {
         if self.gather_work == 0 && intersects(&query.root, |it| is_range(it) || is_pattern(it)) {
             return gather(FIRST_GATHER_WORK);
         }
-        let windows = Windows::new(&query.root, index, wanted, work);
+        let windows = Windows::new(&step.probe, wanted, work);
         let len_max = windows.as_ref().map_or(0, Windows::len_max).min(index.len());
         let Some(windows) = windows.filter(|_| len_max > VISITED_MAX) else {
             return gather(usize::MAX);

@@ -152,3 +152,16 @@ fn a_query_that_is_too_much_for_one_document_fails() {
     let error = Run::new(Task::Select(selection.into())).step(&node.index, &source, &node.slots);
     assert!(error.unwrap_err().0.contains("too complex"));
 }
+
+#[test]
+fn a_run_neither_returns_nor_keeps_a_row_beyond_its_memory() {
+    let mut node = Node::new("SCHEMA g TAG");
+    for key in ["a", "b"] {
+        node.set(key, &[("large", "x".repeat(1 << 20))]);
+        let selection = Selection { loads: loads("large"), ..node.selection("*", &[]) };
+        let mut run = Run::new(Task::Select(selection.into())).within(1 << 19);
+        let source = Source { store: &node.store, db: 0, now_ms: 0 };
+        assert_eq!(run.step(&node.index, &source, &node.slots).err(), Some(NEEDS_ROOM));
+        assert!(key == "a" || run.heap_bytes() < 1 << 19);
+    }
+}

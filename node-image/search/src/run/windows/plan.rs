@@ -4,12 +4,13 @@
 
 use std::ops::{Bound, RangeInclusive};
 
+use crate::corpus::{Corpus, TagField};
 use crate::index::block::field_bits;
 use crate::index::{Dictionary, Id, IdList, Index};
 use crate::query::{Clause, Node, Proximity, Scope};
 use crate::run::Work;
 use crate::run::gather::Walk;
-use crate::run::matcher::{DocumentCounts, LOOKUP_WORK};
+use crate::run::matcher::{DocumentCounts, LOOKUP_WORK, Probe};
 use crate::run::scoring::Scoring;
 use crate::schema::FieldKind;
 use crate::text::Pattern;
@@ -57,6 +58,7 @@ pub(super) struct Leaf {
 
 pub(super) struct Planner<'a> {
     index: &'a Index,
+    corpus: Option<&'a Corpus>,
     text_fields: Scope,
     /// Becomes `None` if the plan cannot bound the scores.
     pub(super) scoring: Option<Scoring>,
@@ -108,12 +110,19 @@ impl Part {
 }
 
 impl<'a> Planner<'a> {
-    pub(super) fn new(index: &'a Index, scoring: Option<Scoring>) -> Self {
+    pub(super) fn new(&Probe { index, corpus, .. }: &Probe<'a>, scoring: Option<Scoring>) -> Self {
         let text_fields = index.schema().fields.iter().fold(0, |all, field| match field.kind {
             FieldKind::Text { bit, .. } => all | bit,
             _ => all,
         });
-        Self { index, text_fields, scoring, work: Work::new(PLAN_WORK_MAX), has_unknown: false }
+        Self {
+            index,
+            corpus,
+            text_fields,
+            scoring,
+            work: Work::new(PLAN_WORK_MAX),
+            has_unknown: false,
+        }
     }
 
     pub(super) fn plan(&mut self, node: &Node, outer_weight: f64) -> Part {
@@ -128,20 +137,21 @@ impl<'a> Planner<'a> {
 
     /// `None` if that takes too much work.
     fn try_plan(&mut self, node: &Node, weight: f64) -> Option<Part> {
-        let (terms, leaves) = (self.index.terms(), (weight, node.scope));
+        let (terms, leaves) = (self.index.terms(), (weight, node.scope, None));
         Some(match &node.clause {
             Clause::Nothing => Part::NOTHING,
             Clause::All => Part::All(weight as f32),
             Clause::Term { text, .. } => {
                 self.find(terms, text, leaves).map_or(Part::NOTHING, Part::Term)
             }
-            Clause::Pattern(pattern) => Part::Pattern(self.expand(terms, true, pattern, leaves)?),
+            Clause::Pattern(pattern) => Part::Pattern(self.expand(terms, pattern, leaves)?),
             Clause::Tags { field, tags, patterns } => {
                 let (all, mut found) = (self.index.column(*field)?.tags()?, Vec::new());
+                let leaves = (weight, node.scope, Some(*field));
                 (tags.len() * LOOKUP_WORK < self.work.left()).then_some(())?;
                 found.extend(tags.iter().filter_map(|tag| self.find(all, tag, leaves)));
                 for pattern in patterns {
-                    found.extend(self.expand(all, false, pattern, leaves)?);
+                    found.extend(self.expand(all, pattern, leaves)?);
                 }
                 Part::Tags(*field, found)
             }
@@ -172,7 +182,7 @@ impl<'a> Planner<'a> {
         &mut self,
         all: &Dictionary<impl IdList>,
         text: &[u8],
-        of: (f64, Scope),
+        of: (f64, Scope, TagField),
     ) -> Option<Leaf> {
         self.work.spend(LOOKUP_WORK);
         self.leaf(all, all.id(text)?, of)
@@ -181,10 +191,10 @@ impl<'a> Planner<'a> {
     fn expand(
         &mut self,
         all: &Dictionary<impl IdList>,
-        has_stems: bool,
         pattern: &Pattern,
-        of: (f64, Scope),
+        of: (f64, Scope, TagField),
     ) -> Option<Vec<Leaf>> {
+        let has_stems = of.2.is_none();
         // Half is kept for the other clauses.
         let (mut leaves, mut work) = (Vec::new(), Work::new(self.work.left() / 2));
         let visit = |text: &[u8], term, _, work: &mut Work| {
@@ -202,10 +212,11 @@ impl<'a> Planner<'a> {
         &self,
         all: &Dictionary<impl IdList>,
         term: u32,
-        (weight, scope): (f64, Scope),
+        (weight, scope, field): (f64, Scope, TagField),
     ) -> Option<Leaf> {
         let len = all.postings(term)?.len();
-        let weight = self.scoring.map_or(0.0, |scoring| weight * scoring.rarity(len)) as f32;
+        let count = self.corpus.and_then(|it| it.count(field, all.text(term))).unwrap_or(len);
+        let weight = self.scoring.map_or(0.0, |scoring| weight * scoring.rarity(count)) as f32;
         let [inside, outside] = [scope, !scope].map(|it| field_bits(it & self.text_fields));
         Some(Leaf { term, len, next: 0, weight, inside, outside })
     }
