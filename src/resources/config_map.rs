@@ -177,6 +177,9 @@ fn in_use(cluster: &ValidatedCluster) -> String {
     for (name, value) in &cluster.config.live {
         let is_newer = NEWER.contains(&name.as_str()) || is_of_search(name) || name == SHRINK;
         let prefix = if is_newer { holdfast_directives::IF_KNOWN } else { "" };
+        // A node of 0.3.0 would not start with this value, and it skips the alias.
+        let name =
+            if name == "search-default-dialect" && value == "0" { "search-dialect" } else { name };
         line(&format!("{prefix}{name}"), &quoted(value));
     }
     text

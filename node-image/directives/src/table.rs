@@ -491,7 +491,7 @@ directives! {
     SearchTimeout "search-timeout" "" K::Number { min: 0, max: I64 }, "10000", Live,
         "Milliseconds after which a search command without `TIMEOUT` fails; 0 means no limit.";
     SearchOnTimeout "search-on-timeout" "" K::Word(&["fail"]), "fail", Live, "What a search does at its timeout. Holdfast never returns a partial result.";
-    SearchDefaultDialect "search-default-dialect" "" K::Number { min: 1, max: 4 }, "1", Live, "The syntax of a query without `DIALECT`.";
+    SearchDefaultDialect "search-default-dialect" "search-dialect" K::Number { min: 0, max: 4 }, "1", Live, "The syntax of a query without `DIALECT`; 0 selects the syntax and the replies of valkey-search.";
     SearchMaxSearchResults "search-max-search-results" "" K::Number { min: 1, max: I64 }, "1000000", Live, "Maximum of the offset plus the count of a search's `LIMIT`.";
     HoldfastStandby "holdfast-standby" "" K::Text, "", Live,
         "Unless empty, clients get READONLY for writes, keys neither expire nor are evicted, and the node accepts a standby's agent. The value identifies this period as a standby.";

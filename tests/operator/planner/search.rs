@@ -210,3 +210,14 @@ fn nodes_without_search_skip_its_directives_and_the_status_says_so() {
     let rejected = status_after(&mut world, &status).config.unwrap().rejected;
     assert_eq!(rejected, ["search-timeout: needs a newer node version; update the image"]);
 }
+
+#[test]
+fn the_dialect_of_valkey_has_a_name_that_release_0_3_0_skips() {
+    for (dialect, name) in [(0, "search-dialect"), (2, "search-default-dialect")] {
+        let spec = json!({"shards": 1, "config": {"search-default-dialect": dialect}});
+        let (cluster, prefix) = (at_rest(spec).cluster(), holdfast_directives::IF_KNOWN);
+        assert!(
+            configuration(&cluster, cluster.new_cluster_id).contains(&format!("{prefix}{name} "))
+        );
+    }
+}

@@ -142,7 +142,14 @@ fn call(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Call {
     let state = (core.search_catalog().clone(), core.search.cursors.clone());
     let mut limits = super::limits(core);
     limits.timeout_ms *= u64::from(ctx.origin == Origin::Client);
-    Call::new((db, ctx.reply.protocol(), may_access), args, limits, state, nonce)
+    if ctx.is_replay() {
+        limits.default_dialect = limits.default_dialect.max(1);
+    }
+    let mut call = Call::new((db, ctx.reply.protocol(), may_access), args, limits, state, nonce);
+    if ctx.core.is_stream(ctx.client) {
+        call.hide_shards();
+    }
+    call
 }
 
 /// A cluster of this node alone, which answers on the command thread.
@@ -170,6 +177,7 @@ impl Alone<'_> {
         }
         loop {
             match jobs::run_step(self.core, &mut job, &served, self.origin) {
+                Some(response) if self.can_wait && response.needs_room() => break,
                 Some(response) if !self.can_wait || response.row_count() <= FEW_ROWS => {
                     return response;
                 }
