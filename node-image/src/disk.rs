@@ -12,6 +12,7 @@
 pub mod aof_files;
 pub mod batch_writer;
 pub mod encoder;
+pub(crate) mod graph_files;
 #[deny(clippy::indexing_slicing)]
 pub mod journal;
 #[deny(clippy::indexing_slicing)]

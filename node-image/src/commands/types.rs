@@ -16,6 +16,7 @@ use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::memory::account::{has_room_for, host_has, purge_near_limit};
 use crate::engine::keyspace::notify::Class;
 use crate::engine::replication::features::{self, Feature};
+use crate::engine::search;
 
 /// A smaller allocation is treated like any other write, which may exceed `maxmemory` once.
 const RESERVE_FROM_BYTES: usize = 1 << 20;
@@ -78,8 +79,10 @@ fn run(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         dependencies::note_use(ctx.core, None);
     }
     let db = ctx.db;
+    let appends = ctx.core.search.is_used() && command.name == "json.arrappend";
+    let append = if appends { search::expect_append(ctx.core, db, args) } else { None };
     match with_keyspace(ctx, db, |keys, reply| (command.handler)(keys, reply, args)) {
-        Ok(()) => {}
+        Ok(()) => append.iter().for_each(|append| search::follow_append(ctx.core, append)),
         Err(error) if error == Error::FILTER_FULL && ctx.is_replay() => ctx.reply.null(),
         Err(error) => return Err(CommandError(error.0)),
     }

@@ -12,6 +12,7 @@
 //! connections, and decides when the node may vouch for its slots.
 
 pub(crate) mod definitions;
+pub(crate) mod graph_cache;
 pub(crate) mod inline;
 pub(crate) mod jobs;
 mod query_size;
@@ -22,7 +23,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Instant;
 
-use holdfast_search::internal::Contents;
+use holdfast_search::internal::{Append, Contents};
 use holdfast_search::{Indexes, Limits, SharedCursors};
 
 use crate::config::Name;
@@ -57,6 +58,7 @@ pub(crate) struct Search {
     coordinated: Vec<(AnswerToken, Arc<()>)>,
     spreading: definitions::Spreading,
     threads: threads::Threads,
+    graph_cache: graph_cache::GraphCache,
     connections: Arc<remote::Connections>,
     pace: TimeBudget,
     /// The graphs are behind, so that writes which add to them wait.
@@ -122,6 +124,15 @@ pub(crate) fn follow(core: &mut Core) {
     }
 }
 
+/// Call before JSON.ARRAPPEND. If it succeeds, pass the result to [`follow_append`].
+pub(crate) fn expect_append<'a>(core: &Core, db: usize, args: &[&'a [u8]]) -> Option<Append<'a>> {
+    core.search.indexes.expect_append(&core.store, db, args)
+}
+
+pub(crate) fn follow_append(core: &mut Core, append: &Append<'_>) {
+    core.search.indexes.follow_append(&mut core.store, core.now_ms, Some(append));
+}
+
 /// True if there is work for another turn at once.
 pub(crate) fn wants_turn(core: &Core) -> bool {
     core.search.has_work() && !core.search.pace.is_spent()
@@ -163,9 +174,10 @@ pub(crate) fn on_turn(core: &mut Core, watch: &Stopwatch) {
         || core.migrations.imports.is_any()
         || core.replication.standby.is_on()
         || core.config.yes(Name::HoldfastBootstrap);
+    let hard_bytes = account::hard_bytes(core);
     let search = &mut core.search;
     search.holds_writers = search.indexes.review_backlog(is_inherited);
-    search.threads.build_graphs(&search.indexes);
+    search.threads.build_graphs(&search.indexes, &core.config, hard_bytes);
     if let Some(dropped) = search.indexes.take_dropped() {
         search.threads.in_background(move || drop(dropped));
     }
@@ -219,6 +231,7 @@ pub(crate) fn cron(core: &mut Core) {
     }
     publish(core);
     definitions::cron(core);
+    graph_cache::cron(core);
     let mut coordinated = std::mem::take(&mut core.search.coordinated);
     coordinated.retain(|(token, _)| core.awaits_answer(*token));
     let (search, now_ms) = (&mut core.search, core.now_ms);

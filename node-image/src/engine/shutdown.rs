@@ -15,6 +15,8 @@
 //! snapshot cancels it too, unless the slots have already moved. On a second signal, the signal
 //! thread exits the process at once.
 
+mod options;
+
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 use holdfast_cluster::SwitchoverResult;
@@ -25,9 +27,11 @@ use crate::disk::ToDisk;
 use crate::engine::clients::ClientKind;
 use crate::engine::core::Core;
 use crate::engine::replication::{marks, observers};
+use crate::engine::search::graph_cache;
 use crate::engine::{gateway, migration, persistence, replication};
 use crate::messages::bus::ToBus;
 use crate::messages::reply::{AnswerToken, CommandError};
+pub use options::{ShutdownOptions, Snapshot};
 
 /// Timeout for the switchover.
 pub(crate) const SWITCHOVER_MS: u64 = 5000;
@@ -40,56 +44,6 @@ const REDIRECT_MS: i64 = 2000;
 
 /// Timeout for the final flush to disk.
 const FLUSH_MS: i64 = 10_000;
-
-/// Whether to save an RDB snapshot at shutdown.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Snapshot {
-    /// Write one when `save` has a rule and the append-only file is off.
-    #[default]
-    AsConfigured,
-    /// Write one.
-    Write,
-    /// Write none.
-    Skip,
-}
-
-/// The options of a shutdown.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct ShutdownOptions {
-    /// Whether to save a snapshot.
-    pub snapshot: Snapshot,
-    /// Do not wait for replicas or the backup agent, and skip the switchover.
-    pub now: bool,
-    /// Exit even if the snapshot fails.
-    pub force: bool,
-}
-
-impl ShutdownOptions {
-    /// Parses the arguments of SHUTDOWN or `shutdown-on-sigterm`. `None` if unknown or conflicting.
-    pub fn parse<A: AsRef<[u8]>>(args: &[A]) -> Option<ShutdownOptions> {
-        let mut how = ShutdownOptions::default();
-        for arg in args {
-            match (arg.as_ref().to_ascii_lowercase().as_slice(), how.snapshot) {
-                (b"save", Snapshot::AsConfigured | Snapshot::Write) => {
-                    how.snapshot = Snapshot::Write;
-                }
-                (b"nosave", Snapshot::AsConfigured | Snapshot::Skip) => {
-                    how.snapshot = Snapshot::Skip;
-                }
-                (b"now", _) => how.now = true,
-                (b"force", _) => how.force = true,
-                (b"default", _) => {}
-                _ => return None,
-            }
-        }
-        Some(how)
-    }
-
-    fn by_signal(core: &Core, name: Name) -> ShutdownOptions {
-        let args: Vec<&str> = core.config.text(name).split_whitespace().collect();
-        ShutdownOptions::parse(&args).unwrap_or_default()
-    }
-}
 
 #[derive(Debug, Default)]
 enum Phase {
@@ -429,6 +383,7 @@ fn flush(core: &mut Core) {
     core.pauses.stop_for_good();
     // Otherwise it could catch up, win a switchover, and restart as primary with a shorter file.
     replication::link::drop_link(core);
+    graph_cache::on_shutdown(core);
     core.shutdown.phase = Phase::Draining { turns: 1 };
 }
 
@@ -486,7 +441,9 @@ fn await_observers(core: &mut Core, exit_code: u8) {
 
 /// Exits once the backup agent has the whole stream, or at `until_ms`.
 fn end(core: &mut Core, until_ms: i64, code: u8) {
-    if observers::lack_the_end(core) {
+    if !core.shutdown.how.now && graph_cache::delays_exit(core) {
+        return;
+    } else if observers::lack_the_end(core) {
         if core.now_ms < until_ms {
             return;
         }

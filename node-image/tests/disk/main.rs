@@ -15,6 +15,7 @@ mod first_base;
 mod fsync_policy;
 mod full_volume;
 mod functions;
+mod graphs;
 mod refusal;
 mod replication;
 mod restart;

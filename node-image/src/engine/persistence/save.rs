@@ -18,6 +18,7 @@ use crate::disk::encoder::{KeyDelay, Target};
 use crate::disk::{ToDisk, path_in_dir, snapshot_path};
 use crate::engine::core::Core;
 use crate::engine::replication;
+use crate::engine::search::graph_cache;
 
 /// Minimum delay before retrying a save point after a failure.
 const RETRY_MS: i64 = 5_000;
@@ -99,6 +100,7 @@ impl SaveState {
 }
 
 fn plan(core: &mut Core) -> Save {
+    graph_cache::on_snapshot(core);
     let path = snapshot_path(&core.config);
     Save {
         temporary: durable::temporary_beside(&path),

@@ -5,11 +5,17 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread::{Builder, Thread};
 use std::time::{Duration, Instant};
 
-use holdfast_search::{Indexes, Worker};
+use holdfast_search::Indexes;
+use holdfast_search::internal::IndexGraph;
+
+use super::graph_cache::VECTORS_MIN;
+use crate::config::Config;
+use crate::disk::graph_files;
 
 /// More commands than this wait for a coordinator.
 pub(super) const COORDINATORS_MAX: usize = 32;
@@ -28,6 +34,12 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 /// largest result for it, even once other threads have freed their contents.
 const LONG_WORK: Duration = Duration::from_millis(10);
 
+/// The steps of one graph before the next gets its turn.
+const GRAPH_STEPS: usize = 64;
+
+/// With the directory of their files, and the memory that the process must stay below.
+type Graphs = (Vec<IndexGraph>, PathBuf, usize);
+
 type Work = Box<dyn FnOnce() + Send>;
 
 #[derive(Default)]
@@ -38,8 +50,9 @@ pub(super) struct Threads {
     large_coordinator: Pool,
     cursor_readers: Pool,
     background: Pool,
+    saver: Pool,
     graphs: Option<Thread>,
-    workers: Arc<Mutex<Arc<[Worker]>>>,
+    workers: Arc<Mutex<Arc<Graphs>>>,
     /// That of the indexes which `workers` are for.
     generation: u64,
 }
@@ -80,32 +93,48 @@ impl Threads {
         self.background.run("search-rows", 1, Box::new(work));
     }
 
+    /// Runs work that waits for the disk.
+    pub(super) fn save_graphs(&self, work: impl FnOnce() + Send + 'static) {
+        self.saver.run("search-save", 1, Box::new(work));
+    }
+
     pub(super) fn is_current(&self, indexes: &Indexes) -> bool {
         self.generation == indexes.generation()
     }
 
     /// Has the graph thread do the queued work of these indexes.
-    pub(super) fn build_graphs(&mut self, indexes: &Indexes) {
+    pub(super) fn build_graphs(&mut self, indexes: &Indexes, config: &Config, hard_bytes: usize) {
         if !self.is_current(indexes) {
             self.generation = indexes.generation();
-            *lock(&self.workers) = indexes.workers().into();
+            *lock(&self.workers) =
+                Arc::new((indexes.graphs(), graph_files::directory(config), hard_bytes));
         }
-        if self.graphs.is_none() && !lock(&self.workers).is_empty() {
+        if self.graphs.is_none() && !lock(&self.workers).0.is_empty() {
             let workers = Arc::downgrade(&self.workers);
             match Builder::new().name("search-graph".into()).spawn(move || build(&workers)) {
                 Ok(handle) => self.graphs = Some(handle.thread().clone()),
                 Err(error) => tracing::warn!("failed to start the graph thread: {error}"),
             }
         }
-        if indexes.has_backlog() {
+        if indexes.has_urgent_backlog() {
             self.graphs.iter().for_each(Thread::unpark);
         }
     }
 }
 
-fn build(workers: &Weak<Mutex<Arc<[Worker]>>>) {
+fn build(workers: &Weak<Mutex<Arc<Graphs>>>) {
     while let Some(workers) = workers.upgrade().map(|workers| Arc::clone(&lock(&workers))) {
-        if workers.iter().filter(|worker| worker.step()).count() == 0 {
+        let step = |graph: &&IndexGraph| {
+            let progress = graph.worker.progress();
+            if progress.is_new && !graph.has_all_vectors {
+                // Queries wait for the backfill, so it gets the CPU first.
+                return false;
+            } else if progress.is_new && progress.queued >= VECTORS_MIN {
+                graph_files::restore(&workers.1, graph, workers.2);
+            }
+            (0..GRAPH_STEPS).take_while(|_| graph.worker.step()).count() > 0
+        };
+        if workers.0.iter().filter(step).count() == 0 {
             std::thread::park_timeout(Duration::from_secs(1));
         }
     }
