@@ -57,7 +57,7 @@ class Server:
 @contextlib.contextmanager
 def start(program: str, root: Path, port: int, shape: str, is_cluster: bool) -> Iterator[Server]:
     home, has_tls = root / str(port), shape.startswith("tls")
-    home.mkdir()
+    home.mkdir(exist_ok=True)
     options = f"--bind 127.0.0.1 --dir {home} --unixsocket {home}/socket --logfile {home}/log"
     options += " --repl-diskless-sync-delay 0 --enable-debug-command local"
     options += " --cluster-enabled yes" * is_cluster

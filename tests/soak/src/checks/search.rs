@@ -1,7 +1,8 @@
-//! One index over the documents of every [`Kind::Search`] workload.
+//! The indexes over the documents of every [`Kind::Search`] workload.
 //!
 //! The write at position P of a workload's log replaces its document P modulo [`DOCUMENTS`]. So
 //! whatever is lost, a result must have the last writes of some log, each once.
+//! The write also appends to a JSON document, whose index has a graph that is worth saving.
 
 use holdfast_testkit::text;
 use holdfast_wire::resp::Value;
@@ -17,21 +18,32 @@ pub(crate) const DOCUMENTS: usize = 32;
 pub(crate) const WRITE: &str = "\
     local id, position = ARGV[1], redis.call('RPUSH', KEYS[1], ARGV[1]) \
     local key = 'doc:' .. ARGV[2] .. position % ARGV[3] \
+    local all, digits = 'doc:' .. ARGV[2] .. 'all', string.format('%04d', position % 10000) \
+    if position == 1 then redis.call('JSON.SET', all, '$', '{\"a\":[]}') end \
+    for first = 48, 51 do \
+      local item = {tag = ARGV[2]:sub(2, -2) .. '_' .. position, v = {first, digits:byte(1, 4)}} \
+      redis.call('JSON.ARRAPPEND', all, '$.a', cjson.encode(item)) \
+    end \
     return redis.call('HSET', key, 'owner', ARGV[2]:sub(2, -2), 'position', position, 'id', id, \
       'vector', struct.pack('<ff', position, 0))";
 
 const CREATE: &str = "FT._CREATEIFNX soak PREFIX 1 doc: SCHEMA owner TAG position NUMERIC \
     vector VECTOR HNSW 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2";
 
-/// Creates the index, and returns whether it was missing.
+const CREATE_APPENDED: &str = "FT._CREATEIFNX appended ON JSON PREFIX 1 doc: SCHEMA \
+    $.a[*].tag AS tag TAG $.a[*].v AS v VECTOR HNSW 8 TYPE UINT8 DIM 5 DISTANCE_METRIC L2 \
+    EF_CONSTRUCTION 20";
+
+/// Creates the indexes, and returns whether one was missing.
 pub(crate) fn create(cluster: &Cluster<'_>) -> Verdict<bool> {
     let client = &mut Client::new(cluster, 0);
     let is_missing = !exists(client)?;
+    content::call(client, &[command(CREATE_APPENDED)])?;
     content::call(client, &[command(CREATE)]).map(|_| is_missing)
 }
 
 pub(crate) fn exists(client: &mut Client<'_>) -> Verdict<bool> {
-    Ok(leaves(&content::call(client, &[command("FT._LIST")])?) == ["soak"])
+    Ok(leaves(&content::call(client, &[command("FT._LIST")])?) == ["appended", "soak"])
 }
 
 /// Asks for all of a workload's documents. It fails before the client's timeout.
@@ -93,6 +105,10 @@ pub(crate) fn check(cluster: &Cluster<'_>, workload: &Workload) -> Verdict {
                 format!("{tag}: {} finds {found:?} instead of {expected:?}", pod.name)
             })?;
         }
+        if !log.is_empty() {
+            check_score(tag, ask)?;
+            check_appended(tag, log.len(), ask)?;
+        }
         for steps in ["GROUPBY 0 REDUCE TOLIST 1 @id AS id", "WITHCURSOR COUNT 5"] {
             let request = format!("FT.AGGREGATE soak @owner:{tag} LOAD 1 @id {steps}");
             let (found, mut expected) = (aggregated_ids(&request, ask)?, expected.to_vec());
@@ -101,6 +117,35 @@ pub(crate) fn check(cluster: &Cluster<'_>, workload: &Workload) -> Verdict {
                 format!("{request}: {} finds {found:?} instead of {expected:?}", pod.name)
             })?;
         }
+    }
+    Ok(())
+}
+
+/// Without text, a tag scores by its rarity among the documents of all shards.
+fn check_score(tag: &str, ask: impl Fn(Command) -> Verdict<Value>) -> Verdict {
+    let request = |query: &str| command(format!("FT.SEARCH soak {query} NOCONTENT WITHSCORES"));
+    let (all, own) =
+        (leaves(&ask(request("*"))?), leaves(&ask(request(&format!("@owner:{tag}")))?));
+    let [all, some, score] = [&all[0], &own[0], &own[2]].map(|it| it.parse::<f64>().unwrap());
+    let rarity = ((all - some + 0.5) / (some + 0.5)).ln_1p();
+    Check::Writes.require((score - rarity).abs() < 1e-9, || {
+        format!("{tag} has {some} of {all} documents, but scores {score}")
+    })
+}
+
+fn check_appended(tag: &str, len: usize, ask: impl Fn(Command) -> Verdict<Value>) -> Verdict {
+    for position in [1, len.div_ceil(2), len] {
+        let tagged =
+            format!("FT.SEARCH appended @tag:{}_{position}}} LIMIT 0 0", tag.trim_end_matches('}'));
+        let mut nearest = command(format!(
+            "FT.SEARCH appended RETURN 1 d PARAMS 2 q 0{:04} DIALECT 2",
+            position % 10_000
+        ));
+        nearest.insert(2, "*=>[KNN 1 @v $q EF_RUNTIME 200 AS d]".into());
+        let found = [leaves(&ask(command(tagged))?).pop(), leaves(&ask(nearest)?).get(3).cloned()];
+        Check::Writes.require(found == ["1", "0"].map(|it| Some(it.into())), || {
+            format!("{tag}: the matches and the distance of append {position} are {found:?}")
+        })?;
     }
     Ok(())
 }
