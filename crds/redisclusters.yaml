@@ -1452,9 +1452,9 @@ spec:
                     - none (set spec.persistence.mode instead)
                     x-kubernetes-preserve-unknown-fields: true
                   search-default-dialect:
-                    description: The syntax of a query without `DIALECT`.
+                    description: The syntax of a query without `DIALECT`; 0 selects the syntax and the replies of valkey-search.
                     maximum: 4.0
-                    minimum: 1.0
+                    minimum: 0.0
                     pattern: ^-?[0-9]+$
                     x-kubernetes-int-or-string: true
                   search-max-search-results:
