@@ -82,10 +82,16 @@ fn configure(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         }
         [_, verb, name, value] if verb.eq_ignore_ascii_case(b"set") => {
             let option = OPTIONS.iter().find(|it| name.eq_ignore_ascii_case(it.0.as_bytes()));
-            let (.., directive) = option.ok_or(CommandError::new(
+            let (_, id, directive) = option.ok_or(CommandError::new(
                 "ERR Invalid option: FT.CONFIG has DEFAULT_DIALECT, MAXSEARCHRESULTS, ON_TIMEOUT \
                  and TIMEOUT",
             ))?;
+            if *id == Name::SearchDefaultDialect && !matches!(value, [b'1'..=b'4']) {
+                return Err(CommandError::new(
+                    "ERR DEFAULT_DIALECT must be 1 to 4. For valkey-search, set \
+                     search-default-dialect to 0",
+                ));
+            }
             acl::check_implied(ctx.core, ctx.client, "config|set")?;
             config::set(ctx, &[b"CONFIG", b"SET", directive.as_bytes(), value])
         }
