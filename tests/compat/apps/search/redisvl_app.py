@@ -100,7 +100,7 @@ class App:
         pages = self.index.paginate(FilterQuery(chosen, ["sku"]).sort_by("price"), page_size=50)
         by_price = [item.sku for item in sorted(among, key=lambda item: item.price)]
         answers.expect("pages", [row["sku"] for page in pages for row in page], by_price)
-        # Text scores depend on the shards, so only the set of documents is compared.
+        # Only the set of documents is compared.
         query = TextQuery("mirrors", "text", return_fields=["sku"], num_results=500)
         mirrors = [item.sku for item in PRODUCTS if "mirror" in item.text]
         answers.expect("text", sorted(self.skus(query)), mirrors)
