@@ -8,12 +8,15 @@ use super::arbiters::add_arbiters;
 use super::nodes::{Cluster, Server};
 
 fn is_quiet(client: &mut Connection) -> bool {
-    client.text("INFO server").contains("holdfast_quiet:1")
+    client.call(&["INFO", "server"]).unwrap().contains("holdfast_quiet:1")
+}
+
+pub(crate) fn until_quiet(cluster: &Cluster) {
+    until_all_are_quiet(cluster.nodes.iter().map(Server::open).collect());
 }
 
 /// A new connection for each question would keep the nodes active.
-pub(crate) fn until_quiet(cluster: &Cluster) {
-    let mut clients: Vec<_> = cluster.nodes.iter().map(Server::open).collect();
+pub(crate) fn until_all_are_quiet(mut clients: Vec<Connection>) {
     eventually("the cluster is quiet", || clients.iter_mut().all(is_quiet));
 }
 

@@ -12,7 +12,7 @@ use holdfast_wire::resp::Value;
 use super::arbiters::add_arbiters;
 use super::client::{Connection, connect, text};
 use super::nodes::{Cluster, Server, free_port, redis_cli};
-use super::quiet::until_quiet;
+use super::quiet::until_all_are_quiet;
 
 /// How far each port of a node is from its client port.
 const READ: u16 = 1;
@@ -377,7 +377,9 @@ fn a_quiet_shard_is_reported_as_healthy_and_announces_each_new_primary() {
     let cluster = shard(1, "");
     let _arbiters = add_arbiters(&cluster);
     let [first, second] = &cluster.nodes[..] else { unreachable!() };
-    until_quiet(&cluster);
+    // The client port leads to the primary, and its connections end with a switchover.
+    let readers = || [first, second].map(|node| connect(node.port + READ).unwrap()).into();
+    until_all_are_quiet(readers());
     let is_whole = |node| {
         sentinel(node).text(ADDRESS) == address(first)
             && list(node, "masters")[0]["flags"] == "master"
@@ -389,7 +391,7 @@ fn a_quiet_shard_is_reported_as_healthy_and_announces_each_new_primary() {
     let mut events = subscriber(first);
     assert_eq!(sentinel(first).text(FAILOVER), "OK");
     await_event(&mut events, "+switch-master", &switch(first, second));
-    until_quiet(&cluster);
+    until_all_are_quiet(readers());
     second.signal("STOP");
     await_event(&mut events, "+switch-master", &switch(second, first));
 }
