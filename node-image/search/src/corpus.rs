@@ -17,6 +17,9 @@ use crate::text::Pattern;
 /// Each shard then scores with its own statistics. No client gets this.
 pub(crate) const UNCOUNTABLE: Error = Error::new("SEARCH_LIMIT_OVER A pattern has too many terms");
 
+/// The matches of all patterns on all shards. Each shard decodes their counts in one step.
+const MATCHES_MAX: usize = if cfg!(test) { 200 } else { 10_000 };
+
 /// The position of a tag field, or `None` for the terms of all text fields.
 pub(crate) type TagField = Option<usize>;
 
@@ -67,6 +70,11 @@ impl Counted {
         let terms: Vec<_> = terms.into_iter().map(|(field, text)| (field, text.clone())).collect();
         (needs_length || terms.len() + patterns.len() > 0).then_some(Self { terms, patterns })
     }
+
+    /// Beyond so many terms, the query is [`UNCOUNTABLE`].
+    pub(crate) fn terms_max(&self) -> usize {
+        self.terms.len() + MATCHES_MAX
+    }
 }
 
 impl Corpus {
@@ -94,6 +102,10 @@ impl Corpus {
             }
         }
         all
+    }
+
+    pub(crate) fn term_count(&self) -> usize {
+        self.counts.values().map(BTreeMap::len).sum()
     }
 
     /// `None` for a term that has entered the index since.

@@ -119,15 +119,8 @@ struct Coordinator<'a> {
     proposed: Option<Proposal>,
     /// A node may have accepted a proposal without saying so.
     is_in_doubt: bool,
-    corpus: Counts,
-}
-
-/// The statistics that the shards score with.
-enum Counts {
-    Unknown,
-    /// With the digest of the catalog.
-    OfAll(u64, Arc<Corpus>),
-    OfEachShard,
+    /// Each shard scores with its own statistics.
+    is_uncountable: bool,
 }
 
 /// A change that may have been accepted.
@@ -149,7 +142,7 @@ impl<'a> Coordinator<'a> {
             has_agreed: false,
             proposed: None,
             is_in_doubt: false,
-            corpus: Counts::Unknown,
+            is_uncountable: false,
         }
     }
 
@@ -244,31 +237,25 @@ impl<'a> Coordinator<'a> {
             .ok_or(Error::new("ERR LOCALONLY needs a primary with slots; ask one, or leave it out"))
     }
 
-    /// The statistics of all shards, if there are several and the scores need them.
+    /// The statistics of all shards, if there are several and the scores need them. Each attempt
+    /// counts again, because a command that waits for memory must hold nothing.
     fn count(&mut self, read: &Read) -> Result<Option<Arc<Corpus>>, Stop> {
-        let digest = self.call.catalog.digest();
-        match &self.corpus {
-            Counts::OfEachShard => return Ok(None),
-            Counts::OfAll(of, corpus) if *of == digest => return Ok(Some(Arc::clone(corpus))),
-            _ => {}
-        }
         let is_divided = self.cluster.nodes().iter().all(|(_, slots)| slots.len() < SLOTS);
-        if !is_divided || read.is_local || Counted::of(&read.tasks).is_none() {
+        let may_count = is_divided && !read.is_local && !self.is_uncountable;
+        let Some(counted) = may_count.then(|| Counted::of(&read.tasks)).flatten() else {
             return Ok(None);
-        }
+        };
         let (command, bytes_max) = (self.call.command.clone(), self.call.reservation.bytes());
-        match self.cover(SlotSet::full(), &Ask::Count { command, bytes_max }) {
-            Ok(parts) => {
-                let corpus = Arc::new(Corpus::sum(parts.into_iter().flat_map(|part| part.rows)));
-                self.corpus = Counts::OfAll(digest, Arc::clone(&corpus));
-                Ok(Some(corpus))
-            }
+        let corpus = match self.cover(SlotSet::full(), &Ask::Count { command, bytes_max }) {
+            Ok(parts) => Some(Corpus::sum(parts.into_iter().flat_map(|part| part.rows))),
             Err(Stop::Failed(it)) if it == UNCOUNTABLE || it == too_large(self.call.bytes_max) => {
-                self.corpus = Counts::OfEachShard;
-                Ok(None)
+                None
             }
-            Err(stop) => Err(stop),
-        }
+            Err(stop) => return Err(stop),
+        };
+        let corpus = corpus.filter(|corpus| corpus.term_count() <= counted.terms_max());
+        self.is_uncountable = corpus.is_none();
+        Ok(corpus.map(Arc::new))
     }
 
     /// What follows from a shard's error.
@@ -343,7 +330,7 @@ impl<'a> Coordinator<'a> {
             let responses = self.cluster.exchange(requests);
             if ask.is_newer() && responses.iter().any(Response::rejects_encoding) {
                 let settings = &mut self.call.command.settings;
-                (settings.streams, self.corpus) = (false, Counts::OfEachShard);
+                (settings.streams, self.is_uncountable) = (false, true);
                 return Err(if settings.is_valkey() { OLD_NODE.into() } else { Stop::Outdated });
             }
             for ((node, slots), response) in asked.into_iter().zip(responses) {

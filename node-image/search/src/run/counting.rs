@@ -12,9 +12,6 @@ use crate::index::{Dictionary, IdList, Index};
 use crate::rows::Row;
 use crate::text::Pattern;
 
-/// The matches of all patterns.
-const MATCHES_MAX: usize = if cfg!(test) { 200 } else { 10_000 };
-
 /// The largest dictionary that is read for a pattern without a prefix. Beside a selective clause,
 /// the query itself would not read it.
 const SCANNED_TERMS_MAX: usize = 250_000;
@@ -41,7 +38,7 @@ impl Counting {
     /// Returns the number of documents when it is done.
     pub(super) fn advance(
         &mut self,
-        Counted { terms, patterns }: &Counted,
+        counted @ Counted { terms, patterns }: &Counted,
         (index, slots): (&Index, &SlotSet),
         best: &mut Best,
         work: &mut Work,
@@ -63,7 +60,8 @@ impl Counting {
             if is_done {
                 (self.done, self.walk) = (self.done + 1, Walk::default());
             }
-            if counter.best.len() > terms.len() + MATCHES_MAX {
+            // One row has the length.
+            if counter.best.len() > counted.terms_max() + 1 {
                 return Err(UNCOUNTABLE);
             } else if work.is_spent() {
                 return Ok(None);

@@ -21,6 +21,8 @@ const REQUESTS: &str = r#"FT.SEARCH s w1 WITHSCORES
 struct Shards {
     all: Vec<(Shard, SlotSet)>,
     rounds: usize,
+    /// The size of the last request without its slots.
+    request_bytes: usize,
     /// The first refuses what release 0.3.0 cannot read.
     has_old: bool,
 }
@@ -48,7 +50,7 @@ impl Shards {
             }
             (shard, slots)
         };
-        Self { all: (0..count).map(shard).collect(), rounds: 0, has_old: false }
+        Self { all: (0..count).map(shard).collect(), rounds: 0, request_bytes: 0, has_old: false }
     }
 
     fn ask(&mut self, line: &str) -> String {
@@ -79,6 +81,8 @@ impl Cluster for Shards {
             if self.has_old && number == 0 && request.ask.is_newer() {
                 return Response::unavailable(crate::codec::MALFORMED.0);
             }
+            self.request_bytes =
+                Request { slots: SlotSet::new(), ..request.clone() }.encode().len();
             let request = Request::decode(&request.encode()).unwrap();
             Response::decode(&self.all[usize::from(number)].0.answer(request).encode()).unwrap()
         };
@@ -124,6 +128,15 @@ fn a_query_whose_scores_need_no_statistics_takes_one_round() {
 fn a_pattern_with_too_many_terms_finds_every_document() {
     let [one, three] = [1, 3].map(|count| Shards::new(count).ask("FT.SEARCH s u* WITHSCORES"));
     assert!(one != three && one.lines().nth(1) == three.lines().nth(1));
+}
+
+#[test]
+fn the_limit_on_terms_applies_to_all_shards_together() {
+    let mut shards = Shards::new(3);
+    for (query, is_shared) in [("u1*|u2*", true), ("u1*|u2*|u3*", false)] {
+        shards.ask(&format!("FT.SEARCH s {query} WITHSCORES"));
+        assert_eq!(shards.request_bytes > 1000, is_shared, "{query}: {}", shards.request_bytes);
+    }
 }
 
 #[test]
