@@ -40,6 +40,7 @@ pub(super) struct Options {
     payload: Vec<u8>,
     results_max: usize,
     corpus: Option<Arc<Corpus>>,
+    streams: bool,
 }
 
 /// What a command wants of the documents that match.
@@ -101,6 +102,7 @@ impl Options {
             payload: Vec::new(),
             results_max: request.settings.results_max,
             corpus: request.settings.corpus.clone(),
+            streams: request.settings.streams,
         }
     }
 
@@ -190,6 +192,8 @@ impl Options {
             loads_all: columns.has_all,
             loads,
             loads_all_matches: wanted.loads_all_matches,
+            // After `LOAD *`, a coordinator of release 0.3.0 shows every field.
+            loads_digits: self.streams || !columns.has_all,
             markup: wanted.markup,
             fold: wanted.fold,
             batch: wanted.batch,

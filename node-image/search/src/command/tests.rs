@@ -162,6 +162,15 @@ impl Server {
     /// Every query takes 5 ms.
     fn read(&mut self, mut read: Read) -> Result<Joined, Error> {
         (read.bytes_max, self.reads) = (self.bytes_max, self.reads + 1);
+        let parts = self.answers(&read)?;
+        self.rows_sent = parts.iter().flatten().map(|it| it.rows.len()).sum();
+        let clock = std::cell::Cell::new(5.0);
+        let elapsed_ms = || clock.replace(clock.get() + self.tick_ms);
+        read.join(parts, Progress { indexed: 1.0, cursors: self.cursors.len() }, &elapsed_ms)
+    }
+
+    /// Of each shard, to each task.
+    fn answers(&self, read: &Read) -> Result<Vec<Vec<crate::rows::Rows>>, Error> {
         let source = Source { store: &self.store, db: 0, now_ms: self.now_ms };
         let mut index = Index::new(Schema::parse(self.catalog.get(&read.index).unwrap())?, 1);
         self.store.keys(0).for_each(|view| index.refresh(&source, view.key));
@@ -174,11 +183,7 @@ impl Server {
             });
             answers.collect::<Result<Vec<_>, _>>()
         };
-        let parts = self.parts.iter().map(answer).collect::<Result<Vec<_>, _>>()?;
-        self.rows_sent = parts.iter().flatten().map(|it| it.rows.len()).sum();
-        let clock = std::cell::Cell::new(5.0);
-        let elapsed_ms = || clock.replace(clock.get() + self.tick_ms);
-        read.join(parts, Progress { indexed: 1.0, cursors: self.cursors.len() }, &elapsed_ms)
+        self.parts.iter().map(answer).collect()
     }
 }
 

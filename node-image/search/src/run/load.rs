@@ -172,6 +172,7 @@ impl Loader {
                 };
                 let Some(value) = value else { continue };
                 if matches!(value, Value::Number(it) if LONG_INTEGERS.contains(&it.abs()))
+                    && selection.loads_digits
                     && let Some(record) = record.filter(|_| !matches!(origin, Origin::Distance(_)))
                     && let untyped = (Load { is_typed: false, ..load.clone() })
                     && let Some(text) = read(record, origin, &untyped, selection, schema, room)?

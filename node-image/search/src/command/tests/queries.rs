@@ -313,3 +313,18 @@ fn a_loaded_number_keeps_its_digits() {
         "#,
     );
 }
+
+/// With `LOAD *`, it would pass any field on to its client.
+#[test]
+fn a_coordinator_of_release_0_3_0_gets_no_hidden_field() {
+    let mut server = Server::new();
+    server.check("FT.CREATE i SCHEMA n NUMERIC => OK\nHSET a n 9007199254740993 => OK");
+    let request = "FT.AGGREGATE i * LOAD * FILTER @n>1";
+    server.check(&format!("{request} => [1 [n 9007199254740993]]"));
+    let args = request.split(' ').map(Vec::from).collect();
+    let settings = Settings { streams: false, ..server.settings.clone() };
+    let plan = Command { db: 0, args, settings }.plan(&server.catalog).unwrap();
+    let Action::Read(read) = plan.action else { panic!() };
+    let row = &server.answers(&read).unwrap()[0][0].rows[0];
+    assert_eq!(Vec::from_iter(row.fields.iter().map(|(name, _)| &**name)), ["n"]);
+}
