@@ -6,7 +6,7 @@ use holdfast_testkit::eventually;
 use holdfast_wire::resp::request::encode;
 
 use super::faulty_disk::{self, FaultyDisk, Note};
-use super::servers::Server;
+use super::servers::{Server, wait_equal};
 
 /// Any four digits are a vector.
 const CREATE: &str = "FT.CREATE i SCHEMA v VECTOR HNSW 8 TYPE UINT8 DIM 4 DISTANCE_METRIC L2 \
@@ -76,6 +76,26 @@ fn a_restart_uses_a_current_or_stale_graph_and_ignores_a_damaged_one() {
     assert_finds(&server, 3..1600);
     assert_eq!([server.ask("FT.DROPINDEX i"), server.ask("SAVE")], ["OK", "OK"]);
     eventually("the file is removed", || files(&server).is_empty());
+}
+
+#[test]
+fn a_file_is_removed_once_no_restart_could_use_it() {
+    let root = tempfile::tempdir().unwrap();
+    let primary = Server::ours(root.path(), &["--repl-diskless-sync-delay", "0"]);
+    let replica =
+        Server::ours(root.path(), &["--replicaof", "127.0.0.1", &primary.port.to_string()]);
+    assert_eq!(primary.ask(CREATE), "OK");
+    let keys: Vec<_> = (0..1400).map(|n| format!("k{n}")).collect();
+    for removal in [&format!("DEL {}", keys.join(" ")), "FLUSHALL"] {
+        add(&primary, 0..1500);
+        for (request, count) in [("PING", 1), (removal, 0)] {
+            primary.ask(request);
+            wait_equal(&primary, &replica);
+            await_graph(&replica);
+            assert_eq!(replica.ask("SAVE"), "OK");
+            eventually(&format!("there are {count} files"), || files(&replica).len() == count);
+        }
+    }
 }
 
 #[test]

@@ -11,6 +11,7 @@ use crate::disk::graph_files;
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory::account;
 use crate::engine::persistence::boot;
+use crate::engine::replication;
 
 /// A smaller graph is not worth a file.
 pub(super) const VECTORS_MIN: usize = 1000;
@@ -28,8 +29,8 @@ pub(super) struct GraphCache {
     checked_ms: i64,
     /// Of all graphs at the last check.
     unsaved: usize,
-    /// That of the indexes when the files of former ones were last removed.
-    generation: u64,
+    /// When other files were last removed: the indexes' generation, and the graphs that kept one.
+    kept: (u64, usize),
     /// Each save that has not ended holds a clone.
     saving: Arc<()>,
 }
@@ -63,9 +64,11 @@ fn is_persistent(core: &Core) -> bool {
     core.config.yes(Name::Appendonly) || !core.config.save_points().is_empty()
 }
 
-/// Saves the graphs of which more than one vector in `share` has changed.
+/// Saves the graphs of which more than one vector in `share` has changed, and removes the files
+/// of those that are gone or small.
 fn save(core: &mut Core, share: Option<usize>) {
-    let awaits_sync = core.replication.is_replica() && core.store.is_empty();
+    let awaits_sync =
+        core.replication.is_replica() && core.store.is_empty() && !replication::is_in_sync(core);
     let is_queued =
         Arc::strong_count(&core.search.graph_cache.saving) > 2 && !core.shutdown.is_under_way();
     core.search.graph_cache.checked_ms = core.now_ms;
@@ -78,8 +81,13 @@ fn save(core: &mut Core, share: Option<usize>) {
     };
     let (hard_bytes, generation) = (account::hard_bytes(core), core.search.indexes.generation());
     let search = &mut core.search;
-    let graphs = search.indexes.graphs();
-    let is_same = std::mem::replace(&mut search.graph_cache.generation, generation) == generation;
+    let mut graphs = search.indexes.graphs();
+    graphs.retain(|graph| {
+        let it = graph.worker.progress();
+        it.is_new || it.linked + it.queued >= VECTORS_MIN
+    });
+    let kept = (generation, graphs.len());
+    let is_same = std::mem::replace(&mut search.graph_cache.kept, kept) == kept;
     if is_same && !graphs.iter().any(is_due) {
         return;
     }

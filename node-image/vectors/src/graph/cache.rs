@@ -80,10 +80,12 @@ impl Graph {
     }
 
     /// Fills an empty graph with those of the keys and vectors that were saved. Returns the others.
+    /// Repairing the links takes long, so an error of `check` ends that.
     pub(crate) fn read_cache(
         mut self,
         input: &mut dyn Read,
         vectors: impl Iterator<Item = (u64, Vector)>,
+        check: impl Fn() -> io::Result<()>,
     ) -> io::Result<(Self, Vec<(u64, Vector)>)> {
         const STALE: &str = "most of its vectors are gone";
         let mut input = Input(input, Xxh3Default::new());
@@ -116,7 +118,10 @@ impl Graph {
         }
         drop(nodes);
         self.entry = (0..count).max_by_key(|id| self.entry_rank(*id));
-        gone.into_iter().for_each(|id| _ = self.remove(NodeId(id)));
+        for id in gone {
+            check()?;
+            self.remove(NodeId(id));
+        }
         Ok((self, others))
     }
 

@@ -202,6 +202,18 @@ fn writes_during_a_restore_are_kept() {
 }
 
 #[test]
+fn a_restore_ends_early_once_its_index_is_dropped() {
+    use std::io::Read;
+    let (space, mut random) = (floats(8, Metric::L2), Random(1));
+    let vectors: Vec<_> = (0..100).map(|_| random.vector(&space)).collect();
+    let bytes = saved(space, &vectors);
+    let (index, worker) = queued(space, &vectors[30..]);
+    let mut index = Some(index);
+    let input = &mut Meanwhile(|| index = None).chain(&*bytes);
+    assert_eq!(worker.restore(input).unwrap_err().to_string(), "its index is gone");
+}
+
+#[test]
 fn a_damaged_cache_only_costs_a_rebuild() {
     let (space, mut random) = (floats(8, Metric::L2), Random(1));
     let vectors: Vec<_> = (0..30).map(|_| random.vector(&space)).collect();

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
+use std::sync::Arc;
 
 use super::{Handle, Linked, Planned, Queue, Shared, Vector, Worker};
 
@@ -44,7 +45,7 @@ impl Worker {
     /// With `may_copy`, steps go on meanwhile, and copy up to [`GraphProgress::bytes`].
     #[doc(hidden)]
     pub fn save(&self, out: &mut dyn Write, may_copy: bool) -> io::Result<()> {
-        let shared = self.0.upgrade().ok_or_else(|| io::Error::other("its index is gone"))?;
+        let shared = self.0.upgrade().ok_or_else(gone)?;
         shared.queue().is_frozen = !may_copy;
         let graph = shared.linked().graph.clone();
         let written = graph.write_cache(out);
@@ -73,7 +74,9 @@ impl Worker {
         (queue.is_all_removed, queue.planned, queue.is_restoring) = (false, None, true);
         drop(queue);
         let empty = shared.linked().graph.clone();
-        let read = empty.read_cache(input, shared.queued_below(end));
+        // Nothing counts the vectors of a dropped index, so they must not stay.
+        let check = || (Arc::strong_count(&shared) > 1).then_some(()).ok_or_else(gone);
+        let read = empty.read_cache(input, shared.queued_below(end), check);
         let (graph, others) = read.inspect_err(|_| shared.queue().is_restoring = false)?;
         let others: BTreeMap<_, _> =
             others.into_iter().map(|(key, it)| (Handle(key), it)).collect();
@@ -110,4 +113,8 @@ impl Queue {
         self.unused = Some(Box::new(std::mem::replace(&mut self.insertions, gaps)));
         self.is_restoring = false;
     }
+}
+
+fn gone() -> io::Error {
+    io::Error::other("its index is gone")
 }
