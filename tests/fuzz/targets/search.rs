@@ -1,4 +1,4 @@
-//! Inline FT.* commands and HSET, one on each line, on a small index.
+//! Inline FT.* commands and writes, one on each line, on a small index.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

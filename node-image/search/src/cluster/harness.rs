@@ -8,10 +8,10 @@ mod scores;
 
 use holdfast_store::hash::Hash;
 use holdfast_store::{HashSeed, Store, StoreConfig, Value};
-use holdfast_types::harness::Pair;
+use holdfast_types::harness::Memory;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::request::split_words;
-use holdfast_wire::resp::{Protocol, value};
+use holdfast_wire::resp::{Protocol, ReplyBuf, value};
 use holdfast_wire::slot::SlotSet;
 
 use super::{Call, Cluster, Job, Limits, Node, Request, Response, SharedCursors, Step, coordinate};
@@ -28,7 +28,7 @@ const SETUP: &str = r#"FT.CREATE i SCHEMA t TEXT SORTABLE u TEXT NOSTEM g TAG IN
 
 const JSON: &str = r#"JSON.SET j $ {"t":["hello","world"],"n":[1,2.5],"v":[1,2],"o":{"b":true}}"#;
 
-/// FT.* commands and HSET, one on each line.
+/// FT.* commands, HSET, JSON.SET and JSON.ARRAPPEND, one on each line.
 pub fn commands(data: &[u8]) {
     Shard::new(data).run_lines(data);
 }
@@ -84,6 +84,8 @@ pub fn message(data: &[u8]) {
 
 struct Shard {
     store: Store,
+    /// Runs the JSON commands, whose results are copied to the store.
+    json: Memory,
     indexes: Indexes,
     cursors: SharedCursors,
     protocol: Protocol,
@@ -98,11 +100,9 @@ impl Shard {
         let protocol = if data.len().is_multiple_of(2) { Protocol::Resp3 } else { Protocol::Resp2 };
         let dialect = if data.len() % 3 == 1 { 0 } else { 2 };
         let (store, (indexes, cursors, forged)) = (Store::new(config), Default::default());
-        let (mut shard, mut pair) =
-            (Self { store, indexes, cursors, protocol, dialect, forged }, Pair::default());
-        pair.run(&JSON.split(' ').map(str::as_bytes).collect::<Vec<_>>());
-        let (key, object) = pair.primary.keys.pop_first().unwrap();
-        shard.store.insert(0, &key, Value::Object(object), None, NOW_MS);
+        let json = Memory::new(0);
+        let mut shard = Self { store, json, indexes, cursors, protocol, dialect, forged };
+        shard.run_with(JSON, b"");
         shard.run_lines(SETUP.as_bytes());
         assert!(shard.indexes.has_index());
         shard
@@ -127,6 +127,15 @@ impl Shard {
                 hash.set(name, value, &limits);
             }
             return self.store.insert(0, key, hash.into(), None, NOW_MS);
+        }
+        if let [name @ (b"JSON.SET" | b"JSON.ARRAPPEND"), key, ..] = args {
+            let appends = *name == b"JSON.ARRAPPEND";
+            let append = self.indexes.expect_append(&self.store, 0, args).filter(|_| appends);
+            self.json.run(args, &mut ReplyBuf::default());
+            if let Some(object) = self.json.keys.get(*key) {
+                self.store.insert(0, key, Value::Object(object.clone()), None, NOW_MS);
+            }
+            return self.indexes.follow_append(&mut self.store, NOW_MS, append.as_ref());
         }
         self.indexes.workers().iter().for_each(|worker| _ = worker.step());
         let limits = Limits {
