@@ -326,5 +326,5 @@ fn a_coordinator_of_release_0_3_0_gets_no_hidden_field() {
     let plan = Command { db: 0, args, settings }.plan(&server.catalog).unwrap();
     let Action::Read(read) = plan.action else { panic!() };
     let row = &server.answers(&read).unwrap()[0][0].rows[0];
-    assert_eq!(Vec::from_iter(row.fields.iter().map(|(name, _)| &**name)), ["n"]);
+    assert_eq!(row.fields.iter().map(|(name, _)| &**name).collect::<Vec<_>>(), ["n"]);
 }
