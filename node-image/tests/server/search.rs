@@ -139,13 +139,17 @@ fn an_index_follows_renames_moves_and_swaps_and_ends_with_a_flush() {
 fn a_transaction_and_a_script_find_their_own_writes() {
     let node = Node::start(&[]);
     let mut client = node.client();
-    fill(&mut client, 1000..3000);
     let low = "FT.SEARCH i @n<9 NOCONTENT DIALECT 2";
+    // A transaction waits only 100 ms for a backfill, so most keys come after the index.
+    run(&mut client, &[("HSET doc:1 n 1", "1"), ("MULTI", "OK")]);
+    run(&mut client, &[(CREATE, "QUEUED"), (low, "QUEUED"), ("DEL doc:1", "QUEUED")]);
+    run(&mut client, &[("EXEC", "[OK [1 doc:1] 1]")]);
+    fill(&mut client, 1000..3000);
     run(&mut client, &[("MULTI", "OK")]);
-    for line in [CREATE, "HSET doc:1 n 1", low, "DEL doc:1", low, "FT.SEARCH i * LIMIT 0 0"] {
+    for line in ["HSET doc:1 n 1", low, "DEL doc:1", low, "FT.SEARCH i * LIMIT 0 0"] {
         run(&mut client, &[(line, "QUEUED")]);
     }
-    run(&mut client, &[("EXEC", "[OK 1 [1 doc:1] 1 [0] [2000]]")]);
+    run(&mut client, &[("EXEC", "[1 [1 doc:1] 1 [0] [2000]]")]);
     let script = "redis.call('HSET', KEYS[1], 'n', 2) \
         return redis.call('FT.SEARCH', 'i', '@n:[0 9]', 'NOCONTENT')";
     let reply = client.call(&["EVAL", script, "1", "doc:2"]);
