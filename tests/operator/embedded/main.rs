@@ -42,6 +42,10 @@ use holdfast_api_store::patch::Patch;
 use holdfast_api_store::{Context, Target, TypeId};
 use serde_json::{Value, json};
 
+/// That of `holdfast local`, whose API server these tests run.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const HOLDFAST: &str = env!("CARGO_BIN_EXE_holdfast");
 
 /// Generous, because tests share the host. No measurement depends on it.
