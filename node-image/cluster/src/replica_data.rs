@@ -239,6 +239,11 @@ impl Node {
         self.facts().link_up && self.goes_on_with_primary()
     }
 
+    /// True if its offset is from its present primary's stream, even if that has ended.
+    pub(crate) fn has_streamed(&self) -> bool {
+        self.goes_on_with_primary() && self.copy().is_some_and(|copy| copy.heard.is_some())
+    }
+
     /// When the copy was last known to be current, if that is known.
     pub(crate) fn copy_is_from(&self) -> Option<Millis> {
         self.copy()?.heard.or(self.terms.current_at)

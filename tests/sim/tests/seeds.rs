@@ -33,6 +33,15 @@ fn ten_seeds_in_durable_mode_lose_no_write() {
 }
 
 #[test]
+fn a_restarted_replica_takes_over_if_its_primary_dies_just_after_it_has_caught_up() {
+    for seed in [959, 2203] {
+        if let Err(failure) = simulate_durable(seed, None, false) {
+            panic!("{failure}");
+        }
+    }
+}
+
+#[test]
 fn ten_seeds_of_the_gateway_keep_every_invariant() {
     for seed in 1..=10 {
         match simulate_gateway(seed, None, false) {

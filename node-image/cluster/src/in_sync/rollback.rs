@@ -199,11 +199,12 @@ impl Node {
     }
 
     pub(super) fn step_rollback_check(&mut self) {
-        let (is_streaming, is_rolled_back) = (self.is_in_sync(), self.is_rolled_back());
+        // The last of a stream may be reported only together with its end.
+        let has_streamed = self.is_in_sync() || self.has_streamed();
         let is_listed = self.record().is_some_and(|record| record.member(self.id()).is_some());
         let check = self.in_sync.rollback.check.take();
         let Some(mut check) = check.filter(|_| self.in_sync.copy.is_some()) else { return };
-        if is_streaming {
+        if has_streamed {
             check.log_end = Some(self.facts().offset);
             let goal = self.primary().and_then(|id| check.others.get(&id));
             let goal = goal.map(|end| self.committed().max(*end));
@@ -211,12 +212,16 @@ impl Node {
                 return;
             }
         }
-        if is_rolled_back && is_listed && !std::mem::replace(&mut check.is_logged, true) {
+        self.in_sync.rollback.check = Some(check);
+        let is_news = |check: &mut Check| !std::mem::replace(&mut check.is_logged, true);
+        if is_listed
+            && self.is_rolled_back()
+            && self.in_sync.rollback.check.as_mut().is_some_and(is_news)
+        {
             let text = "The data files lack committed writes: they were rolled back or truncated. \
                         This node will not become primary until it has synced with a complete copy.";
             self.log(LogLevel::Warning, text.to_owned());
         }
-        self.in_sync.rollback.check = Some(check);
     }
 
     /// Spreads this primary's commit point, and saves those of all shards.
