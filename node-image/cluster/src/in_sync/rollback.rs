@@ -199,13 +199,15 @@ impl Node {
     }
 
     pub(super) fn step_rollback_check(&mut self) {
-        // The last of a stream may be reported only together with its end.
-        let has_streamed = self.is_in_sync() || self.has_streamed();
         let is_listed = self.record().is_some_and(|record| record.member(self.id()).is_some());
         let check = self.in_sync.rollback.check.take();
         let Some(mut check) = check.filter(|_| self.in_sync.copy.is_some()) else { return };
-        if has_streamed {
+        // The last of a stream may be reported only together with its end.
+        if self.is_in_sync() || self.has_streamed() {
             check.log_end = Some(self.facts().offset);
+        }
+        // Without a stream, the goal may be that of a primary that has returned with less.
+        if self.is_in_sync() {
             let goal = self.primary().and_then(|id| check.others.get(&id));
             let goal = goal.map(|end| self.committed().max(*end));
             if goal.is_some_and(|end| self.facts().offset >= end) && self.has_heard_voters(&check) {
