@@ -182,6 +182,11 @@ impl Block {
         moved.iter().step_by(64).chain(moved.last()).for_each(prefetch);
     }
 
+    #[inline]
+    pub(crate) fn prefetch_heads(&self) {
+        self.heads().as_flattened().iter().step_by(64).for_each(prefetch);
+    }
+
     /// It must be neither full nor have the id.
     pub(super) fn insert(&mut self, NewPosting { posting, gaps }: &NewPosting) {
         let is_last = posting.id > self.last;

@@ -1,6 +1,7 @@
 //! A lower bound of each document's length, close together so that a query reads many quickly.
 
 use holdfast_store::heap;
+use holdfast_vectors::internal::prefetch;
 
 use super::Id;
 
@@ -17,6 +18,11 @@ impl Lengths {
     /// Those of the window that has this id. Any that are missing at its end are 0.
     pub(crate) fn of_window(&self, id: Id) -> &[u16] {
         self.windows.get(id as usize / WINDOW).map_or(&[], Vec::as_slice)
+    }
+
+    #[inline]
+    pub(crate) fn prefetch(&self, id: Id) {
+        self.of_window(id).get(id as usize % WINDOW).into_iter().for_each(prefetch);
     }
 
     pub(super) fn set(&mut self, id: Id, length: u32) {

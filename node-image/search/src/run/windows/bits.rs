@@ -21,6 +21,12 @@ pub(super) fn ones(mut word: u64) -> impl Iterator<Item = usize> {
     })
 }
 
+impl Default for Bits {
+    fn default() -> Self {
+        Self::NONE
+    }
+}
+
 impl Bits {
     pub(super) const NONE: Self = Self { words: [0; WORDS], used: 0 };
     pub(super) const ALL: Self = Self { words: [!0; WORDS], used: !0 };

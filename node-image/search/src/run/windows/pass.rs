@@ -5,8 +5,6 @@
 
 use std::ops::{Range, RangeBounds};
 
-use holdfast_vectors::internal::prefetch;
-
 use super::bits::Bits;
 use super::bounds::Bounds;
 use super::plan::{Leaf, Part};
@@ -21,6 +19,9 @@ pub(super) const POSTINGS_PER_WORK: usize = 8;
 
 /// Searching for an id costs as much as reading this many postings.
 const POSTINGS_PER_SEEK: usize = 24;
+
+/// So many postings beyond a window are prepared for. For a rare term, that covers the next.
+const AHEAD: usize = 32;
 
 pub(super) struct Pass<'a> {
     pub(super) index: &'a Index,
@@ -146,18 +147,18 @@ impl<'a> Pass<'a> {
         if leaf.next >= self.ids.end {
             return;
         }
-        let (mut bounds, own) = (std::mem::take(self.bounds), *leaf);
-        let values = if leaf.weight > 0.0 { bounds.values_mut() } else { &mut [] };
+        let (mut values, own) = (self.bounds.take_values(leaf.weight > 0.0), *leaf);
         let (lengths, saturation) =
             (self.index.lengths().of_window(self.ids.start), self.saturation);
         let mut highest = 0.0f32;
         leaf.next = self.select(leaf, within, &mut |block, ordinals| {
-            let best = score::<TAKES_BEST>(own, saturation, block, ordinals, lengths, values, out);
+            let best =
+                score::<TAKES_BEST>(own, saturation, block, ordinals, lengths, &mut values, out);
             highest = highest.max(best);
         });
-        bounds.touch(&out.sure, highest);
-        bounds.touch(&out.unsure, highest);
-        *self.bounds = bounds;
+        if !values.is_empty() {
+            self.bounds.restore(values, [&out.sure, &out.unsure], highest);
+        }
     }
 
     /// Visits the ordinals in each block of the postings that are `within`, in ascending order.
@@ -174,22 +175,15 @@ impl<'a> Pass<'a> {
         let Range { start, end } = self.ids;
         if self.prefers_seeks(leaf, within) {
             self.work.spend(within.len * SEEK_WORK);
-            let mut blocks = postings.blocks_from(start).iter().peekable();
-            for id in within.bits.iter().map(|at| start + at as Id) {
-                while blocks.next_if(|block| block.last() < id).is_some() {}
-                let Some(block) = blocks.peek() else { return Id::MAX };
-                let ordinal = count_below(block.heads(), id);
-                if block.heads().get(ordinal).is_some_and(|head| Posting::from(head).id == id) {
-                    visit(block, &[ordinal as u8]);
-                }
-            }
-            return end;
+            let blocks = postings.blocks_from(start);
+            seek(blocks, || within.bits.iter().map(|at| start + at as Id), visit);
+            return if blocks.is_empty() { Id::MAX } else { end };
         }
         let mut ordinals: [u8; BLOCK_LEN] = std::array::from_fn(|ordinal| ordinal as u8);
         let blocks = postings.blocks_from(start);
         for (count, block) in blocks.iter().enumerate() {
             if let Some(ahead) = blocks.get(count + 2).filter(|_| block.last() < end) {
-                ahead.heads().as_flattened().iter().step_by(64).for_each(prefetch);
+                ahead.prefetch_heads();
             }
             let heads = block.heads();
             let first = if count == 0 { count_below(heads, start) } else { 0 };
@@ -210,8 +204,15 @@ impl<'a> Pass<'a> {
             }
             self.work.spend(1 + (stop - first + chosen.len()) / (2 * POSTINGS_PER_WORK));
             visit(block, ordinals.get(chosen).unwrap_or_default());
-            if let Some(head) = heads.get(stop) {
-                return Posting::from(head).id;
+            if let Some(rest @ [next, ..]) = heads.get(stop..) {
+                if rest.len() < AHEAD {
+                    blocks.get(count + 1).into_iter().for_each(Block::prefetch_heads);
+                }
+                if within.len == WINDOW && leaf.weight > 0.0 {
+                    let ids = rest.iter().take(AHEAD).map(|head| Posting::from(head).id);
+                    ids.for_each(|id| self.index.lengths().prefetch(id));
+                }
+                return Posting::from(next).id;
             }
         }
         Id::MAX
@@ -264,6 +265,31 @@ impl<'a> Pass<'a> {
             let lengths = self.index.lengths().of_window(self.ids.start);
             self.work.spend(found.len() / POSTINGS_PER_WORK);
             self.bounds.raise(found, |at| weight * self.saturation.of(1.0, length(lengths, at)));
+        }
+    }
+}
+
+/// Visits the postings that have one of these ascending ids.
+fn seek<'a, I: Iterator<Item = Id>>(
+    blocks: &'a [Block],
+    ids: impl Fn() -> I,
+    visit: &mut dyn FnMut(&'a Block, &[u8]),
+) {
+    let with_blocks = || {
+        ids().scan(blocks, |rest, id| {
+            *rest = rest.get(rest.iter().position(|block| block.last() >= id)?..)?;
+            Some((id, rest.first()?))
+        })
+    };
+    // Each step of a binary search would wait for memory.
+    let mut loaded = None;
+    for (_, block) in with_blocks().filter(|it| loaded.replace(it.1.last()) != Some(it.1.last())) {
+        block.prefetch_heads();
+    }
+    for (id, block) in with_blocks() {
+        let ordinal = count_below(block.heads(), id);
+        if block.heads().get(ordinal).is_some_and(|head| Posting::from(head).id == id) {
+            visit(block, &[ordinal as u8]);
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Finds a phrase in one window, from the positions in the postings.
 
+use holdfast_vectors::internal::prefetch;
+
 use super::pass::{Matches, POSTINGS_PER_WORK, Pass, Within};
 use super::plan::Leaf;
 use crate::index::block::{BLOCK_LEN, Posting, positions};
@@ -83,6 +85,7 @@ impl<'a> Pass<'a> {
                 let posting = Posting::from(heads.get(usize::from(*at))?);
                 let end = usize::from(*ends.get(usize::from(*at))?);
                 let gaps = gaps.get(end - posting.position_bytes()..end)?;
+                prefetch(gaps);
                 Some(Located { gaps, ordinal, is_in_scope: posting.fields() & leaf.outside == 0 })
             }));
         });
