@@ -175,6 +175,13 @@ impl Indexes {
         })
     }
 
+    /// The most indexes that may cover one key.
+    #[doc(hidden)]
+    #[inline]
+    pub fn overlap(&self) -> usize {
+        self.prefixes.overlap
+    }
+
     /// The definitions.
     pub fn catalog(&self) -> &Catalog {
         &self.catalog

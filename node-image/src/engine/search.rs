@@ -84,6 +84,12 @@ impl Search {
         self.indexes.growth(key, contents, fits)
     }
 
+    /// How many times the bytes of one write may be indexed, and at least 1.
+    #[inline]
+    pub(crate) fn overlap(&self) -> usize {
+        self.indexes.overlap().max(1)
+    }
+
     /// The memory of the indexes, which counts against `maxmemory`.
     #[inline]
     pub(crate) fn heap_bytes(&self) -> usize {

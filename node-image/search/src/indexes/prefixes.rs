@@ -10,7 +10,11 @@ const PREFIXES_MAX: usize = 16;
 const PREFIX_BYTES_MAX: usize = 128;
 
 #[derive(Default)]
-pub(super) struct Prefixes(Vec<Entry>);
+pub(super) struct Prefixes {
+    sorted: Vec<Entry>,
+    /// The most indexes that may cover one key.
+    pub(super) overlap: usize,
+}
 
 struct Entry {
     db: usize,
@@ -40,23 +44,24 @@ impl Prefixes {
         for (position, (db, prefixes)) in indexes.enumerate() {
             prefixes.iter().for_each(|it| sorted.entry((db, &**it)).or_default().push(position));
         }
-        let mut all = Self(Vec::with_capacity(sorted.len()));
+        let mut all = Self { sorted: Vec::with_capacity(sorted.len()), overlap: 0 };
         for ((db, prefix), indexes) in sorted {
-            let parent = all.entries(all.0.len(), db, prefix).next().map(|(at, _)| at);
-            all.0.push(Entry { db, prefix: prefix.into(), parent, indexes });
+            let parent = all.entries(all.sorted.len(), db, prefix).next().map(|(at, _)| at);
+            all.sorted.push(Entry { db, prefix: prefix.into(), parent, indexes });
+            all.overlap = all.overlap.max(all.covering(db, prefix).count());
         }
         all
     }
 
     /// The position of each index that may cover a key, once.
     pub(super) fn covering(&self, db: usize, key: &[u8]) -> impl Iterator<Item = usize> {
-        let end = self.0.partition_point(|entry| (entry.db, &*entry.prefix) <= (db, key));
+        let end = self.sorted.partition_point(|entry| (entry.db, &*entry.prefix) <= (db, key));
         self.entries(end, db, key).flat_map(|(_, entry)| &entry.indexes).copied()
     }
 
     /// The prefixes of a key that would be sorted in at `end`, the longest first.
     fn entries(&self, end: usize, db: usize, key: &[u8]) -> impl Iterator<Item = (usize, &Entry)> {
-        let entry = |at: Option<usize>| Some((at?, self.0.get(at?)?));
+        let entry = |at: Option<usize>| Some((at?, self.sorted.get(at?)?));
         std::iter::successors(entry(end.checked_sub(1)), move |(_, it)| entry(it.parent))
             .skip_while(move |(_, it)| it.db != db || !key.starts_with(&it.prefix))
     }
@@ -85,6 +90,7 @@ mod tests {
             for (db, key) in (0..90).map(|at| (at % 3, text())) {
                 let mut found: Vec<_> = prefixes.covering(db, &key).collect();
                 found.sort_unstable();
+                assert!(found.len() <= prefixes.overlap);
                 let covers = |at: &usize| {
                     indexes[*at].0 == db && indexes[*at].1.iter().any(|it| key.starts_with(it))
                 };

@@ -14,8 +14,8 @@ use crate::engine::core::Core;
 use crate::engine::keyspace::memory::account::{self, Reservation, UNCHECKED_BYTES};
 use crate::messages::reply::CommandError;
 
-/// A shorter request needs no reservation, even if all of it is indexed.
-pub(super) const SHORT_REQUEST_BYTES: usize = 32 << 10;
+/// A shorter request needs no reservation, even if all of it is indexed once.
+const SHORT_REQUEST_BYTES: usize = 32 << 10;
 /// What an element takes in a collection or a vector of its own, besides its bytes.
 pub(crate) const ELEMENT_BYTES: usize = 48;
 /// What a reply of small elements takes in Lua, for each of its bytes.
@@ -55,7 +55,7 @@ impl Need {
         self.effects += bytes + FRAMING_BYTES * args.len();
         self.work = self.work.max(LOADED_ARGUMENT_BYTES * args.len());
         if let Some(key) = command.first_key().and_then(|at| args.get(at))
-            && bytes >= SHORT_REQUEST_BYTES
+            && !is_short(core, command.group, bytes)
         {
             if !matches!(command.group, Group::List | Group::Set | Group::SortedSet | Group::Stream)
             {
@@ -94,6 +94,12 @@ impl Need {
         reservation.take((self.data + self.work + copies).saturating_sub(self.released))?;
         reservation.keep(self.data.saturating_sub(self.replaced))
     }
+}
+
+#[inline]
+pub(super) fn is_short(core: &Core, group: Group, bytes: usize) -> bool {
+    let copies = if group == Group::Hash { core.search.overlap() } else { 1 };
+    bytes.saturating_mul(copies) < SHORT_REQUEST_BYTES
 }
 
 /// The copies of a write that the file and the replicas take at the end of its turn.
@@ -135,7 +141,7 @@ pub(super) fn transaction(core: &Core, id: ClientId) -> Reserved {
     {
         return Err(reply_refusal(bytes));
     }
-    if multi.bytes < SHORT_REQUEST_BYTES {
+    if is_short(core, Group::Hash, multi.bytes) {
         return Ok(());
     }
     let mut need = Need { released: multi.bytes, ..Need::default() };

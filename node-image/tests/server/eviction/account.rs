@@ -169,6 +169,22 @@ fn a_long_text_is_indexed_everywhere_or_refused() {
 }
 
 #[test]
+fn a_short_text_that_many_indexes_cover_is_refused_if_they_do_not_all_fit() {
+    let node = limited("noeviction");
+    let mut client = node.client();
+    for index in 0..200 {
+        assert_eq!(client.ask(&format!("FT.CREATE {index} PREFIX 1 log: SCHEMA body TEXT")), "OK");
+    }
+    let write = ["HSET", "log:1", "body", &log_file(3000)];
+    assert_refused(&mut client, &write, "Indexing");
+    assert_eq!([client.ask("MULTI"), text(&client.call(&write))], ["OK", "QUEUED"]);
+    assert!(client.ask("EXEC").contains("OOM Indexing"));
+    assert_eq!(text(&client.call(&["HSET", "log:2", "body", &log_file(100)])), "1");
+    assert_eq!(client.ask("FT.SEARCH 199 74cbb1 NOCONTENT"), "[1 log:2]");
+    assert_within_limit(&node, "all writes");
+}
+
+#[test]
 fn documents_that_fit_are_accepted_together_and_stay_indexed_on_a_full_node() {
     let node = limited("noeviction");
     let mut client = node.client();

@@ -493,7 +493,7 @@ const RESERVATION: Check = Check {
     },
     is_idle: |_, _| true,
     passes: Some(|core, request| {
-        request.bytes < reserve::SHORT_REQUEST_BYTES
+        reserve::is_short(core, request.command.group, request.bytes)
             || reserve::request(core, request.db, request.command, request.args).is_ok()
     }),
 };
