@@ -95,6 +95,12 @@ pub(crate) fn compare_keys(left: &[u8], right: &[u8]) -> Ordering {
     left.len().cmp(&right.len()).then_with(|| left.cmp(right))
 }
 
+/// The size of the names that rows share, and that an encoding repeats. Short ones are free.
+pub(crate) fn name_bytes(rows: &[Row]) -> usize {
+    let names = rows.iter().flat_map(|row| &row.fields).map(|(name, _)| name.len());
+    names.map(|len| len.saturating_sub(size_of::<Value>())).sum()
+}
+
 /// A total order in which the zeros are equal, and NaN is the greatest.
 pub(crate) fn compare_numbers(left: f64, right: f64) -> Ordering {
     left.partial_cmp(&right).unwrap_or_else(|| left.is_nan().cmp(&right.is_nan()))

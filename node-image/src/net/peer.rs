@@ -195,6 +195,22 @@ impl Peer {
 
     /// The next reply, or `None` if it has not arrived by `until`. The call can be repeated.
     pub(crate) fn answer_until(&mut self, until: Instant) -> Result<Option<Value>, PeerError> {
+        self.answer_within(until, usize::MAX)
+    }
+
+    /// The length of the bulk string that has begun to arrive, or 0.
+    pub(crate) fn announced_bytes(&self) -> usize {
+        let digits = self.client.unread().strip_prefix(b"$").unwrap_or_default().iter();
+        let digits = digits.map_while(|byte| char::from(*byte).to_digit(10));
+        digits.fold(0, |sum: usize, digit| sum.saturating_mul(10).saturating_add(digit as usize))
+    }
+
+    /// Like [`Peer::answer_until`], but also `None` once more than so many bytes are announced.
+    pub(crate) fn answer_within(
+        &mut self,
+        until: Instant,
+        bytes_max: usize,
+    ) -> Result<Option<Value>, PeerError> {
         let broken = |reason: &str| PeerError::Broken(reason.to_owned());
         loop {
             match self.client.buffered_reply() {
@@ -203,7 +219,7 @@ impl Peer {
                 Err(error) => return Err(PeerError::Broken(error.to_string())),
             }
             let left = until.saturating_duration_since(Instant::now());
-            if left.is_zero() {
+            if left.is_zero() || self.announced_bytes() > bytes_max {
                 return Ok(None);
             }
             let read = self.client.stream().socket().set_read_timeout(Some(left));

@@ -1,6 +1,7 @@
 //! Search across shards: definitions belong to the cluster, and a reply is complete or an error.
 
 mod exactness;
+mod memory;
 
 use holdfast_testkit::cluster::Builder;
 use holdfast_testkit::eventually;

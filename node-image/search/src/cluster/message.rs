@@ -8,7 +8,7 @@ use crate::catalog::Catalog;
 use crate::codec::{MALFORMED, Reader, Writer};
 use crate::command::{Command, Settings};
 use crate::corpus::Corpus;
-use crate::rows::{Name, Row, Rows, Value};
+use crate::rows::{Name, Row, Rows, Value, name_bytes};
 use crate::task::Batch;
 
 /// The first number of a message.
@@ -261,9 +261,17 @@ impl Response {
         if let Answer::Part(part) = &self.0 { part.heap_bytes() } else { 0 }
     }
 
+    /// What its encoding takes beyond [`Response::heap_bytes`], for the names that rows share.
+    #[doc(hidden)]
+    pub fn name_bytes(&self) -> usize {
+        let Answer::Part(part) = &self.0 else { return 0 };
+        part.rows.iter().map(|rows| name_bytes(&rows.rows)).sum()
+    }
+
     /// Its form on a connection.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Writer::default();
+        // A buffer that doubles would leave a block of each size resident.
+        let mut out = Writer(Vec::with_capacity(self.heap_bytes() + self.name_bytes()));
         out.number(VERSION);
         let mut tagged = |tag, bytes: &[u8]| {
             out.number(tag);

@@ -12,7 +12,7 @@ use super::{Action, Request};
 use crate::catalog::Key;
 use crate::codec::MALFORMED;
 use crate::cursor::Cursor;
-use crate::rows::{Ranking, Row, Rows, Value, compare_keys};
+use crate::rows::{Ranking, Row, Rows, compare_keys, name_bytes};
 use crate::task::Task;
 
 /// Of all the values that a join builds, beyond those that the shards have sent.
@@ -159,10 +159,8 @@ impl Joining<'_> {
         if is_late { Err(TIMEOUT) } else { Ok(()) }
     }
 
-    /// Accounts for the names that rows share, and that a reply repeats. Short ones are free.
     pub(crate) fn spend_on_names(&self, rows: &[Row]) -> Result<(), Error> {
-        let names = rows.iter().flat_map(|row| &row.fields).map(|(name, _)| name.len());
-        self.spend(names.map(|len| len.saturating_sub(size_of::<Value>())).sum())
+        self.spend(name_bytes(rows))
     }
 
     pub(super) fn reply(&self, item: &Item) -> Joined {

@@ -229,7 +229,8 @@ impl Select {
             }
             if work.spent > MATCH_WORK_MAX {
                 return Err(Error::new(
-                    "The query is too complex for one of the documents: use fewer clauses",
+                    "The query is too complex for one of the documents: use fewer clauses, or \
+                     split the document",
                 ));
             }
             if is_full(best, work) {

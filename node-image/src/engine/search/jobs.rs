@@ -11,14 +11,15 @@ use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use holdfast_search::internal::serve_cursor;
-use holdfast_search::{Call, Job, Node, Request, Response, Step};
+use holdfast_search::{Call, Job, Node, Request, Response, Step, too_large};
 use holdfast_types::Error;
-use holdfast_wire::resp::Protocol;
+use holdfast_wire::resp::{Protocol, ReplyBuf};
 use holdfast_wire::slot::{SlotSet, key_slot};
 
 use super::definitions;
 use super::remote::Remote;
 use crate::config::Name;
+use crate::config::allocator::stays_below;
 use crate::engine::clients::turns;
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::Origin;
@@ -38,12 +39,20 @@ pub(super) const FEW_ROWS: usize = 256;
 /// Only so many jobs wait longer than this for a backfill. Each occupies a coordinator, which
 /// commands for other indexes need too.
 const WAITERS_MAX: usize = 8;
-const CROWDED_WAIT_MS: u64 = 1000;
+pub(super) const CROWDED_WAIT_MS: u64 = 1000;
+
+/// A check for room returns free pages to the kernel, so work that waits repeats it this seldom.
+pub(super) const ROOM_POLL_MS: u64 = 10;
 
 /// Once all jobs together have this fraction of the memory for rows, only the largest goes on, and
 /// those that have at most `SMALL_JOB_BYTES`.
 const CROWDED_SHARE: usize = 4;
 pub(super) const SMALL_JOB_BYTES: usize = 64 << 10;
+
+pub(super) const NO_ROOM: Error = Error::new(
+    "OOM A node has no memory for the rows of this query now. Try again, RETURN or LOAD fewer \
+     fields, lower its LIMIT, or add memory.",
+);
 
 /// Who waits for an answer.
 pub(crate) enum Asker {
@@ -77,6 +86,8 @@ struct Running {
     /// On the steady clock.
     began_ms: u64,
     deadline_ms: u64,
+    /// When it was first and last found to lack room, if it does.
+    shortage_ms: Option<(u64, u64)>,
 }
 
 struct Held {
@@ -156,7 +167,7 @@ pub(crate) fn enqueue(search: &mut super::Search, task: Task) {
 fn begin(core: &mut Core, task: Task) {
     let began_ms = core.shared.clock.now_ms();
     let deadline_ms = began_ms.saturating_add(task.wait_ms);
-    core.search.jobs.running.push_front(Running { task, began_ms, deadline_ms });
+    core.search.jobs.running.push_front(Running { task, began_ms, deadline_ms, shortage_ms: None });
     // Most are short, and should not wait for the share of background work.
     for _ in 0..4 {
         if let Some(running) = core.search.jobs.running.pop_front() {
@@ -174,7 +185,7 @@ pub(crate) fn use_cursor(core: &mut Core, request: Request, token: AnswerToken) 
     let mut call = Call::new(client, &[], super::limits(core), state, 0);
     let (mut cluster, to_core) = (Remote::new(core, None, false), core.to_core.clone());
     core.search.threads.read_cursor(move || {
-        to_core.send(answer(token, &serve_cursor(&request, &mut call, &mut cluster)));
+        to_core.send(answer(token, serve_cursor(&request, &mut call, &mut cluster)));
     });
 }
 
@@ -198,7 +209,7 @@ pub(super) fn step(core: &mut Core) -> bool {
 
 /// Returns the job if it goes on.
 fn advance(core: &mut Core, mut running: Running) -> Option<Running> {
-    let Running { task, began_ms, deadline_ms } = &mut running;
+    let Running { task, began_ms, deadline_ms, shortage_ms } = &mut running;
     let others = core.search.jobs.running.iter().map(|other| other.task.job.heap_bytes());
     let (own, bytes_max) = (task.job.heap_bytes(), super::limits(core).bytes_max);
     let must_yield = own > SMALL_JOB_BYTES
@@ -213,11 +224,18 @@ fn advance(core: &mut Core, mut running: Running) -> Option<Running> {
     let is_surplus = now_ms >= *began_ms + CROWDED_WAIT_MS
         && waits(&task.job)
         && core.search.jobs.running.iter().filter(|it| waits(&it.task.job)).count() >= WAITERS_MAX;
+    if must_yield || shortage_ms.is_none_or(|(_, last)| now_ms >= last + ROOM_POLL_MS) {
+        let first = shortage_ms.map_or(now_ms, |(first, _)| first);
+        *shortage_ms = (!must_yield && lacks_room(core, own)).then_some((first, now_ms));
+    }
     let response = if is_abandoned || is_surplus || now_ms >= *deadline_ms {
         Response::failed(task.job.timeout(&core.search.indexes))
     } else if own > bytes_max {
-        Response::failed(holdfast_search::too_large(bytes_max))
-    } else if must_yield || awaits_readers(core, own, now_ms - *began_ms) {
+        Response::failed(too_large(bytes_max))
+    } else if shortage_ms.is_some_and(|(first, last)| last >= first + CROWDED_WAIT_MS) {
+        // The commands that have the memory may be waiting for this one's coordinator.
+        Response::failed(NO_ROOM)
+    } else if must_yield || shortage_ms.is_some() || awaits_readers(core, own, now_ms - *began_ms) {
         return Some(running);
     } else if let Some(refusal) = refusal(core, task.is_write, task.is_change) {
         refusal
@@ -230,12 +248,34 @@ fn advance(core: &mut Core, mut running: Running) -> Option<Running> {
         let built = response.as_ref().map_or(task.job.heap_bytes(), Response::heap_bytes);
         resident::note_written(core, built.saturating_sub(own));
         let Some(response) = response else { return Some(running) };
+        let is_sent = matches!(task.asker, Asker::Client(_));
+        let response = if is_sent { encodable(core, response, bytes_max) } else { response };
         let turn = if task.is_write || core.durability.applies() { core.reply_after() } else { 0 };
         core.search.jobs.held.push(Held { running, response, turn });
         return None;
     };
     send(core, running.task, response);
     None
+}
+
+/// Whether a copy of a job's rows would not fit. Each node's coordinators take turns only among
+/// themselves, so those of several nodes can ask for more than there is.
+fn lacks_room(core: &Core, own_bytes: usize) -> bool {
+    own_bytes > account::UNCHECKED_BYTES
+        && core.is_sharded()
+        && account::sampled_room_bytes(core) < own_bytes + own_bytes / 4
+        && !stays_below(account::hard_bytes(core), own_bytes)
+}
+
+/// Rows share their names, but their encoding repeats them.
+fn encodable(core: &Core, response: Response, bytes_max: usize) -> Response {
+    let error = match response.name_bytes() {
+        bytes if bytes > bytes_max => too_large(bytes_max),
+        bytes @ SMALL_JOB_BYTES.. if lacks_room(core, bytes + response.heap_bytes()) => NO_ROOM,
+        _ => return response,
+    };
+    core.search.threads.in_background(move || drop(response));
+    Response::failed(error)
 }
 
 /// Rows become a reply of about their size, so they wait while earlier replies have its memory. A
@@ -331,11 +371,11 @@ fn send(core: &mut Core, task: Task, response: Response) {
     match asker {
         Asker::Thread(sender, _) => _ = sender.send(response),
         Asker::Client(token) if response.row_count() <= FEW_ROWS => {
-            core.answer(token, |out| out.bulk(&response.encode()));
+            core.answer(token, encoded(response));
         }
         Asker::Client(token) => {
             let to_core = core.to_core.clone();
-            core.search.threads.in_background(move || to_core.send(answer(token, &response)));
+            core.search.threads.in_background(move || to_core.send(answer(token, response)));
         }
     }
     if job.heap_bytes() > 1 << 20 {
@@ -343,7 +383,18 @@ fn send(core: &mut Core, task: Task, response: Response) {
     }
 }
 
-fn answer(token: AnswerToken, response: &Response) -> ToCore {
-    let bytes = response.encode();
-    ToCore::Answer { token, reply: Ok(Box::new(move |out| out.bulk(&bytes))) }
+fn answer(token: AnswerToken, response: Response) -> ToCore {
+    ToCore::Answer { token, reply: Ok(Box::new(encoded(response))) }
+}
+
+/// The bulk string is framed in place, because another copy would not be accounted for.
+fn encoded(response: Response) -> impl FnOnce(&mut ReplyBuf) {
+    let mut bytes = response.encode();
+    drop(response);
+    let header = format!("${}\r\n", bytes.len());
+    bytes.reserve_exact(header.len() + 2);
+    bytes.splice(..0, header.bytes());
+    bytes.extend(b"\r\n");
+    bytes.shrink_to_fit();
+    move |out| *out = ReplyBuf::from_bytes(bytes, out.protocol())
 }

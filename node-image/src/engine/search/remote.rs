@@ -1,14 +1,14 @@
 //! The cluster as a coordinator's thread reaches it: its own node through the jobs' inbox, and
 //! the others on their client ports, with the credentials of replication.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use holdfast_cluster::SlotMap;
-use holdfast_search::{Cluster, Request, Response};
+use holdfast_search::{Cluster, Request, Response, too_large};
 use holdfast_types::Error;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::Value;
@@ -16,9 +16,11 @@ use holdfast_wire::resp::request::encode;
 use holdfast_wire::slot::SlotSet;
 
 use super::inline::Unfinished;
-use super::jobs::{Asker, Task};
+use super::jobs::{Asker, CROWDED_WAIT_MS, NO_ROOM, ROOM_POLL_MS, Task};
 use crate::base::clock::unix_ms;
+use crate::config::allocator::stays_below;
 use crate::engine::core::Core;
+use crate::engine::keyspace::memory::account;
 use crate::messages::shared::{Shared, peers};
 use crate::messages::{Outbox, ToCore};
 use crate::net::peer::{Peer, PeerError};
@@ -30,6 +32,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const GRACE: Duration = Duration::from_millis(500);
 /// A connection is closed once it has not been used for this long.
 const IDLE_MAX: Duration = Duration::from_secs(30);
+
+/// A decoded row of short values takes about this many times its encoding.
+const DECODED_FACTOR: usize = 6;
 
 /// The connections that no coordinator is using, each with the time of its last use.
 type Idle = HashMap<NodeId, Vec<(Peer, Instant)>>;
@@ -75,13 +80,14 @@ pub(super) struct Remote {
     /// Has no other owner once the client has gone.
     client: Option<Weak<()>>,
     bytes_max: usize,
+    hard_bytes: usize,
 }
 
 /// A request that is on its way.
 enum Sent {
     Here(Receiver<Response>),
     There(NodeId, Peer),
-    Failed(Response),
+    Done(Response),
 }
 
 impl Remote {
@@ -100,6 +106,7 @@ impl Remote {
             waits: Arc::default(),
             client: None,
             bytes_max: super::limits(core).bytes_max,
+            hard_bytes: account::hard_bytes(core),
         }
     }
 
@@ -135,52 +142,83 @@ impl Remote {
         let bytes = encode(&[&b"HOLDFAST"[..], b"SEARCH", node.as_bytes(), &request.encode()]);
         match peer.and_then(|mut peer| peer.send(&bytes).map(|()| peer)) {
             Ok(peer) => Sent::There(node, peer),
-            Err(error) => Sent::Failed(self.failure(node, &error)),
+            Err(error) => Sent::Done(self.failure(node, &error)),
         }
     }
 
-    fn receive(&self, sent: Sent, until: Option<Instant>) -> Response {
-        let is_late = || self.is_cancelled() || until.is_some_and(|until| Instant::now() >= until);
-        match sent {
-            Sent::Failed(response) => response,
-            Sent::Here(receiver) => loop {
-                match receiver.recv_timeout(POLL_INTERVAL) {
-                    Ok(response) => return response,
-                    Err(RecvTimeoutError::Timeout) if !is_late() => {}
-                    Err(_) => return Response::unavailable("it is busy"),
-                }
-            },
-            Sent::There(node, mut peer) => {
-                let former = self.shared.bus.routing().node(node).and_then(|node| node.primary);
-                let is_replaced = || {
-                    let routing = self.shared.bus.routing();
-                    routing.node(node).is_none_or(|node| node.failed || node.primary != former)
-                };
-                let error = loop {
-                    match peer.answer_until(Instant::now() + POLL_INTERVAL) {
-                        Ok(Some(value)) => {
-                            let mut idle = self.connections.lock();
-                            idle.entry(node).or_default().push((peer, Instant::now()));
-                            drop(idle);
-                            let Value::Error(text) = &value else {
-                                let bytes = value.as_bytes().unwrap_or_default();
-                                return Response::decode(bytes).unwrap_or_else(Response::failed);
-                            };
-                            let response = Response::unavailable(String::from_utf8_lossy(text));
-                            if response.rejects_encoding() {
-                                // It is asked again in an older form, on the same connection.
-                                return response;
-                            }
-                            break PeerError::refused(text);
-                        }
-                        Ok(None) if !is_late() && !is_replaced() => {}
-                        Ok(None) => break PeerError::Broken("no answer".to_owned()),
-                        Err(error) => break error,
-                    }
-                };
-                self.failure(node, &error)
+    fn is_late(&self, until: Option<Instant>) -> bool {
+        self.is_cancelled() || until.is_some_and(|until| Instant::now() >= until)
+    }
+
+    fn receive_own(&self, receiver: &Receiver<Response>, until: Option<Instant>) -> Response {
+        loop {
+            match receiver.recv_timeout(POLL_INTERVAL) {
+                Ok(response) => return response,
+                Err(RecvTimeoutError::Timeout) if !self.is_late(until) => {}
+                Err(_) => return Response::unavailable("it is busy"),
             }
         }
+    }
+
+    /// Fails if the answer does not fit beside the rows that the command holds.
+    fn receive(
+        &self,
+        (node, mut peer): (NodeId, Peer),
+        held_bytes: usize,
+        until: Option<Instant>,
+    ) -> Result<Response, Error> {
+        let former = self.shared.bus.routing().node(node).and_then(|node| node.primary);
+        let is_replaced = || {
+            let routing = self.shared.bus.routing();
+            routing.node(node).is_none_or(|node| node.failed || node.primary != former)
+        };
+        let mut admitted_bytes = account::UNCHECKED_BYTES;
+        let value = loop {
+            let error = match peer.answer_within(Instant::now() + POLL_INTERVAL, admitted_bytes) {
+                Ok(Some(value)) => break value,
+                Ok(None) if peer.announced_bytes() > admitted_bytes => {
+                    admitted_bytes = peer.announced_bytes();
+                    self.admit(admitted_bytes, held_bytes)?;
+                    continue;
+                }
+                Ok(None) if !self.is_late(until) && !is_replaced() => continue,
+                Ok(None) => PeerError::Broken("no answer".to_owned()),
+                Err(error) => error,
+            };
+            return Ok(self.failure(node, &error));
+        };
+        self.connections.lock().entry(node).or_default().push((peer, Instant::now()));
+        let Value::Error(text) = &value else {
+            let bytes = value.as_bytes().unwrap_or_default();
+            // The pages into which it was read are free, but may be resident.
+            self.await_room(bytes.len())?;
+            return Ok(Response::decode(bytes).unwrap_or_else(Response::failed));
+        };
+        let response = Response::unavailable(String::from_utf8_lossy(text));
+        // It is then asked again in an older form, on the same connection.
+        let is_usable = response.rejects_encoding();
+        Ok(if is_usable { response } else { self.failure(node, &PeerError::refused(text)) })
+    }
+
+    /// An answer is in memory twice while it is decoded, and so are all rows while they are joined.
+    fn admit(&self, bytes: usize, held_bytes: usize) -> Result<(), Error> {
+        if held_bytes > 0 && held_bytes.saturating_add(bytes) > self.bytes_max {
+            return Err(too_large(self.bytes_max));
+        }
+        let rows = bytes.saturating_mul(DECODED_FACTOR).saturating_add(held_bytes);
+        self.await_room(bytes.saturating_add(rows.min(self.bytes_max.max(bytes))))
+    }
+
+    /// The jobs of other nodes' coordinators may have the memory.
+    fn await_room(&self, bytes: usize) -> Result<(), Error> {
+        let until = Instant::now() + Duration::from_millis(CROWDED_WAIT_MS);
+        while bytes > account::UNCHECKED_BYTES && !stays_below(self.hard_bytes, bytes) {
+            if self.is_late(Some(until)) {
+                return Err(NO_ROOM);
+            }
+            std::thread::sleep(Duration::from_millis(ROOM_POLL_MS));
+        }
+        Ok(())
     }
 
     fn failure(&self, node: NodeId, error: &PeerError) -> Response {
@@ -224,17 +262,40 @@ impl Cluster for Remote {
     fn exchange(&mut self, requests: Vec<(NodeId, Request)>) -> Vec<Response> {
         let wait_ms = requests.iter().map(|(_, request)| request.wait_ms()).max().unwrap_or(0);
         let until = Instant::now().checked_add(Duration::from_millis(wait_ms) + GRACE);
+        if requests.iter().any(|(_, request)| request.is_for_cursor()) {
+            // The cursor has moved on when its page arrives, so a refusal would skip rows.
+            self.hard_bytes = usize::MAX;
+        }
         let sent: Vec<_> = requests.into_iter().map(|(node, it)| self.send(node, it)).collect();
-        let mut bytes = 0;
-        let receive = |sent| {
-            if bytes > self.bytes_max {
-                return Response::failed(holdfast_search::too_large(self.bytes_max));
+        let (mut responses, mut awaited, mut own) = (BTreeMap::new(), Vec::new(), None);
+        for (at, sent) in sent.into_iter().enumerate() {
+            match sent {
+                // Its rows take memory whether they are read or not. But its job may wait for
+                // another coordinator to read, whose own job waits for this one.
+                Sent::Here(receiver) => match receiver.recv_timeout(POLL_INTERVAL) {
+                    Ok(response) => _ = responses.insert(at, response),
+                    Err(_) => own = Some((at, receiver)),
+                },
+                Sent::Done(response) => _ = responses.insert(at, response),
+                Sent::There(node, peer) => awaited.push((at, (node, peer))),
             }
-            let response = self.receive(sent, until);
-            bytes += response.heap_bytes();
-            response
-        };
-        sent.into_iter().map(receive).collect()
+        }
+        let (mut bytes, mut refusal) = (responses.values().map(Response::heap_bytes).sum(), None);
+        for (at, peer) in awaited {
+            let response = match refusal.take() {
+                Some(error) => Err(error),
+                None if bytes > self.bytes_max => Err(too_large(self.bytes_max)),
+                None => self.receive(peer, bytes, until),
+            };
+            bytes += response.as_ref().map_or(0, Response::heap_bytes);
+            refusal = response.as_ref().err().cloned();
+            responses.insert(at, response.unwrap_or_else(Response::failed));
+        }
+        if let Some((at, receiver)) = own {
+            let response = refusal.map(Response::failed);
+            responses.insert(at, response.unwrap_or_else(|| self.receive_own(&receiver, until)));
+        }
+        responses.into_values().collect()
     }
 
     fn pause(&mut self, ms: u64) -> bool {
