@@ -50,7 +50,7 @@ const ORDINARY_IN: [(&str, &str); 4] = [
     (
         "word words",
         "/bits.rs /crc64.rs store/src/access.rs /entry.rs /lzf.rs /murmur.rs /slot.rs /rng.rs \
-         acl/commands.rs",
+         acl/commands.rs windows/bounds.rs",
     ),
 ];
 
