@@ -92,6 +92,8 @@ pub(crate) struct Growth {
     pub(crate) compacted_bytes: usize,
     /// The size of the data when the indexes last followed it.
     pub(crate) indexed_at: Option<usize>,
+    /// The most that indexes may still take for the hashes that it has written.
+    pub(crate) index_bytes_max: usize,
     /// More writes would exceed the memory limit.
     pub(crate) is_at_limit: bool,
 }

@@ -160,6 +160,11 @@ fn run_queued(ctx: &mut Ctx<'_>, command: &'static Command, args: &[&[u8]]) {
         ctx.reply.error(acl::refusal_at_exec(denied).as_str());
         return;
     }
+    if ctx.origin == Origin::Client
+        && let Err(error) = dispatch::reserve::indexing(ctx.core, db, command, args)
+    {
+        return ctx.reply.error(error.as_str());
+    }
     let call = Call { id, db, command, origin: ctx.origin, in_exec: true, woken: false };
     match dispatch::run(ctx.core, call, args, ctx.reply) {
         Outcome::Done => {}

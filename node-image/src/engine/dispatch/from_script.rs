@@ -119,6 +119,7 @@ fn call_found(
             return Err(CommandError::OOM);
         }
         reserve::request(core, db, command, args)?;
+        reserve::indexing(core, db, command, args)?;
     }
     if writes {
         rules.wrote = true;

@@ -12,6 +12,7 @@ use crate::config::Name;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory::account::{self, Reservation, UNCHECKED_BYTES};
+use crate::engine::search;
 use crate::messages::reply::CommandError;
 
 /// A shorter request needs no reservation, even if all of it is indexed once.
@@ -29,6 +30,11 @@ const LOADED_ARGUMENT_BYTES: usize = 24;
 const REGISTRATION_BYTES: usize = 512;
 /// What compiling a script takes, for each byte of it.
 const SCRIPT_BYTES_PER_BYTE: usize = 8;
+
+/// What a document takes in an index, besides its values.
+const DOCUMENT_BYTES: usize = 512;
+/// What a script or a transaction may add to the indexes between two checks.
+const INDEX_STEP_BYTES: usize = 1 << 20;
 
 type Reserved = Result<(), CommandError>;
 
@@ -73,13 +79,7 @@ impl Need {
     fn check_indexing(self, core: &Core, key: (usize, &[u8]), contents: Contents<'_>) -> Reserved {
         let with = |bytes: usize| Self { data: self.data.saturating_add(bytes), ..self };
         let growth = core.search.growth(key, contents, &|bytes| with(bytes).reserve(core).is_ok());
-        growth.map(drop).map_err(|bytes| {
-            CommandError::text(format!(
-                "OOM Indexing the key needs at least {} MiB, which the node does not have. Split \
-                 the document, or add memory.",
-                bytes.div_ceil(1 << 20)
-            ))
-        })
+        growth.map(drop).map_err(indexing_refusal)
     }
 
     fn reserve(self, core: &Core) -> Reserved {
@@ -150,6 +150,35 @@ pub(super) fn transaction(core: &Core, id: ClientId) -> Reserved {
     }
     // Later writes may overwrite earlier ones, so only the peak is known.
     Need { replaced: need.data, ..need }.reserve(core)
+}
+
+/// Checks that the indexes have room for a write to a hash, after the earlier writes of its script
+/// or transaction. Otherwise it would be acknowledged, but missing from queries.
+pub(crate) fn indexing(core: &mut Core, db: usize, command: &Command, args: &[&[u8]]) -> Reserved {
+    let applies = command.group == Group::Hash
+        && command.flags.has(Flags::DENYOOM)
+        && core.memory.resident.limit().is_some();
+    let Some(&key) = args.get(1).filter(|_| applies) else { return Ok(()) };
+    let (key, contents) = ((db, key), Contents::Fields(args));
+    let Ok(bound @ 1..) = core.search.growth(key, contents, &|_| true) else { return Ok(()) };
+    let before = core.unit.growth.index_bytes_max;
+    let mut after = before + bound + DOCUMENT_BYTES * core.search.overlap();
+    let fits = |bytes: usize| account::has_room_to_index(bytes + INDEX_STEP_BYTES);
+    if before / INDEX_STEP_BYTES < after / INDEX_STEP_BYTES && !fits(after) {
+        // The bound is loose. Only indexing shows what the earlier writes take.
+        search::follow(core);
+        after = core.search.growth(key, contents, &fits).map_err(indexing_refusal)?;
+    }
+    core.unit.growth.index_bytes_max = after;
+    Ok(())
+}
+
+fn indexing_refusal(bytes: usize) -> CommandError {
+    CommandError::text(format!(
+        "OOM Indexing the key needs at least {} MiB, which the node does not have. Split the \
+         document, or add memory.",
+        bytes.div_ceil(1 << 20)
+    ))
 }
 
 fn reply_refusal(bytes: usize) -> CommandError {

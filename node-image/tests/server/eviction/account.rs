@@ -185,6 +185,39 @@ fn a_short_text_that_many_indexes_cover_is_refused_if_they_do_not_all_fit() {
 }
 
 #[test]
+fn each_write_of_a_transaction_or_a_script_is_indexed_or_refused() {
+    let script = "for i=1,#ARGV do redis.call('HSET','log:'..i,'body',ARGV[i]) end";
+    for (indexes, terms, is_script) in [(200, 12, false), (200, 12, true), (4, 36_000, false)] {
+        let node = limited("noeviction");
+        let mut client = node.client();
+        fill(&mut client, 20);
+        for index in 0..indexes {
+            let create = format!("FT.CREATE {index} PREFIX 1 log: SCHEMA body TEXT NOSTEM");
+            assert_eq!(client.ask(&create), "OK");
+            assert_eq!(client.ask(&format!("FT.SEARCH {index} *")), "[0]");
+        }
+        let log = log_file(720_000 / indexes);
+        let log: Vec<_> = log.split(' ').collect();
+        let bodies: Vec<_> = log.chunks_exact(terms).map(|it| it.join(" ")).collect();
+        let bodies = bodies.iter().map(String::as_str);
+        let reply = if is_script {
+            text(&client.call(&["EVAL", script, "0"].into_iter().chain(bodies).collect::<Vec<_>>()))
+        } else {
+            client.ask("MULTI");
+            for (n, body) in bodies.enumerate() {
+                client.call(&["HSET", &format!("log:{n}"), "body", body]);
+            }
+            client.ask("EXEC")
+        };
+        let stored = client.ask("KEYS log:*").matches("log:").count() as u64;
+        assert!(stored > 0 && reply.contains("OOM "), "{indexes} indexes: {reply:.200}");
+        let indexed = client.ask("INFO search");
+        assert!(indexed.contains(&format!("docs_in_indexes:{}\r", stored * indexes)), "{indexed}");
+        assert_within_limit(&node, "all writes");
+    }
+}
+
+#[test]
 fn documents_that_fit_are_accepted_together_and_stay_indexed_on_a_full_node() {
     let node = limited("noeviction");
     let mut client = node.client();
