@@ -218,6 +218,7 @@ fn of_command(name: &str) -> Option<Handling> {
         }
         "sync" | "psync" | "replconf" | "replicaof" | "slaveof" | "failover" | "shutdown"
         | "migrate" | "restore-asking" | "holdfast" => Handling::Refused(NODE_ONLY),
+        "ft.del" => return None,
         "ft.config" => Handling::Everywhere(Scope::Nodes, Merge::First),
         _ if name.trim_start_matches('_').starts_with("ft.") => Handling::Search,
         _ => return None,

@@ -1,13 +1,14 @@
-//! The commands of `holdfast-search`: their entries in the table, FT.CONFIG, and the subcommands of
-//! HOLDFAST by which nodes and the backup agent take part.
+//! The commands of `holdfast-search`: their entries in the table, FT.CONFIG, FT.DEL, and the
+//! subcommands of HOLDFAST by which nodes and the backup agent take part.
 
 use holdfast_search::{Catalog, CommandInfo, Request};
 use holdfast_types::glob;
 
-use super::{Categories, Command, CommandError, Ctx, Flags, Outcome, config};
+use super::{Categories, Command, CommandError, Ctx, Flags, KeySpec, KeyUse, Outcome, config};
 use crate::config::Name;
 use crate::engine::acl;
 use crate::engine::keyspace::access::{CommandResult, DONE};
+use crate::engine::keyspace::notify::Class;
 use crate::engine::replication::features;
 use crate::engine::search::jobs::{self, Asker, Task};
 use crate::engine::search::{definitions, inline};
@@ -32,9 +33,22 @@ const CONFIG: Command = Command {
     ..Command::BLANK
 };
 
+const DELETE: Command = Command {
+    name: "ft.del",
+    arity: -3,
+    flags: Flags::WRITE,
+    keys: &[KeySpec::one(2, KeyUse::Remove)],
+    extra_categories: Categories::SEARCH,
+    since: "1.0.0",
+    summary: "Deletes the key of a document.",
+    complexity: "O(1)",
+    handler: delete,
+    ..Command::BLANK
+};
+
 /// The entries of all search commands.
 pub(super) fn commands() -> Vec<Command> {
-    holdfast_search::COMMANDS.iter().map(entry).chain([CONFIG]).collect()
+    holdfast_search::COMMANDS.iter().map(entry).chain([CONFIG, DELETE]).collect()
 }
 
 fn entry(command: &CommandInfo) -> Command {
@@ -54,6 +68,25 @@ fn entry(command: &CommandInfo) -> Command {
         handler: inline::run,
         ..Command::BLANK
     }
+}
+
+fn delete(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    let (index, key) = match args {
+        [_, index, key] => (index, key),
+        [_, index, key, option] if option.eq_ignore_ascii_case(b"dd") => (index, key),
+        _ => return Err(CommandError::SYNTAX),
+    };
+    // Another server has deleted the key, perhaps through an index that this node has skipped.
+    let is_meant = ctx.is_replay()
+        || ctx.core.search_catalog().covers(ctx.db, index, key).map_err(|it| CommandError(it.0))?;
+    let is_removed = is_meant && ctx.keys().remove(key);
+    if is_removed {
+        ctx.touched(key);
+        ctx.emit(Class::Generic, "del", key);
+        ctx.effect_removal(key, Name::LazyfreeLazyUserDel);
+    }
+    ctx.reply.integer(is_removed.into());
+    DONE
 }
 
 fn configure(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {

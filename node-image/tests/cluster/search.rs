@@ -104,6 +104,17 @@ fn a_new_shard_has_the_definitions_when_it_serves_and_keeps_them_without_the_old
 }
 
 #[test]
+fn a_document_is_deleted_by_its_primary_and_only_through_an_index_that_covers_it() {
+    let cluster = indexed_cluster(3, 1, &[]);
+    let (primary, replica, delete) = (&cluster.nodes[0], &cluster.nodes[3], "FT.DEL i doc:{b}");
+    run(primary, &[("HSET {b}other n 1", "1"), ("HSET doc:{b} n 1", "1"), ("WAIT 1 0", "1")]);
+    run(replica, &[("READONLY", "OK"), (delete, "-MOVED*")]);
+    run(primary, &[("FT.DEL j doc:{b}", "-SEARCH_INDEX_NOT_FOUND*"), ("FT.DEL i {b}other", "0")]);
+    run(primary, &[("FT.DEL i doc:{b} DD", "1"), (delete, "0"), ("WAIT 1 0", "1")]);
+    run(replica, &[("READONLY", "OK"), ("EXISTS doc:{b} {b}other", "1"), (COUNT, "[100]")]);
+}
+
+#[test]
 fn dropping_an_index_with_its_documents_deletes_them_on_every_copy() {
     let cluster = indexed_cluster(3, 1, &[]);
     run(&cluster.nodes[0], &[("HSET {b}other n 1", "1"), ("SET doc:{b} text", "OK")]);

@@ -39,7 +39,7 @@ const DELETION: &str = "O(1), or O(N) where N is the number of documents that ar
 const ENTRY: &str = "O(N) where N is the number of terms";
 const LOGGED: &str = "The name that Redis 8 logs for the command without the first underscore.";
 
-/// Every FT.* command except FT.CONFIG, which is the node's.
+/// Every FT.* command except FT.CONFIG and FT.DEL, which are the node's.
 #[rustfmt::skip]
 pub static COMMANDS: &[CommandInfo] = &[
     read("ft.search", -3, "1.0.0", MATCHES, |it| on_index(it, search))

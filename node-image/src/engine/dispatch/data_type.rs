@@ -25,6 +25,11 @@ impl Command {
         self.extra_categories.has(Categories::SEARCH)
     }
 
+    /// Whether it is a search command that any node can coordinate.
+    pub(crate) fn spans_shards(&self) -> bool {
+        self.is_search() && self.keys.is_empty()
+    }
+
     /// The category that it has instead of its group's.
     pub(crate) fn own_category(&self) -> Option<&'static str> {
         self.is_search().then_some("@search").or_else(|| Some(self.definition()?.0.category))

@@ -330,11 +330,12 @@ const DISK_ERROR: Check = Check {
 /// A read-only replica, or `min-replicas-to-write`.
 const REPLICATION: Check = Check {
     decide: |core, request| {
+        let spans_shards = request.command.spans_shards() && core.is_sharded();
         let applies = request.is_external()
             && request.some_have.has(Flags::WRITE)
             && !request.awaits_failover(core)
             // The primaries make the change, whichever node coordinates it.
-            && !(request.command.is_search() && core.is_sharded() && core.replication.is_replica())
+            && !(spans_shards && core.replication.is_replica())
             // A load waits for the replicas at its end.
             && (core.replication.is_replica() || !core.config.yes(Name::HoldfastBootstrap));
         if applies { refuse_with(replication::refuse_any_write(core)) } else { Ok(()) }
