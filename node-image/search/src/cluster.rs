@@ -22,6 +22,7 @@ mod call;
 mod coordinator;
 pub mod harness;
 mod message;
+mod permits;
 mod room;
 mod shard;
 #[cfg(test)]
@@ -30,4 +31,5 @@ mod tests;
 pub use call::{Call, Limits, MayAccess, SharedCursors};
 pub use coordinator::{Cluster, coordinate, serve_cursor, spread, too_large};
 pub use message::{Request, Response};
+pub(crate) use permits::Permits;
 pub use shard::{Job, Node, Step};

@@ -60,6 +60,8 @@ pub(crate) struct Cursor {
 #[derive(Debug, Default)]
 pub(crate) struct Cursors {
     open: BTreeMap<u64, Open>,
+    /// Those that are being read, unless they have been deleted meanwhile.
+    taken: BTreeMap<u64, Paging>,
     bytes: usize,
 }
 
@@ -77,6 +79,11 @@ pub(crate) struct Open {
 impl Paging {
     pub(crate) fn count(&self) -> usize {
         self.count
+    }
+
+    /// The name must match, because the user's permissions were checked for that index.
+    fn is_for(&self, name: &[u8], db: usize) -> bool {
+        self.index.db == db && (*self.index.name == *name || *self.alias == *name)
     }
 
     /// Reads what follows WITHCURSOR.
@@ -156,11 +163,12 @@ impl Cursors {
             Error::text(format!("SEARCH_CURSOR_NOT_FOUND Cursor not found, id: {id}"))
         })?;
         open.paging.count = count.filter(|count| *count > 0).unwrap_or(open.paging.count);
+        self.taken.insert(id, open.paging.clone());
         Ok(open)
     }
 
     pub(crate) fn put_back(&mut self, id: u64, mut open: Open, now_ms: i64) {
-        if !open.is_done() && !self.open.contains_key(&id) {
+        if self.taken.remove(&id).is_some() && !open.is_done() && !self.open.contains_key(&id) {
             open.read_ms = now_ms;
             self.bytes += open.bytes;
             self.open.insert(id, open);
@@ -168,9 +176,10 @@ impl Cursors {
     }
 
     pub(crate) fn delete(&mut self, id: u64, index: &[u8], db: usize) -> Result<Vec<u8>, Error> {
-        let open = self.remove(id, index, db);
-        let open = open.ok_or(Error::new("SEARCH_CURSOR_NOT_FOUND Cursor does not exist"))?;
-        Ok(Item::OK.encode(open.paging.protocol))
+        let taken = self.taken.extract_if(id..=id, |_, paging| paging.is_for(index, db)).next();
+        let paging = taken.map(|it| it.1).or_else(|| Some(self.remove(id, index, db)?.paging));
+        let paging = paging.ok_or(Error::new("SEARCH_CURSOR_NOT_FOUND Cursor does not exist"))?;
+        Ok(Item::OK.encode(paging.protocol))
     }
 
     pub(crate) fn expire(&mut self, now_ms: i64) {
@@ -203,10 +212,8 @@ impl Cursors {
         Ok(())
     }
 
-    /// The name must match, because the user's permissions were checked for that index.
     fn remove(&mut self, id: u64, name: &[u8], db: usize) -> Option<Open> {
-        let Paging { index, alias, .. } = &self.open.get(&id)?.paging;
-        let is_named = index.db == db && (*index.name == *name || **alias == *name);
+        let is_named = self.open.get(&id)?.paging.is_for(name, db);
         let open = is_named.then(|| self.open.remove(&id))??;
         self.bytes -= open.bytes;
         Some(open)
@@ -282,4 +289,24 @@ impl Open {
 fn heap_bytes(row: &Row) -> usize {
     let values = row.fields.iter().map(|(_, value)| value).chain([&row.sort_key]);
     row.key.len() + values.map(|value| value.bytes()).sum::<usize>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::Kind;
+
+    #[test]
+    fn a_cursor_that_is_deleted_during_a_read_does_not_return() {
+        let (index, mut all) = (Key::new(0, Kind::INDEX, b"i"), Cursors::default());
+        let paging = Paging::read(&mut Reader::new("", &[]), (&index, b"i"), Protocol::Resp2);
+        let rows = Rows { total: 1, rows: vec![Row::default()] };
+        all.keep([(7, Open::new(paging.unwrap(), rows, 0))]).unwrap();
+        for (name, left) in [(b"j", 1), (b"i", 0)] {
+            let open = all.take(7, (b"i", 0), None, 0).unwrap();
+            assert_eq!(all.delete(7, name, 0).is_ok(), left == 0);
+            all.put_back(7, open, 0);
+            assert_eq!(all.len(), left);
+        }
+    }
 }

@@ -26,6 +26,7 @@ use holdfast_wire::internal::VECTOR_BACKLOG_MAX;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::catalog::{Arguments, Catalog, Key, Kind};
+use crate::cluster::Permits;
 use crate::index::{Contents, Fits, Index, Room, Source};
 use crate::schema::{FieldKind, Schema};
 use backfill::Backfill;
@@ -54,6 +55,7 @@ pub struct Indexes {
     pub(crate) lacks_memory: bool,
     /// The same for a short time, so that queries wait instead of failing.
     is_paused: bool,
+    pub(crate) permits: Permits,
 }
 
 /// The state of all indexes of a node.

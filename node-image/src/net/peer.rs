@@ -205,6 +205,10 @@ impl Peer {
         digits.fold(0, |sum: usize, digit| sum.saturating_mul(10).saturating_add(digit as usize))
     }
 
+    pub(crate) fn reserve_announced(&mut self) {
+        self.client.reserve(self.announced_bytes());
+    }
+
     /// Like [`Peer::answer_until`], but also `None` once more than so many bytes are announced.
     pub(crate) fn answer_within(
         &mut self,

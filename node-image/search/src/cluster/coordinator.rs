@@ -1,6 +1,7 @@
 //! The coordinator's side: takes one command to the shards, and makes its reply.
 
 mod cursors;
+mod queues;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,9 +23,6 @@ use crate::run::NEEDS_ROOM;
 /// The first and the longest pause before slots are asked for again.
 const PAUSE_MS_MIN: u64 = 1;
 const PAUSE_MS_MAX: u64 = 100;
-
-/// The longest pause of a command that waits for memory.
-const TURN_PAUSE_MS_MAX: u64 = 4;
 
 /// How long a command without a timeout waits for a slot that nobody serves.
 const UNSERVED_MS_MAX: u64 = 30_000;
@@ -121,6 +119,8 @@ struct Coordinator<'a> {
     is_in_doubt: bool,
     /// Each shard scores with its own statistics.
     is_uncountable: bool,
+    /// The node at which this attempt has queued for permits.
+    permits_from: Option<NodeId>,
 }
 
 /// A change that may have been accepted.
@@ -143,12 +143,15 @@ impl<'a> Coordinator<'a> {
             proposed: None,
             is_in_doubt: false,
             is_uncountable: false,
+            permits_from: None,
         }
     }
 
     fn repeat<T>(&mut self, attempt: impl Fn(&mut Self) -> Result<T, Stop>) -> Result<T, Error> {
         loop {
-            let error = match attempt(self) {
+            let outcome = attempt(self);
+            self.return_permits();
+            let error = match outcome {
                 Ok(result) => return Ok(result),
                 Err(Stop::Failed(error)) => Some(error),
                 Err(Stop::Outdated) => self.check_time().err(),
@@ -200,13 +203,7 @@ impl<'a> Coordinator<'a> {
         self.timeout_ms = read.timeout_ms;
         read.is_local &= self.call.sees_shards;
         read.bytes_max = self.call.bytes_max;
-        // A command that cannot wait runs alone, on the command thread.
-        let mut pause_ms = PAUSE_MS_MIN;
-        while !self.call.reservation.poll() && self.cluster.pause(pause_ms) {
-            self.check_time()
-                .map_err(|_| timeout(" while other queries had the memory for rows"))?;
-            pause_ms = (2 * pause_ms).min(TURN_PAUSE_MS_MAX);
-        }
+        self.await_memory(read.is_local)?;
         let (mut command, bytes_max) = (self.call.command.clone(), self.call.reservation.bytes());
         command.settings.corpus = self.count(&read)?;
         let ask = if command.settings.streams {
@@ -351,7 +348,7 @@ impl<'a> Coordinator<'a> {
                     }
                     Answer::Unavailable(why) => reason = format!("node {node}: {why}"),
                     Answer::Failed(error) => return Err(self.stop_at(error)),
-                    Answer::Part(_) | Answer::Reply(_) => {
+                    Answer::Part(_) | Answer::Reply(_) | Answer::Missing(_) => {
                         return Err(MALFORMED.into());
                     }
                 }

@@ -48,12 +48,14 @@ pub(super) enum Ask {
     Run { command: Command, writes: bool },
     /// Run a command for a cursor that the node holds.
     Cursor { command: Command, id: u64, count: Option<usize>, deletes: bool },
+    /// Queue a command for so many [permits](super::permits), in place of those that it has.
+    Permits { command: u64, count: usize },
 }
 
 impl Ask {
     /// Whether a node of release 0.3.0 cannot decode it.
     pub(super) fn is_newer(&self) -> bool {
-        matches!(self, Self::Read { .. } | Self::Count { .. })
+        matches!(self, Self::Read { .. } | Self::Count { .. } | Self::Permits { .. })
             || matches!(self, Self::Run { command, .. } if command.settings.corpus.is_some())
     }
 }
@@ -99,6 +101,8 @@ pub(super) enum Answer {
     Unavailable(String),
     /// The command fails with this error.
     Failed(Error),
+    /// The command has its permits once others have returned so many.
+    Missing(u64),
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -111,6 +115,12 @@ pub(super) struct Part {
 }
 
 impl Request {
+    /// One that depends on neither the node's slots nor its catalog.
+    pub(super) fn for_node(ask: Ask, wait_ms: u64) -> Self {
+        let (news, slots) = Default::default();
+        Self { digest: 0, news, is_own_change: false, slots, wait_ms, ask }
+    }
+
     /// Whether it may change the node's data.
     pub fn is_write(&self) -> bool {
         !self.news.is_empty() || self.is_change()
@@ -124,6 +134,12 @@ impl Request {
     /// Whether it is for the node itself, whatever its role and its slots.
     pub fn is_for_cursor(&self) -> bool {
         matches!(self.ask, Ask::Cursor { .. })
+    }
+
+    /// Whether a shard builds rows for it.
+    #[doc(hidden)]
+    pub fn is_read(&self) -> bool {
+        matches!(self.ask, Ask::Read { .. } | Ask::Count { .. } | Ask::Run { writes: false, .. })
     }
 
     /// Whether a job for the other request would answer this one too.
@@ -172,6 +188,9 @@ impl Request {
                 out.number(*id);
                 out.number(count.unwrap_or(0) as u64);
             }
+            Ask::Permits { command, count } => {
+                [9, *command, *count as u64].into_iter().for_each(|number| out.number(number));
+            }
         }
         if let Ask::Read { command, .. } | Ask::Run { command, .. } = &self.ask {
             command.settings.corpus.iter().for_each(|corpus| corpus.write(&mut out));
@@ -212,6 +231,7 @@ impl Request {
                     count: Some(input.size()?).filter(|count| *count > 0),
                     deletes: kind == 5,
                 },
+                9 => Ask::Permits { command: input.number()?, count: input.size()? },
                 _ => return Err(MALFORMED),
             },
         };
@@ -248,6 +268,18 @@ impl Response {
         self.0 == Answer::Failed(crate::run::NEEDS_ROOM)
     }
 
+    /// Whether it answers for some slots.
+    #[doc(hidden)]
+    pub fn is_part(&self) -> bool {
+        matches!(self.0, Answer::Part(_))
+    }
+
+    /// Whether it says nothing about keys or definitions.
+    #[doc(hidden)]
+    pub fn is_advisory(&self) -> bool {
+        matches!(self.0, Answer::Missing(_))
+    }
+
     /// The number of its rows, by which the work to encode, join or drop it grows.
     pub fn row_count(&self) -> usize {
         match &self.0 {
@@ -282,6 +314,7 @@ impl Response {
             Answer::Reply(reply) => tagged(2, reply),
             Answer::Unavailable(reason) => tagged(3, reason.as_bytes()),
             Answer::Failed(error) => tagged(4, error.0.as_bytes()),
+            Answer::Missing(count) => [5, *count].into_iter().for_each(|it| out.number(it)),
             Answer::Part(part) => {
                 out.number(0);
                 write_slots(&mut out, &part.slots);
@@ -297,20 +330,31 @@ impl Response {
 
     /// Reads [`Response::encode`]'s bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
+        Self::decode_with(bytes, &mut |_| Ok(()))
+    }
+
+    /// The same, and reports the memory of each row, which can be many times its encoding.
+    #[doc(hidden)]
+    pub fn decode_with(
+        bytes: &[u8],
+        on_row: &mut dyn FnMut(usize) -> Result<(), Error>,
+    ) -> Result<Self, Error> {
         let (mut input, mut names) = (open(bytes)?, Vec::new());
+        let mut row = |input: &mut Reader<'_>| {
+            read_row(input, &mut names).and_then(|row| on_row(row_bytes(&row)).map(|()| row))
+        };
         let answer = match input.number()? {
             0 => Answer::Part(Part {
                 slots: read_slots(&mut input)?,
                 backfill_percent: u8::try_from(input.number()?).ok().filter(|it| *it < 100),
-                rows: input.list(|input| {
-                    let total = input.number()?;
-                    Ok(Rows { total, rows: input.list(|input| read_row(input, &mut names))? })
-                })?,
+                rows: input
+                    .list(|it| Ok(Rows { total: it.number()?, rows: it.list(&mut row)? }))?,
             }),
             1 => Answer::Differs(Catalog::decode(input.bytes()?)?),
             2 => Answer::Reply(input.bytes()?.to_vec()),
             3 => Answer::Unavailable(input.text()?.to_owned()),
             4 => Answer::Failed(Error::text(input.text()?)),
+            5 => Answer::Missing(input.number()?),
             _ => return Err(MALFORMED),
         };
         input.end().map(|()| Self(answer))
@@ -320,10 +364,12 @@ impl Response {
 impl Part {
     /// Roughly the memory of its rows.
     pub(super) fn heap_bytes(&self) -> usize {
-        let of_row =
-            |row: &Row| size_of::<Row>() + row.key.len() + row.sort_key.bytes() + row.field_bytes();
-        self.rows.iter().flat_map(|rows| &rows.rows).map(of_row).sum()
+        self.rows.iter().flat_map(|rows| &rows.rows).map(row_bytes).sum()
     }
+}
+
+fn row_bytes(row: &Row) -> usize {
+    size_of::<Row>() + row.key.len() + row.sort_key.bytes() + row.field_bytes()
 }
 
 fn open(bytes: &[u8]) -> Result<Reader<'_>, Error> {

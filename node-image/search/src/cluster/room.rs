@@ -15,8 +15,10 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::permits::PERMITS;
+
 /// The limit is divided by one of these. The first share is not counted: coordinators are few.
-const DIVISORS: [usize; 3] = [32, 4, 1];
+const DIVISORS: [usize; 3] = [32, PERMITS, 1];
 
 #[derive(Clone, Default)]
 pub(super) struct Room(Arc<Mutex<Queue>>);
@@ -51,6 +53,11 @@ impl Reservation {
 
     pub(super) fn bytes(&self) -> usize {
         self.limit_bytes / DIVISORS.get(self.level).unwrap_or(&1)
+    }
+
+    /// Its share of the cluster's [`PERMITS`].
+    pub(super) fn permits(&self) -> usize {
+        PERMITS / DIVISORS.get(self.level).unwrap_or(&1)
     }
 
     pub(super) fn is_all(&self) -> bool {

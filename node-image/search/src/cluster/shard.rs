@@ -158,6 +158,10 @@ impl Job {
 
     fn begin(&mut self, node: &mut Node<'_>) -> Result<Step, Error> {
         let State::New(request) = &mut self.state else { return Ok(Step::Working) };
+        if let Ask::Permits { command, count } = request.ask {
+            let missing = node.indexes.permits.ask(command, count, node.now_ms);
+            return Ok(Step::Done(Response(Answer::Missing(missing as u64))));
+        }
         if !request.news.is_empty() {
             let news = std::mem::take(&mut request.news);
             return Ok(Step::Defined(if request.is_own_change {
@@ -175,7 +179,7 @@ impl Job {
         self.state = State::Done;
         match ask {
             _ if self.slots.is_empty() => {}
-            Ask::Agree | Ask::Prepare | Ask::Cursor { .. } => {}
+            Ask::Agree | Ask::Prepare | Ask::Cursor { .. } | Ask::Permits { .. } => {}
             Ask::Propose(change) => {
                 return Ok(Step::Defined(node.indexes.apply(&change, node.store, node.now_ms)));
             }

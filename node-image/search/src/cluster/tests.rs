@@ -15,15 +15,16 @@ use simulation::Simulation;
 #[test]
 fn queries_are_exact_and_definitions_are_linearizable_while_the_cluster_changes() {
     let seeds = std::env::var("HOLDFAST_SEEDS").map_or(16, |count| count.parse().unwrap());
-    let (mut answered, mut failed, mut violations) = (0, 0, Vec::new());
+    let (mut answered, mut failed, mut queued, mut violations) = (0, 0, 0, Vec::new());
     for seed in 0..seeds {
         let mut simulation = Simulation::new(seed, None);
         violations.extend(simulation.run().err().map(|why| format!("seed {seed}: {why}")));
         (answered, failed) = (answered + simulation.answered, failed + simulation.failed);
+        queued += simulation.queued;
     }
     println!("{answered} queries were checked, and {failed} failed");
     assert!(violations.is_empty(), "{}", violations.join("\n\n"));
-    assert!(answered > 50 * seeds && failed > 0 && answered > 4 * failed);
+    assert!(answered > 50 * seeds && failed > 0 && answered > 4 * failed && queued > 0);
 }
 
 #[test]

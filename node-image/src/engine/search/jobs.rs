@@ -182,7 +182,8 @@ pub(crate) fn use_cursor(core: &mut Core, request: Request, token: AnswerToken) 
     // The node that asks has checked its client's permissions.
     let client = (0, Protocol::Resp2, Box::new(|_: &[u8], _| true) as _);
     let state = (core.search_catalog().clone(), core.search.cursors.clone());
-    let mut call = Call::new(client, &[], super::limits(core), state, 0);
+    let nonce = core.store.random().next_u64();
+    let mut call = Call::new(client, &[], super::limits(core), state, nonce);
     let (mut cluster, to_core) = (Remote::new(core, None, false), core.to_core.clone());
     core.search.threads.read_cursor(move || {
         to_core.send(answer(token, serve_cursor(&request, &mut call, &mut cluster)));
@@ -248,6 +249,10 @@ fn advance(core: &mut Core, mut running: Running) -> Option<Running> {
         let built = response.as_ref().map_or(task.job.heap_bytes(), Response::heap_bytes);
         resident::note_written(core, built.saturating_sub(own));
         let Some(response) = response else { return Some(running) };
+        if response.is_advisory() {
+            send(core, running.task, response);
+            return None;
+        }
         let is_sent = matches!(task.asker, Asker::Client(_));
         let response = if is_sent { encodable(core, response, bytes_max) } else { response };
         let turn = if task.is_write || core.durability.applies() { core.reply_after() } else { 0 };
@@ -258,8 +263,8 @@ fn advance(core: &mut Core, mut running: Running) -> Option<Running> {
     None
 }
 
-/// Whether a copy of a job's rows would not fit. Each node's coordinators take turns only among
-/// themselves, so those of several nodes can ask for more than there is.
+/// Whether a copy of a job's rows would not fit. Coordinators that have no permits, or that have
+/// more memory than this node, can ask for more than there is.
 fn lacks_room(core: &Core, own_bytes: usize) -> bool {
     own_bytes > account::UNCHECKED_BYTES
         && core.is_sharded()

@@ -2,6 +2,7 @@
 //! the others on their client ports, with the credentials of replication.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
@@ -33,8 +34,10 @@ const GRACE: Duration = Duration::from_millis(500);
 /// A connection is closed once it has not been used for this long.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// A decoded row of short values takes about this many times its encoding.
-const DECODED_FACTOR: usize = 6;
+/// An answer is copied out of the connection's buffer.
+const ANSWER_COPIES: usize = 2;
+/// The rows that are decoded between two checks for room.
+const DECODE_STEP_BYTES: usize = 512 << 10;
 
 /// The connections that no coordinator is using, each with the time of its last use.
 type Idle = HashMap<NodeId, Vec<(Peer, Instant)>>;
@@ -44,6 +47,8 @@ type Idle = HashMap<NodeId, Vec<(Peer, Instant)>>;
 pub(super) struct Connections {
     idle: Mutex<Idle>,
     owners: ArcSwapOption<Owners>,
+    /// For the answers that are being read. Others must not count on that memory too.
+    admitted_bytes: AtomicUsize,
 }
 
 /// The slots of each node by one routing. Listing them takes longer than a short query.
@@ -81,6 +86,17 @@ pub(super) struct Remote {
     client: Option<Weak<()>>,
     bytes_max: usize,
     hard_bytes: usize,
+    /// The answer is a cursor's page, which cannot be asked for again.
+    awaits_page: bool,
+}
+
+/// One answer's part of [`Connections::admitted_bytes`].
+struct Admission<'a>(&'a AtomicUsize, usize);
+
+impl Drop for Admission<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Relaxed);
+    }
 }
 
 /// A request that is on its way.
@@ -107,6 +123,7 @@ impl Remote {
             client: None,
             bytes_max: super::limits(core).bytes_max,
             hard_bytes: account::hard_bytes(core),
+            awaits_page: false,
         }
     }
 
@@ -122,7 +139,10 @@ impl Remote {
     }
 
     fn send(&mut self, node: NodeId, request: Request) -> Sent {
-        if node == self.own_id {
+        if request.is_read() && self.is_cancelled() {
+            // It has stopped waiting for its turn at the memory.
+            return Sent::Done(Response::unavailable("the client has gone"));
+        } else if node == self.own_id {
             let (sender, receiver) = channel();
             let unfinished = self.unfinished.take_if(|(first, _)| request.repeats(first));
             let asker = Asker::Thread(sender, Arc::downgrade(&self.waits));
@@ -172,13 +192,18 @@ impl Remote {
             let routing = self.shared.bus.routing();
             routing.node(node).is_none_or(|node| node.failed || node.primary != former)
         };
-        let mut admitted_bytes = account::UNCHECKED_BYTES;
+        let (mut admitted_bytes, mut admission) = (account::UNCHECKED_BYTES, None);
         let value = loop {
             let error = match peer.answer_within(Instant::now() + POLL_INTERVAL, admitted_bytes) {
                 Ok(Some(value)) => break value,
                 Ok(None) if peer.announced_bytes() > admitted_bytes => {
                     admitted_bytes = peer.announced_bytes();
-                    self.admit(admitted_bytes, held_bytes)?;
+                    if held_bytes > 0 {
+                        self.check_size(held_bytes.saturating_add(admitted_bytes))?;
+                    }
+                    let bytes = admitted_bytes.saturating_mul(ANSWER_COPIES);
+                    admission = Some(self.await_room(bytes, until.filter(|_| self.awaits_page))?);
+                    peer.reserve_announced();
                     continue;
                 }
                 Ok(None) if !self.is_late(until) && !is_replaced() => continue,
@@ -189,10 +214,8 @@ impl Remote {
         };
         self.connections.lock().entry(node).or_default().push((peer, Instant::now()));
         let Value::Error(text) = &value else {
-            let bytes = value.as_bytes().unwrap_or_default();
-            // The pages into which it was read are free, but may be resident.
-            self.await_room(bytes.len())?;
-            return Ok(Response::decode(bytes).unwrap_or_else(Response::failed));
+            drop(admission);
+            return self.decode(value.as_bytes().unwrap_or_default(), held_bytes);
         };
         let response = Response::unavailable(String::from_utf8_lossy(text));
         // It is then asked again in an older form, on the same connection.
@@ -200,25 +223,37 @@ impl Remote {
         Ok(if is_usable { response } else { self.failure(node, &PeerError::refused(text)) })
     }
 
-    /// An answer is in memory twice while it is decoded, and so are all rows while they are joined.
-    fn admit(&self, bytes: usize, held_bytes: usize) -> Result<(), Error> {
-        if held_bytes > 0 && held_bytes.saturating_add(bytes) > self.bytes_max {
-            return Err(too_large(self.bytes_max));
-        }
-        let rows = bytes.saturating_mul(DECODED_FACTOR).saturating_add(held_bytes);
-        self.await_room(bytes.saturating_add(rows.min(self.bytes_max.max(bytes))))
+    fn decode(&self, bytes: &[u8], held_bytes: usize) -> Result<Response, Error> {
+        let (mut built, mut checked) = (0, account::UNCHECKED_BYTES);
+        Response::decode_with(bytes, &mut |row_bytes| {
+            built += row_bytes;
+            if built > checked {
+                checked = built + DECODE_STEP_BYTES;
+                self.check_size(held_bytes + built)?;
+                self.await_room(DECODE_STEP_BYTES, None)?;
+            }
+            Ok(())
+        })
     }
 
-    /// The jobs of other nodes' coordinators may have the memory.
-    fn await_room(&self, bytes: usize) -> Result<(), Error> {
-        let until = Instant::now() + Duration::from_millis(CROWDED_WAIT_MS);
-        while bytes > account::UNCHECKED_BYTES && !stays_below(self.hard_bytes, bytes) {
-            if self.is_late(Some(until)) {
+    fn check_size(&self, bytes: usize) -> Result<(), Error> {
+        if bytes > self.bytes_max { Err(too_large(self.bytes_max)) } else { Ok(()) }
+    }
+
+    /// Replies, or the jobs of other coordinators, may have the memory. The default wait is short.
+    fn await_room(&self, bytes: usize, until: Option<Instant>) -> Result<Admission<'_>, Error> {
+        let until = until.or(Some(Instant::now() + Duration::from_millis(CROWDED_WAIT_MS)));
+        let all = &self.connections.admitted_bytes;
+        let add = |others: usize| {
+            others.checked_add(bytes).filter(|sum| stays_below(self.hard_bytes, *sum))
+        };
+        while all.fetch_update(Relaxed, Relaxed, add).is_err() {
+            if self.is_late(until) {
                 return Err(NO_ROOM);
             }
             std::thread::sleep(Duration::from_millis(ROOM_POLL_MS));
         }
-        Ok(())
+        Ok(Admission(all, bytes))
     }
 
     fn failure(&self, node: NodeId, error: &PeerError) -> Response {
@@ -262,10 +297,7 @@ impl Cluster for Remote {
     fn exchange(&mut self, requests: Vec<(NodeId, Request)>) -> Vec<Response> {
         let wait_ms = requests.iter().map(|(_, request)| request.wait_ms()).max().unwrap_or(0);
         let until = Instant::now().checked_add(Duration::from_millis(wait_ms) + GRACE);
-        if requests.iter().any(|(_, request)| request.is_for_cursor()) {
-            // The cursor has moved on when its page arrives, so a refusal would skip rows.
-            self.hard_bytes = usize::MAX;
-        }
+        self.awaits_page = requests.iter().any(|(_, request)| request.is_for_cursor());
         let sent: Vec<_> = requests.into_iter().map(|(node, it)| self.send(node, it)).collect();
         let (mut responses, mut awaited, mut own) = (BTreeMap::new(), Vec::new(), None);
         for (at, sent) in sent.into_iter().enumerate() {
@@ -285,6 +317,9 @@ impl Cluster for Remote {
             let response = match refusal.take() {
                 Some(error) => Err(error),
                 None if bytes > self.bytes_max => Err(too_large(self.bytes_max)),
+                None if self.awaits_page => {
+                    self.receive(peer, bytes, until).or_else(|it| Ok(Response::unavailable(it.0)))
+                }
                 None => self.receive(peer, bytes, until),
             };
             bytes += response.as_ref().map_or(0, Response::heap_bytes);
@@ -292,8 +327,18 @@ impl Cluster for Remote {
             responses.insert(at, response.unwrap_or_else(Response::failed));
         }
         if let Some((at, receiver)) = own {
-            let response = refusal.map(Response::failed);
-            responses.insert(at, response.unwrap_or_else(|| self.receive_own(&receiver, until)));
+            let response =
+                refusal.map_or_else(|| self.receive_own(&receiver, until), Response::failed);
+            bytes += response.heap_bytes();
+            responses.insert(at, response);
+        }
+        // The reply has at most the size of the rows. Half of that fits above the hard mark.
+        let is_joined = responses.len() > 1 && responses.values().all(Response::is_part);
+        if is_joined
+            && (account::UNCHECKED_BYTES..=self.bytes_max).contains(&bytes)
+            && let Err(error) = self.await_room(bytes / 2, None)
+        {
+            responses.insert(0, Response::failed(error));
         }
         responses.into_values().collect()
     }

@@ -1,5 +1,7 @@
 //! The rows that shards send each other stay within each node's memory limit.
 
+use std::io::Write;
+use std::net::TcpStream;
 use std::time::Duration;
 
 use holdfast_testkit::Connection;
@@ -57,6 +59,30 @@ fn large_results_are_answered_or_refused_on_full_shards() {
     });
     assert_within_limit(&cluster, "queries on all nodes");
     assert!(ask(0, 300));
+}
+
+#[test]
+#[ignore = "slow"]
+fn large_queries_of_all_nodes_take_turns_also_when_their_clients_leave() {
+    let cluster = limited_cluster(14_500, 6000);
+    let port = |client: usize| cluster.nodes[client % 3].port;
+    let ask = |client: usize| {
+        let mut client = Connection::open_for(port(client), TURN_MAX).unwrap();
+        let reply = client.text("FT.SEARCH i word LIMIT 0 250 TIMEOUT 0");
+        assert_eq!(reply.matches("blob").count(), 250, "{reply:.200}");
+    };
+    std::thread::scope(|scope| (0..45).for_each(|client| _ = scope.spawn(move || ask(client))));
+    assert_within_limit(&cluster, "a backlog on all nodes");
+
+    let requests = "FT.SEARCH i word LIMIT 0 80 TIMEOUT 0\r\n".repeat(8);
+    let connect = |client| TcpStream::connect(("127.0.0.1", port(client))).unwrap();
+    let idle: Vec<_> = (0..120).map(connect).collect();
+    idle.iter().for_each(|mut client| client.write_all(requests.as_bytes()).unwrap());
+    // With an unread reply, closing resets the connection.
+    idle.iter().for_each(|client| _ = client.peek(&mut [0]));
+    drop(idle);
+    (0..3).for_each(ask);
+    assert_within_limit(&cluster, "clients that do not read");
 }
 
 #[test]

@@ -84,6 +84,13 @@ impl<S: Read> Client<S> {
         Ok(bytes)
     }
 
+    /// Makes room for a bulk string. A buffer that doubles would leave a block of each size.
+    #[doc(hidden)]
+    pub fn reserve(&mut self, bytes: usize) {
+        // The length comes from the network.
+        let _ = self.buffer.try_reserve_exact(bytes.saturating_add(self.read_bytes));
+    }
+
     /// The bytes that were read but not consumed.
     pub fn unread(&self) -> &[u8] {
         self.buffer.get(self.start..self.end).unwrap_or_default()

@@ -1,10 +1,9 @@
 //! Reads a cursor, on this node or on the one that holds it.
 
 use holdfast_types::Error;
-use holdfast_wire::slot::SlotSet;
 
 use super::{Coordinator, UNSERVED_MS_MAX};
-use crate::catalog::{Catalog, Key, Kind};
+use crate::catalog::{Key, Kind};
 use crate::cluster::call::may_hold;
 use crate::cluster::message::{Answer, Ask, Request, Response};
 use crate::codec::MALFORMED;
@@ -19,25 +18,29 @@ impl Coordinator<'_> {
         count: Option<usize>,
         deletes: bool,
     ) -> Result<Vec<u8>, Error> {
-        let request = Request {
-            digest: 0,
-            news: Catalog::default(),
-            is_own_change: false,
-            slots: SlotSet::new(),
-            wait_ms: if self.timeout_ms == 0 { UNSERVED_MS_MAX } else { self.left_ms() },
-            ask: Ask::Cursor { command: self.call.command.clone(), id, count, deletes },
-        };
+        let command = self.call.command.clone();
+        let ask = |deletes| Ask::Cursor { command: command.clone(), id, count, deletes };
+        let wait_ms = if self.timeout_ms == 0 { UNSERVED_MS_MAX } else { self.left_ms() };
+        let request = Request::for_node(ask(deletes), wait_ms);
         let (own, nodes) = (self.cluster.own_id(), self.cluster.nodes());
         let mut answer = self.answer_for_cursor(&request).0;
         for (node, _) in nodes.into_iter().filter(|(node, _)| *node != own && may_hold(*node, id)) {
             if !matches!(answer, Answer::Reply(_)) {
                 let response = self.cluster.exchange(vec![(node, request.clone())]).pop();
                 answer = response.map_or(answer, |response| response.0);
+                if matches!(answer, Answer::Unavailable(_)) {
+                    // Another read would skip the page that was lost.
+                    self.cluster.exchange(vec![(node, Request::for_node(ask(true), 0))]);
+                }
             }
         }
         match answer {
             Answer::Reply(reply) => Ok(reply),
             Answer::Failed(error) => Err(error),
+            Answer::Unavailable(why) if why.starts_with("OOM") => Err(Error::new(
+                "ERR This node had no memory for the cursor's page; run the query again with a \
+                 lower COUNT",
+            )),
             _ => Err(Error::new(
                 "ERR The node that holds the cursor did not answer; run the query again",
             )),
@@ -68,5 +71,59 @@ impl Coordinator<'_> {
             },
             _ => Err(MALFORMED.into()),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_wire::id::NodeId;
+    use holdfast_wire::resp::Protocol;
+    use holdfast_wire::slot::SlotSet;
+
+    use super::*;
+    use crate::cluster::{Call, Cluster, Limits};
+
+    /// Another node, whose answers are lost.
+    struct Silent(Vec<Ask>);
+
+    impl Cluster for Silent {
+        fn own_id(&self) -> NodeId {
+            NodeId([1; _])
+        }
+
+        fn nodes(&self) -> Vec<(NodeId, SlotSet)> {
+            vec![(NodeId([0; _]), SlotSet::full())]
+        }
+
+        fn exchange(&mut self, requests: Vec<(NodeId, Request)>) -> Vec<Response> {
+            self.0.extend(requests.into_iter().map(|(_, request)| request.ask));
+            vec![Response::unavailable("no answer")]
+        }
+
+        fn pause(&mut self, _: u64) -> bool {
+            true
+        }
+
+        fn elapsed_ms(&self) -> f64 {
+            0.0
+        }
+
+        fn now_ms(&self) -> i64 {
+            0
+        }
+    }
+
+    #[test]
+    fn a_cursor_whose_page_is_lost_is_deleted() {
+        let limits = Limits { default_dialect: 1, results_max: 1, timeout_ms: 0, bytes_max: 1 };
+        let client = (0, Protocol::Resp2, Box::new(|_: &[u8], _| true) as _);
+        let (mut call, mut cluster) =
+            (Call::new(client, &[], limits, Default::default(), 1), Silent(Vec::new()));
+        let reply = Coordinator::new(&mut call, &mut cluster).use_cursor(1 << 20, None, false);
+        assert!(reply.unwrap_err().0.ends_with("run the query again"));
+        assert!(matches!(
+            cluster.0[..],
+            [Ask::Cursor { deletes: false, .. }, Ask::Cursor { deletes: true, .. }]
+        ));
     }
 }

@@ -60,6 +60,8 @@ struct Message {
 pub(super) struct Simulation {
     pub(super) answered: u64,
     pub(super) failed: u64,
+    /// The requests for permits that others had.
+    pub(super) queued: u64,
     shards: Shards,
     rounds: usize,
     clients: Vec<Client>,
@@ -72,8 +74,9 @@ pub(super) struct Simulation {
     may_lag: bool,
     /// The first shard refuses what a node of release 0.3.0 cannot read.
     has_old_shard: bool,
-    /// Shared by all coordinators, so that they wait for each other's memory.
-    cursors: SharedCursors,
+    /// Shared by all coordinators, so that they wait for each other's memory. Otherwise each has
+    /// so little that they wait for permits.
+    cursors: Option<SharedCursors>,
 }
 
 impl Simulation {
@@ -86,6 +89,7 @@ impl Simulation {
         Self {
             answered,
             failed,
+            queued: 0,
             shards,
             rounds,
             clients,
@@ -95,7 +99,7 @@ impl Simulation {
             events,
             may_lag,
             has_old_shard: seed % 4 == 1,
-            cursors: SharedCursors::default(),
+            cursors: (!matches!(seed % 16, 8..12)).then(SharedCursors::default),
         }
     }
 
@@ -226,14 +230,15 @@ impl Simulation {
         let (catalog, skew_ms) = (shard.indexes.catalog().clone(), shard.skew_ms);
         let (own, args) = ((shard.id, began_ms + skew_ms), command.args(NAMES[name], number));
         let nodes: Vec<_> = self.shards.all.iter().map(|it| it.id).collect();
-        let (cursors, is_paged) = (self.cursors.clone(), matches!(command, Command::Page));
+        let (cursors, is_paged) =
+            (self.cursors.clone().unwrap_or_default(), matches!(command, Command::Page));
+        let bytes_max = if self.cursors.is_some() { 2 << 20 } else { 60 << 10 };
         let coordinator = Coordinator::new(own, move |cluster| {
             if args.is_empty() {
                 spread(&catalog, &nodes, cluster);
                 return Ok(Vec::new());
             }
-            let limits =
-                Limits { default_dialect: 1, results_max: 1 << 20, timeout_ms, bytes_max: 2 << 20 };
+            let limits = Limits { default_dialect: 1, results_max: 1 << 20, timeout_ms, bytes_max };
             let mut run = |args: &[Vec<u8>]| {
                 let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
                 let state = (catalog.clone(), cursors.clone());
@@ -303,6 +308,7 @@ impl Simulation {
                 response = Response::decode(&done.encode()).unwrap();
             }
         }
+        self.queued += u64::from(matches!(response.0, Answer::Missing(1..)));
         if let Answer::Part(part) = &mut response.0
             && let Some(first) = part.rows.first_mut()
             && fault == Some(Fault::RowIsSentTwice)
