@@ -98,7 +98,7 @@ pub(crate) fn moved_between(
     world.coverage.fault(STRUCK[one.stage()]);
     let ms = world.dice.between(0, 24);
     one.run(world, 1, ms, |_| false)?;
-    let (source, target) = (one.source, one.target);
+    let samples = one.samples;
     let victims: &[&[HostId]] = &[&[source], &[target], &[source, target]];
     let mut lasts_ms = 0;
     for victim in world.dice.one_of(victims).copied().unwrap_or_default() {
@@ -108,8 +108,15 @@ pub(crate) fn moved_between(
     one.run(world, CHECK_MS[1], lasts_ms + CHECK_MS[1], |_| false)?;
     let bound = crate::scenario::HEAL_TIMEOUTS_MAX * world.config.node_timeout_ms;
     one.run(world, CHECK_MS[1], bound, Move::is_over)?;
+    // The claim nearly always reaches the source before it asks, so one question comes late.
+    let has_claimed = |world: &World| world.hosts[target].owns & samples != 0;
+    let asks = has_claimed(world) && world.hosts[source].runs(world.now);
+    let late = asks.then(|| world.submit(source, one.question(world))).transpose()?;
     // A replica may still be waiting for the outcome.
     one.run(world, CHECK_MS[1], 1000, |_| false)?;
+    if late.and_then(|token| world.answers.remove(&token)?.ok()).is_some() && has_claimed(world) {
+        return Err(format!("M1: host {target} denies its claim of slots that it owns"));
+    }
     if !one.is_over() {
         return Err(format!("M1: {bound} ms after the faults the source is {:?}", one.course));
     }
