@@ -13,6 +13,7 @@ mod figures;
 mod forecast;
 mod logs;
 mod operations;
+mod platform;
 mod preview;
 mod report;
 mod standby;
@@ -216,6 +217,9 @@ enum Command {
         #[command(flatten)]
         connect: connection::ConnectOptions,
     },
+    /// Test this Kubernetes cluster with a scratch RedisCluster, and then remove that. It gets a
+    /// namespace of its own, unless `--namespace` names one.
+    CheckPlatform(platform::CheckPlatform),
     #[command(flatten)]
     Backup(backup::BackupCommand),
     /// Print a shell completion script.
@@ -401,6 +405,9 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
         Command::Logs { name, options } => logs::show(&session, &name, &options).await,
         Command::Top(command) => Box::pin(command.run(&session)).await,
         Command::Report(command) => Box::pin(command.run(&session)).await,
+        Command::CheckPlatform(command) => {
+            Box::pin(command.run(&session, cli.global.namespace.is_some())).await
+        }
         Command::Cli { name, pod, args } => cli::open(&session, &name, pod.as_deref(), &args).await,
         Command::Hibernate { name, wait } => {
             operations::hibernate(&session, &name, true, wait.duration()).await

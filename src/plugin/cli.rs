@@ -44,7 +44,10 @@ pub(super) async fn open(
              6379 (6380 with TLS), and connect to that port with redis-cli"
         )));
     } else {
-        in_the_pod(session, pod_name, relays)
+        let has_terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
+        let mut client = in_the_pod(session, pod_name, has_terminal);
+        client.args(relays.then_some("--read-port"));
+        client
     };
     let program = client.as_std().get_program().to_string_lossy().into_owned();
     client.args((session.output == Output::Json).then_some("--json"));
@@ -57,15 +60,12 @@ pub(super) async fn open(
     Err(PluginError::Refused("the client exited with an error".to_owned()))
 }
 
-fn in_the_pod(session: &Session, pod: &str, by_read_port: bool) -> Command {
+pub(super) fn in_the_pod(session: &Session, pod: &str, has_terminal: bool) -> Command {
     let mut client = Command::new("kubectl");
     client.args(["exec", "--stdin", "--namespace", &session.namespace]);
     client.args(&session.kubectl_flags);
-    if std::io::stdin().is_terminal() && std::io::stdout().is_terminal() {
-        client.arg("--tty");
-    }
+    client.args(has_terminal.then_some("--tty"));
     client.args([pod, "--container=node", "--", "/holdfast-node", "cli"]);
-    client.args(by_read_port.then_some("--read-port"));
     client
 }
 

@@ -23,7 +23,7 @@ use crate::runtime::terminal::Printer;
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// If the status does not change for this long after a request, the operator is probably down.
-const FIRST_STATUS_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const FIRST_STATUS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Attempts of an edit that conflicts with another write; the operator writes as well.
 const EDITS: usize = 8;

@@ -17,6 +17,7 @@ mod lifecycle;
 mod memory;
 mod monitoring;
 mod passwords;
+mod platform;
 mod pod_loss;
 mod pod_settings;
 mod redis_tools;
