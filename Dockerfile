@@ -5,7 +5,7 @@
 # From a static binary named `holdfast` in FOLDER, without a network:
 #   docker build -t holdfast/operator:0.4.0 --target prebuilt -f Dockerfile FOLDER
 
-# Any glibc image with cargo, a C compiler and the static C library.
+# Any image of Debian or Ubuntu with cargo, a C compiler, the static C library and Python 3.11.
 ARG BUILDER=rust:1.95.0-bookworm
 
 FROM scratch AS base
@@ -18,15 +18,18 @@ EXPOSE 8080
 ENTRYPOINT ["/holdfast"]
 CMD ["run"]
 
+# FOLDER/notices/licenses is optional, and comes from .ci/notices.
 FROM base AS prebuilt
-COPY --chmod=0755 holdfast /holdfast
+COPY --chmod=0755 holdfast notice[s] /
 
 # Runs on the target platform, so the same command builds amd64 and arm64.
 FROM ${BUILDER} AS build
 WORKDIR /src
 COPY . .
+RUN python3 .ci/notices /licenses holdfast --features client
 RUN cargo rustc --locked --target-dir /target --profile operator -p holdfast --bin holdfast \
       --no-default-features --features client -- -C target-feature=+crt-static
 
 FROM base
+COPY --from=build /licenses /licenses
 COPY --from=build /target/operator/holdfast /holdfast

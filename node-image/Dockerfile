@@ -5,7 +5,7 @@
 # From static binaries named `holdfast-node` and `holdfast-backup` in FOLDER, without a network:
 #   docker build -t holdfast/node:0.4.0 --target prebuilt -f node-image/Dockerfile FOLDER
 
-# Any glibc image with cargo, a C compiler and the static C library.
+# Any image of Debian or Ubuntu with cargo, a C compiler, the static C library and Python 3.11.
 ARG BUILDER=rust:1.95.0-bookworm
 
 FROM scratch AS base
@@ -18,17 +18,20 @@ WORKDIR /data
 EXPOSE 6379 16379 16380 9121
 ENTRYPOINT ["/holdfast-node"]
 
+# FOLDER/notices/licenses is optional, and comes from .ci/notices.
 FROM base AS prebuilt
-COPY --chmod=0755 holdfast-node holdfast-backup /
+COPY --chmod=0755 holdfast-node holdfast-backup notice[s] /
 
 # Runs on the target platform, so the same command builds amd64 and arm64.
 FROM ${BUILDER} AS build
 WORKDIR /src
 COPY . .
+RUN python3 .ci/notices /licenses holdfast-node holdfast-backup
 RUN for name in holdfast-node holdfast-backup; do \
       cargo rustc --locked --target-dir /target --profile node -p $name --bin $name \
         -- -C target-feature=+crt-static || exit; \
     done
 
 FROM base
+COPY --from=build /licenses /licenses
 COPY --from=build /target/node/holdfast-node /target/node/holdfast-backup /

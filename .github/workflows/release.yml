@@ -95,19 +95,57 @@ jobs:
     permissions:
       contents: write
       packages: write
+      id-token: write
+      attestations: write
     env:
+      # A signature puts the repository's name into a public log.
+      SIGNS: ${{ !github.event.repository.private || vars.SIGN_RELEASES == 'true' }}
       GH_TOKEN: ${{ github.token }}
     steps:
       - uses: actions/download-artifact@v8
         with: {name: dist, path: dist}
       - name: Push each image for both architectures
+        id: push
+        # buildah, cosign and the attestations all read Docker's credentials.
         run: |
-          buildah login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$GH_TOKEN"
+          registry=ghcr.io/${GITHUB_REPOSITORY,,}
+          echo "registry=$registry" >>"$GITHUB_OUTPUT"
+          docker login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$GH_TOKEN"
           for name in operator node; do
             buildah manifest create "$name"
             for image in dist/image-"$name"-*.tar; do buildah manifest add "$name" "docker-archive:$image"; done
-            buildah manifest push --all "$name" "docker://ghcr.io/${GITHUB_REPOSITORY,,}/$name:${GITHUB_REF_NAME#v}"
+            buildah manifest push --all --digestfile digest "$name" "docker://$registry/$name:${GITHUB_REF_NAME#v}"
+            echo "$name=$(<digest)" >>"$GITHUB_OUTPUT"
+            echo "$registry/$name@$(<digest)" >>dist/images.txt
           done
+          cd dist && sha256sum images.txt >>SHA256SUMS
+      - uses: sigstore/cosign-installer@v4.1.2
+        if: env.SIGNS == 'true'
+      - name: Sign the images and the checksums, and verify both as a user would
+        if: env.SIGNS == 'true'
+        working-directory: dist
+        run: |
+          xargs cosign sign --yes --recursive <images.txt
+          cosign sign-blob --yes --bundle SHA256SUMS.sigstore.json SHA256SUMS
+          signer=(--certificate-identity "$GITHUB_SERVER_URL/$GITHUB_WORKFLOW_REF"
+            --certificate-oidc-issuer https://token.actions.githubusercontent.com)
+          xargs cosign verify "${signer[@]}" <images.txt
+          cosign verify-blob "${signer[@]}" --bundle SHA256SUMS.sigstore.json SHA256SUMS
+      - uses: actions/attest-build-provenance@v3
+        if: ${{ !github.event.repository.private }}
+        with: {subject-checksums: dist/SHA256SUMS}
+      - uses: actions/attest-build-provenance@v3
+        if: ${{ !github.event.repository.private }}
+        with:
+          subject-name: ${{ steps.push.outputs.registry }}/operator
+          subject-digest: ${{ steps.push.outputs.operator }}
+          push-to-registry: true
+      - uses: actions/attest-build-provenance@v3
+        if: ${{ !github.event.repository.private }}
+        with:
+          subject-name: ${{ steps.push.outputs.registry }}/node
+          subject-digest: ${{ steps.push.outputs.node }}
+          push-to-registry: true
       - name: Create the GitHub release
         run: |
           gh release create "$GITHUB_REF_NAME" dist/* --repo "$GITHUB_REPOSITORY" --verify-tag \
