@@ -24,6 +24,7 @@ pub(crate) const WRITE: &str = "\
       local item = {tag = ARGV[2]:sub(2, -2) .. '_' .. position, v = {first, digits:byte(1, 4)}} \
       redis.call('JSON.ARRAPPEND', all, '$.a', cjson.encode(item)) \
     end \
+    if position % 3 == 0 then redis.pcall('FT.DEL', 'soak', key) end \
     return redis.call('HSET', key, 'owner', ARGV[2]:sub(2, -2), 'position', position, 'id', id, \
       'vector', struct.pack('<ff', position, 0))";
 
