@@ -1,4 +1,4 @@
-"""Tests of .ci/notices, and of .ci/package with a stand-in for cargo."""
+"""Tests of .ci/notices, of .dockerignore, and of .ci/package with a stand-in for cargo."""
 
 import json
 import os
@@ -37,6 +37,12 @@ class Release(unittest.TestCase):
         self.assertEqual(self.components("holdfast", "--features=client") & telling, {"libc6-dev", "rust-std", "kube"})
         self.assertEqual(telling - self.components("holdfast-node", "holdfast-backup"), {"kube", "proptest", "serde_derive"})
         self.assertIn("Lua.org, PUC-Rio", (self.home / "THIRD-PARTY.txt").read_text())
+
+    def test_the_build_context_has_every_source_file(self):
+        lines = (ROOT / ".dockerignore").read_text().splitlines()
+        patterns = [f"--exclude=/{line}" for line in lines if not line.startswith(("#", "!"))]
+        command = ["git", "ls-files", "--cached", "--ignored", *patterns, "src", "node-image", "tests"]
+        self.assertEqual(subprocess.check_output(command, cwd=ROOT, text=True), "")
 
     def test_publishing_waits_for_the_rate_limit_and_resumes_in_the_order_of_dependencies(self):
         for name, script in {"cargo": CARGO, "sleep": 'echo >>"$(dirname "$0")/waits"'}.items():
