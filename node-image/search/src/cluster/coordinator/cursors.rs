@@ -25,7 +25,12 @@ impl Coordinator<'_> {
         let (own, nodes) = (self.cluster.own_id(), self.cluster.nodes());
         let mut answer = self.answer_for_cursor(&request).0;
         for (node, _) in nodes.into_iter().filter(|(node, _)| *node != own && may_hold(*node, id)) {
-            if !matches!(answer, Answer::Reply(_)) {
+            // Another node with the same tag must not replace the holder's error.
+            let is_found = match &answer {
+                Answer::Failed(error) => !error.0.starts_with("SEARCH_CURSOR_NOT_FOUND"),
+                other => matches!(other, Answer::Reply(_)),
+            };
+            if !is_found {
                 let response = self.cluster.exchange(vec![(node, request.clone())]).pop();
                 answer = response.map_or(answer, |response| response.0);
                 if matches!(answer, Answer::Unavailable(_)) {
