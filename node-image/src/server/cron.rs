@@ -72,6 +72,7 @@ impl EventLoop {
             publish_report(core);
             self.to_accept = true;
         }
+        core.tracking.sweep();
         core.bound_tracking_table();
         if is_due(&mut self.next_check_ms, core.now_ms, CHECK_MS) {
             publish(core);

@@ -140,6 +140,20 @@ fn a_monitor_sees_what_runs_but_no_secrets() {
 }
 
 #[test]
+fn clients_that_have_gone_leave_the_table_although_their_keys_never_change() {
+    let node = Node::start(&[]);
+    let (mut reader, mut writer) = (in_resp3(&node, "ON"), node.client());
+    reader.ask("GET settings");
+    for number in 0..50 {
+        in_resp3(&node, "ON").ask(&format!("MGET settings own{number}"));
+    }
+    eventually("one reader is left", || info(&mut writer, "tracking_total_items") == "1");
+    assert_eq!(info(&mut writer, "tracking_total_keys"), "1");
+    writer.ask("SET settings 1");
+    assert_eq!(push(&mut reader), "invalidate [settings]");
+}
+
+#[test]
 fn a_script_that_reads_has_read_the_keys_that_it_declared() {
     let node = Node::start(&[]);
     let (mut reader, mut writer) = (in_resp3(&node, "ON"), node.client());

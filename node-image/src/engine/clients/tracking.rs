@@ -10,11 +10,14 @@
 //! mode reads are not recorded, and all keys changed in a turn are sent at its end. When the table
 //! reaches `tracking-table-max-keys`, a new key evicts another, whose readers are invalidated.
 //!
-//! A client that disconnects or disables tracking is not removed from the table. Its serial simply
-//! matches no client when a key changes.
+//! The table has no list of a client's keys. So after a client has disconnected or disabled
+//! tracking, a sweep removes it in steps. A key that never changes would otherwise collect every
+//! client that has ever read it.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Included, Unbounded};
 
+use holdfast_store::heap;
 use holdfast_wire::resp::{Protocol, ReplyBuf};
 use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
@@ -31,11 +34,14 @@ const CHANNEL: &[u8] = b"__redis__:invalidate";
 /// The most keys evicted at once, multiplied by the consecutive times the table was too large.
 const DROPPED_AT_ONCE: usize = 100;
 
+/// The readers that a sweep visits in one tick, in well under a millisecond.
+const SWEPT_AT_ONCE: usize = 2000;
+
 /// The overhead of a tracked key beyond its name, and that of each of its readers.
-const KEY_BYTES: usize = 80 + holdfast_store::heap::tree::<ClientId, ()>(1);
+const KEY_BYTES: usize = 96 + heap::tree::<ClientId, ()>(1);
 const READER_BYTES: usize = 32;
 /// What the smallest table of a slot costs.
-const SLOT_BYTES: usize = 256;
+const SLOT_BYTES: usize = heap::tree::<Vec<u8>, BTreeSet<ClientId>>(1);
 
 /// One client's CLIENT TRACKING settings.
 #[derive(Debug, Clone, Default)]
@@ -69,7 +75,7 @@ struct Broadcast {
 #[derive(Debug, Default)]
 pub struct TrackingTable {
     /// By slot, so that a slot that leaves costs only its own keys. No inner map is empty.
-    readers: HashMap<Slot, HashMap<Vec<u8>, BTreeSet<ClientId>>>,
+    readers: BTreeMap<Slot, BTreeMap<Vec<u8>, BTreeSet<ClientId>>>,
     key_count: usize,
     reader_count: usize,
     key_bytes: usize,
@@ -78,6 +84,10 @@ pub struct TrackingTable {
     clients: BTreeSet<ClientId>,
     /// Times in a row that the table was found too large.
     pressure: usize,
+    /// The key at which the running sweep goes on.
+    sweep: Option<(Slot, Vec<u8>)>,
+    /// A client has stopped tracking since the last sweep began.
+    needs_sweep: bool,
 }
 
 impl TrackingTable {
@@ -118,6 +128,28 @@ impl TrackingTable {
     /// True while the table is over its limit. Each command then evicts some keys from it.
     pub fn is_too_large(&self) -> bool {
         self.pressure > 0
+    }
+
+    /// Removes some readers that no longer track, and the keys that then have none.
+    pub(crate) fn sweep(&mut self) {
+        let begin = || std::mem::take(&mut self.needs_sweep).then(|| (Slot(0), Vec::new()));
+        let Some((first_slot, first_key)) = self.sweep.take().or_else(begin) else { return };
+        let (mut visited, mut unread) = (0, Vec::new());
+        'slots: for (slot, keys) in self.readers.range_mut(first_slot..) {
+            let start = if *slot == first_slot { Included(&first_key[..]) } else { Unbounded };
+            for (key, readers) in keys.range_mut::<[u8], _>((start, Unbounded)) {
+                if visited >= SWEPT_AT_ONCE {
+                    self.sweep = Some((*slot, key.clone()));
+                    break 'slots;
+                }
+                let before = readers.len();
+                readers.retain(|id| self.clients.contains(id));
+                self.reader_count -= before - readers.len();
+                unread.extend(readers.is_empty().then(|| key.clone()));
+                visited += before;
+            }
+        }
+        unread.iter().for_each(|key| drop(self.forget(key)));
     }
 
     fn remember(&mut self, key: &[u8], id: ClientId) {
@@ -195,6 +227,7 @@ impl Core {
         let Some(client) = self.clients.get_mut(id) else { return };
         let Some(tracking) = client.tracking.take() else { return };
         self.tracking.clients.remove(&id);
+        self.tracking.needs_sweep |= !tracking.broadcast;
         for prefix in &tracking.prefixes {
             self.tracking.leave(id, prefix);
         }
@@ -289,7 +322,7 @@ impl Core {
         self.tracking.pressure += 1;
         let surplus = self.tracking.key_count - max;
         let count = surplus.min(DROPPED_AT_ONCE.saturating_mul(self.tracking.pressure));
-        let keys = self.tracking.readers.values().flat_map(HashMap::keys);
+        let keys = self.tracking.readers.values().flat_map(BTreeMap::keys);
         self.drop_tracked(keys.take(count).cloned().collect());
     }
 
@@ -423,6 +456,25 @@ mod tests {
         assert_eq!(table.forget(b"k").len(), 2);
         assert_eq!((table.key_count(), table.reader_count()), (1, 1));
         assert!(table.forget(b"k").is_empty());
+    }
+
+    #[test]
+    fn a_sweep_takes_steps_and_leaves_exactly_the_clients_that_track() {
+        let mut table = TrackingTable::default();
+        table.clients.insert(id(1));
+        for number in 0..3 * SWEPT_AT_ONCE {
+            let key = format!("{{{}}}{number}", number % 2);
+            table.remember(key.as_bytes(), id(2));
+            if number % 3 == 0 {
+                table.remember(key.as_bytes(), id(1));
+            }
+        }
+        table.needs_sweep = true;
+        table.sweep();
+        assert!(table.key_count() > 2 * SWEPT_AT_ONCE - 10, "one step visits only some keys");
+        (0..3).for_each(|_| table.sweep());
+        assert_eq!((table.key_count(), table.reader_count()), (SWEPT_AT_ONCE, SWEPT_AT_ONCE));
+        assert_eq!((table.forget(b"{1}3"), table.sweep), ([id(1)].into(), None));
     }
 
     #[test]
