@@ -8,6 +8,7 @@ pub mod durable;
 pub mod effect_log;
 pub(crate) mod error_reply;
 pub mod latency_event;
+pub(crate) mod log_index;
 pub(crate) mod proc_file;
 pub(crate) mod reply_text;
 pub mod stats;

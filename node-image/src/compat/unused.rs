@@ -70,7 +70,14 @@ pub fn start(
     waiting_bytes: Arc<Gauge>,
 ) -> io::Result<()> {
     let (own, inbox) = mailbox(None);
-    start_with(config, (own.clone(), inbox), core, bus, conf_writer, waiting_bytes)?;
+    start_with(
+        config,
+        (own.clone(), inbox),
+        core,
+        bus,
+        conf_writer,
+        (waiting_bytes, Arc::default()),
+    )?;
     let forward = move || {
         for request in requests {
             own.send(request);

@@ -407,6 +407,11 @@ impl AofSet {
         Ok(())
     }
 
+    /// The length of the last incremental file.
+    pub(super) fn increment_bytes(&self) -> u64 {
+        self.open_bytes
+    }
+
     /// Total bytes of the base and incremental files now, and after the last rewrite.
     pub fn sizes(&self) -> (u64, u64) {
         (self.bytes(), self.base_bytes)

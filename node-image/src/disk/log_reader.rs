@@ -3,16 +3,21 @@
 //! A separate thread reads the incremental files batch by batch, up to what has been written. It
 //! then reports that and continues on request. It waits after each chunk, so a slow replica
 //! consumes no memory.
+//!
+//! The [`LogIndex`] says where to begin. What an earlier process has written must be scanned, which
+//! can take a minute. Meanwhile the chunks are empty, so that the replica gets keepalives.
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::Read;
+use std::io::{Read, Seek, SeekFrom};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 use super::aof_files::{self, AofNames};
 use super::load::batches::{BatchError, Found, decode, find};
+use crate::base::log_index::LogIndex;
 use crate::messages::disk::{FromDisk, LogChunk};
 use crate::messages::{Outbox, ToCore};
 
@@ -21,6 +26,8 @@ pub use crate::compat::disk_log_reader::*;
 
 const CHUNK_BYTES: usize = 256 << 10;
 const READ_BYTES: usize = 256 << 10;
+/// An empty chunk follows each time that this much has been scanned in vain.
+const SKIPPED_BYTES_MAX: usize = 8 << 20;
 /// Polling interval at the end of the file.
 const REST: Duration = Duration::from_millis(5);
 /// Maximum consecutive empty polls. After that, a rewrite must have replaced the wanted data.
@@ -40,9 +47,20 @@ impl LogReader {
         from: u64,
         core: Outbox<ToCore>,
     ) -> std::io::Result<Self> {
+        Self::start_with(run, names, Arc::default(), from, core)
+    }
+
+    /// The same, with the index of the disk thread.
+    pub(crate) fn start_with(
+        run: u64,
+        names: AofNames,
+        index: Arc<LogIndex>,
+        from: u64,
+        core: Outbox<ToCore>,
+    ) -> std::io::Result<Self> {
         let (go_on, requests) = channel();
         std::thread::Builder::new().name(format!("log-{run}")).spawn(move || {
-            let tail = Tail { names, at: from, ..Tail::default() };
+            let tail = Tail { names, index, at: from, ..Tail::default() };
             if let Err(error) = send(run, tail, &core, &requests) {
                 core.send(ToCore::Disk(FromDisk::LogPiece { run, piece: Err(error.to_string()) }));
             }
@@ -83,10 +101,11 @@ fn send(
     let mut rests = 0;
     loop {
         let mut chunk = LogChunk { bytes: Vec::new(), is_end: false };
-        while chunk.bytes.len() < CHUNK_BYTES && !chunk.is_end {
+        tail.skipped = 0;
+        while chunk.bytes.len() < CHUNK_BYTES && tail.skipped < SKIPPED_BYTES_MAX && !chunk.is_end {
             chunk.is_end = !tail.read_batch(&mut chunk.bytes)?;
         }
-        let is_idle = chunk.bytes.is_empty();
+        let is_idle = chunk.bytes.is_empty() && chunk.is_end;
         core.send(ToCore::Disk(FromDisk::LogPiece { run, piece: Ok(chunk) }));
         if go_on.recv().is_err() {
             return Ok(());
@@ -105,6 +124,7 @@ fn send(
 #[derive(Default)]
 struct Tail {
     names: AofNames,
+    index: Arc<LogIndex>,
     /// The log offset up to which data has been returned.
     at: u64,
     /// The sequence number of the file being read.
@@ -114,6 +134,8 @@ struct Tail {
     buffer: Vec<u8>,
     /// Bytes of `buffer` already consumed.
     done: usize,
+    /// Bytes of batches before `at`, since the last chunk.
+    skipped: usize,
 }
 
 impl Tail {
@@ -134,7 +156,8 @@ impl Tail {
                     let (begin, log) = decode(&line, batch)?;
                     self.done += whole;
                     if line.end <= self.at {
-                        continue;
+                        self.skipped += whole;
+                        return Ok(true);
                     }
                     let known = self.at.checked_sub(begin).ok_or(ReadError::BeforeStart)?;
                     out.extend_from_slice(log.get(known as usize..).unwrap_or_default());
@@ -190,7 +213,8 @@ impl Tail {
             }
         }
         let Some((seq, path)) = self.later.pop_front() else { return Ok(false) };
-        self.file = Some(File::open(&path)?);
+        let file = self.file.insert(File::open(&path)?);
+        file.seek(SeekFrom::Start(self.index.position(seq, self.at)))?;
         self.seq = seq;
         Ok(true)
     }

@@ -6,6 +6,7 @@ use std::sync::mpsc::Receiver;
 
 use super::nodes_conf::{self, ToNodesConf};
 use super::{ToDisk, fence_path, mark_path, path_in_dir, status, thread};
+use crate::base::log_index::LogIndex;
 use crate::base::stats::Gauge;
 use crate::base::stats::disk_status::DiskStatus;
 use crate::config::{Config, Name, cpu_affinity};
@@ -24,7 +25,8 @@ pub(crate) fn start_all(
     let conf_writer = start_nodes_conf_with(&config, bus.clone(), Arc::clone(&shared.stats.disk))?;
     status::start(shared)?;
     let waiting_bytes = Arc::clone(&shared.stats.aof_waiting_bytes);
-    start_with(&config, mailbox, core.clone(), bus.clone(), conf_writer.clone(), waiting_bytes)?;
+    let outputs = (waiting_bytes, Arc::clone(&shared.log_index));
+    start_with(&config, mailbox, core.clone(), bus.clone(), conf_writer.clone(), outputs)?;
     Ok(conf_writer)
 }
 
@@ -49,7 +51,7 @@ pub(crate) fn start_with(
     core: Outbox<ToCore>,
     bus: Outbox<ToBus>,
     conf_writer: Outbox<ToNodesConf>,
-    waiting_bytes: Arc<Gauge>,
+    (waiting_bytes, index): (Arc<Gauge>, Arc<LogIndex>),
 ) -> io::Result<()> {
     let config = Arc::clone(config);
     let setup = thread::Setup {
@@ -64,7 +66,7 @@ pub(crate) fn start_with(
     };
     let run = move || {
         cpu_affinity::bind(&config, Name::BioCpulist);
-        thread::run(setup, &inbox);
+        thread::run_with(setup, index, &inbox);
     };
     std::thread::Builder::new().name("disk".into()).spawn(run).map(drop)
 }

@@ -23,6 +23,7 @@ use super::nodes_conf::ToNodesConf;
 use super::{Fsync, ToDisk};
 use crate::base::durable;
 use crate::base::latency_event::Event;
+use crate::base::log_index::{Entry, LogIndex};
 use crate::base::stats::Gauge;
 use crate::messages::bus::ToBus;
 use crate::messages::disk::FromDisk;
@@ -64,7 +65,12 @@ pub struct Setup {
 
 /// Runs until [`ToDisk::Stop`] comes. `setup.own` must be the sending end of `mailbox`.
 pub fn run(setup: Setup, mailbox: &Receiver<ToDisk>) {
-    let mut disk = Disk::new(setup);
+    run_with(setup, Arc::default(), mailbox);
+}
+
+/// The same, and it notes in `index` where it appends.
+pub(super) fn run_with(setup: Setup, index: Arc<LogIndex>, mailbox: &Receiver<ToDisk>) {
+    let mut disk = Disk::new(setup, index);
     loop {
         let mut message = disk.setup.own.await_own(mailbox, disk.timeout());
         let mut taken = 0;
@@ -93,6 +99,7 @@ pub fn run(setup: Setup, mailbox: &Receiver<ToDisk>) {
 struct Disk {
     setup: Setup,
     set: Option<AofSet>,
+    index: Arc<LogIndex>,
     fsync: Fsync,
     /// Bytes that are not in the file yet.
     pending: Vec<u8>,
@@ -121,10 +128,11 @@ struct Disk {
 }
 
 impl Disk {
-    fn new(setup: Setup) -> Self {
+    fn new(setup: Setup, index: Arc<LogIndex>) -> Self {
         Disk {
             setup,
             set: None,
+            index,
             fsync: Fsync::EverySecond,
             pending: Vec::new(),
             uncounted: 0,
@@ -205,10 +213,10 @@ impl Disk {
 
     fn append(&mut self, batch: Batch) {
         self.uncounted += batch.bytes.len();
-        if self.set.is_none() {
-            return;
-        }
+        let Some(set) = &self.set else { return };
         let before = self.pending.len();
+        let (increment, position) = (set.increment(), set.increment_bytes() + before as u64);
+        self.index.note(Entry { increment, position, offset: self.pending_end });
         let is_durable_before = self.pending.is_empty() && self.is_synced();
         let line = BatchLine {
             bytes: batch.bytes.len(),
@@ -271,6 +279,7 @@ impl Disk {
 
     fn restart_at(&mut self, offset: u64) {
         (self.pending_end, self.written_end, self.synced_end) = (offset, offset, offset);
+        self.index.clear();
     }
 
     fn close(&mut self) {
@@ -319,7 +328,9 @@ impl Disk {
         let replaced = self.set.as_ref().map(AofSet::pin_files);
         let result = match (&mut self.set, self.rewrite_from.take()) {
             _ if self.failed.is_some() => Err(AofError::Refused),
-            (Some(set), Some(from)) => set.adopt_base(temporary, from),
+            (Some(set), Some(from)) => {
+                set.adopt_base(temporary, from).inspect(|()| self.index.forget_before(from))
+            }
             _ => Err(AofError::Off),
         };
         if result.is_err() {

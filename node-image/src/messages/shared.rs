@@ -24,6 +24,7 @@ use holdfast_wire::traffic;
 
 use super::mounted::FileReport;
 use crate::base::clock;
+use crate::base::log_index::LogIndex;
 use crate::base::stats::{Gauge, Stats};
 use crate::config::logging::Log;
 use crate::config::{Config, Name};
@@ -74,6 +75,8 @@ pub struct Shared {
     /// The reply of `HOLDFAST TRAFFIC`.
     pub(crate) traffic: ArcSwap<traffic::Report>,
     pub(crate) top: top::Requests,
+    /// The disk thread fills it for the readers of the append-only file.
+    pub(crate) log_index: Arc<LogIndex>,
     boot: AtomicU8,
 }
 
@@ -111,6 +114,7 @@ impl Shared {
             highest_database: Gauge::default(),
             traffic: ArcSwap::default(),
             top: top::Requests::default(),
+            log_index: Arc::default(),
             boot: AtomicU8::new(0),
         }
     }

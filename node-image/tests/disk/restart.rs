@@ -1,9 +1,10 @@
 //! A restarted node resumes replication from its files. It needs no full sync, and never resumes at
 //! a wrong offset.
 
+use std::io::{BufRead, BufReader};
 use std::process::Command;
 
-use holdfast_testkit::programs;
+use holdfast_testkit::{field, programs};
 
 use super::servers::{Server, content, fill, until, wait_equal};
 
@@ -100,6 +101,43 @@ fn a_replica_that_missed_more_than_memory_keeps_gets_it_from_the_file() {
     wait_equal(&primary, &replica);
     assert_eq!(primary.info("sync_full"), "0", "{}", primary.log());
     assert_eq!(primary.info("sync_partial_ok"), "1");
+}
+
+#[test]
+fn the_end_of_a_long_file_is_found_at_once_or_else_with_keepalives() {
+    let root = tempfile::tempdir().unwrap();
+    let options = "--appendonly yes --auto-aof-rewrite-percentage 0 --repl-backlog-size 20000";
+    let mut primary = Server::ours(root.path(), &options.split(' ').collect::<Vec<_>>());
+    let write = |server: &Server, count| {
+        let (mut client, value) = (server.connect(), "x".repeat(1 << 20));
+        (0..count).for_each(|_| assert_eq!(client.call(&["SET", "key", &value]).unwrap(), "OK"));
+        server.info("master_repl_offset").parse::<u64>().unwrap() + 1
+    };
+    let (middle, id) = (write(&primary, 40), primary.info("master_replid"));
+    write(&primary, 2);
+    // The number of keepalives before the stream, and the megabytes that the server has read.
+    let resume = |server: &Server, offset: u64| {
+        let read_mb = || {
+            let io = std::fs::read_to_string(format!("/proc/{}/io", server.pid().unwrap()));
+            field(&io.unwrap(), "rchar").parse::<u64>().unwrap() >> 20
+        };
+        let (before, mut link) = (read_mb(), server.connect());
+        link.send(&["PSYNC", &id, &offset.to_string()]).unwrap();
+        let mut lines = BufReader::new(link.socket()).lines().map(Result::unwrap).peekable();
+        let keepalives = std::iter::from_fn(|| lines.next_if(String::is_empty)).count();
+        let start: Vec<_> = lines.take(4).collect();
+        assert_eq!(start, ["+CONTINUE", "*3", "$3", "SET"]);
+        (keepalives, read_mb() - before)
+    };
+    let (keepalives, read_mb) = resume(&primary, middle);
+    assert!(keepalives == 0 && read_mb < 10, "{keepalives} keepalives, {read_mb} MB");
+    primary.terminate();
+    primary.restart();
+    assert!(resume(&primary, middle).0 >= 4);
+    write(&primary, 1);
+    let later = write(&primary, 1);
+    write(&primary, 2);
+    assert!(resume(&primary, later).1 < 10);
 }
 
 /// A rewrite leaves an empty increment: the file has nothing of what was written before it.

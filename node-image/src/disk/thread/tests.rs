@@ -19,7 +19,7 @@ fn disk_in(dir: &std::path::Path) -> (Disk, Receiver<ToCore>) {
         background: mailbox(None).0,
         waiting_bytes: Arc::default(),
     };
-    (Disk::new(setup), reported)
+    (Disk::new(setup, Arc::default()), reported)
 }
 
 struct World {

@@ -10,6 +10,8 @@
 //! A chunk is read only once the replica has consumed the previous one, so a slow replica uses no
 //! memory. A full sync is needed only if the file does not reach back far enough.
 
+use std::sync::Arc;
+
 use super::feed::{Stage, push};
 use super::resume::stream_end;
 use crate::disk::log_reader::LogReader;
@@ -49,11 +51,11 @@ pub(super) fn begin(core: &mut Core, client: ClientId, from: u64, is_reported: b
     if !core.persistence.keeps_log() {
         return false;
     }
-    let names = persistence::names(&core.config);
+    let (names, index) = (persistence::names(&core.config), Arc::clone(&core.shared.log_index));
     let feed = &mut core.replication.feed;
     feed.file_runs += 1;
     let run = feed.file_runs;
-    let reader = match LogReader::start(run, names, from, core.to_core.clone()) {
+    let reader = match LogReader::start_with(run, names, index, from, core.to_core.clone()) {
         Ok(reader) => reader,
         Err(error) => {
             tracing::warn!("failed to start a thread: {error}");
@@ -93,6 +95,9 @@ pub fn on_piece(core: &mut Core, run: u64, chunk: Result<LogChunk, String>) {
     if !chunk.bytes.is_empty() && !std::mem::replace(&mut fed.is_reported, true) {
         let line = super::feed::continues(core, client);
         push(core, client, line);
+    } else if !fed.is_reported && !chunk.is_end {
+        // The reader is still looking for the offset. An empty line is a keepalive.
+        push(core, client, b"\n".to_vec());
     }
     let given = match core.replication.feed.get_mut(client) {
         Some(replica) => {
