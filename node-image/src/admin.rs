@@ -3,6 +3,7 @@
 //! It has its own small tokio runtime, so a scrape neither waits for a command nor delays one. Each
 //! request reads the values that the other threads publish. No route changes the node.
 
+mod catch_up;
 mod facts;
 pub mod health;
 mod metrics;
@@ -82,6 +83,8 @@ pub(crate) struct NodeFacts {
     pub resident_bytes: u64,
     pub system_bytes: u64,
     pub report: Arc<Report>,
+    /// The lag of a replica that has not caught up since its sync.
+    first_lag_bytes: Option<u64>,
     search: SearchFacts,
     standby: standby::StandbyFacts,
 }
@@ -92,7 +95,11 @@ impl NodeFacts {
     }
 
     fn ready(&self) -> Verdict {
-        self.health.ready().and_then(|()| self.search.ready())
+        self.health.ready()?;
+        match self.first_lag_bytes {
+            Some(bytes) => Err(format!("the replica is catching up: {bytes} bytes are left")),
+            None => self.search.ready(),
+        }
     }
 }
 
@@ -102,10 +109,8 @@ type Routes = dyn Fn(&str) -> Option<Response<Full<Bytes>>> + Send + Sync;
 /// Serves at `admin-port`, when there is one.
 pub fn start_for(shared: &Arc<Shared>) -> std::io::Result<()> {
     let (config, shared) = (shared.config.load(), Arc::clone(shared));
-    let first_build = Mutex::default();
-    serve(&config, move |path| {
-        route(path, &|| facts::of(&shared, &first_build, path == "/metrics"))
-    })
+    let after_sync = Mutex::default();
+    serve(&config, move |path| route(path, &|| facts::of(&shared, &after_sync, path == "/metrics")))
 }
 
 /// The same with other routes.

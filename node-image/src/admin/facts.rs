@@ -6,6 +6,7 @@ use holdfast_search::Summary;
 use holdfast_wire::durability::DurabilityState;
 use holdfast_wire::state::{BootState, ClientMode, NodeRole, NodeState};
 
+use super::catch_up::CatchUp;
 use super::search::{FirstBuild, SearchFacts};
 use super::standby::StandbyFacts;
 use super::{Health, NodeFacts};
@@ -16,7 +17,11 @@ use crate::config::Name;
 use crate::messages::shared::Shared;
 
 /// Collects the current values. Only a scrape needs those that cost a system call.
-pub(super) fn of(shared: &Shared, first_build: &Mutex<FirstBuild>, is_scrape: bool) -> NodeFacts {
+pub(super) fn of(
+    shared: &Shared,
+    after_sync: &Mutex<(CatchUp, FirstBuild)>,
+    is_scrape: bool,
+) -> NodeFacts {
     let (stats, now_ms) = (&shared.stats, unix_ms());
     let size = |gauge: &Gauge| u64::try_from(gauge.get()).unwrap_or(0);
     let state = shared.bus.state();
@@ -24,11 +29,14 @@ pub(super) fn of(shared: &Shared, first_build: &Mutex<FirstBuild>, is_scrape: bo
     // In this order, because the indexes of new data are published before the link is reported up.
     let health = health(shared, &state, now_ms);
     let summary = Summary::clone(&shared.search.summary.load());
-    let mut first_build = first_build.lock().unwrap_or_else(PoisonError::into_inner);
-    let is_awaited = first_build.update(&health, &summary, shared.clock.now_ms());
-    drop(first_build);
+    let (first_lag_bytes, is_awaited) = {
+        let (catch_up, build) = &mut *after_sync.lock().unwrap_or_else(PoisonError::into_inner);
+        let at_ms = shared.clock.now_ms();
+        (catch_up.update(&health, state.lag_bytes, at_ms), build.update(&health, &summary, at_ms))
+    };
     NodeFacts {
         health,
+        first_lag_bytes,
         search: SearchFacts { summary, cursors: size(&shared.search.cursors), is_awaited },
         standby: StandbyFacts { state: (**shared.standby.load()).clone(), unix_ms: now_ms as i64 },
         uptime_s: now_ms.saturating_sub(shared.started_ms) / 1000,

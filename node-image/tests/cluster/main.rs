@@ -6,6 +6,7 @@ mod agent_limits;
 mod arbiters;
 mod atomic_migration;
 mod backup_agent;
+mod catching_up;
 mod client;
 mod client_state;
 mod databases;
