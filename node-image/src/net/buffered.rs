@@ -7,11 +7,16 @@
 
 use std::io::{self, Read, Write};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use super::transport::Socket;
 
 /// Bytes read from one socket in one turn of the loop.
 const READ_SHARE: usize = 1024 * 1024;
+
+/// The node only answers on an inbound connection, so it would never notice that the peer's host
+/// has died. Such connections would add up until the port refuses new ones.
+const KEEPALIVE: Duration = Duration::from_secs(60);
 
 /// Whether a read left data in the socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,6 +84,7 @@ impl Stream {
     pub(crate) fn new(socket: Socket, peer_ip: IpAddr, unread_max: usize) -> Self {
         // Heartbeats and votes are small and urgent.
         let _ = socket.set_nodelay(true);
+        let _ = socket.keep_alive(KEEPALIVE);
         Self { socket, peer_ip, inbox: Vec::new(), outbox: Vec::new(), written: 0, unread_max }
     }
 
@@ -178,6 +184,15 @@ mod tests {
         stream.flush().unwrap();
         assert!(stream.is_flushed());
         stream.queue(&[0; 600]).unwrap();
+    }
+
+    #[test]
+    fn the_kernel_probes_a_silent_peer() {
+        let (stream, _theirs) = pair(1000);
+        let Socket::Plain(socket) = &stream.socket else { panic!("it has no TLS") };
+        let options = socket2::SockRef::from(socket);
+        assert!(options.keepalive().unwrap());
+        assert_eq!(options.tcp_keepalive_time().unwrap(), KEEPALIVE);
     }
 
     #[test]

@@ -235,6 +235,13 @@ impl Socket {
         self.tcp().map_or(Ok(()), |socket| socket.set_nodelay(nodelay))
     }
 
+    /// Has the kernel close the connection once the peer has been gone for twice this time.
+    pub(crate) fn keep_alive(&self, time: std::time::Duration) -> io::Result<()> {
+        let probes = socket2::TcpKeepalive::new().with_time(time).with_interval(time / 3);
+        let set = |tcp| socket2::SockRef::from(tcp).set_tcp_keepalive(&probes.with_retries(3));
+        self.tcp().map_or(Ok(()), set)
+    }
+
     /// Lets the kernel take only about so many bytes beyond what the peer has room for.
     pub(crate) fn limit_unsent(&self, bytes: u32) -> io::Result<()> {
         self.tcp().map_or(Ok(()), |tcp| socket2::SockRef::from(tcp).set_tcp_notsent_lowat(bytes))
