@@ -155,6 +155,8 @@ impl Node {
     pub(crate) fn remove_peer(&mut self, id: NodeId) {
         self.drop_link_of(id);
         self.peers.remove(&id);
+        self.leases.grants.remove(&id);
+        self.leases.known.remove(&id);
         self.slots.clear(id);
         self.open_slots.end_with(id);
         for peer in self.peers.values_mut() {

@@ -91,7 +91,7 @@ impl Lease {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Leases {
     /// As a primary: for each voter, the send time of the last request that it granted.
-    grants: SortedMap<NodeId, Millis>,
+    pub(crate) grants: SortedMap<NodeId, Millis>,
     /// The same for voters that confirmed our slot ownership, with or without a grant.
     pub(crate) known: SortedMap<NodeId, Millis>,
     pub(crate) next_ask: Millis,

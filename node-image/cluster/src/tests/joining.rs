@@ -311,3 +311,14 @@ fn what_many_nodes_say_while_they_meet_is_bounded() {
     let pongs: u64 = net.nodes().map(|node| node.counters().sent.pong).sum();
     assert!(pongs < 5 * pairs, "{pongs} for {pairs} pairs");
 }
+
+#[test]
+fn a_primary_keeps_no_lease_answer_of_a_forgotten_node() {
+    let mut net = Net::cluster(4, 0);
+    let id = net.id(3);
+    net.run_until("it has granted", |net| net.node(0).leases.grants.contains_key(&id));
+    net.kill(3);
+    net.ok(0, ClusterCommand::Forget(id));
+    let leases = &net.node(0).leases;
+    assert!(!leases.grants.contains_key(&id) && !leases.known.contains_key(&id));
+}
