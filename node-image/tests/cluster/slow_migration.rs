@@ -212,3 +212,22 @@ fn a_value_that_is_read_again_and_again_goes_ahead_once() {
     assert!(moved < 10_000_000, "{moved} bytes");
     assert_eq!(cluster.nodes[2].ask("GETRANGE {a0}:copy -1 -1"), "x");
 }
+
+#[test]
+fn the_deletion_of_moved_keys_waits_for_a_backup_that_has_not_read_them() {
+    let cluster =
+        Cluster::create(2, 0, &["--rdbcompression", "no", "--enable-debug-command", "yes"]);
+    let source = &cluster.nodes[0];
+    assert_eq!(source.ask("DEBUG POPULATE 25000 {b} 4000"), "OK");
+    let mut backup = source.open();
+    backup.text("REPLCONF holdfast-observer 1 rdb-only 1 capa eof");
+    assert!(backup.text("PSYNC ? -1").starts_with("FULLRESYNC"));
+    start_migration(&cluster, 0, 1);
+    until("the deletion begins", || (source.state().keys < 24_000).then_some(()));
+    let is_kept = || source.state().keys > 0 && !source.log().contains("snapshot was aborted");
+    source.assert_for(std::time::Duration::from_secs(1), "the backup goes on", is_kept);
+    let left = source.state().keys;
+    until("a few keys still go", || (source.state().keys < left).then_some(()));
+    drop(backup);
+    wait_job(&cluster, 0);
+}

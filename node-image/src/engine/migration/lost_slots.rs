@@ -17,6 +17,7 @@ use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 use super::rate_limit::{self, Allowance, ENTRY_BYTES};
 use crate::engine::core::Core;
 use crate::engine::databases;
+use crate::engine::keyspace::memory::retained;
 use crate::engine::persistence::boot;
 use crate::engine::standby::ledger;
 use crate::engine::time_budget::{self, TimeBudget};
@@ -27,6 +28,8 @@ const FINISH_BUDGET: Duration = Duration::from_secs(1);
 const KEYS_PER_CHECK: usize = 64;
 /// Keys deleted in one step of eviction.
 const KEYS_FOR_ROOM: usize = 4;
+/// While a snapshot has priority, as many are deleted this often.
+const TRICKLE_MS: u64 = 1000;
 
 /// Slots whose keys are still to be deleted.
 #[derive(Debug, Default)]
@@ -39,6 +42,8 @@ pub struct LostSlots {
     allowance: Allowance,
     /// An import is waiting for some of the slots, so the rate limit does not apply.
     is_awaited: bool,
+    /// When keys were last deleted although a snapshot had priority.
+    trickled_ms: i64,
 }
 
 impl LostSlots {
@@ -117,7 +122,13 @@ pub(super) fn may_go_on(core: &Core) -> bool {
 
 /// True if deletion needs another turn immediately.
 pub(super) fn wants_turn(core: &Core) -> bool {
-    may_go_on(core) && !core.migrations.lost.waits_for_time()
+    may_go_on(core) && !core.migrations.lost.waits_for_time() && !yields_to_snapshot(core)
+}
+
+/// A snapshot retains the deleted keys that it has not saved yet, and too many of those would delay
+/// clients' writes or abort a backup.
+fn yields_to_snapshot(core: &Core) -> bool {
+    retained::is_urgent(core) && !core.migrations.lost.is_awaited
 }
 
 /// This node has become a replica. Its primary now decides which keys are deleted.
@@ -147,6 +158,15 @@ pub(crate) fn before_routing(core: &mut Core, map: &SlotMap) {
 
 /// Deletes keys for one time slice, in a turn that has taken `turn_took`.
 pub(crate) fn on_turn(core: &mut Core, turn_took: Duration) {
+    if yields_to_snapshot(core) {
+        // A migration fails if its keys stay for a minute, and a snapshot can take longer.
+        if core.now_ms.abs_diff(core.migrations.lost.trickled_ms) >= TRICKLE_MS {
+            core.migrations.lost.trickled_ms = core.now_ms;
+            make_room(core);
+            crate::engine::search::follow(core);
+        }
+        return;
+    }
     let (began, served) = (Instant::now(), time_budget::served(core, turn_took));
     let slice = core.migrations.lost.pace.slice(began, served);
     let rate = if core.migrations.lost.is_awaited { 0 } else { rate_limit::configured(core) };
