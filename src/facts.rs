@@ -255,7 +255,7 @@ pub struct PodFact {
     pub ready: bool,
     /// A sidecar or an init container is not ready. This says nothing about the node.
     pub is_held_up: bool,
-    /// Its own `terminationGracePeriodSeconds`, which may be from an earlier spec.
+    /// Its own grace period, which may be from an earlier spec, or that of its deletion if longer.
     pub grace_seconds: u64,
     /// The local volumes that cluster-autoscaler may discard, from its annotation.
     pub evictable_volumes: String,

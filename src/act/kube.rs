@@ -6,6 +6,7 @@
 //! reconcile sees the write.
 
 mod backup;
+mod last_save;
 pub(super) mod users;
 
 use std::time::Duration;
@@ -21,19 +22,16 @@ use super::effect::{finalizers, recorded};
 use super::{ActError, Effect};
 use crate::api::{FIELD_MANAGER, LABEL_ROLE, RedisCluster, RedisClusterStatus, SecretPurpose};
 use crate::internal::observe::{Observation, connection};
-use crate::internal::plan::hibernation::pod_that_must_save;
-use crate::internal::plan::{MetadataPatch, Resize, ResizeStage, SetPatch, Step};
+use crate::internal::plan::{MetadataPatch, Resize, ResizeStage, Step};
 use crate::internal::resources::{Connection, Kind, Object, owners, ownership_patch, secret};
 use crate::internal::validate::validate;
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::entry::Cacheable;
 use crate::runtime::cache::{Cache, ClusterKey};
+use last_save::delete_pod;
 
 /// Longest wait for one answer of the API server.
 const API_DEADLINE: Duration = Duration::from_secs(5);
-
-/// The least time that a hibernating primary gets for its last snapshot.
-const LAST_SAVE_SECONDS: u64 = 3600;
 
 /// Random bytes in a password; it has twice as many characters.
 const PASSWORD_BYTES: usize = 24;
@@ -76,7 +74,7 @@ pub(super) async fn perform(
         }
         Step::GrowVolume { name, uid, size } => grow(ctx, key, name, uid, size, &what).await,
         Step::PatchStatefulSet(patch) => {
-            allow_last_save(ctx, observation, patch, &what).await?;
+            last_save::before_patch(ctx, observation, patch, &what).await?;
             patch_rendered(ctx, key, Kind::StatefulSet, &patch.name, patch.body(), &what).await
         }
         Step::AddFinalizer | Step::RemoveFinalizer => {
@@ -92,7 +90,7 @@ pub(super) async fn perform(
             delete(Deleted::Rendered(Kind::StatefulSet), name, uid).await
         }
         Step::OrphanPods { name, uid } => delete(Deleted::StatefulSetOnly, name, uid).await,
-        Step::DeletePod { name, uid, .. } => delete(Deleted::Pod(None), name, uid).await,
+        Step::DeletePod { name, uid, .. } => delete_pod(ctx, observation, name, uid, &what).await,
         Step::ForceDeletePod { name, uid, .. } => delete(Deleted::Pod(Some(0)), name, uid).await,
         Step::DeleteVolume { name, uid } => delete(Deleted::Volume, name, uid).await,
         Step::Backup(step) => backup::perform(ctx, observation, step).await,
@@ -322,19 +320,6 @@ async fn create_secret(
         Err(e) if code_of(&e) == Some(409) => Ok(()),
         Err(e) => Err(e),
     }
-}
-
-/// Deletes a hibernating primary before its StatefulSet does, because only the first deletion can
-/// extend the grace period. If the patch does not follow, the pod restarts with all of its data.
-async fn allow_last_save(
-    ctx: &OperatorContext,
-    observation: &Observation,
-    patch: &SetPatch,
-    what: &impl Fn() -> String,
-) -> Result<(), ActError> {
-    let Some(pod) = pod_that_must_save(patch, &observation.observed) else { return Ok(()) };
-    let grace_seconds = u32::try_from(pod.grace_seconds.max(LAST_SAVE_SECONDS)).ok();
-    delete(ctx, &observation.key, Deleted::Pod(grace_seconds), &pod.name, &pod.uid, what).await
 }
 
 async fn delete(

@@ -67,7 +67,8 @@ pub struct ClusterHistory {
     silent_since: BTreeMap<String, Instant>,
     answering: BTreeMap<String, Answering>,
     incarnations: BTreeMap<String, KnownIncarnation>,
-    spent_containers: BTreeSet<String>,
+    /// The IDs of containers that have ended, each with its pod's uid.
+    spent_containers: BTreeMap<String, String>,
     /// Large values are boxed, because even a map with one entry has room for eleven.
     seen: BTreeMap<String, Box<PodFact>>,
     secrets: BTreeMap<SecretPurpose, (Box<Secret>, Instant)>,
@@ -220,6 +221,9 @@ impl ClusterHistory {
             self.note_served(pod);
             pod.incarnation =
                 self.incarnations.get(&pod.uid).map(|incarnation| incarnation.incarnation.clone());
+            // A forced deletion erases the period that an earlier deletion gave the process.
+            let earlier = self.seen.get(&pod.uid).map_or(0, |earlier| earlier.grace_seconds);
+            pod.grace_seconds = pod.grace_seconds.max(earlier);
             // A view names every other node, and is of no use once the pod is gone.
             let view = std::mem::replace(&mut pod.view, NodeView::NotAsked);
             self.seen.insert(pod.uid.clone(), Box::new(pod.clone()));
@@ -245,7 +249,7 @@ impl ClusterHistory {
 
     fn note_ended_container(&mut self, pod: &PodFact) {
         if let Some(ended) = &pod.container.ended {
-            self.spent_containers.insert(ended.id.clone());
+            self.spent_containers.insert(ended.id.clone(), pod.uid.clone());
         }
     }
 
@@ -264,7 +268,7 @@ impl ClusterHistory {
         let incarnation = self.incarnations.entry(pod.uid.clone()).or_insert_with(new_incarnation);
         if incarnation.incarnation.boot_id != state.boot_id {
             let last = std::mem::replace(incarnation, new_incarnation());
-            self.spent_containers.insert(last.incarnation.container_id);
+            self.spent_containers.insert(last.incarnation.container_id, pod.uid.clone());
         }
         incarnation.incarnation.node_id = node_id;
         incarnation.incarnation.config_epoch = state.config_epoch;
@@ -273,7 +277,7 @@ impl ClusterHistory {
         }
         self.settling = true;
         let container = &pod.container.running_id;
-        if container.is_empty() || self.spent_containers.contains(container) {
+        if container.is_empty() || self.spent_containers.contains_key(container) {
             incarnation.together_since = None;
             return;
         }
@@ -315,9 +319,7 @@ impl ClusterHistory {
         let seen = &self.seen;
         self.silent_since.retain(|uid, _| seen.contains_key(uid) || is_arbiter(uid));
         self.incarnations.retain(|uid, _| seen.contains_key(uid));
-        if present.is_empty() && self.seen.is_empty() {
-            self.spent_containers.clear();
-        }
+        self.spent_containers.retain(|_, uid| seen.contains_key(uid));
     }
 
     /// Pods that are gone. Their nodes count as silent since they were first missed.

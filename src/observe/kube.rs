@@ -156,7 +156,9 @@ pub(super) fn pod_fact_in(pod: &Pod, shard: u16) -> Option<PodFact> {
         deleting: pod.metadata.deletion_timestamp.is_some(),
         ready: conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True"),
         is_held_up: all().any(|c| c.name != CONTAINER && !c.ready),
-        grace_seconds: grace.map_or(0, i64::unsigned_abs),
+        grace_seconds: grace
+            .max(pod.metadata.deletion_grace_period_seconds)
+            .map_or(0, i64::unsigned_abs),
         evictable_volumes: evictable.cloned().unwrap_or_default(),
         has_empty_dir: pod.spec.iter().flat_map(|s| s.volumes.iter().flatten()).any(is_empty_data),
         created_at_ms: created_at_ms(pod),

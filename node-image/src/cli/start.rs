@@ -242,6 +242,8 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     let code = core.exit_code.unwrap_or_else(|| serve(&mut core, &mut event_loop));
     runtime_catalog::finish(&mut core);
     remove_pid_file(&core.config);
+    // Freeing each key would take seconds for a large shard, during which it cannot restart.
+    std::mem::forget(std::mem::replace(&mut core.store, new_store(&core.config)?));
     Ok(code)
 }
 

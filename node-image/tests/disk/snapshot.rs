@@ -291,3 +291,14 @@ fn a_newer_snapshot_with_search_indexes_loads_with_a_warning() {
     until("it has loaded", || (server.ask("HGETALL k") == "[f, v]").then_some(()));
     assert!(server.log().contains("skipped the search indexes"), "{}", server.log());
 }
+
+#[test]
+fn the_file_of_a_last_save_that_was_killed_is_removed_by_the_next_container() {
+    let root = tempfile::tempdir().unwrap();
+    let mut server = Server::ours(root.path(), &[]);
+    let dir = server.dir.clone();
+    let script = r#"echo part >"$0/temp-$$.rdb" && exec "$@""#;
+    server.spawn(&["sh", "-c", script, dir.to_str().unwrap()]).unwrap();
+    server.wait_ready();
+    assert!(!dir.join(format!("temp-{}.rdb", server.pid().unwrap())).exists());
+}

@@ -111,6 +111,26 @@ fn a_container_that_is_known_to_have_ended_is_never_bound() {
 }
 
 #[test]
+fn a_departed_pod_keeps_the_longest_grace_period_that_it_had() {
+    let mut history = ClusterHistory::default();
+    for grace_seconds in [60, 572, 60] {
+        pass(&mut history, vec![PodFact { grace_seconds, ..pod("p", "c1", Some(state(A, "b"))) }]);
+    }
+    assert_eq!(pass(&mut history, Vec::new()).departed[0].grace_seconds, 572);
+}
+
+#[test]
+fn an_ended_container_is_forgotten_with_its_pod() {
+    let mut history = ClusterHistory::default();
+    for uid in ["p", "q", "r"] {
+        let mut restarted = pod(uid, "new", Some(state(A, uid)));
+        restarted.container.ended = Some(EndedContainer { id: uid.repeat(2), finished_at_ms: 1 });
+        pass(&mut history, vec![restarted]);
+    }
+    assert_eq!(history.spent_containers.keys().collect::<Vec<_>>(), ["rr"]);
+}
+
+#[test]
 fn a_silent_node_keeps_the_incarnation_that_was_last_spoken_with() {
     let mut history = ClusterHistory::default();
     pass(&mut history, vec![pod("p", "c1", Some(state(A, "boot1")))]);

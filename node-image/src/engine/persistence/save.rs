@@ -12,6 +12,7 @@ use std::sync::Arc;
 use holdfast_store::SnapshotFilter;
 
 use super::snapshot::{self, Parts, Purpose};
+use crate::base::clock::unix_ms;
 use crate::base::durable;
 use crate::config::{Config, Name};
 use crate::disk::encoder::{KeyDelay, Target};
@@ -22,6 +23,9 @@ use crate::engine::search::graph_cache;
 
 /// Minimum delay before retrying a save point after a failure.
 const RETRY_MS: i64 = 5_000;
+
+/// SAVE syncs its file this often, so that no single sync takes long.
+const UNSYNCED_BYTES_MAX: usize = 256 << 20;
 
 /// The extension of an unfinished snapshot, followed by its number.
 const BACKGROUND: &str = "background-";
@@ -123,6 +127,8 @@ pub fn remove_temporary(config: &Config) {
 
 /// Removes the temporary files of snapshots that a crash interrupted.
 pub(super) fn remove_abandoned(config: &Config) {
+    // In a container, the process that was killed in its last save had the same ID.
+    remove_temporary(config);
     let path = snapshot_path(config);
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
     let begin = format!("{stem}.{BACKGROUND}");
@@ -173,7 +179,17 @@ fn write_now(core: &mut Core, path: &Path) -> io::Result<()> {
     let mut writer = head.writer();
     let usage_of = snapshot::usage_of(core);
     let snapshot = core.store.begin_cut(SnapshotFilter::All);
-    let (mut db, mut result) = (None, Ok(()));
+    let (mut db, mut result, mut unsynced) = (None, Ok(()), 0);
+    let mut write = |bytes: Vec<u8>| {
+        // The liveness probe must not take a long save for a stuck thread.
+        core.shared.stats.core_tick_ms.set(unix_ms() as i64);
+        unsynced += bytes.len();
+        if unsynced > UNSYNCED_BYTES_MAX {
+            unsynced = 0;
+            file.sync_data()?;
+        }
+        file.write_all(&bytes)
+    };
     core.store.scan_cut(snapshot, usize::MAX, &mut |entry| {
         if result.is_err() {
             return;
@@ -187,14 +203,14 @@ fn write_now(core: &mut Core, path: &Path) -> io::Result<()> {
         writer.used(usage_of(entry.access));
         let mut rest = writer.begin(entry.key, expires_at_ms, entry.value);
         while result.is_ok() && writer.go_on(&mut rest) {
-            result = file.write_all(&writer.take());
+            result = write(writer.take());
         }
         pace.after_key();
     });
     core.store.cancel_cut(snapshot);
     result?;
     writer.finish();
-    file.write_all(&writer.take())?;
+    write(writer.take())?;
     file.sync_all()
 }
 
