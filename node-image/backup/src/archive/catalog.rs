@@ -179,8 +179,16 @@ impl Catalog {
 
     /// Exactly one source for each slot at this time, or `None`.
     pub(crate) fn plan(&self, at_ms: i64) -> Option<Vec<ChainRange<'_>>> {
+        Self::plan_with(self.chains.iter(), at_ms)
+    }
+
+    /// `chains` are in the order of the catalog.
+    fn plan_with<'a>(
+        chains: impl DoubleEndedIterator<Item = &'a Chain>,
+        at_ms: i64,
+    ) -> Option<Vec<ChainRange<'a>>> {
         let (mut owners, mut claims) = (Vec::new(), Vec::new());
-        for chain in self.chains.iter().rev() {
+        for chain in chains.rev() {
             let (before, after) = chain.changes_around(at_ms);
             let mut previous = before.last().or(chain.bases.first().map(|base| &base.mark));
             if let Some(mark) = previous.filter(|mark| mark.time_ms < at_ms) {
@@ -225,8 +233,19 @@ impl Catalog {
         // Whether there is a plan changes only in the second of an event or in the next.
         let around = |at_ms: i64| [next_second(at_ms) - 1000, next_second(at_ms)];
         let (mut windows, mut start) = (Vec::new(), None);
+        // Each shard that was ever added has a chain, and a plan with all of them would be slow.
+        let mut later: Vec<_> = self.chains.iter().map(Chain::period_ms).zip(0..).collect();
+        later.sort_by_key(|(period, _)| std::cmp::Reverse(period.0));
+        let mut current = BTreeMap::<usize, i64>::new();
         for at_ms in events.into_iter().flat_map(around).collect::<BTreeSet<_>>() {
-            if self.plan(at_ms).is_some() {
+            let has_begun = |((from_ms, _), _): &mut ((i64, i64), usize)| {
+                *from_ms <= at_ms.saturating_add(CLAIM_MS_MAX)
+            };
+            while let Some(((_, until_ms), index)) = later.pop_if(has_begun) {
+                current.insert(index, until_ms);
+            }
+            current.retain(|_, until_ms| at_ms <= *until_ms);
+            if Self::plan_with(current.keys().map(|index| &self.chains[*index]), at_ms).is_some() {
                 start.get_or_insert(at_ms);
             } else {
                 windows.extend(start.take().map(|start| (start, at_ms - 1000)));
@@ -256,5 +275,35 @@ impl Catalog {
             let is_new = chain.recent.is_empty() && !chain.is_closed;
             is_new || chain.last_ms() >= if has_data { chain.time_for(cutoff_ms) } else { idle_ms }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_wire::log_mark::LogMark;
+    use rustix::time::{ClockId, clock_gettime};
+
+    use super::*;
+
+    /// The CPU time for the windows of so many shards, each of which follows the previous one.
+    fn cost_ns(count: i64) -> i64 {
+        let chain = |number: i64| {
+            let time_ms = number * 10_000 + 500;
+            let mark = LogMark { time_ms, slots: SlotSet::full(), ..LogMark::default() };
+            let bases = vec![Snapshot { mark: mark.clone(), ..Snapshot::default() }];
+            let recent = vec![(0, time_ms + 10_000)];
+            Chain { bases, changes: vec![mark], recent, ..Chain::default() }
+        };
+        let catalog = Catalog { chains: (0..count).map(chain).collect(), ..Catalog::default() };
+        let before = clock_gettime(ClockId::ThreadCPUTime);
+        assert_eq!(catalog.windows(), [(1000, count * 10_000)]);
+        let took = clock_gettime(ClockId::ThreadCPUTime) - before;
+        took.tv_sec * 1_000_000_000 + took.tv_nsec
+    }
+
+    #[test]
+    fn the_time_for_the_windows_is_linear_in_the_shards_of_the_past() {
+        let (few, many) = (cost_ns(200), cost_ns(4000));
+        assert!(many < 100 * few, "{few} and {many} ns");
     }
 }

@@ -62,6 +62,12 @@ impl Chain {
         self.recent.last().map_or(0, |(_, time_ms)| *time_ms)
     }
 
+    /// It covers no time outside of these two.
+    pub(super) fn period_ms(&self) -> (i64, i64) {
+        let from_ms = self.bases.iter().map(|base| base.mark.time_ms).min().unwrap_or(i64::MAX);
+        (from_ms, self.stops.iter().map(|(_, to)| *to).fold(self.last_ms(), i64::max))
+    }
+
     /// It changes when a standby would see the shard differently, even without a write.
     pub(super) fn news(&self) -> usize {
         if self.timeline.is_empty() { 0 } else { self.timeline.len() + self.changes.len() }

@@ -219,7 +219,7 @@ fn forks_of(chain: &Chain) -> Vec<Point> {
 fn assign_slots(all: &mut [End]) {
     let remaining = |own: &End| {
         let others = all.iter().filter(|other| other.index != own.index);
-        others.fold(own.shard.slots.clone(), |rest, other| rest.difference(&own.lost_to(other)))
+        subtract(&own.shard.slots, others.map(|other| own.lost_to(other)))
     };
     let rank = |end: &End| (end.shard.epoch, end.mark_ms, end.index);
     let claims: Vec<_> = all.iter().map(|end| (rank(end), remaining(end))).collect();
@@ -230,7 +230,7 @@ fn assign_slots(all: &mut [End]) {
     for (End { shard, mark_ms, is_stuck, .. }, (own, slots)) in all.iter_mut().zip(&claims) {
         let had_slots = !shard.slots.is_empty();
         let higher = claims.iter().filter(|(other, _)| other > own);
-        shard.slots = higher.fold(slots.clone(), |rest, (_, taken)| rest.difference(taken));
+        shard.slots = subtract(slots, higher.map(|(_, taken)| taken.clone()));
         let has_ended = newest_ms.saturating_sub(*mark_ms) > ENDED_MS;
         // What a replaced chain last said of its role is no longer true.
         if shard.slots.is_empty() && (had_slots || has_ended) {
@@ -245,6 +245,17 @@ fn assign_slots(all: &mut [End]) {
             shard.slots = SlotSet::new();
         }
     }
+}
+
+/// Stops once no slot is left. That is soon for a chain that has ended, and most have.
+fn subtract(slots: &SlotSet, mut others: impl Iterator<Item = SlotSet>) -> SlotSet {
+    let mut rest = slots.clone();
+    while !rest.is_empty()
+        && let Some(other) = others.next()
+    {
+        rest = rest.difference(&other);
+    }
+    rest
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! shares each stream, so nothing beyond a fork is returned, even if the archive knows of none yet.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -95,7 +95,11 @@ impl Streams {
             return Ok(());
         }
         self.refreshed = Instant::now();
-        self.found.refresh(bucket)
+        self.found.refresh(bucket)?;
+        let ranges = self.found.history.catalog.chains.iter().flat_map(|chain| chain.ranges());
+        let streams: BTreeSet<_> = ranges.map(|(stream, _)| stream).collect();
+        self.cache.get_mut().listed.retain(|stream, _| streams.contains(stream.as_str()));
+        Ok(())
     }
 
     /// Each archived range of the shard's history, with the stream under which it is stored.
