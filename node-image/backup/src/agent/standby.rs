@@ -102,7 +102,12 @@ impl Standby<'_> {
             (error.reason.is_transient() || error.reason == Reason::ContentMismatch)
                 && failing < REPORTED_AFTER
         };
-        error.iter().filter(|error| is_brief(error)).for_each(|error| tracing::debug!("{error}."));
+        match error.as_ref().filter(|error| is_brief(error)) {
+            // Status never shows it, but each one costs a copy.
+            Some(error) if error.reason == Reason::ContentMismatch => tracing::warn!("{error}."),
+            Some(error) => tracing::debug!("{error}."),
+            None => {}
+        }
         let error = error.filter(|error| !is_brief(error));
         let failure = error.as_ref().map(Into::into);
         if failure != self.agent.load.read().failure {

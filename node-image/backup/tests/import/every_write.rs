@@ -66,7 +66,11 @@ fn arguments(line: &str, client: &mut Connection, sha: &str, other: u16) -> Vec<
 
 /// Sends `every_write.txt`. Panics if the source has a write command that has not succeeded.
 pub(crate) fn send_all(source: &Source, has_databases: bool) {
-    let (mut client, other, mut sha) = (source.connect(), Source::ours(&[]), String::new());
+    send_all_on(source.connect(), has_databases);
+}
+
+pub(crate) fn send_all_on(mut client: Connection, has_databases: bool) {
+    let (other, mut sha) = (Source::ours(&[]), String::new());
     let mut unsent = BTreeSet::new();
     collect_writes(&list(&mut client, "COMMAND"), &mut unsent);
     assert!(unsent.len() > 90, "{unsent:?}");

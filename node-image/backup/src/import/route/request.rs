@@ -4,7 +4,7 @@ use holdfast_node::commands::table;
 use holdfast_node::engine::dispatch::keys;
 use holdfast_node::engine::dispatch::spec::KeyUse;
 
-use crate::scratch::is_one_of;
+use crate::scratch::{is_filler, is_one_of};
 
 /// The keys that a request names.
 #[derive(Default)]
@@ -14,7 +14,8 @@ pub(crate) struct Keys<'a> {
 }
 
 impl<'a> Keys<'a> {
-    /// `None` if the command is unknown or names no key.
+    /// `None` if the command is unknown or names no key. The channel of SPUBLISH is none, although
+    /// the command table lists it for its slot.
     pub(crate) fn of(args: &[&'a [u8]]) -> Option<Self> {
         let (command, mut found) = (table::get().find_request(args)?, Self::default());
         let is_whole = keys::visit(command, args, |at, usage| {
@@ -23,7 +24,7 @@ impl<'a> Keys<'a> {
                 found.written.extend(args.get(at));
             }
         });
-        (is_whole && !found.all.is_empty()).then_some(found)
+        (is_whole && !found.all.is_empty() && !is_filler(args)).then_some(found)
     }
 }
 

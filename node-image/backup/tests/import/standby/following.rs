@@ -6,6 +6,7 @@ use holdfast_testkit::{eventually, writes};
 use holdfast_wire::ledger::{Advance, Lineage, SourcePosition};
 
 use super::pair::{Agent, Cluster, LISTS, read_from, write_to};
+use crate::every_write::send_all_on;
 use crate::relay::{Relay, Rules};
 
 const FILES: [&str; 2] = ["--appendonly", "yes"];
@@ -20,6 +21,18 @@ fn assert_equal(how: &str, standby: &Cluster, source: &Cluster) {
 fn fill(source: &Cluster) {
     let writer = write_to(&[source]);
     writer.finish();
+}
+
+#[test]
+fn no_command_in_the_stream_of_a_standalone_source_needs_a_new_copy() {
+    // With a replica, the stream also has the messages of Pub/Sub.
+    let source = Cluster::form('a', (1, 1), &STANDALONE);
+    let standby = Cluster::standby('b', (1, 0), &STANDALONE);
+    let agent = Agent::following(&standby, source.job());
+    standby.catch_up();
+    send_all_on(source.nodes[0].connect(), true);
+    standby.catch_up();
+    assert_eq!(agent.figures().recopied_bytes, 0, "{}", agent.process.log());
 }
 
 #[test]
