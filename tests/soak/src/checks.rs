@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod content;
 pub(crate) mod fleet_update;
+pub(crate) mod levels;
 pub(crate) mod plugin;
 pub(crate) mod recovery;
 pub(crate) mod resources;

@@ -31,6 +31,25 @@ pub(crate) fn command(line: impl AsRef<str>) -> Command {
     line.as_ref().split(' ').map(str::to_owned).collect()
 }
 
+/// Closing it resets the connection.
+pub(crate) fn connect(
+    platform: &Platform,
+    ip: &str,
+    port: u16,
+    timeout: Duration,
+) -> Option<TcpStream> {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    socket.bind(&SocketAddr::new(platform.host.parse().unwrap(), 0).into()).unwrap();
+    socket.set_tcp_nodelay(true).unwrap();
+    socket.set_read_timeout(Some(timeout)).unwrap();
+    socket.set_write_timeout(Some(timeout)).unwrap();
+    // Otherwise the kernel could deliver an abandoned request in a later episode.
+    socket.set_linger(Some(Duration::ZERO)).unwrap();
+    let address = SocketAddr::new(ip.parse().ok()?, port);
+    socket.connect_timeout(&address.into(), Duration::from_millis(300)).ok()?;
+    Some(socket.into())
+}
+
 trait Transport: Read + Write + Send {}
 impl<T: Read + Write + Send> Transport for T {}
 
@@ -44,6 +63,11 @@ impl Connection {
         let mut connection = ports.find_map(open)?;
         connection.call(&[command("READONLY")]).ok()?;
         Some(connection)
+    }
+
+    /// To a gateway or a node, which may relay it, with all permissions.
+    pub(crate) fn to_clients_port(platform: &Platform, ip: &str, has_tls: bool) -> Option<Self> {
+        Self::open(platform, ip, CLIENT_PORTS[usize::from(!has_tls)], &["default"], TIMEOUT)
     }
 
     pub(crate) fn to_sentinel(platform: &Platform, ip: &str, has_tls: bool) -> Option<Self> {
@@ -96,16 +120,7 @@ impl Connection {
         users: &[&str],
         timeout: Duration,
     ) -> Option<Self> {
-        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
-        socket.bind(&SocketAddr::new(platform.host.parse().unwrap(), 0).into()).unwrap();
-        socket.set_tcp_nodelay(true).unwrap();
-        socket.set_read_timeout(Some(timeout)).unwrap();
-        socket.set_write_timeout(Some(timeout)).unwrap();
-        // Otherwise the kernel could deliver an abandoned request in a later episode.
-        socket.set_linger(Some(Duration::ZERO)).unwrap();
-        let address = SocketAddr::new(ip.parse().ok()?, port.0);
-        socket.connect_timeout(&address.into(), Duration::from_millis(300)).ok()?;
-        let mut transport: Box<dyn Transport> = Box::new(TcpStream::from(socket));
+        let mut transport: Box<dyn Transport> = Box::new(connect(platform, ip, port.0, timeout)?);
         if port.1 {
             let session = ClientConnection::new(platform.tls.clone(), NAME.try_into().unwrap());
             transport = Box::new(StreamOwned::new(session.unwrap(), transport));

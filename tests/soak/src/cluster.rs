@@ -13,6 +13,8 @@ pub(crate) struct Cluster<'a> {
     pub(crate) platform: &'a Platform,
     pub(crate) name: &'static str,
     pods: Mutex<Vec<Pod>>,
+    /// The names of the pods that no fault may end.
+    spared: Mutex<Vec<String>>,
 }
 
 /// By the pod's labels, which can lag.
@@ -34,6 +36,7 @@ pub(crate) struct Pod {
     pub(crate) pid: Option<u32>,
     pub(crate) claim: Option<String>,
     pub(crate) is_terminating: bool,
+    pub(crate) is_ready: bool,
     /// How its previous container ended.
     pub(crate) last_exit: Value,
 }
@@ -63,6 +66,7 @@ impl Pod {
             pid: pid.filter(|pid| runs_pod(*pid, uid)).or_else(|| pid_of(uid)),
             claim: items(&spec["volumes"]).iter().find_map(claim),
             is_terminating: metadata["deletionTimestamp"].is_string(),
+            is_ready: status["containerStatuses"][0]["ready"] == true,
             last_exit: status["containerStatuses"][0]["lastState"]["terminated"].clone(),
         }
     }
@@ -71,7 +75,7 @@ impl Pod {
 impl<'a> Cluster<'a> {
     pub(crate) fn create(platform: &'a Platform, name: &'static str, spec: &Value) -> Self {
         platform.create("redisclusters", &manifest("RedisCluster", name, spec));
-        Self { platform, name, pods: Mutex::default() }
+        Self { platform, name, pods: Mutex::default(), spared: Mutex::default() }
     }
 
     pub(crate) fn object(&self) -> Value {
@@ -86,6 +90,14 @@ impl<'a> Cluster<'a> {
     pub(crate) fn outdate_status(&self) {
         let seconds = 600 + crate::now_ms() % 100_000;
         self.patch(&json!({"spec": {"failover": {"lostNode": {"gracePeriodSeconds": seconds}}}}));
+    }
+
+    pub(crate) fn spare(&self, pods: &[Pod]) {
+        self.spared.lock().unwrap().extend(pods.iter().map(|pod| pod.name.clone()));
+    }
+
+    pub(crate) fn is_spared(&self, pod: &Pod) -> bool {
+        self.spared.lock().unwrap().contains(&pod.name)
     }
 
     /// The pods as of the last refresh.

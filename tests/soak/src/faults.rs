@@ -125,6 +125,14 @@ impl Fault {
             || self.target() == Some(Target::AllPods)
     }
 
+    pub(crate) fn ends_a_pod(&self) -> bool {
+        match self.kind {
+            Kind::Kill(target) | Kind::DeletePod(target) => target != Target::Operator,
+            Kind::LoseVolume(_) | Kind::LoseFile(_) | Kind::RollBack(_) => true,
+            kind => kind == Kind::CrashKubernetesNode,
+        }
+    }
+
     pub(crate) fn is_graceful(&self) -> bool {
         matches!(self.kind, Kind::DeletePod(_))
     }
@@ -141,7 +149,7 @@ impl Fault {
                 Some(Box::new(|| rig::do_to_node("restart", node)) as Undo<'_>)
             }
             Kind::Crowd => {
-                let pod = victims(cluster, Target::One(Role::Primary), random)?.remove(0);
+                let pod = self.victims(cluster, Target::One(Role::Primary), random)?.remove(0);
                 let open = (0..150).map_while(|_| Connection::direct(platform, &pod.ip));
                 let open: Vec<_> = open.collect();
                 Some(Box::new(|| drop(open)) as Undo<'_>)
@@ -162,7 +170,7 @@ impl Fault {
                 None
             }
             _ => {
-                let victims = victims(cluster, self.target()?, random)?;
+                let victims = self.victims(cluster, self.target()?, random)?;
                 let harm = |pod| self.harm_pod(cluster, pod, random);
                 let hit: Vec<_> = victims.iter().filter_map(harm).collect();
                 return (!hit.is_empty()).then(|| hit.into_iter().flatten().collect());
@@ -184,6 +192,28 @@ impl Fault {
             | Kind::LoseFile(target) => Some(target),
             _ => None,
         }
+    }
+
+    fn victims(
+        &self,
+        cluster: &Cluster<'_>,
+        target: Target,
+        random: &mut Random,
+    ) -> Option<Vec<Pod>> {
+        let mut pods = cluster.refresh();
+        pods.retain(|pod| match target {
+            Target::One(role) => pod.role == role,
+            Target::Shard => pod.has_data(),
+            Target::AllPods | Target::Operator => true,
+        });
+        pods.retain(|pod| pod.pid.is_some() && !(self.ends_a_pod() && cluster.is_spared(pod)));
+        let one = pods.get(random.below(pods.len().max(1)))?.clone();
+        pods.retain(|pod| match target {
+            Target::One(_) => pod.name == one.name,
+            Target::Shard => pod.shard == one.shard,
+            Target::AllPods | Target::Operator => true,
+        });
+        Some(pods)
     }
 
     /// As [`Self::inject`], for one pod.
@@ -251,21 +281,4 @@ fn roll_back<'a>(cluster: &'a Cluster<'_>, pod: Pod, pid: u32, with_shard: bool)
         }
         pids.iter().for_each(|pid| signal(*pid, Signal::KILL));
     })
-}
-
-fn victims(cluster: &Cluster<'_>, target: Target, random: &mut Random) -> Option<Vec<Pod>> {
-    let mut pods = cluster.refresh();
-    pods.retain(|pod| match target {
-        Target::One(role) => pod.role == role,
-        Target::Shard => pod.has_data(),
-        Target::AllPods | Target::Operator => true,
-    });
-    pods.retain(|pod| pod.pid.is_some());
-    let one = pods.get(random.below(pods.len().max(1)))?.clone();
-    pods.retain(|pod| match target {
-        Target::One(_) => pod.name == one.name,
-        Target::Shard => pod.shard == one.shard,
-        Target::AllPods | Target::Operator => true,
-    });
-    Some(pods)
 }

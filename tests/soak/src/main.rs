@@ -7,6 +7,7 @@
 
 mod access;
 mod checks;
+mod churn;
 mod client;
 mod cluster;
 mod edits;
@@ -45,6 +46,10 @@ struct Args {
     /// Episodes of each seed. A larger number continues the same plan.
     #[arg(long, default_value_t = 4)]
     episodes: usize,
+    /// Instead of a seed's episodes, run a cluster with all features for this long, and check that
+    /// memory, descriptors, threads, files and requests to the store level off.
+    #[arg(long, conflicts_with_all = ["episodes", "plan"])]
+    minutes: Option<usize>,
     /// The program for `holdfast local`.
     #[arg(long, default_value = "target/release/holdfast")]
     holdfast: PathBuf,
@@ -128,7 +133,9 @@ fn run_child(args: &Args, seed: u64) -> Option<Counts> {
     let output = File::create(&path).unwrap();
     let mut child = Command::new("timeout");
     child.args(["--foreground", "--signal=KILL"]);
-    child.arg((EPISODE_TIMEOUT_S * (args.episodes + 1)).to_string());
+    child.arg(
+        (EPISODE_TIMEOUT_S * (args.episodes + 1) + 60 * args.minutes.unwrap_or(0)).to_string(),
+    );
     if !args.rig {
         // No packet leaves these namespaces, and no process or mount outlives them.
         child.args(["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]);
@@ -140,6 +147,7 @@ fn run_child(args: &Args, seed: u64) -> Option<Counts> {
     let status = child.stdout(output.try_clone().unwrap()).stderr(output).status().unwrap();
     let (text, seconds) = (fs::read_to_string(&path).unwrap(), began.elapsed().as_secs());
     let last = text.lines().last().unwrap_or_default();
+    text.lines().filter(|line| line.starts_with("level: ")).for_each(|line| println!("{line}"));
     if !status.success() {
         println!("seed {seed}: FAILED after {seconds} s: {last} ({})", path.display());
         return None;

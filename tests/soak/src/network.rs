@@ -12,8 +12,8 @@ use holdfast_e2e::world::run;
 
 use crate::platform::Undo;
 
-/// The port of the kubelet's probes.
-const PROBE_PORT: u16 = 9121;
+/// The port of the kubelet's probes, and of the metrics.
+pub(crate) const PROBE_PORT: u16 = 9121;
 /// The port of the embedded API.
 pub(crate) const API_PORT: u16 = 16443;
 

@@ -1,5 +1,7 @@
 //! Everything that a seed chooses: the manifest, the workloads and the episodes.
 
+pub(crate) mod endurance;
+
 use std::fmt;
 
 use serde_json::{Value, json};
@@ -103,12 +105,7 @@ impl Episode {
 
     /// `None` if the manual says that the operator would block these edits.
     fn new(random: &mut Random, spec: &Value, on_rig: bool) -> Option<Self> {
-        let mut episode = Self {
-            steps: Vec::new(),
-            gateway_steps: Vec::new(),
-            standby_steps: Vec::new(),
-            specs: vec![spec.clone()],
-        };
+        let mut episode = Self::empty(spec);
         for _ in 0..random.pick(&[1, 2, 3, 3, 4, 5]) {
             let spec = episode.last_spec();
             let step = if spec["backup"].is_object() && random.percent(10) {
@@ -116,19 +113,38 @@ impl Episode {
             } else if random.percent(if episode.edits().count() == 0 { 35 } else { 70 }) {
                 Step::Fault(Fault::new(random, spec, on_rig))
             } else {
-                let edit = Edit::new(random, spec);
-                episode.specs.push(edits::patched(spec, &edit.patch));
-                Step::Edit(edit)
+                Step::Edit(Edit::new(random, spec))
             };
             let longest_ms = random.pick(&[100, 1000, 3000, 8000]);
             let pause_ms = if episode.steps.is_empty() { 1000 } else { random.below(longest_ms) };
-            episode.steps.push((pause_ms as u64, step));
+            episode.push(pause_ms as u64, step);
         }
-        let undone = episode.edits().filter_map(|edit| edit.undo.as_ref());
-        let last = undone.fold(episode.last_spec().clone(), |spec, it| edits::patched(&spec, it));
-        episode.specs.push(last);
+        episode.undo_edits();
         let needs_replica = episode.edits().any(|edit| edit.effect == Effect::ReplacesPods);
         (episode.fewest_replicas() > 0 || !needs_replica).then_some(episode)
+    }
+
+    fn empty(spec: &Value) -> Self {
+        Self {
+            steps: Vec::new(),
+            gateway_steps: Vec::new(),
+            standby_steps: Vec::new(),
+            specs: vec![spec.clone()],
+        }
+    }
+
+    fn push(&mut self, pause_ms: u64, step: Step) {
+        if let Step::Edit(edit) = &step {
+            self.specs.push(edits::patched(self.last_spec(), &edit.patch));
+        }
+        self.steps.push((pause_ms, step));
+    }
+
+    /// Adds the spec with which it ends.
+    fn undo_edits(&mut self) {
+        let undone = self.edits().filter_map(|edit| edit.undo.as_ref());
+        let last = undone.fold(self.last_spec().clone(), |spec, it| edits::patched(&spec, it));
+        self.specs.push(last);
     }
 }
 

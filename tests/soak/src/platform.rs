@@ -57,6 +57,12 @@ impl Platform {
         platform
     }
 
+    /// Creates a Secret with a new key for the store.
+    pub(crate) fn create_key(&self, name: &str) {
+        let key = secret(name, &[("age.key", &run("age-keygen", &[], None))]);
+        self.create("secrets", &key.parse().unwrap());
+    }
+
     pub(crate) fn is_local(&self) -> bool {
         self.local.is_some()
     }
@@ -76,6 +82,15 @@ impl Platform {
 
     pub(crate) fn delete(&self, kind: &str, name: &str) {
         self.write("DELETE", &self.path(kind, name), "json", &Value::Null);
+    }
+
+    /// A real API server does that after an hour. The embedded one is in the operator's process.
+    pub(crate) fn expire_events(&self) {
+        for kind in ["events", "events.k8s.io"].into_iter().filter(|_| self.is_local()) {
+            for event in items(&self.get(kind, "")["items"]) {
+                self.delete(kind, text(&event["metadata"]["name"]));
+            }
+        }
     }
 
     /// The files on a pod's claim.
@@ -144,11 +159,12 @@ impl Platform {
     }
 
     fn path(&self, kind: &str, name: &str) -> String {
-        let group = match kind {
-            "redisclusters" | "redisbackups" | "redisusers" => "apis/holdfast.dev/v1alpha1",
-            "statefulsets" | "deployments" => "apis/apps/v1",
-            "leases" => "apis/coordination.k8s.io/v1",
-            _ => "api/v1",
+        let (kind, group) = match kind {
+            "events.k8s.io" => ("events", "apis/events.k8s.io/v1"),
+            "redisclusters" | "redisbackups" | "redisusers" => (kind, "apis/holdfast.dev/v1alpha1"),
+            "statefulsets" | "deployments" => (kind, "apis/apps/v1"),
+            "leases" => (kind, "apis/coordination.k8s.io/v1"),
+            _ => (kind, "api/v1"),
         };
         let path = format!("/{group}/namespaces/{}/{kind}/{name}", self.world.namespace);
         path.trim_end_matches('/').to_owned()

@@ -1,5 +1,7 @@
 //! One seed: creates the cluster, and alternates episodes under load with checks at rest.
 
+mod endurance;
+
 use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -21,6 +23,7 @@ use crate::checks::{
 use crate::client::Client;
 use crate::cluster::{Cluster, NAME, Pod, condition, manifest};
 use crate::guarantee::{Guarantee, Loss, may_lose_every_node};
+use crate::plan::endurance::KEY_SECRET;
 use crate::plan::{Episode, Plan, Step};
 use crate::platform::Platform;
 use crate::random::Random;
@@ -37,39 +40,44 @@ pub(crate) fn seed(args: &Args, seed: u64) -> ExitCode {
         println!("{}", panic.to_string().replace('\n', " "));
         std::process::exit(2);
     }));
-    let plan = Plan::new(seed, args.episodes, args.rig);
+    let plan = match args.minutes {
+        Some(_) => Plan::endurance(seed),
+        None => Plan::new(seed, args.episodes, args.rig),
+    };
     println!("{plan}");
     let platform = Platform::start((!args.rig).then_some(&args.holdfast), args.directory(seed));
-    let cluster = Cluster::create(&platform, NAME, &plan.spec);
-    let workloads = plan
-        .workloads
-        .iter()
-        .map(|it| Workload::new(*it, Access::default(), seed, *it == plan.fast));
-    let others =
-        plan.others.iter().map(|(kind, access)| Workload::new(*kind, *access, seed, false));
-    let workloads: Vec<_> = workloads.chain(others).collect();
-    let standby = plan.standby.as_ref().map(|spec| Standby::create(&cluster, spec, &plan));
-    let mut run = Run {
-        cluster: &cluster,
-        standby: standby.as_ref(),
-        workloads: &workloads,
-        counts: Counts::new(),
-        steps_ms: Vec::new(),
-        unindexed_ms: Vec::new(),
-    };
-    let verdict = run.all(&plan);
-    // A kill is the cause of whatever else has failed.
-    if let Err(violation) = resources::check_kills(&cluster).and(verdict) {
-        platform.save_evidence();
-        println!("{:?}: {}", violation.check, violation.message);
-        return ExitCode::FAILURE;
+    if args.minutes.is_some() {
+        platform.create_key(KEY_SECRET);
     }
-    let counts = json!(run.counts);
+    let cluster = Cluster::create(&platform, NAME, &plan.spec);
+    let standby = plan.standby.as_ref().map(|spec| Standby::create(&cluster, spec, &plan));
+    let verdict = match args.minutes.zip(standby.as_ref()) {
+        Some((minutes, standby)) => {
+            endurance::run(&cluster, standby, &plan, Duration::from_mins(minutes as u64))
+        }
+        None => Run::new(&cluster, standby.as_ref(), &workloads(&plan, seed)).all(&plan),
+    };
+    // A kill is the cause of whatever else has failed.
+    let counts = match resources::check_kills(&cluster).and(verdict) {
+        Ok(counts) => json!(counts),
+        Err(violation) => {
+            platform.save_evidence();
+            println!("{:?}: {}", violation.check, violation.message);
+            return ExitCode::FAILURE;
+        }
+    };
     if args.rig {
         platform.world.end();
     }
     println!("{counts}");
     ExitCode::SUCCESS
+}
+
+/// Their keys have `number` in the hash tag.
+fn workloads(plan: &Plan, number: u64) -> Vec<Workload> {
+    let own = plan.workloads.iter().map(|kind| (*kind, Access::default(), *kind == plan.fast));
+    let all = own.chain(plan.others.iter().map(|(kind, access)| (*kind, *access, false)));
+    all.map(|(kind, access, is_fast)| Workload::new(kind, access, number, is_fast)).collect()
 }
 
 struct Run<'a> {
@@ -82,20 +90,22 @@ struct Run<'a> {
     unindexed_ms: Vec<Range<i64>>,
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    fn new(
+        cluster: &'a Cluster<'a>,
+        standby: Option<&'a Standby<'a>>,
+        workloads: &'a [Workload],
+    ) -> Self {
+        let (counts, steps_ms, unindexed_ms) = Default::default();
+        Self { cluster, standby, workloads, counts, steps_ms, unindexed_ms }
+    }
+
     fn count(&mut self, name: impl Into<String>, more: usize) {
         *self.counts.entry(name.into()).or_default() += more;
     }
 
-    fn all(&mut self, plan: &Plan) -> Verdict {
-        users::create(self.cluster);
-        recovery::wait(self.cluster, &plan.spec, Guarantee::COMPLETE)?;
-        search::create(self.cluster)?;
-        // The first scheduled backup may be older.
-        self.unindexed_ms.push(0..now_ms());
-        self.fill()?;
-        self.check_at_rest(&plan.spec)?;
-        self.check_standby(&plan.spec, false)?;
+    fn all(mut self, plan: &Plan) -> Verdict<Counts> {
+        self.begin(plan)?;
         let began_ms = now_ms();
         let (mut state, primaries) = (State::default(), &mut Random::new(plan.seed));
         for (number, episode) in plan.episodes.iter().enumerate() {
@@ -109,16 +119,7 @@ impl Run<'_> {
             }
             users::rotate(self.cluster, number + 1);
             self.episode(episode)?;
-            self.check_at_rest(episode.last_spec())?;
-            self.check_standby(episode.last_spec(), self.losses_found() > losses)?;
-            if may_lose_every_node(episode) {
-                state.excuse_loss();
-            } else {
-                self.count("episodes that must keep users, scripts and settings", 1);
-            }
-            state.check(self.cluster)?;
-            users::has_rotated(self.cluster, number + 1)?;
-            plugin::at_rest(self.cluster)?;
+            self.check_after(episode, losses, &mut state, number + 1)?;
         }
         let (history_ms, random) = (began_ms..now_ms(), &mut Random::new(plan.seed));
         eventually(|| resources::check_quiet(self.cluster))?;
@@ -133,12 +134,47 @@ impl Run<'_> {
                 self.count(done, 1);
             }
         }
+        self.count_writes();
+        Ok(self.counts)
+    }
+
+    fn begin(&mut self, plan: &Plan) -> Verdict {
+        users::create(self.cluster);
+        recovery::wait(self.cluster, &plan.spec, Guarantee::COMPLETE)?;
+        search::create(self.cluster)?;
+        // The first scheduled backup may be older.
+        self.unindexed_ms.push(0..now_ms());
+        self.fill()?;
+        self.check_at_rest(&plan.spec)?;
+        self.check_standby(&plan.spec, false)
+    }
+
+    /// `losses` were found before the episode, which has requested this rotation.
+    fn check_after(
+        &mut self,
+        episode: &Episode,
+        losses: usize,
+        state: &mut State,
+        rotation: usize,
+    ) -> Verdict {
+        self.check_at_rest(episode.last_spec())?;
+        self.check_standby(episode.last_spec(), self.losses_found() > losses)?;
+        if may_lose_every_node(episode) {
+            state.excuse_loss();
+        } else {
+            self.count("episodes that must keep users, scripts and settings", 1);
+        }
+        state.check(self.cluster)?;
+        users::has_rotated(self.cluster, rotation)?;
+        plugin::at_rest(self.cluster)
+    }
+
+    fn count_writes(&mut self) {
         for workload in self.workloads {
             let history = workload.history.lock().unwrap();
             let kept = history.writes.iter().filter(|it| it.outcome == Outcome::Acknowledged);
             self.count("writes acknowledged and kept", kept.count());
         }
-        Ok(())
     }
 
     /// Grows whenever the cluster is found to lack an acknowledged write.

@@ -37,7 +37,7 @@ impl Route {
     /// A patch of `spec.standby`, to follow the cluster with this name and spec.
     pub(crate) fn to(self, name: &str, spec: &Value) -> Value {
         let route = if spec["backup"]["continuous"] == true { self } else { Self::Nodes };
-        let archive = json!({"source": edits::location(), "cluster": name});
+        let archive = json!({"source": spec["backup"]["destination"], "cluster": name});
         json!({
             "source": (route != Self::Archive).then(|| source(name, spec)),
             "archive": (route != Self::Nodes).then_some(archive),
@@ -64,14 +64,7 @@ pub(crate) fn add_to(plan: &mut Plan) {
     }
     let random = &mut Random::new(plan.seed ^ STREAM);
     let mut shape = choose_shape(random, is_standalone(&plan.spec));
-    // Without replicas, the file is what outlives a killed primary.
-    let spec = json!({
-        "replicasPerShard": 0, "databases": DATABASES,
-        "storage": {"size": "1Gi"}, "persistence": {"mode": "aof"},
-        "auth": {"defaultUser": {"secretRef": {"name": "first"}}},
-        "config": {"maxmemory-policy": "noeviction", "io-threads": 1},
-    });
-    plan.standby = Some(edits::patched(&spec, &json!({"spec": shape})));
+    plan.standby = Some(first_spec(&shape));
     for episode in &mut plan.episodes {
         let must_be_standalone = episode.specs.iter().any(is_standalone);
         let next = choose_shape(random, must_be_standalone);
@@ -86,6 +79,18 @@ pub(crate) fn add_to(plan: &mut Plan) {
             episode.standby_steps.push((random.below(3000) as u64, Step::Fault(fault)));
         }
     }
+}
+
+/// `shape` has at least the mode and the shards.
+pub(crate) fn first_spec(shape: &Value) -> Value {
+    // Without replicas, the file is what outlives a killed primary.
+    let spec = json!({
+        "replicasPerShard": 0, "databases": DATABASES,
+        "storage": {"size": "1Gi"}, "persistence": {"mode": "aof"},
+        "auth": {"defaultUser": {"secretRef": {"name": "first"}}},
+        "config": {"maxmemory-policy": "noeviction", "io-threads": 1},
+    });
+    edits::patched(&spec, &json!({"spec": shape}))
 }
 
 pub(crate) fn is_standalone(spec: &Value) -> bool {

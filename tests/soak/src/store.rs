@@ -40,6 +40,7 @@ struct Bucket {
     /// The time of an upload is also its ETag.
     objects: BTreeMap<String, (Timestamp, Vec<u8>)>,
     fault: Option<Fault>,
+    requests: usize,
 }
 
 struct Request {
@@ -73,6 +74,11 @@ impl Store {
         self.bucket.lock().unwrap().objects.len()
     }
 
+    /// Since the start, whatever their result.
+    pub(crate) fn requests(&self) -> usize {
+        self.bucket.lock().unwrap().requests
+    }
+
     pub(crate) fn save(&self, directory: &Path) {
         for (key, (_, content)) in &self.bucket.lock().unwrap().objects {
             let path = directory.join(key);
@@ -91,6 +97,7 @@ fn serve(mut socket: &TcpStream, bucket: &Mutex<Bucket>) -> io::Result<()> {
             std::thread::sleep(Duration::from_secs(3));
         }
         let mut locked = bucket.lock().unwrap();
+        locked.requests += 1;
         let (status, body) = match fault {
             Some(Fault::Full) if request.method == "PUT" => error(403, "QuotaExceeded"),
             Some(Fault::NotFound) => (404, b"<html>404 Not Found</html>".to_vec()),

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use holdfast_wire::resp::Value;
 
 use super::{Check, Verdict, eventually};
-use crate::client::{Client, Command, Failure, command};
-use crate::cluster::Cluster;
+use crate::client::{Client, Command, Connection, Failure, command};
+use crate::cluster::{Cluster, Pod};
 use crate::workload::{Kind, LARGE_FIELDS, TYPES_KEYS, Workload, leaves};
 
 /// The ID in each field of the large hash, which is too large for one reply.
@@ -168,6 +168,22 @@ pub(crate) fn write_constants(client: &mut Client<'_>) -> Verdict {
         call(client, &[[command("MSET"), pairs.collect()].concat()])?;
     }
     Ok(())
+}
+
+/// In both databases. The cluster must be in standalone mode, where each node leads to the primary.
+pub(crate) fn delete_all_but_constants(cluster: &Cluster<'_>) -> Verdict {
+    let pod = cluster.refresh().into_iter().find(Pod::has_data).unwrap();
+    let delete = |database| {
+        // An application's user may not run KEYS.
+        let mut node = Connection::to_clients_port(cluster.platform, &pod.ip, false)?;
+        node.select(database)?;
+        let mut keys = leaves(&node.call(&[command("KEYS *")]).ok()?);
+        keys.retain(|key| !key.starts_with("{constant"));
+        let mut requests = keys.chunks(100).map(|some| [&command("DEL"), some].concat());
+        requests.all(|it| matches!(node.call(&[it]), Ok(Value::Integer(_)))).then_some(())
+    };
+    let refused = || Check::Status.violation("Ready, but the keys cannot be deleted");
+    eventually(|| (0..2).try_for_each(delete).ok_or_else(refused))
 }
 
 pub(crate) fn missing_constants(cluster: &Cluster<'_>) -> Verdict<usize> {

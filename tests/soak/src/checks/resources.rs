@@ -21,9 +21,13 @@ const USED_MEMORY_MAX: usize = 28 << 20;
 /// Longer than the agent's upload period and the operator's shortest timers.
 const QUIET_PERIOD: Duration = Duration::from_secs(4);
 
-fn process_status(pid: u32) -> impl Fn(&str) -> usize {
+pub(super) fn process_status(pid: u32) -> impl Fn(&str) -> usize {
     let lines = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     move |name| field(&lines, name).trim_end_matches(" kB").parse().unwrap_or(0)
+}
+
+pub(super) fn descriptors(pid: u32) -> usize {
+    fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count)
 }
 
 pub(crate) fn check_process(pod: &Pod) -> Verdict {
@@ -73,8 +77,7 @@ pub(crate) fn check_bounds(cluster: &Cluster<'_>) -> Verdict {
     let own = pods.iter().map(|it| (it.name.as_str(), it.pid, 40, pods.len()));
     for (name, pid, base, peers) in own.chain(operator) {
         let Some(pid) = pid else { continue };
-        let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count);
-        at_most(name, "descriptors", descriptors, base + 4 * peers + 2 * cut)?;
+        at_most(name, "descriptors", descriptors(pid), base + 4 * peers + 2 * cut)?;
         at_most(name, "threads", process_status(pid)("Threads"), 24 + peers)?;
     }
     for pod in pods.iter().filter(|pod| pod.has_data()) {

@@ -12,7 +12,7 @@ use crate::guarantee::Guarantee;
 use crate::platform::Platform;
 use crate::random::Random;
 use crate::workload::{Kind, Outcome, Workload};
-use crate::{access, edits, log, time};
+use crate::{access, log, time};
 
 /// What to restore.
 #[derive(Clone)]
@@ -30,36 +30,56 @@ pub(crate) fn choose(
     steps_ms: &[i64],
     random: &mut Random,
 ) -> Verdict<Vec<Target>> {
-    let (mut targets, mut critical) = (Vec::new(), Vec::new());
-    if cluster.object()["spec"]["backup"]["continuous"] == true {
-        let status = eventually(|| {
-            let status = cluster.object()["status"]["backup"].take();
-            let is_complete = time_ms(&status["archivedUntil"]) >= Some(history_ms.end);
-            Check::Restore.require(is_complete, || format!("the archive ends early: {status}"))?;
-            Ok(status)
-        })?;
-        log(format!("windows: {}", status["windows"]));
-        for window in items(&status["windows"]) {
-            let (from, to) = (time_ms(&window["from"]).unwrap(), time_ms(&window["to"]).unwrap());
-            let end = to.min(from.max(history_ms.end + 1000));
-            for second in (from..=end).step_by(1000).filter(|it| *it > history_ms.start) {
-                let at = jiff::Timestamp::from_millisecond(second).unwrap().to_string();
-                let recovery = json!({"source": edits::location(), "targetTime": at});
-                targets.push(Target { recovery, time_ms: second..second });
-                let follows_step = steps_ms.iter().any(|step| (0..3000).contains(&(second - step)));
-                if follows_step || [from, to].contains(&second) {
-                    critical.extend(targets.last().cloned());
-                }
-            }
-        }
-        Check::Restore.require(!targets.is_empty(), || format!("no window: {status}"))?;
-    }
+    let is_continuous = cluster.object()["spec"]["backup"]["continuous"] == true;
+    let [mut targets, critical] =
+        if is_continuous { seconds(cluster, history_ms, steps_ms)? } else { Default::default() };
     let backups = cluster.platform.get("redisbackups", "");
     let backups: Vec<_> = items(&backups["items"]).iter().filter_map(backup).collect();
     if targets.is_empty() || backups.len() > 1 && random.percent(40) {
         targets = backups;
     }
     Ok([critical, targets].iter().filter(|it| !it.is_empty()).map(|it| random.pick(it)).collect())
+}
+
+/// Any second of `history_ms` that the archive has.
+pub(crate) fn choose_time(
+    cluster: &Cluster<'_>,
+    history_ms: Range<i64>,
+    random: &mut Random,
+) -> Verdict<Target> {
+    Ok(random.pick(&seconds(cluster, history_ms, &[])?[0]))
+}
+
+/// All seconds of the windows, and those that follow a step or end a window.
+fn seconds(
+    cluster: &Cluster<'_>,
+    history_ms: Range<i64>,
+    steps_ms: &[i64],
+) -> Verdict<[Vec<Target>; 2]> {
+    let (mut targets, mut critical) = (Vec::new(), Vec::new());
+    let source = &cluster.object()["spec"]["backup"]["destination"];
+    let status = eventually(|| {
+        let status = cluster.object()["status"]["backup"].take();
+        let is_complete = time_ms(&status["archivedUntil"]) >= Some(history_ms.end);
+        Check::Restore.require(is_complete, || format!("the archive ends early: {status}"))?;
+        Ok(status)
+    })?;
+    log(format!("windows: {}", status["windows"]));
+    for window in items(&status["windows"]) {
+        let (from, to) = (time_ms(&window["from"]).unwrap(), time_ms(&window["to"]).unwrap());
+        let end = to.min(from.max(history_ms.end + 1000));
+        for second in (from..=end).step_by(1000).filter(|it| *it > history_ms.start) {
+            let at = jiff::Timestamp::from_millisecond(second).unwrap().to_string();
+            let recovery = json!({"source": source, "targetTime": at});
+            targets.push(Target { recovery, time_ms: second..second });
+            let follows_step = steps_ms.iter().any(|step| (0..3000).contains(&(second - step)));
+            if follows_step || [from, to].contains(&second) {
+                critical.extend(targets.last().cloned());
+            }
+        }
+    }
+    Check::Restore.require(!targets.is_empty(), || format!("no window: {status}"))?;
+    Ok([targets, critical])
 }
 
 fn backup(object: &Value) -> Option<Target> {

@@ -8,6 +8,7 @@ use holdfast_testkit::text;
 use holdfast_wire::resp::Value;
 
 use super::{Check, Verdict, content, eventually, status};
+use crate::churn;
 use crate::client::{Client, Command, command};
 use crate::cluster::{Cluster, Pod};
 use crate::workload::{Kind, Workload, leaves};
@@ -44,7 +45,8 @@ pub(crate) fn create(cluster: &Cluster<'_>) -> Verdict<bool> {
 }
 
 pub(crate) fn exists(client: &mut Client<'_>) -> Verdict<bool> {
-    Ok(leaves(&content::call(client, &[command("FT._LIST")])?) == ["appended", "soak"])
+    let names = leaves(&content::call(client, &[command("FT._LIST")])?);
+    Ok(names.iter().filter(|name| *name != churn::INDEX).eq(["appended", "soak"]))
 }
 
 /// Asks for all of a workload's documents. It fails before the client's timeout.

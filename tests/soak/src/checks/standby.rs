@@ -84,6 +84,13 @@ impl<'a> Standby<'a> {
         }
     }
 
+    /// A request that fails there is repaired by a copy, so no comparison would show it.
+    pub(crate) fn check_log(&self) -> Verdict {
+        let log = self.cluster.platform.world.kubectl(&["logs", &format!("{NAME}-standby-0")]);
+        let failure = log.lines().find(|line| line.contains("copying that slot again"));
+        failure.map_or(Ok(()), |line| Err(Check::Standby.violation(line)))
+    }
+
     /// At rest. `has_lost` says that the source has lost acknowledged writes since the last check.
     /// Returns how often the standby needed consent.
     pub(crate) fn check(&self, spec: &Value, all: &[Workload], has_lost: bool) -> Verdict<usize> {

@@ -1,0 +1,138 @@
+//! What the long-lived processes hold after each cycle of an endurance run, which must level off.
+//!
+//! The first third of the samples fills caches and pools. The median of the last third may exceed
+//! that of the second only by a figure's noise.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::time::Instant;
+
+use holdfast_testkit::field;
+
+use super::resources::{descriptors, process_status};
+use super::{Check, Verdict, status};
+use crate::cluster::{Cluster, Pod, Role};
+use crate::log;
+
+/// Three in each third, so that a median ignores one outlier.
+const SAMPLES_MIN: usize = 9;
+
+/// A name, and the growth that noise explains: an amount plus a percentage.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Figure(&'static str, usize, usize);
+
+const RESIDENT: Figure = Figure("resident KiB", 1024, 5);
+const USED: Figure = Figure("used_memory KiB", 256, 0);
+const DESCRIPTORS: Figure = Figure("descriptors", 4, 0);
+const THREADS: Figure = Figure("threads", 1, 0);
+const FILES: Figure = Figure("files", 2, 0);
+/// The append-only file grows to twice the data between two rewrites.
+const FILE_SIZE: Figure = Figure("KiB in files", 16 << 10, 0);
+const REQUESTS: Figure = Figure("requests a minute", 0, 25);
+
+pub(crate) struct Levels<'a> {
+    cluster: &'a Cluster<'a>,
+    pods: Vec<Pod>,
+    operator: u32,
+    /// The store's count at the last sample.
+    requests: (usize, Instant),
+    samples: BTreeMap<(String, Figure), Vec<usize>>,
+}
+
+impl<'a> Levels<'a> {
+    /// Watches the first shard, the agents, the standby, a gateway, an arbiter and the operator.
+    pub(crate) fn watch(cluster: &'a Cluster<'a>, standby: &Cluster<'_>) -> Self {
+        let all = cluster.refresh();
+        let first_of = |role| all.iter().find(|pod| pod.role == role);
+        let others = [Role::Gateway, Role::Arbiter, Role::Agent].map(|it| first_of(it).unwrap());
+        let own = all.iter().filter(|pod| pod.has_data()).chain(others).cloned();
+        let pods: Vec<_> = own.chain(standby.refresh()).collect();
+        cluster.spare(&pods);
+        let (platform, samples) = (cluster.platform, BTreeMap::new());
+        let requests = (platform.store.requests(), Instant::now());
+        Self { cluster, pods, operator: platform.operator_pid().unwrap(), requests, samples }
+    }
+
+    pub(crate) fn sample(&mut self) -> Verdict {
+        let platform = self.cluster.platform;
+        self.sample_process("the operator", self.operator)?;
+        for pod in self.pods.clone() {
+            self.sample_process(&pod.name, pod.pid.unwrap())?;
+            if pod.has_data() {
+                let info = status::connect(self.cluster, &pod)?.text("INFO memory");
+                let used: usize = field(&info, "used_memory").parse().unwrap();
+                let files = platform.files(&pod);
+                let bytes: u64 = files.iter().flat_map(fs::metadata).map(|it| it.len()).sum();
+                let sizes = [(USED, used >> 10), (FILE_SIZE, bytes as usize >> 10)];
+                self.record(&pod.name, &[&sizes[..], &[(FILES, files.len())]].concat());
+            }
+        }
+        let now = (platform.store.requests(), Instant::now());
+        let (before, since) = std::mem::replace(&mut self.requests, now);
+        let rate = (now.0 - before) * 60 / since.elapsed().as_secs().max(1) as usize;
+        self.record("the store", &[(REQUESTS, rate)]);
+        Ok(())
+    }
+
+    /// Prints the medians of each third.
+    pub(crate) fn check(&self) -> Verdict {
+        let (cycles, mut growing) = (self.samples.values().next().map_or(0, Vec::len), Vec::new());
+        Check::Growth.require(cycles >= SAMPLES_MIN, || {
+            format!("{cycles} samples are too few to judge: raise --minutes")
+        })?;
+        for ((owner, figure), samples) in &self.samples {
+            let [first, second, last] = thirds(samples);
+            let line = format!("{owner} has {first}, {second} and {last} {}", figure.0);
+            println!("level: {line}");
+            growing.extend((!figure.levels_off(samples)).then_some(line));
+        }
+        Check::Growth.require(growing.is_empty(), || growing.join("; "))
+    }
+
+    fn sample_process(&mut self, name: &str, pid: u32) -> Verdict {
+        let status = process_status(pid);
+        let (resident, threads) = (status("RssAnon"), status("Threads"));
+        Check::Growth.require(resident > 0, || format!("{name} has ended, which hides a leak"))?;
+        let figures = [(RESIDENT, resident), (THREADS, threads), (DESCRIPTORS, descriptors(pid))];
+        self.record(name, &figures);
+        Ok(())
+    }
+
+    fn record(&mut self, owner: &str, figures: &[(Figure, usize)]) {
+        let texts: Vec<_> = figures.iter().map(|(it, value)| format!("{value} {}", it.0)).collect();
+        log(format!("sample: {owner} has {}", texts.join(", ")));
+        for (figure, value) in figures {
+            self.samples.entry((owner.to_owned(), *figure)).or_default().push(*value);
+        }
+    }
+}
+
+impl Figure {
+    fn levels_off(self, samples: &[usize]) -> bool {
+        let (Self(_, amount, percent), [_, second, last]) = (self, thirds(samples));
+        last <= second + amount + second * percent / 100
+    }
+}
+
+/// The median of each third.
+fn thirds(samples: &[usize]) -> [usize; 3] {
+    [0, 1, 2].map(|third| {
+        let mut part = samples[samples.len() * third / 3..samples.len() * (third + 1) / 3].to_vec();
+        part.sort_unstable();
+        part[part.len() / 2]
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_leak_is_found_and_a_warm_up_or_an_outlier_is_none() {
+        let series = |at: fn(usize) -> usize| (0..30).map(at).collect::<Vec<_>>();
+        assert!(!DESCRIPTORS.levels_off(&series(|cycle| 20 + cycle / 2)));
+        assert!(!RESIDENT.levels_off(&series(|cycle| 20_000 + 300 * cycle)));
+        assert!(RESIDENT.levels_off(&series(|cycle| 20_000 + 3000 * cycle.min(10))));
+        assert!(DESCRIPTORS.levels_off(&series(|cycle| if cycle % 4 == 0 { 90 } else { 20 })));
+    }
+}
