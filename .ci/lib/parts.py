@@ -9,9 +9,10 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 PART_SECONDS_MAX = 30 * 60
 RESULTS = ".ci/results.txt"
+CANDIDATE = ".ci/candidate.txt"
 HEADER = "# The latest run of each part: commit, result, seconds without builds. Only .ci/full writes this.\n"
 # What a result depends on. Only .ci/run checks the manual.
-CODE = ["--", ".", ":!docs", ":!*.md", f":!{RESULTS}"]
+CODE = ["--", ".", ":!docs", ":!*.md", f":!{RESULTS}", f":!{CANDIDATE}"]
 
 
 @dataclass(frozen=True)
@@ -19,6 +20,11 @@ class Part:
     name: str
     estimate_s: int
     needs: str
+
+    @property
+    def seconds_max(self) -> int:
+        """Only a part whose purpose is its length has a longer estimate."""
+        return PART_SECONDS_MAX if self.estimate_s <= PART_SECONDS_MAX else self.estimate_s + PART_SECONDS_MAX
 
 
 @dataclass(frozen=True)
@@ -73,6 +79,19 @@ class Record:
             return None
         is_dirty = result.commit != commit or self.present_commit().endswith("-dirty")
         return int(count) + is_dirty
+
+    def candidate(self) -> str | None:
+        """The commit that is to be released, once every part has passed on it or a later one."""
+        named = rows(self.root / CANDIDATE, r"([0-9a-f]{7,40})", "give only the hash of a commit")
+        return named[-1][0] if named else None
+
+    def has_passed_since(self, part: Part, commit: str) -> bool:
+        """On committed code of this branch, which lacks no change of the code in that commit."""
+        result = self.results.get(part.name)
+        if not result or not result.passed or result.commit.endswith("-dirty"):
+            return False
+        pairs = (commit, result.commit), (result.commit, "HEAD")
+        return all(self._git("rev-list", "--count", a, f"^{b}", *CODE) == "0" for a, b in pairs)
 
     def expected_s(self, part: Part) -> int:
         """A failed run may have ended early."""

@@ -6,7 +6,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from parts import PART_SECONDS_MAX, RESULTS, ROOT, Part, Record, Result, read_parts
+from parts import CANDIDATE, PART_SECONDS_MAX, RESULTS, ROOT, Part, Record, Result, read_parts
 
 A, B, C, D = PARTS = [Part(name, 600, "-") for name in ("a", "b 1/2", "c", "d")]
 
@@ -62,6 +62,23 @@ class RecordTest(Repository):
         self.ran(*PARTS)
         self.record().store(C, Result("0123abcd", True, 5))
         self.assertEqual(self.record().outdated(), [C])
+
+    def test_a_candidate_needs_a_pass_on_its_committed_code_or_later(self):
+        self.ran(A)
+        self.commit("code")
+        self.ran(B)
+        self.commit("README.md")
+        (self.root / CANDIDATE).write_text(self.record().present_commit())
+        self.commit("code")
+        self.ran(C)
+        self.ran(D, passed=False)
+        candidate = self.record().candidate()
+        passed = lambda: [part for part in PARTS if self.record().has_passed_since(part, candidate)]
+        self.assertEqual(passed(), [B, C])
+        (self.root / "new").write_text("")
+        self.ran(C)
+        self.record().store(B, Result("0123abcd", True, 5))
+        self.assertEqual(passed(), [])
 
     def test_only_a_pass_replaces_the_estimate(self):
         self.ran(A)
@@ -120,4 +137,4 @@ class TableTest(unittest.TestCase):
         steps = {line.split("(")[0] for line in lines if line.startswith("step_")}
         parts = read_parts()
         self.assertEqual({"step_" + part.name.split()[0].replace("-", "_") for part in parts}, steps)
-        self.assertLessEqual(max(part.estimate_s for part in parts), PART_SECONDS_MAX)
+        self.assertEqual([part.name for part in parts if part.estimate_s > PART_SECONDS_MAX], ["endurance"])

@@ -23,8 +23,8 @@ jobs:
       image: ${{ !inputs.rig && 'rust:bookworm' || '' }}
       # Without an init process, nothing would reap the orphans of killed servers.
       options: --privileged --init
-    # 30 minutes for the part, up to 75 CPU-minutes of builds, and the installation of the tools.
-    timeout-minutes: 180
+    # 95 minutes for the longest part, up to 75 CPU-minutes of builds, and the installation of the tools.
+    timeout-minutes: 240
     env:
       PART: ${{ inputs.name }}
     steps:
@@ -39,7 +39,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with: {init-shell: none}
       - run: .ci/full "$PART"
-        timeout-minutes: 165
+        timeout-minutes: 225
       - name: Pack the logs
         id: logs
         if: ${{ !cancelled() }}
