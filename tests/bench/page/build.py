@@ -98,7 +98,7 @@ class Build:
 
     @staticmethod
     def unpack(dist: Path, tools: Path) -> "Build":
-        """Also fills `programs` with the node, the peers and the tools."""
+        """Also fills `programs` with the node, the agent, the peers and the tools."""
         origin, [node, agent] = read_image(dist, "node", "holdfast-node", "holdfast-backup")
         other, [operator] = read_image(dist, "operator", "holdfast")
         if origin != other:
@@ -111,9 +111,9 @@ class Build:
             folder = Path(run(ROOT / "tests/compat/suites/fetch", release))
             links |= {name: folder / name for name in names}
         peers = [links[name].read_bytes() for name in ("valkey-server", "redis-server")]
-        node_key = checksum(node, *peers, hardware().encode())
+        node_key = checksum(node, agent, *peers, hardware().encode())
         chart_and_plugin = run("git", "ls-tree", origin[1], "charts", "src").encode()
-        release_key = checksum(node_key.encode(), agent, operator, chart_and_plugin)
+        release_key = checksum(node_key.encode(), operator, chart_and_plugin)
         build = Build(
             dist.resolve(), *origin, hashlib.sha256(node).hexdigest(), node_key, release_key
         )
@@ -122,8 +122,9 @@ class Build:
         build.programs.mkdir(parents=True)
         for name, path in links.items():
             (build.programs / name).symlink_to(path)
-        build.node.write_bytes(node)
-        build.node.chmod(0o755)
+        for path, content in (build.node, node), (build.programs / "holdfast-backup", agent):
+            path.write_bytes(content)
+            path.chmod(0o755)
         return build
 
     @property

@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from unittest import mock
 
-from . import kubernetes, verdict
+from . import kubernetes, size, verdict
 from .build import Build
 from .headline import headline
 from .publish import README, fill
@@ -176,6 +176,20 @@ class Headline(unittest.TestCase):
     def test_a_missing_row_is_named(self) -> None:
         with self.assertRaisesRegex(Failure, "no row Its process is killed"):
             headline(Page(PUBLISHED.text.replace("Its process is killed", "It ends")))
+
+
+class LargeShards(unittest.TestCase):
+    def test_a_cell_has_the_tenth_the_whole_and_valkey(self) -> None:
+        runs = (("holdfast", 800, 2, 30), ("holdfast", 8000, 20, 31), ("valkey", 8000, 1500, 0))
+        text = "".join(
+            f"{name} {keys} x 16 B  {step} {s}.1 s {s}.2 CPU s {s} MB 7 ms pause"
+            f" {mb} MB in the agent\n"
+            for name, keys, s, mb in runs
+            for step in size.STEPS
+        )
+        table, cell = size.size(printed(text)).text, "2 / 20 / 1,500"
+        self.assertIn("| 8,000 values of 16 bytes |", table)
+        self.assertIn(f"| Full sync | {cell} | {cell} | {cell} | 7 / 7 / 7 | 30 / 31 |", table)
 
 
 class EndToEnd(unittest.TestCase):
