@@ -19,7 +19,7 @@ use holdfast_wire::slot::key_slot;
 use redis::Connection;
 
 use crate::redis_nodes::connect_to;
-use crate::world::World;
+use crate::world::{Pod, WAIT_MAX, World};
 
 /// How long a writer waits for a connection or an answer.
 pub const TIME_OUT: Duration = Duration::from_millis(500);
@@ -94,6 +94,7 @@ pub struct Outcome {
 }
 
 type Addresses = Arc<Mutex<Vec<String>>>;
+type Pods = fn(&World, &str) -> Vec<Pod>;
 
 impl Load {
     /// Starts `writers` writers on the cluster.
@@ -103,13 +104,23 @@ impl Load {
 
     /// The same with another pause between a writer's writes.
     pub fn with_pause(world: &World, cluster: &str, writers: u16, pause: Duration) -> Self {
+        Self::on(World::pods, world, cluster, writers, pause)
+    }
+
+    /// The same with writers that connect to the cluster's gateways.
+    pub fn through_gateways(world: &World, cluster: &str, writers: u16, pause: Duration) -> Self {
+        Self::on(World::gateways, world, cluster, writers, pause)
+    }
+
+    fn on(pods: Pods, world: &World, cluster: &str, writers: u16, pause: Duration) -> Self {
         let password = world.password(cluster);
-        let addresses: Addresses = Arc::new(Mutex::new(current(world, cluster)));
+        let addresses: Addresses = Arc::new(Mutex::new(addresses_of(pods(world, cluster))));
         let watcher = {
             let (addresses, cluster) = (Arc::clone(&addresses), cluster.to_owned());
             let world = World { namespace: world.namespace.clone() };
             Writer::start(Duration::from_millis(700), move |_| {
-                let seen = Some(current(&world, &cluster)).filter(|seen| !seen.is_empty())?;
+                let seen =
+                    Some(addresses_of(pods(&world, &cluster))).filter(|it| !it.is_empty())?;
                 *addresses.lock().unwrap() = seen;
                 Some(())
             })
@@ -132,6 +143,12 @@ impl Load {
     pub fn has_written_since(&self, moment: Instant) -> bool {
         let latest = |all: &[Reply]| Some(all.iter().rev().find_map(Reply::acknowledged)?.at);
         self.writers.iter().all(|(_, writer)| writer.inspect(latest) > Some(moment))
+    }
+
+    /// Waits until every writer has had another write acknowledged.
+    pub fn go_on(&self, world: &World) {
+        let now = Instant::now();
+        world.wait("every writer writes", WAIT_MAX, || self.has_written_since(now).then_some(()));
     }
 
     /// Stops the writers.
@@ -263,9 +280,8 @@ pub fn key_in_slot(slot: u16) -> String {
         .expect("each slot has a key")
 }
 
-fn current(world: &World, cluster: &str) -> Vec<String> {
-    let pods = world.pods(cluster).into_iter();
-    pods.filter(|pod| !pod.ip.is_empty()).map(|pod| format!("{}:6379", pod.ip)).collect()
+fn addresses_of(pods: Vec<Pod>) -> Vec<String> {
+    pods.iter().filter(|pod| !pod.ip.is_empty()).map(|pod| format!("{}:6379", pod.ip)).collect()
 }
 
 /// Writes one list, and follows redirects.
@@ -322,7 +338,7 @@ fn open_address(address: &str, password: &str) -> redis::RedisResult<Connection>
 /// The whole list, read from its owner wherever it is now.
 fn stored_list(world: &World, cluster: &str, password: &str, key: &str) -> Vec<u64> {
     let lookup = || {
-        for address in current(world, cluster) {
+        for address in addresses_of(world.pods(cluster)) {
             let (host, port) = address.rsplit_once(':')?;
             let connection = connect_to(host, port.parse().ok()?, password, Duration::from_secs(5));
             let Ok(mut connection) = connection else { continue };

@@ -1,7 +1,5 @@
 //! Hibernation, a restore with running pods, and manual edits of a StatefulSet lose no write.
 
-use std::time::Instant;
-
 use holdfast_e2e::world::{DURABLE, WAIT_MAX, run};
 use holdfast_e2e::{Load, World, program};
 use serde_json::{Value, json};
@@ -15,11 +13,6 @@ fn events(world: &World) -> String {
     world.kubectl(&["get", "events", of_cluster, "-o=custom-columns=:.reason,:.message"])
 }
 
-fn wait_for_writes(world: &World, load: &Load) {
-    let now = Instant::now();
-    world.wait("all writers write", WAIT_MAX, || load.has_written_since(now).then_some(()));
-}
-
 fn hibernate_and_wake(world: &World, spec: &str, edit: Value) {
     let plugin = |args: &[&str]| {
         let all = [args, &["-n", &world.namespace, "--timeout=170"]].concat();
@@ -29,7 +22,7 @@ fn hibernate_and_wake(world: &World, spec: &str, edit: Value) {
     world.create("cache", spec);
     let (before, load) = (claims(), Load::start(world, "cache", 3));
     plugin(&["failover", "cache", "cache-0-1"]);
-    wait_for_writes(world, &load);
+    load.go_on(world);
     plugin(&["hibernate", "cache"]);
     assert!(world.pods("cache").is_empty());
     assert!(world.condition("cache", "Hibernated").starts_with("True"));
@@ -39,7 +32,7 @@ fn hibernate_and_wake(world: &World, spec: &str, edit: Value) {
     assert!(String::from_utf8_lossy(&refused.stderr).contains("spec.hibernate"));
     world.edit("cache", edit);
     plugin(&["wake", "cache"]);
-    wait_for_writes(world, &load);
+    load.go_on(world);
     let outcome = load.finish(world, "cache", &[]);
     println!("{outcome}");
     outcome.assert_kept();
@@ -83,7 +76,7 @@ fn restore(test: &str, arbiters: bool) {
     let spec = "shards: 2\nstorage: {size: 1Gi}\npersistence: {mode: aof}";
     world.create("cache", &format!("{spec}\narbiters: {{enabled: {arbiters}}}"));
     let load = Load::start(&world, "cache", 2);
-    wait_for_writes(&world, &load);
+    load.go_on(&world);
     let kinds = "secret,configmap,serviceaccount,service,statefulset";
     let mut saved = get(&world, &[kinds, "-l=holdfast.dev/cluster=cache"])["items"].take();
     let saved = saved.as_array_mut().unwrap();
@@ -92,7 +85,7 @@ fn restore(test: &str, arbiters: bool) {
     for object in saved {
         // Only the operator can make the restored arbiters the voters.
         if object["kind"] == "RedisCluster" && !arbiters {
-            wait_for_writes(&world, &load);
+            load.go_on(&world);
         }
         let old = object["metadata"].take();
         for kept in ["name", "labels", "annotations"] {
@@ -103,7 +96,7 @@ fn restore(test: &str, arbiters: bool) {
         run("kubectl", &create, Some(&object.to_string()));
     }
     world.wait_ready("cache", WAIT_MAX);
-    wait_for_writes(&world, &load);
+    load.go_on(&world);
     let outcome = load.finish(&world, "cache", &[]);
     println!("{outcome}");
     outcome.assert_kept();

@@ -21,7 +21,7 @@ use jiff::Timestamp;
 use serde_json::json;
 use writer::{Writers, now_ms};
 
-fn connect(host: &str, port: u16, password: &str) -> Option<Connection> {
+pub(super) fn connect(host: &str, port: u16, password: &str) -> Option<Connection> {
     let mut server = Connection::over(TcpStream::connect((host, port)).ok()?, WAIT_MAX).ok()?;
     server.call(&["AUTH", password]).ok().map(|_| server)
 }

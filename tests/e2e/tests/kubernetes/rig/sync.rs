@@ -21,11 +21,6 @@ fn since(world: &World) -> String {
     status(world)["durability"]["since"].as_str().unwrap_or_default().to_owned()
 }
 
-fn wait_for_writes(world: &World, load: &Load) {
-    let now = Instant::now();
-    world.wait("every writer writes", WAIT_MAX, || load.has_written_since(now).then_some(()));
-}
-
 /// Kills the process, so that it cannot switch over, and replaces the pod and its volume.
 fn delete_volume(world: &World, pod: &Pod) {
     let claim = format!("pvc/data-{}", pod.name);
@@ -52,7 +47,7 @@ fn no_acknowledged_write_is_lost_to_crashes_partitions_and_deleted_volumes() {
             let is_spread = (0..3).all(|at| pods[at].node != pods[(at + 1) % 3].node);
             (is_spread && world.is_ready("cache")).then_some(pods)
         });
-        wait_for_writes(&world, &load);
+        load.go_on(&world);
         let (victim, began) = (primaries.remove(episode as usize / 3 % 3), Instant::now());
         let (fault, repair) = match episode % 3 {
             0 => {
@@ -72,8 +67,8 @@ fn no_acknowledged_write_is_lost_to_crashes_partitions_and_deleted_volumes() {
             }
         };
         // A reply may have been on its way when the fault began.
-        wait_for_writes(&world, &load);
-        wait_for_writes(&world, &load);
+        load.go_on(&world);
+        load.go_on(&world);
         if let Some(tool) = repair {
             do_to_node(tool, &victim.node);
         }

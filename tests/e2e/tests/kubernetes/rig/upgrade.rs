@@ -3,7 +3,11 @@
 //! `HOLDFAST_E2E_OTHER_TAG` names the release, and `HOLDFAST_E2E_OTHER_CHART` its chart. Without
 //! them, the upgrade starts from today's chart with the other images.
 
+mod gateway;
+mod images;
+mod indexes;
 mod samples;
+mod standby;
 mod subject;
 
 use std::collections::BTreeSet;
@@ -71,7 +75,7 @@ fn incarnations(world: &World) -> String {
     let list = |kind, item| {
         world.kubectl(&["get", kind, &format!("-o=jsonpath={{range .items[*]}}{item}\n{{end}}")])
     };
-    list("pods", pod) + &list("statefulsets", set)
+    list("pods", pod) + &list("statefulsets,deployments", set)
 }
 
 /// Runs `job` on all items at the same time.
@@ -93,25 +97,28 @@ fn the_shapes_that_a_release_has_roll_to_this_one_with_all_their_data() {
     let (shapes, lacking): (Vec<_>, Vec<_>) =
         SHAPES.iter().partition(|shape| shape.fields().all(|field| fields.contains(field)));
     let (has_archive, s3) = (fields.contains("backup"), S3::start(&world));
-    let store = location(s3.port);
+    let (has_gateway, store) = (fields.contains("gateway"), location(s3.port));
     upgrade_chart(&chart, &former, &["--install", "--create-namespace", "--set=clusterWide=true"]);
     let mut subjects = each(shapes, |shape| {
-        // A small cluster gets arbiters by default. This one stays as it was before they existed.
-        let opts_out = shape.name == "persistent" && fields.contains("arbiters");
-        let more = if opts_out { "arbiters: {enabled: false}" } else { "" };
-        let mut subject = Subject::create(&world, shape, more);
+        let more = match shape.name {
+            // A small cluster gets arbiters by default. This one stays as it was without them.
+            "persistent" if fields.contains("arbiters") => "arbiters: {enabled: false}".to_owned(),
+            "cluster" if has_gateway => format!("gateway: {{}}\n{}", standby::BACKLOG),
+            _ => String::new(),
+        };
+        let mut subject = Subject::create(&world, shape, &more);
         if has_archive {
             subject.start_archive(&store);
             subject.note_moment("before");
         }
-        subject.assert_runs(&former);
+        subject.clusters().for_each(|name| images::assert_all(&world, name, &former));
         subject
     });
 
     println!("{}", plugin(&world, "status -A").unwrap());
     let before = incarnations(&world);
     upgrade_chart(&in_repository("charts/holdfast"), &present, &["--reset-then-reuse-values"]);
-    for name in subjects.iter().map(Subject::name) {
+    for name in subjects.iter().flat_map(Subject::clusters) {
         world.wait("the new operator offers its image", WAIT_MAX, || {
             world.object(name)?["status"].get("newerNodeImage").map(drop)
         });
@@ -138,6 +145,9 @@ fn the_shapes_that_a_release_has_roll_to_this_one_with_all_their_data() {
     }
     for shape in lacking {
         println!("NOT RUN: the shape {}, which {former} lacks", shape.name);
+    }
+    if !has_gateway {
+        println!("NOT RUN: a gateway, indexes and a standby, which {former} lacks");
     }
     if !has_archive {
         println!("NOT RUN: a restore to a time before the upgrade, since {former} has no archive");

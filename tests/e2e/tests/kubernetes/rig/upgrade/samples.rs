@@ -4,7 +4,11 @@ use holdfast_e2e::World;
 use holdfast_e2e::world::WAIT_MAX;
 use holdfast_testkit::content::{self, Content};
 
+use super::indexes;
 use crate::rig::backup::primaries;
+
+/// Each copy of a stream takes these from its own clock.
+pub(super) const LOCAL_FIELDS: [&str; 2] = ["seen-time", "active-time"];
 
 /// `@` becomes a prefix with a hash tag, `#` the round, and `%` the round before it.
 const WRITES: &str = "\
@@ -27,7 +31,8 @@ const WRITES: &str = "\
     XGROUP CREATE @stream group# 0
     XREADGROUP GROUP group# reader COUNT 1 STREAMS @stream >";
 
-/// Changes the keys in every shard, and in standalone mode also in a second database.
+/// Changes the keys in every shard, and in standalone mode also in a second database. A cluster
+/// with indexes also gets documents.
 pub(super) fn write(world: &World, cluster: &str, round: u32) {
     let mut nodes = primaries(world, cluster);
     let code = format!("redis.register_function('f{round}', function() return {round} end)");
@@ -46,17 +51,30 @@ pub(super) fn write(world: &World, cluster: &str, round: u32) {
             assert_eq!(node.text(&format!("SELECT {}", tag % 2)), "OK");
         }
         let lines = WRITES.replace('@', &prefix).replace('#', &round.to_string());
-        for line in lines.replace('%', &(round - 1).to_string()).lines() {
+        let lines = lines.replace('%', &(round - 1).to_string());
+        let documents = if indexes::exist(node) { indexes::writes(tag, round) } else { Vec::new() };
+        for line in lines.lines().chain(documents.iter().map(String::as_str)) {
             let reply = node.text(line);
             assert!(!reply.starts_with(['-', '!']), "{cluster}: {line}: {reply}");
         }
     }
 }
 
-/// The keys with their values and expiry times, and the functions.
+/// The keys with their values and expiry times, the functions, and the answers of any indexes.
 pub(super) fn read(world: &World, cluster: &str) -> Content {
-    // Each copy of a stream takes these from its own clock.
-    let of_node = |node| content::through(node, &["seen-time", "active-time"]);
+    let mut samples = keys(world, cluster);
+    let node = &mut primaries(world, cluster)[0];
+    if indexes::exist(node) {
+        let answers = indexes::answers(node).unwrap();
+        indexes::assert_complete(&answers, &samples);
+        samples.extend(answers);
+    }
+    samples
+}
+
+/// The same without the answers.
+pub(super) fn keys(world: &World, cluster: &str) -> Content {
+    let of_node = |node| content::through(node, &LOCAL_FIELDS);
     let all = primaries(world, cluster).into_iter().flat_map(of_node);
     all.filter(|(key, _)| key.contains("sample:") || key == "functions").collect()
 }

@@ -1,9 +1,9 @@
 //! One cluster on its way through an upgrade: its writers, its archive, and what it held when.
 
+use std::iter::once;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use holdfast_e2e::api::API;
 use holdfast_e2e::redis_nodes::{primary, role};
 use holdfast_e2e::rig::fault_tool;
 use holdfast_e2e::world::{WAIT_MAX, run};
@@ -12,12 +12,13 @@ use holdfast_testkit::content::{Content, assert_same};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::samples;
+use super::standby::{self, Standby};
+use super::{gateway, images, indexes, samples};
 use crate::rig::backup::writer::{History, Writers, now_ms};
 use crate::rig::backup::{archived_ms, delete, plugin};
 
 /// A release's images are debug builds, and all clusters share the host with Kubernetes.
-const PAUSE: Duration = Duration::from_millis(60);
+pub(super) const PAUSE: Duration = Duration::from_millis(60);
 
 pub(super) struct Shape {
     /// Also the name of its cluster.
@@ -50,6 +51,10 @@ pub(super) struct Subject<'a> {
     moments: Vec<Moment>,
     /// `status.durability.since` under the former release, or null.
     durable_since: Value,
+    /// A cluster with a gateway also has this, and indexes.
+    standby: Option<Standby<'a>>,
+    /// What else was checked, for the report.
+    remarks: Vec<String>,
 }
 
 impl<'a> Subject<'a> {
@@ -57,17 +62,23 @@ impl<'a> Subject<'a> {
     pub(super) fn create(world: &'a World, shape: &'a Shape, more_spec: &str) -> Self {
         let name = shape.name;
         world.create(name, &format!("{}\n{more_spec}", shape.spec));
-        samples::write(world, name, 1);
         let object = world.object(name).unwrap();
+        let has_gateway = object["spec"]["gateway"].is_object();
+        if has_gateway {
+            indexes::create(world, name);
+        }
+        samples::write(world, name, 1);
+        let standby = has_gateway.then(|| Standby::create(world, name));
         let shards = object["spec"]["shards"].as_u64().unwrap().try_into().unwrap();
         let durable_since = object["status"]["durability"]["since"].clone();
         assert_eq!(durable_since.is_string(), shape.spec.contains("Sync"));
         let load = Load::with_pause(world, name, shards, PAUSE);
         let writers = Writers::start(world, name, shards.into(), 4 * PAUSE);
-        Self { world, shape, load, writers, round: 1, moments: Vec::new(), durable_since }
+        let (moments, remarks) = (Vec::new(), Vec::new());
+        Self { world, shape, load, writers, round: 1, moments, durable_since, standby, remarks }
     }
 
-    pub(super) fn name(&self) -> &'static str {
+    fn name(&self) -> &'static str {
         self.shape.name
     }
 
@@ -94,35 +105,37 @@ impl<'a> Subject<'a> {
         samples::write(self.world, self.shape.name, self.round);
     }
 
-    /// The images of the nodes, the arbiters and the agent.
-    fn images(&self) -> Vec<String> {
-        let selector = format!("labelSelector=holdfast.dev/cluster%3D{}", self.name());
-        let pods = API.get(&format!("/api/v1/namespaces/{}/pods?{selector}", self.world.namespace));
-        let image =
-            |pod: &Value| pod["spec"]["containers"][0]["image"].as_str().unwrap().to_owned();
-        pods.unwrap()["items"].as_array().unwrap().iter().map(image).collect()
+    /// Its cluster, and any standby of it.
+    pub(super) fn clusters(&self) -> impl Iterator<Item = &'static str> + use<> {
+        once(self.name()).chain(self.standby.as_ref().map(|_| standby::NAME))
     }
 
-    pub(super) fn assert_runs(&self, tag: &str) {
-        let images = self.images();
-        assert!(images.iter().all(|image| image.ends_with(&format!(":{tag}"))), "{images:?}");
-    }
-
-    /// Updates every pod. With an archive, it notes a second in the middle of the update.
+    /// Updates every pod, and then those of the standby.
     pub(super) fn roll_to(&mut self, tag: &str) {
         let (world, name) = (self.world, self.name());
-        let (samples, pods, began_ms) = (samples::read(world, name), self.images().len(), now_ms());
+        if self.standby.is_some() {
+            let clients = gateway::use_during(world, name, || self.roll_own_pods(tag));
+            self.remarks.push(clients);
+            // The standby of the former release follows these from updated nodes.
+            self.change_samples();
+        } else {
+            self.roll_own_pods(tag);
+        }
+        self.standby.iter().for_each(|standby| standby.roll_to(tag));
+    }
+
+    /// With an archive, it notes a second in the middle of the update.
+    fn roll_own_pods(&mut self, tag: &str) {
+        let (world, name) = (self.world, self.name());
+        let (samples, pods) = (samples::read(world, name), images::of(world, name).len());
+        let began_ms = now_ms();
         if self.shape.restarts {
             plugin(world, &format!("restart {name}")).unwrap();
         } else {
             world.change(name, json!({"image": {"tag": tag}}));
         }
         let middle = Timestamp::from_second(began_ms.midpoint(now_ms()) / 1000).unwrap();
-        world.wait(&format!("all pods of {name} run {tag}"), WAIT_MAX, || {
-            let updated = self.images().into_iter().filter(|it| it.ends_with(&format!(":{tag}")));
-            (updated.count() == pods && world.is_ready(name)).then_some(())
-        });
-        self.assert_runs(tag);
+        images::wait_for(world, name, pods, tag);
         assert_same(name, &samples::read(world, name), &samples);
         if !self.moments.is_empty() {
             self.moments.push(Moment { name: "during", at: middle, samples });
@@ -132,7 +145,7 @@ impl<'a> Subject<'a> {
     /// Reads back every write, and restores every moment. Returns a line about what it checked.
     pub(super) fn verify(self, store: &str) -> String {
         let (world, name) = (self.world, self.name());
-        wait_for_writes(world, &self.load);
+        self.load.go_on(world);
         let (history, outcome) =
             (self.writers.finish(world, name), self.load.finish(world, name, &[]));
         assert_eq!(history.lost(), 0, "{name}");
@@ -149,10 +162,14 @@ impl<'a> Subject<'a> {
         });
         let windows = world.object(name).unwrap()["status"]["backup"]["windows"].take();
         assert_eq!(windows.as_array().unwrap().len(), 1, "{name} has a gap: {windows}");
-        let mut report = format!("{name}: {outcome}");
+        let mut report = [vec![format!("{name}: {outcome}")], self.remarks].concat().join("; ");
         if self.durable_since.is_string() {
             assert_durable(world, name, &self.durable_since);
             report += "; still durable";
+        }
+        if let Some(standby) = self.standby {
+            standby.take_over(self.round + 1);
+            report += "; its standby took over with every key";
         }
         delete(world, name);
         for moment in &self.moments {
@@ -161,11 +178,6 @@ impl<'a> Subject<'a> {
         let moments: Vec<_> = self.moments.iter().map(|moment| moment.name).collect();
         format!("{report}; restored to a time {} the upgrade", moments.join(", "))
     }
-}
-
-fn wait_for_writes(world: &World, load: &Load) {
-    let now = Instant::now();
-    world.wait("every writer writes", WAIT_MAX, || load.has_written_since(now).then_some(()));
 }
 
 /// Cuts the primary off from its peers, but not from its clients. In `Async` mode, the failover
@@ -179,12 +191,12 @@ fn assert_durable(world: &World, name: &str, since: &Value) {
     let peers = [world.arbiters(name), vec![replica.clone()]].concat();
     let mut args = vec!["pod", &target];
     args.extend(peers.iter().flat_map(|peer| ["--from", &peer.ip]));
-    wait_for_writes(world, &load);
+    load.go_on(world);
     run(&fault_tool("cut"), &args, None);
     world.wait("the replica is elected", WAIT_MAX, || {
         (role(&replica.ip, &password)? == "master").then_some(())
     });
-    wait_for_writes(world, &load);
+    load.go_on(world);
     world.do_to_pod("heal", &victim.name);
     world.wait_whole(name, &password);
     load.finish(world, name, &[]).assert_kept();
