@@ -3,6 +3,7 @@
 //! It has its own small tokio runtime, so a scrape neither waits for a command nor delays one. Each
 //! request reads the values that the other threads publish. No route changes the node.
 
+mod after_sync;
 mod catch_up;
 mod facts;
 pub mod health;

@@ -5,9 +5,8 @@
 //!
 //! A later lag does not count. A burst of writes would take every replica out of its Services.
 
-use holdfast_wire::state::NodeRole;
-
 use super::Health;
+use super::after_sync::AfterSync;
 
 /// A replica applies this much in well under a second.
 const LAG_BYTES_MAX: u64 = 16 << 20;
@@ -16,33 +15,20 @@ const STALL_MS: u64 = 300_000;
 
 /// How far a replica has come since its link came up.
 #[derive(Debug, Default)]
-pub(super) enum CatchUp {
-    #[default]
-    NotBegun,
-    /// The least lag so far, and since when.
-    Running(u64, u64),
-    Ended,
-}
+pub(super) struct CatchUp(AfterSync<u64>);
 
 impl CatchUp {
     /// Takes in the current state, and returns the lag if readiness must wait.
     pub(super) fn update(&mut self, health: &Health, lag_bytes: u64, now_ms: u64) -> Option<u64> {
-        *self = match *self {
-            _ if health.role != NodeRole::Replica || !health.replica_in_sync => Self::NotBegun,
-            Self::Ended => Self::Ended,
-            _ if lag_bytes <= LAG_BYTES_MAX => Self::Ended,
-            Self::Running(low, since_ms) if low <= lag_bytes => {
-                let has_stalled = now_ms.saturating_sub(since_ms) >= STALL_MS;
-                if has_stalled { Self::Ended } else { Self::Running(low, since_ms) }
-            }
-            Self::NotBegun | Self::Running(..) => Self::Running(lag_bytes, now_ms),
-        };
-        matches!(self, Self::Running(..)).then_some(lag_bytes)
+        let left = Some(lag_bytes).filter(|bytes| *bytes > LAG_BYTES_MAX);
+        self.0.waits(health, left, now_ms, STALL_MS).then_some(lag_bytes)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use holdfast_wire::state::NodeRole;
+
     use super::*;
 
     const FAR: u64 = 1 << 30;

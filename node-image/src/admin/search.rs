@@ -1,12 +1,8 @@
 //! The search indexes in the metrics and in the readiness check.
 //!
 //! A PodDisruptionBudget lets a drain evict a primary as soon as its replica is ready. So a replica
-//! that has just synced is not ready until it has built its indexes:
-//!
-//! ```text
-//!   not in sync ──> building ── finished, or no progress for 5 minutes ──> ready
-//!        ^──────────────────────── the link is lost ────────────────────────┘
-//! ```
+//! that has just synced is not ready until it has built its indexes, or has made no progress for 5
+//! minutes.
 //!
 //! An index that a client creates later does not count. It would take every replica of the cluster
 //! out of its Services at once.
@@ -16,8 +12,8 @@ use std::fmt;
 
 use holdfast_search::Summary;
 use holdfast_wire::internal::{INDEX_STALL_MS, VECTOR_BACKLOG_MAX};
-use holdfast_wire::state::NodeRole;
 
+use super::after_sync::AfterSync;
 use super::health::Verdict;
 use super::{Health, MetricsText};
 
@@ -35,30 +31,15 @@ pub(super) struct SearchFacts {
 
 /// How far a replica has come with its indexes since it synced.
 #[derive(Debug, Default)]
-pub(super) enum FirstBuild {
-    #[default]
-    NotBegun,
-    /// The least work that was left so far, and since when.
-    Running(Work, u64),
-    Ended,
-}
+pub(super) struct FirstBuild(AfterSync<Work>);
 
 impl FirstBuild {
     /// Takes in the current state, and returns whether readiness must wait.
     pub(super) fn update(&mut self, health: &Health, summary: &Summary, now_ms: u64) -> bool {
         let is_building = summary.backfills > 0 || summary.vector_backlog > VECTOR_BACKLOG_MAX;
-        *self = match *self {
-            _ if health.role != NodeRole::Replica || !health.replica_in_sync => Self::NotBegun,
-            Self::Ended => Self::Ended,
-            // Only the update that adds memory can help then.
-            _ if !is_building || summary.lacks_memory => Self::Ended,
-            Self::Running(low, since_ms) if low <= work(summary) => {
-                let has_stalled = now_ms.saturating_sub(since_ms) >= INDEX_STALL_MS;
-                if has_stalled { Self::Ended } else { Self::Running(low, since_ms) }
-            }
-            Self::NotBegun | Self::Running(..) => Self::Running(work(summary), now_ms),
-        };
-        matches!(self, Self::Running(..))
+        // Only the update that adds memory can help a node that lacks it.
+        let left = (is_building && !summary.lacks_memory).then(|| work(summary));
+        self.0.waits(health, left, now_ms, INDEX_STALL_MS)
     }
 }
 
@@ -109,6 +90,8 @@ impl SearchFacts {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_wire::state::NodeRole;
+
     use super::*;
 
     fn replica() -> Health {

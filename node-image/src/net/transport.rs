@@ -18,6 +18,7 @@ use std::io::{self, IoSlice, Read, Write};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
+use std::time::Duration;
 
 use mio::event::Source;
 use mio::net::{TcpStream, UnixStream};
@@ -235,17 +236,22 @@ impl Socket {
         self.tcp().map_or(Ok(()), |socket| socket.set_nodelay(nodelay))
     }
 
-    /// Has the kernel close the connection once the peer has been gone for twice this time.
-    pub(crate) fn keep_alive(&self, time: std::time::Duration) -> io::Result<()> {
-        let probes = socket2::TcpKeepalive::new().with_time(time).with_interval(time / 3);
-        let set = |tcp| socket2::SockRef::from(tcp).set_tcp_keepalive(&probes.with_retries(3));
-        self.tcp().map_or(Ok(()), set)
+    /// See [`keep_alive`].
+    pub(crate) fn keep_alive(&self, time: Duration) -> io::Result<()> {
+        self.tcp().map_or(Ok(()), |tcp| keep_alive(tcp, time))
     }
 
     /// Lets the kernel take only about so many bytes beyond what the peer has room for.
     pub(crate) fn limit_unsent(&self, bytes: u32) -> io::Result<()> {
         self.tcp().map_or(Ok(()), |tcp| socket2::SockRef::from(tcp).set_tcp_notsent_lowat(bytes))
     }
+}
+
+/// Has the kernel close the connection once the peer has been gone for twice this time.
+pub(crate) fn keep_alive(socket: &TcpStream, time: Duration) -> io::Result<()> {
+    let interval = (time / 3).max(Duration::from_secs(1));
+    let probes = socket2::TcpKeepalive::new().with_time(time).with_interval(interval);
+    socket2::SockRef::from(socket).set_tcp_keepalive(&probes.with_retries(3))
 }
 
 impl Secured {

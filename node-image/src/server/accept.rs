@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Token};
-use socket2::{SockRef, TcpKeepalive};
 
 use super::EventLoop;
 use crate::config::{Config, Name};
@@ -17,7 +16,7 @@ use crate::engine::core::Core;
 use crate::engine::standalone::{Destination, Incoming, destination, relayed, reports};
 use crate::net::listen::read_port;
 use crate::net::tokens::CLIENT_TOKENS;
-use crate::net::transport::Socket;
+use crate::net::transport::{Socket, keep_alive};
 
 /// Maximum connections accepted per turn, so that a flood does not starve existing clients.
 const ACCEPTS_MAX: usize = 1000;
@@ -262,10 +261,7 @@ pub(crate) fn set_socket_options(config: &Config, socket: &TcpStream) {
     let set = || {
         socket.set_nodelay(true)?;
         if keepalive_s > 0 {
-            let seconds = Duration::from_secs(keepalive_s as u64);
-            let third = Duration::from_secs((keepalive_s as u64 / 3).max(1));
-            let keepalive = TcpKeepalive::new().with_time(seconds).with_interval(third);
-            SockRef::from(socket).set_tcp_keepalive(&keepalive.with_retries(3))?;
+            keep_alive(socket, Duration::from_secs(keepalive_s as u64))?;
         }
         io::Result::Ok(())
     };
