@@ -70,7 +70,7 @@ impl Plan {
 
 impl Episode {
     /// From standalone mode to standalone mode, so that the ends of all cycles are comparable.
-    pub(crate) fn cycle(random: &mut Random, spec: &Value, on_rig: bool) -> Vec<Self> {
+    pub(crate) fn cycle(number: u64, random: &mut Random, spec: &Value, on_rig: bool) -> Vec<Self> {
         let mut episodes: Vec<Self> = Vec::new();
         for is_standalone in [false, true] {
             let spec = episodes.last().map_or(spec, Self::last_spec);
@@ -84,8 +84,12 @@ impl Episode {
             // An edit in the first place could start a fleet update, which replaces every pod.
             let mut faults = Self::of(random, spec, vec![first, Step::Edit(edit), last]);
             if !is_standalone {
-                let kill = Step::Fault(Fault::kill(Role::Gateway, random));
-                faults.gateway_steps.push((random.below(20_000) as u64, kill));
+                let mut end = Fault::kill(Role::Gateway, random);
+                // The kubelet waits ever longer to restart a container that keeps ending.
+                if number % 2 == 1 {
+                    end.kind = FaultKind::DeletePod(Target::One(Role::Gateway));
+                }
+                faults.gateway_steps.push((random.below(20_000) as u64, Step::Fault(end)));
             }
             episodes.extend([change, faults]);
         }

@@ -33,7 +33,7 @@ pub(super) fn run(
         run.fill()?;
         run.check_at_rest(&spec)?;
         state.change(cluster, random)?;
-        for episode in Episode::cycle(random, &spec, !cluster.platform.is_local()) {
+        for episode in Episode::cycle(cycle, random, &spec, !cluster.platform.is_local()) {
             let losses = run.losses_found();
             rotations += 1;
             users::rotate(cluster, rotations);
