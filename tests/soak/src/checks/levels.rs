@@ -90,8 +90,7 @@ impl<'a> Levels<'a> {
     }
 
     fn sample_process(&mut self, name: &str, pid: u32) -> Verdict {
-        let status = process_status(pid);
-        let (resident, threads) = (status("RssAnon"), status("Threads"));
+        let (resident, threads) = (process_status(pid)("RssAnon"), lasting_threads(pid));
         Check::Growth.require(resident > 0, || format!("{name} has ended, which hides a leak"))?;
         let figures = [(RESIDENT, resident), (THREADS, threads), (DESCRIPTORS, descriptors(pid))];
         self.record(name, &figures);
@@ -105,6 +104,13 @@ impl<'a> Levels<'a> {
             self.samples.entry((owner.to_owned(), *figure)).or_default().push(*value);
         }
     }
+}
+
+/// The pools of search have a fixed limit, and their size follows the last burst of queries.
+fn lasting_threads(pid: u32) -> usize {
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let names = threads.flat_map(|thread| fs::read_to_string(thread.path().join("comm")));
+    names.filter(|name| !name.starts_with("search")).count()
 }
 
 impl Figure {
