@@ -7,7 +7,7 @@
 
 use std::fmt;
 use std::ops::Range;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use crate::crc16::crc16;
 
@@ -104,9 +104,10 @@ fn may_have_tag(key: &[u8]) -> bool {
     eights.iter().any(has) || rest.contains(&b'{')
 }
 
-/// A set of slots: 2 KiB, whatever it holds.
+/// A set of slots. It takes 2 KiB, which its clones share until one changes. New empty sets share
+/// one bitmap too.
 #[derive(Clone, PartialEq, Eq)]
-pub struct SlotSet(Box<[u64; WORDS]>);
+pub struct SlotSet(Arc<[u64; WORDS]>);
 
 impl Default for SlotSet {
     fn default() -> Self {
@@ -117,30 +118,34 @@ impl Default for SlotSet {
 impl SlotSet {
     /// The empty set.
     pub fn new() -> Self {
-        Self(Box::new([0; WORDS]))
+        static EMPTY: LazyLock<SlotSet> = LazyLock::new(|| SlotSet(Arc::new([0; WORDS])));
+        EMPTY.clone()
     }
 
     /// All slots.
     pub fn full() -> Self {
-        Self(Box::new([u64::MAX; WORDS]))
+        Self(Arc::new([u64::MAX; WORDS]))
+    }
+
+    fn words_mut(&mut self) -> &mut [u64; WORDS] {
+        Arc::make_mut(&mut self.0)
     }
 
     /// Adds a slot; true when it was not in the set. A number past the last slot is not added.
     pub fn insert(&mut self, slot: Slot) -> bool {
-        let Some(word) = self.0.get_mut(usize::from(slot.0) / 64) else { return false };
-        let bit = 1 << (slot.0 % 64);
-        let new = *word & bit == 0;
-        *word |= bit;
-        new
+        !self.contains(slot) && self.flip(slot)
     }
 
     /// Takes a slot out; true when it was in the set.
     pub fn remove(&mut self, slot: Slot) -> bool {
-        let Some(word) = self.0.get_mut(usize::from(slot.0) / 64) else { return false };
-        let bit = 1 << (slot.0 % 64);
-        let there = *word & bit != 0;
-        *word &= !bit;
-        there
+        self.contains(slot) && self.flip(slot)
+    }
+
+    /// False for a number past the last slot.
+    fn flip(&mut self, slot: Slot) -> bool {
+        let Some(word) = self.words_mut().get_mut(usize::from(slot.0) / 64) else { return false };
+        *word ^= 1 << (slot.0 % 64);
+        true
     }
 
     /// True when the slot is in the set.
@@ -210,7 +215,8 @@ impl SlotSet {
         let mut set = Self::new();
         for (start, end) in ranges {
             let (start, end) = (usize::from(*start), usize::from(*end));
-            for (index, word) in set.0.iter_mut().enumerate().take(end / 64 + 1).skip(start / 64) {
+            let words = set.words_mut().iter_mut().enumerate();
+            for (index, word) in words.take(end / 64 + 1).skip(start / 64) {
                 let below = start.saturating_sub(index * 64);
                 let above = (index * 64 + 63).saturating_sub(end);
                 *word |= (u64::MAX << below) & (u64::MAX >> above);
@@ -246,7 +252,7 @@ impl SlotSet {
 
     fn combine(&self, other: &Self, by: impl Fn(u64, u64) -> u64) -> Self {
         let mut result = self.clone();
-        for (word, theirs) in result.0.iter_mut().zip(other.0.iter()) {
+        for (word, theirs) in result.words_mut().iter_mut().zip(other.0.iter()) {
             *word = by(*word, *theirs);
         }
         result
@@ -267,7 +273,7 @@ impl SlotSet {
             return None;
         }
         let mut set = Self::new();
-        for (word, chunk) in set.0.iter_mut().zip(bytes.chunks_exact(8)) {
+        for (word, chunk) in set.words_mut().iter_mut().zip(bytes.chunks_exact(8)) {
             *word = u64::from_le_bytes(chunk.try_into().ok()?);
         }
         Some(set)
@@ -290,8 +296,11 @@ impl FromIterator<Slot> for SlotSet {
 
 impl Extend<Slot> for SlotSet {
     fn extend<I: IntoIterator<Item = Slot>>(&mut self, slots: I) {
-        for slot in slots {
-            self.insert(slot);
+        let words = self.words_mut();
+        for Slot(number) in slots {
+            if let Some(word) = words.get_mut(usize::from(number) / 64) {
+                *word |= 1 << (number % 64);
+            }
         }
     }
 }
@@ -331,6 +340,21 @@ mod tests {
         assert!(!set.contains(Slot(u16::MAX)));
         assert_eq!(SlotSet::from_ranges(&[(16380, u16::MAX), (9, 3)]).ranges(), [(16380, 16383)]);
         assert_eq!(SlotSet::full().len(), SLOTS);
+    }
+
+    /// An archive's catalog has several sets for each migration, and is cloned for each upload.
+    #[test]
+    fn clones_and_empty_sets_share_their_bitmap_until_they_change() {
+        let address = |set: &SlotSet| set.0.as_ptr();
+        assert_eq!(address(&SlotSet::new()), address(&SlotSet::from_ranges(&[])));
+        let original = SlotSet::from_ranges(&[(3, 9)]);
+        let mut clone = original.clone();
+        assert!(!clone.insert(Slot(3)) && !clone.remove(Slot(10)));
+        assert_eq!(address(&clone), address(&original));
+
+        assert!(clone.insert(Slot(10)) && clone.remove(Slot(3)));
+        assert_eq!((clone.ranges(), original.ranges()), (vec![(4, 10)], vec![(3, 9)]));
+        assert!(SlotSet::new().insert(Slot(0)) && SlotSet::new().is_empty());
     }
 
     proptest! {
