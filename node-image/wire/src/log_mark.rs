@@ -105,7 +105,7 @@ pub mod as_ranges {
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<SlotSet, D::Error> {
         let ranges = Vec::<(u16, u16)>::deserialize(from)?;
         if ranges.iter().flat_map(|(first, last)| [*first, *last]).chain([SLOTS - 1]).is_sorted() {
-            Ok(SlotSet::from_ranges(&ranges))
+            Ok(SlotSet::from_ranges(&ranges).interned())
         } else {
             Err(D::Error::custom("invalid slot ranges"))
         }

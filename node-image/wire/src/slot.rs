@@ -5,9 +5,10 @@
 //!
 //! Invariant: the bitmap has exactly [`SLOTS`] bits, and every [`Slot`] made here is below that.
 
+use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Range;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use crate::crc16::crc16;
 
@@ -15,6 +16,7 @@ use crate::crc16::crc16;
 pub const SLOTS: u16 = 16384;
 
 const WORDS: usize = SLOTS as usize / 64;
+const INTERNED_MAX: usize = 128;
 
 /// One hash slot, below [`SLOTS`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -129,6 +131,18 @@ impl SlotSet {
 
     fn words_mut(&mut self) -> &mut [u64; WORDS] {
         Arc::make_mut(&mut self.0)
+    }
+
+    /// An equal set, which shares its bitmap with the last ones that were passed here. A catalog of
+    /// the archive has the same few sets thousands of times.
+    pub(crate) fn interned(self) -> Self {
+        static RECENT: Mutex<VecDeque<SlotSet>> = Mutex::new(VecDeque::new());
+        let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+        let index = recent.iter().position(|set| *set == self);
+        let set = index.and_then(|index| recent.remove(index)).unwrap_or(self);
+        recent.truncate(INTERNED_MAX - 1);
+        recent.push_front(set.clone());
+        set
     }
 
     /// Adds a slot; true when it was not in the set. A number past the last slot is not added.
@@ -355,6 +369,16 @@ mod tests {
         assert!(clone.insert(Slot(10)) && clone.remove(Slot(3)));
         assert_eq!((clone.ranges(), original.ranges()), (vec![(4, 10)], vec![(3, 9)]));
         assert!(SlotSet::new().insert(Slot(0)) && SlotSet::new().is_empty());
+    }
+
+    #[test]
+    fn equal_sets_that_are_decoded_share_their_bitmap() {
+        let decode = |json| {
+            let mut from = serde_json::Deserializer::from_str(json);
+            crate::log_mark::as_ranges::deserialize(&mut from).unwrap()
+        };
+        let [first, other, again] = ["[[7,77]]", "[[7,78]]", "[[7,77]]"].map(decode);
+        assert_eq!((first.0.as_ptr(), other.len()), (again.0.as_ptr(), 72));
     }
 
     proptest! {
