@@ -14,17 +14,20 @@
 //! - A note is the argument of a `PING`, which every server accepts in a stream or a file.
 //! - A slot with a position takes no write of a client.
 
+use std::cmp::Ordering;
+
 use serde::{Deserialize, Serialize};
 
 use crate::log_mark::as_ranges;
-use crate::slot::SlotSet;
+use crate::slot::{SLOTS, SlotSet};
 
 /// The field of a snapshot's header that has the ledger, and the start of a note's argument.
 pub const NAME: &str = "holdfast-ledger";
 
 /// A follower that is more handoffs behind than this copies the slots again.
 const HANDOFFS_MAX: usize = 1024;
-const HANDOFF_AGE_MS_MAX: i64 = 24 * 3_600_000;
+/// So does one that is more moves of the same slot behind than this.
+const MOVES_MAX: usize = 4;
 
 /// A point between two requests of a replication stream.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -70,7 +73,7 @@ pub struct Handoff {
     /// The slots.
     #[serde(with = "as_ranges")]
     pub slots: SlotSet,
-    /// In the old owner's stream.
+    /// In the old owner's stream. Empty if the history of the slots before `to` is forgotten.
     pub from: Point,
     /// In the new owner's stream. A SELECT precedes the next write.
     pub to: Point,
@@ -232,6 +235,34 @@ impl Ledger {
         }
     }
 
+    /// What goes with the slots of a migration: their ledger, with this handoff as its last.
+    ///
+    /// Logs and archives keep it for every migration, so it has only the last moves of each slot.
+    /// The handoff before those stays without its `from`: a follower would otherwise take an older
+    /// position for one in that tenure, and apply the deletions of a slot that left and came back.
+    #[must_use]
+    pub fn handed_over(&self, handoff: Handoff) -> Self {
+        let mut ledger = self.of(&handoff.slots);
+        let mut newer_moves = vec![0; usize::from(SLOTS)];
+        let mut kept = Vec::new();
+        for one in ledger.handoffs.drain(..).chain([handoff]).rev() {
+            let (mut recent, mut first) = (SlotSet::new(), SlotSet::new());
+            for slot in one.slots.iter() {
+                let Some(count) = newer_moves.get_mut(usize::from(slot.0)) else { continue };
+                match MOVES_MAX.cmp(count) {
+                    Ordering::Greater => recent.insert(slot),
+                    Ordering::Equal => first.insert(slot),
+                    Ordering::Less => continue,
+                };
+                *count += 1;
+            }
+            kept.push(Handoff { slots: first, from: Point::default(), ..one.clone() });
+            kept.push(Handoff { slots: recent, ..one });
+        }
+        ledger.handoffs = kept.into_iter().rev().filter(|one| !one.slots.is_empty()).collect();
+        ledger
+    }
+
     /// Makes a change.
     pub fn apply(&mut self, Note { forgets, opens, adds }: &Note) {
         if !forgets.is_empty() {
@@ -241,12 +272,8 @@ impl Ledger {
         self.positions.remove(&forgets.union(opens));
         self.positions.set_all(&adds.positions);
         self.promotions.set_all(&adds.promotions);
-        if let Some(newest) = adds.handoffs.last() {
-            self.handoffs.extend_from_slice(&adds.handoffs);
-            let oldest_ms = newest.time_ms.saturating_sub(HANDOFF_AGE_MS_MAX);
-            self.handoffs.retain(|handoff| handoff.time_ms >= oldest_ms);
-            self.handoffs.drain(..self.handoffs.len().saturating_sub(HANDOFFS_MAX));
-        }
+        self.handoffs.extend_from_slice(&adds.handoffs);
+        self.handoffs.drain(..self.handoffs.len().saturating_sub(HANDOFFS_MAX));
         if !adds.ended_term.is_empty() {
             self.ended_term.clone_from(&adds.ended_term);
         }
@@ -311,6 +338,26 @@ mod tests {
         let groups: Vec<_> = values.iter().map(|(slots, value)| (slots.ranges(), *value)).collect();
         assert_eq!(groups, [(vec![(0, 4), (10, 19)], 'a'), (vec![(5, 9)], 'b')]);
         assert_eq!(values.of(&range(6, 7)).slots(), range(6, 7));
+    }
+
+    #[test]
+    fn a_migration_carries_the_last_moves_of_each_slot() {
+        let mut ledger = Ledger::default();
+        for offset in 1..=100 {
+            let point = Point { stream: "a".to_owned(), offset };
+            // The slots from 5 on take no part in the last moves but one.
+            let slots = if (95..100).contains(&offset) { range(0, 4) } else { range(0, 9) };
+            let handoff =
+                Handoff { slots: slots.clone(), from: point.clone(), to: point, time_ms: 0 };
+            let adds = ledger.handed_over(handoff);
+            ledger.apply(&Note { forgets: slots, adds, ..Note::default() });
+        }
+        let moves = |slot| -> Vec<_> {
+            let handoffs = ledger.of(&range(slot, slot)).handoffs;
+            handoffs.iter().map(|one| (one.from.offset, one.to.offset)).collect()
+        };
+        assert_eq!(moves(0), [(0, 96), (97, 97), (98, 98), (99, 99), (100, 100)]);
+        assert_eq!(moves(9), [(0, 91), (92, 92), (93, 93), (94, 94), (100, 100)]);
     }
 
     #[test]

@@ -63,6 +63,7 @@ impl Model {
         let hold = self.step(0).and_then(|stepped| stepped.hold);
         let mut world = self.world();
         if let Some(hold) = hold.as_ref().filter(|hold| hold.consent.is_some()) {
+            world.note_forgotten_moves();
             // One of two agents can take the other's first copy for foreign keys, for one step.
             let is_raced = self.agents.len() > 1 && hold.error.reason == Reason::SourceChanged;
             ensure(world.has_gap || is_raced, || {
@@ -221,6 +222,31 @@ fn a_crash_at_any_call_changes_nothing_of_that() {
         }
     }
     println!("{points} crash points");
+}
+
+/// The shard in whose stream the position is has deleted the slot's keys since, several times.
+#[test]
+fn a_slot_that_moves_back_and_forth_while_the_agent_is_away_never_looks_empty() {
+    for moves in 1..12 {
+        let model = Model::new(0, Crashes::Never);
+        model.world().source.add_shard(SlotSet::new());
+        (0..50).for_each(|_| model.world().client_writes());
+        assert_eq!(model.catch_up(), Ok(()));
+        let mut world = model.world();
+        let owners = [world.source.shards.len() - 1, world.source.owner(0)];
+        for to in owners.into_iter().cycle().take(moves) {
+            world.client_writes();
+            world.source.start_migration(0, false, to);
+            while world.source.migration.is_some() {
+                let now_ms = world.now_ms;
+                world.source.continue_migration(now_ms);
+            }
+            owners.into_iter().for_each(|index| world.source.drop_strays(index));
+        }
+        drop(world);
+        assert_eq!(model.catch_up(), Ok(()), "{moves} moves");
+        assert_eq!(model.world().counts.contains_key("second copies"), moves > 4, "{moves} moves");
+    }
 }
 
 /// Some seed must violate this invariant with the mutant, and none without it.

@@ -105,9 +105,9 @@ pub(crate) fn before_moving_key(core: &mut Core, slot: Slot) {
 
 /// The last request for the target of a migration, whose slots have just been closed.
 pub(crate) fn for_target(core: &Core, slots: &SlotSet) -> Vec<u8> {
-    let mut adds = core.replication.standby.ledger.of(slots);
     let (from, time_ms) = (lineage::end_of_log(core), core.now_ms);
-    adds.handoffs.push(Handoff { slots: slots.clone(), from, time_ms, ..Handoff::default() });
+    let handoff = Handoff { slots: slots.clone(), from, time_ms, ..Handoff::default() };
+    let adds = core.replication.standby.ledger.handed_over(handoff);
     encode(&["PING", &argument(&Note { adds, ..Note::default() })])
 }
 

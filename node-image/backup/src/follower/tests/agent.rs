@@ -196,6 +196,7 @@ impl<'a> Source<Target<'a>> for Process<'a> {
     /// As `live/copy.rs` and `target/swap.rs` do it.
     fn copy(&mut self, shard: &ShardView, slots: &SlotSet, target: &mut Target<'a>) -> Result<u64> {
         let mut world = self.call()?;
+        world.note_forgotten_moves();
         let is_whole = world.source.is_standalone;
         let first = slots.intersection(&slots_of(world.below(RANGES)));
         let takes_all = is_whole || first.is_empty() || !world.happens(3);

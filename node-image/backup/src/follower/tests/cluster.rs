@@ -144,8 +144,8 @@ impl Cluster {
                             .clone_from(&from.state.ranges[range].writes_ms);
                     }
                 });
-                let mut adds = from.state.ledger.of(&slots);
-                adds.handoffs.push(Handoff { to: to.end(), ..one.handoff.clone() });
+                let handoff = Handoff { to: to.end(), ..one.handoff.clone() };
+                let adds = from.state.ledger.handed_over(handoff);
                 to.db = None;
                 to.record(Vec::new(), &Note { forgets: slots, adds, ..Note::default() });
                 Stage::Noted

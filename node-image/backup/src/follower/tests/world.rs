@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_store::random::Random;
+use holdfast_wire::ledger::Handoff;
 use holdfast_wire::slot::SlotSet;
 use holdfast_wire::standby::{first_term, token};
 
@@ -117,6 +118,19 @@ impl World {
                 .map(|_| keys)
                 .filter(|all| all.iter().any(|keys| !keys.is_empty()));
         }
+    }
+
+    /// A slot has moved so often since its position that a ledger no longer leads back to it.
+    pub(super) fn note_forgotten_moves(&mut self) {
+        let positions = self.positions();
+        let is_forgotten = |first: &Handoff, is_source: bool| {
+            let newer = positions.slots_where(|one| !is_source || one.time_ms > first.time_ms);
+            first.from.stream.is_empty() && !first.slots.is_subset(&newer)
+        };
+        self.has_gap |= [(&self.source, true), (&self.standby, false)].iter().any(|(side, is)| {
+            let mut handoffs = side.shards.iter().flat_map(|shard| &shard.state.ledger.handoffs);
+            handoffs.any(|one| is_forgotten(one, *is))
+        });
     }
 
     pub(super) fn event(&mut self) {
