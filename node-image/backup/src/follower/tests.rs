@@ -235,6 +235,7 @@ fn a_slot_that_moves_back_and_forth_while_the_agent_is_away_never_looks_empty() 
         let mut world = model.world();
         let owners = [world.source.shards.len() - 1, world.source.owner(0)];
         for to in owners.into_iter().cycle().take(moves) {
+            world.now_ms += 2 * 24 * 3_600_000;
             world.client_writes();
             world.source.start_migration(0, false, to);
             while world.source.migration.is_some() {

@@ -51,6 +51,13 @@ fn has_reached(shard: &ShardView, position: &SourcePosition) -> bool {
     offset.map_or(is_later, |offset| shard.end.offset >= offset)
 }
 
+/// The slots that came to the shard from this offset on. Its ledger also has their earlier moves,
+/// with the offsets of other shards.
+fn arrived(shard: &ShardView, offset: u64) -> SlotSet {
+    let own = shard.ledger.handoffs.iter().filter(|one| shard.shares(&one.to.stream).is_some());
+    own.filter(|one| one.to.offset >= offset).fold(SlotSet::new(), |all, one| all.union(&one.slots))
+}
+
 impl Archived {
     /// The newest base within the view. One that has failed is tried again if there is no other.
     pub(super) fn base(&self, shard: &ShardView) -> Option<&Snapshot> {
@@ -84,9 +91,7 @@ impl Archived {
         let is_demoted = target.identity().term.as_deref().and_then(parse_token).is_some();
         let used = positions.slots_where(|one| !one.is_partial || one.time_ms > 0);
         let unused = if is_demoted { SlotSet::new() } else { slots.difference(&used) };
-        let arrivals = shard.ledger.handoffs.iter().filter(|one| one.to.offset >= base.offset);
-        let direct = arrivals
-            .fold(unused.intersection(&base.mark.slots), |rest, one| rest.difference(&one.slots));
+        let direct = unused.intersection(&base.mark.slots).difference(&arrived(shard, base.offset));
         if direct == *slots || !direct.is_empty() && !is_whole {
             let mut copy = target.begin_copy(&direct, cluster, is_whole);
             let mut time_ms = base.mark.time_ms.min(shard.time_ms);
@@ -211,4 +216,24 @@ fn complete_ms(item: &Item, slots: &SlotSet) -> Option<i64> {
     let json = Some(value).filter(|_| key == ledger::NAME.as_bytes())?;
     let positions = serde_json::from_slice::<Ledger>(json).ok()?.positions.of(slots);
     positions.iter().map(|(_, position)| position.time_ms).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_wire::ledger::Handoff;
+
+    use super::*;
+
+    #[test]
+    fn a_move_between_other_shards_is_no_arrival_after_a_base() {
+        let at = |stream: &str, offset| Point { stream: stream.to_owned(), offset };
+        let (end, forks) = (at("own", 300), vec![at("earlier", 150)]);
+        let mut shard = ShardView { end, forks, ..ShardView::default() };
+        let moves = [(1, "other", 9000), (1, "earlier", 50), (2, "earlier", 100), (3, "own", 200)];
+        for (slot, stream, offset) in moves {
+            let (slots, to) = (SlotSet::from_ranges(&[(slot, slot)]), at(stream, offset));
+            shard.ledger.handoffs.push(Handoff { slots, to, ..Handoff::default() });
+        }
+        assert_eq!(arrived(&shard, 100).ranges(), [(2, 3)]);
+    }
 }

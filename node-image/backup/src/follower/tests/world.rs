@@ -24,6 +24,8 @@ pub(super) struct World {
     pub(super) is_calm: bool,
     /// Something has happened that justifies a second copy.
     pub(super) has_gap: bool,
+    /// The time of the oldest position at the last promotion.
+    promoted_ms: i64,
     /// Every shard of the source has been demoted.
     pub(super) is_final: bool,
     /// Since then, it has lost a part of its history, which the standby may have.
@@ -62,6 +64,7 @@ impl World {
             is_lossy,
             is_calm: false,
             has_gap: false,
+            promoted_ms: i64::MAX,
             is_final: false,
             has_lost_final_writes: false,
             delayed: Vec::new(),
@@ -122,14 +125,15 @@ impl World {
 
     /// A slot has moved so often since its position that a ledger no longer leads back to it.
     pub(super) fn note_forgotten_moves(&mut self) {
-        let positions = self.positions();
+        let timed = self.positions().slots_where(|one| one.time_ms > 0);
         let is_forgotten = |first: &Handoff, is_source: bool| {
-            let newer = positions.slots_where(|one| !is_source || one.time_ms > first.time_ms);
-            first.from.stream.is_empty() && !first.slots.is_subset(&newer)
+            let older = self.positions().slots_where(|one| one.time_ms <= first.time_ms);
+            is_source && first.slots.intersects(&older.intersection(&timed))
+                || self.promoted_ms <= first.time_ms && !first.slots.is_subset(&timed)
         };
         self.has_gap |= [(&self.source, true), (&self.standby, false)].iter().any(|(side, is)| {
-            let mut handoffs = side.shards.iter().flat_map(|shard| &shard.state.ledger.handoffs);
-            handoffs.any(|one| is_forgotten(one, *is))
+            let handoffs = side.shards.iter().flat_map(|shard| &shard.state.ledger.handoffs);
+            handoffs.filter(|one| one.from.stream.is_empty()).any(|one| is_forgotten(one, *is))
         });
     }
 
@@ -303,6 +307,7 @@ impl World {
 
     /// Promotes the standby. The source, which must be demoted, becomes its standby.
     pub(super) fn swap_roles(&mut self) {
+        self.promoted_ms = self.positions().iter().map(|(_, one)| one.time_ms).min().unwrap_or(0);
         self.standby.promote(self.now_ms);
         std::mem::swap(&mut self.source, &mut self.standby);
         (self.own, self.is_final, self.has_lost_final_writes) = (self.standby.keys(), false, false);
