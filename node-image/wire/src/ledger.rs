@@ -273,9 +273,28 @@ impl Ledger {
         self.positions.set_all(&adds.positions);
         self.promotions.set_all(&adds.promotions);
         self.handoffs.extend_from_slice(&adds.handoffs);
-        self.handoffs.drain(..self.handoffs.len().saturating_sub(HANDOFFS_MAX));
+        if self.handoffs.len() > HANDOFFS_MAX {
+            self.merge_oldest_handoffs();
+        }
         if !adds.ended_term.is_empty() {
             self.ended_term.clone_from(&adds.ended_term);
+        }
+    }
+
+    /// Leaves one without a `from` for all of their slots, as [`Self::handed_over`] does. It must be
+    /// the last move of its own slots, because only then is its `to` in this shard's stream.
+    fn merge_oldest_handoffs(&mut self) {
+        let (mut later, mut first) = (SlotSet::new(), 0);
+        for (index, one) in self.handoffs.iter().enumerate().rev().take(HANDOFFS_MAX) {
+            if !one.slots.intersects(&later) {
+                first = index;
+            }
+            later = later.union(&one.slots);
+        }
+        let merged =
+            self.handoffs.drain(..first).fold(SlotSet::new(), |all, one| all.union(&one.slots));
+        if let Some(oldest) = self.handoffs.first_mut() {
+            (oldest.slots, oldest.from) = (oldest.slots.union(&merged), Point::default());
         }
     }
 }

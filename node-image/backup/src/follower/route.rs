@@ -209,6 +209,8 @@ fn until_handoff(view: &View, point: &Point, end: &Handoff) -> Option<Next> {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_wire::ledger::{Ledger, Note};
+
     use super::*;
 
     fn at(stream: &str, offset: u64) -> Point {
@@ -237,5 +239,28 @@ mod tests {
         assert_eq!(next_without_x(at("x", 250), true), Next::Copy(Gap::Unrelated));
         assert_eq!(next_without_x(at("x", 100), true), Next::Move(at("y", 100)));
         assert_eq!(next_without_x(at("x", 300), true), Next::Move(at("y", 300)));
+    }
+
+    #[test]
+    fn a_slot_that_came_back_is_not_read_across_its_absence_when_the_ledger_is_full() {
+        let mut x = ShardView { end: at("x", 9000), time_ms: 1, ..ShardView::default() };
+        for slot in 0..2000 {
+            let (slots, offset) = (SlotSet::from_ranges(&[(slot, slot)]), 100 + u64::from(slot));
+            let moved = |from, to| Handoff { slots: slots.clone(), from, to, time_ms: 0 };
+            let handoffs =
+                vec![moved(at("x", 50), at("y", 8000)), moved(at("y", 8500), at("x", offset))];
+            let adds = Ledger { handoffs, ..Ledger::default() };
+            x.ledger.apply(&Note { adds, ..Note::default() });
+        }
+        assert!(x.ledger.handoffs.len() <= 1024);
+        x.slots = SlotSet::from_ranges(&[(0, 0)]);
+        let next = |offset| {
+            let (mut positions, point) = (Positions::default(), Some(at("x", offset)));
+            positions.set(&x.slots, SourcePosition { point, ..SourcePosition::default() });
+            let view = View { shards: vec![x.clone()], ..View::default() };
+            plan(&view, &positions, &Identity::default()).remove(0).next
+        };
+        assert_eq!(next(10), Next::Copy(Gap::Unrelated));
+        assert_eq!(next(2000), Next::Read { shard: 0, until: None });
     }
 }
