@@ -253,12 +253,14 @@ mod tests {
             x.ledger.apply(&Note { adds, ..Note::default() });
         }
         assert!(x.ledger.handoffs.len() <= 1024);
-        x.slots = SlotSet::from_ranges(&[(0, 0)]);
+        x.slots = SlotSet::full();
+        let first = SlotSet::from_ranges(&[(0, 0)]);
         let next = |offset| {
             let (mut positions, point) = (Positions::default(), Some(at("x", offset)));
-            positions.set(&x.slots, SourcePosition { point, ..SourcePosition::default() });
+            positions.set(&first, SourcePosition { point, ..SourcePosition::default() });
             let view = View { shards: vec![x.clone()], ..View::default() };
-            plan(&view, &positions, &Identity::default()).remove(0).next
+            let legs = plan(&view, &positions, &Identity::default());
+            legs.into_iter().find(|leg| leg.slots == first).unwrap().next
         };
         assert_eq!(next(10), Next::Copy(Gap::Unrelated));
         assert_eq!(next(2000), Next::Read { shard: 0, until: None });
