@@ -20,6 +20,8 @@ use crate::target::Target;
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// After one timeout, the others have had as long.
 const LATE_TIMEOUT: Duration = Duration::from_millis(100);
+/// How long to wait for bytes that a node has reported. A lost connection gives no error.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(8);
 const DISCOVERY_INTERVAL: Duration = Duration::from_millis(250);
 /// Kept before the last read, for slots that have missed a step and for batches that have failed.
 const BEHIND_BYTES: usize = 4 << 20;
@@ -51,7 +53,7 @@ impl Primary {
 
     /// A link that fails is opened again by the next read that needs it.
     fn pump(&mut self) {
-        if let Err(error) = self.reader.pump(0, Duration::MAX) {
+        if let Err(error) = self.reader.pump(0, STREAM_TIMEOUT) {
             tracing::info!("The source's stream has ended: {error}.");
         }
     }

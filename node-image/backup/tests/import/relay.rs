@@ -18,6 +18,8 @@ pub(crate) struct Rules {
     pub(crate) rewrite: Option<(&'static str, &'static str)>,
     /// Closes the connections that are older.
     pub(crate) cut: Option<Instant>,
+    /// Discards the replication streams that are older, and leaves their connections open.
+    pub(crate) mute: Option<Instant>,
 }
 
 pub(crate) struct Relay {
@@ -32,11 +34,11 @@ fn carry(
     used: &Mutex<Instant>,
     rules: &Mutex<Rules>,
 ) {
-    let (mut buffer, opened) = (vec![0; 1 << 16], Instant::now());
+    let (mut buffer, opened, mut is_stream) = (vec![0; 1 << 16], Instant::now(), false);
     from.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
     loop {
         let read = from.read(&mut buffer);
-        let Rules { delay, idle_max, rewrite, cut, .. } = *rules.lock().unwrap();
+        let Rules { delay, idle_max, rewrite, cut, mute, .. } = *rules.lock().unwrap();
         let is_idle = idle_max.is_some_and(|max| used.lock().unwrap().elapsed() > max);
         let bytes = match read {
             _ if is_idle || cut > Some(opened) => break,
@@ -45,6 +47,10 @@ fn carry(
             Ok(count) => &mut buffer[..count],
         };
         *used.lock().unwrap() = Instant::now();
+        is_stream |= bytes.starts_with(b"+FULLRESYNC") || bytes.starts_with(b"+CONTINUE");
+        if is_stream && mute > Some(opened) {
+            continue;
+        }
         if !is_reply {
             sleep(delay);
         } else if let Some((old, new)) = rewrite

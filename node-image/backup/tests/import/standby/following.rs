@@ -262,6 +262,26 @@ fn a_library_stays_until_every_shard_of_the_source_has_dropped_it() {
     expect(&["right"]);
 }
 
+/// The agent's other connection still works. Behind a Service, it can lead to another pod.
+#[test]
+fn a_stream_whose_connection_is_lost_without_notice_is_opened_again() {
+    let source = Cluster::form('a', (1, 0), &STANDALONE);
+    let standby = Cluster::standby('b', (1, 0), &STANDALONE);
+    let (mut client, mut load) = (source.nodes[0].connect(), writes::Load::new(false));
+    writes::prepare(&mut client);
+    load.run(&mut client, 500);
+    let relay = Relay::start(Rules { backend: source.nodes[0].server.port, ..Rules::default() });
+    let mut job = source.job();
+    job.address = format!("127.0.0.1:{}", relay.port);
+    let agent = Agent::following(&standby, job);
+    assert_equal("after the copy", &standby, &source);
+
+    relay.change(|rules| rules.mute = Some(std::time::Instant::now()));
+    load.run(&mut client, 500);
+    assert_equal("after the loss", &standby, &source);
+    assert_eq!(agent.figures().recopied_bytes, 0);
+}
+
 #[test]
 fn every_type_database_library_and_index_follows_in_standalone_mode() {
     let source = Cluster::form('a', (1, 0), &STANDALONE);
