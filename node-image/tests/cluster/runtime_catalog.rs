@@ -119,6 +119,22 @@ fn a_node_that_was_down_brings_no_deleted_user_back_and_one_that_exits_loses_no_
 }
 
 #[test]
+fn the_failure_of_an_earlier_round_does_not_end_the_last_one_before_an_exit() {
+    let mut cluster = Cluster::create(3, 0, &MANAGED);
+    // A round asks the nodes in this order.
+    cluster.nodes.sort_by_cached_key(Server::id);
+    let [silent, leaving, other] = &mut cluster.nodes[..] else { unreachable!() };
+    silent.signal("STOP");
+    assert_eq!(leaving.ask("ACL SETUSER early"), "OK");
+    eventually("a round has begun", || saved(leaving).contains("early"));
+    assert_eq!(leaving.ask("ACL SETUSER late on >secret"), "OK");
+    leaving.signal("TERM");
+    eventually("it exits", || leaving.log().contains("ready to exit"));
+    silent.kill();
+    eventually("another node has it", || other.ask("AUTH late secret") == "OK");
+}
+
+#[test]
 fn a_user_of_the_spec_wins_and_the_former_one_does_not_return() {
     let root = tempfile::tempdir().unwrap();
     let file = root.path().join("users.acl");

@@ -57,16 +57,18 @@ struct Task {
     is_due: bool,
     next_ms: u64,
     failures: u32,
+    /// An exit resets it, so that the next run does not wait.
+    has_started: bool,
     thread: Option<JoinHandle<Outcome>>,
 }
 
 impl Task {
     fn may_start(&self, now_ms: u64) -> bool {
-        self.is_due && self.thread.is_none() && now_ms >= self.next_ms
+        self.is_due && self.thread.is_none() && (now_ms >= self.next_ms || !self.has_started)
     }
 
     fn start(&mut self, now_ms: u64, work: impl FnOnce() -> Outcome + Send + 'static) {
-        (self.is_due, self.next_ms) = (false, now_ms + INTERVAL_MS);
+        (self.is_due, self.has_started, self.next_ms) = (false, true, now_ms + INTERVAL_MS);
         match std::thread::Builder::new().name("catalog".into()).spawn(work) {
             Ok(thread) => self.thread = Some(thread),
             Err(error) => self.fail(now_ms, &error.to_string()),
@@ -191,11 +193,14 @@ pub(crate) fn on_turn(core: &mut Core) {
 pub(crate) fn finish(core: &mut Core) {
     let began = Instant::now();
     let state = &mut core.runtime.spreading;
-    (state.held_ms, state.save.failures, state.round.failures) = (None, 0, 0);
+    (state.held_ms, state.save.has_started, state.round.has_started) = (None, false, false);
     while is_on(core) && began.elapsed() < EXIT_TIMEOUT {
         advance(core);
         let Spreading { save, round, .. } = &core.runtime.spreading;
-        let is_over = |task: &Task| task.failures > 0 || !task.is_due && task.thread.is_none();
+        // A run that began earlier may lack the last changes, so its failure does not count.
+        let is_over = |task: &Task| {
+            task.thread.is_none() && (!task.is_due || task.has_started && task.failures > 0)
+        };
         if is_over(save) && (is_over(round) || core.runtime.entries.is_empty()) {
             return;
         }
