@@ -241,7 +241,7 @@ impl Ledger {
     /// The handoff before those stays without its `from`: a follower would otherwise take an older
     /// position for one in that tenure, and apply the deletions of a slot that left and came back.
     #[must_use]
-    pub fn handed_over(&self, handoff: Handoff) -> Self {
+    pub fn with_handoff(&self, handoff: Handoff) -> Self {
         let mut ledger = self.of(&handoff.slots);
         let mut newer_moves = vec![0; usize::from(SLOTS)];
         let mut kept = Vec::new();
@@ -281,8 +281,8 @@ impl Ledger {
         }
     }
 
-    /// Leaves one without a `from` for all of their slots, as [`Self::handed_over`] does. It must be
-    /// the last move of its own slots, because only then is its `to` in this shard's stream.
+    /// Leaves one without a `from` for all of their slots, as [`Self::with_handoff`] does. It must
+    /// be the last move of its own slots, because only then is its `to` in this shard's stream.
     fn merge_oldest_handoffs(&mut self) {
         let (mut later, mut first) = (SlotSet::new(), 0);
         for (index, one) in self.handoffs.iter().enumerate().rev().take(HANDOFFS_MAX) {
@@ -368,7 +368,7 @@ mod tests {
             let slots = if (95..100).contains(&offset) { range(0, 4) } else { range(0, 9) };
             let handoff =
                 Handoff { slots: slots.clone(), from: point.clone(), to: point, time_ms: 0 };
-            let adds = ledger.handed_over(handoff);
+            let adds = ledger.with_handoff(handoff);
             ledger.apply(&Note { forgets: slots, adds, ..Note::default() });
         }
         let moves = |slot| -> Vec<_> {

@@ -107,7 +107,7 @@ pub(crate) fn before_moving_key(core: &mut Core, slot: Slot) {
 pub(crate) fn for_target(core: &Core, slots: &SlotSet) -> Vec<u8> {
     let (from, time_ms) = (lineage::end_of_log(core), core.now_ms);
     let handoff = Handoff { slots: slots.clone(), from, time_ms, ..Handoff::default() };
-    let adds = core.replication.standby.ledger.handed_over(handoff);
+    let adds = core.replication.standby.ledger.with_handoff(handoff);
     encode(&["PING", &argument(&Note { adds, ..Note::default() })])
 }
 

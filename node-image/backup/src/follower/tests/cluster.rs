@@ -145,7 +145,7 @@ impl Cluster {
                     }
                 });
                 let handoff = Handoff { to: to.end(), ..one.handoff.clone() };
-                let adds = from.state.ledger.handed_over(handoff);
+                let adds = from.state.ledger.with_handoff(handoff);
                 to.db = None;
                 to.record(Vec::new(), &Note { forgets: slots, adds, ..Note::default() });
                 Stage::Noted
