@@ -18,6 +18,15 @@ fn assert_equal(how: &str, standby: &Cluster, source: &Cluster) {
     assert_same(how, &standby.content(), &source.content());
 }
 
+fn copy_through_relay(standby: &Cluster, source: &Cluster) -> (Relay, Agent) {
+    let relay = Relay::start(Rules { backend: source.nodes[0].server.port, ..Rules::default() });
+    let mut job = source.job();
+    job.address = format!("127.0.0.1:{}", relay.port);
+    let agent = Agent::following(standby, job);
+    assert_equal("after the copy", standby, source);
+    (relay, agent)
+}
+
 fn fill(source: &Cluster) {
     let writer = write_to(&[source]);
     writer.finish();
@@ -270,11 +279,7 @@ fn a_stream_whose_connection_is_lost_without_notice_is_opened_again() {
     let (mut client, mut load) = (source.nodes[0].connect(), writes::Load::new(false));
     writes::prepare(&mut client);
     load.run(&mut client, 500);
-    let relay = Relay::start(Rules { backend: source.nodes[0].server.port, ..Rules::default() });
-    let mut job = source.job();
-    job.address = format!("127.0.0.1:{}", relay.port);
-    let agent = Agent::following(&standby, job);
-    assert_equal("after the copy", &standby, &source);
+    let (relay, agent) = copy_through_relay(&standby, &source);
 
     relay.change(|rules| rules.mute = Some(std::time::Instant::now()));
     load.run(&mut client, 500);
@@ -291,11 +296,7 @@ fn every_type_database_library_and_index_follows_in_standalone_mode() {
     load.run(&mut client, 500);
     let mut examples = Examples::create(&mut client, "types");
     assert_eq!(client.text("FT.CREATE early PREFIX 1 doc: SCHEMA name TAG"), "OK");
-    let relay = Relay::start(Rules { backend: source.nodes[0].server.port, ..Rules::default() });
-    let mut job = source.job();
-    job.address = format!("127.0.0.1:{}", relay.port);
-    let agent = Agent::following(&standby, job);
-    assert_equal("after the copy", &standby, &source);
+    let (relay, agent) = copy_through_relay(&standby, &source);
 
     relay.change(|rules| rules.cut = Some(std::time::Instant::now()));
     writes::load_library(&mut client, "second");
