@@ -7,6 +7,7 @@ use crate::api::PersistenceMode;
 use crate::internal::observe::Observation;
 use crate::internal::plan::SetPatch;
 use crate::internal::plan::hibernation::pod_that_must_save;
+use crate::internal::resources::persistence::mode_in;
 use crate::runtime::OperatorContext;
 
 /// The least time that a hibernating primary gets for its last snapshot.
@@ -37,7 +38,10 @@ pub(super) async fn delete_pod(
     what: &impl Fn() -> String,
 ) -> Result<(), ActError> {
     let pod = observation.observed.pods.iter().find(|pod| pod.uid == uid);
-    let mode = observation.object.spec.persistence.mode;
+    // A pod keeps the ConfigMap's mode until it is replaced.
+    let desired = observation.object.spec.persistence.mode;
+    let former = observation.observed.config_map().and_then(|map| mode_in(&map.live, desired));
+    let mode = former.filter(|mode| *mode == PersistenceMode::Snapshot).unwrap_or(desired);
     let seconds = pod.and_then(|it| extended(mode, it.grace_seconds, it.view.state()?.used_bytes));
     delete(ctx, &observation.key, Deleted::Pod(seconds), name, uid, what).await
 }

@@ -85,6 +85,35 @@ async fn the_last_snapshot_may_outlast_the_grace_period_and_its_loss_is_reported
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_last_snapshot_before_another_mode_gets_time_for_its_size() {
+    let home = tempfile::tempdir().unwrap();
+    let (folder, kubernetes) = kubernetes(&home).await;
+    let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
+    let _operator = Operator::start(client, &Arc::default(), home.path()).await;
+    let mut spec = json!({
+        "shards": 1, "replicasPerShard": 0, "update": {"noReplica": "Proceed"},
+        "storage": {"size": "1Gi"}, "persistence": {"mode": "snapshot"},
+    });
+    set_spec(api, "cache", spec.clone());
+    until_ready(api, || ()).await;
+    let mut node = connect(api).remove(0);
+    let () = node.set("key", vec![b'x'; 32 << 20]).unwrap();
+    redis::cmd("AUTH").arg(peer_password(api)).exec(&mut node).unwrap();
+    redis::cmd("CONFIG").arg(&["SET", "rdb-key-save-delay", "3000000"]).exec(&mut node).unwrap();
+    // The node publishes its memory use at intervals.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    spec["persistence"]["mode"] = json!("aof");
+    set_spec(api, "cache", spec);
+    let pods = TypeId::new("", "pods");
+    let grace = || all(api, &pods)[0]["metadata"]["deletionGracePeriodSeconds"].as_u64();
+    until("the pod's deletion", || grace().is_some()).await;
+    assert_eq!(grace(), Some(62));
+    until_ready(api, || ()).await;
+    assert_eq!(connect(api)[0].strlen("key"), Ok(32 << 20));
+    kubernetes.stop(&folder).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_durable_cluster_that_wakes_without_its_first_volume_is_stalled() {
     let home = tempfile::tempdir().unwrap();
     let (folder, kubernetes) = kubernetes(&home).await;
