@@ -207,4 +207,9 @@ impl Reader {
         self.start.offset += stream_buffer::trim(&mut self.buffer, behind, behind_bytes);
         bytes
     }
+
+    /// The last read was for bytes that may not exist yet, so silence is no fault.
+    pub(crate) fn expect_nothing(&mut self) {
+        self.starved = None;
+    }
 }

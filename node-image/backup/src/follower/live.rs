@@ -162,13 +162,24 @@ impl<'a> Live<'a> {
         Ok(())
     }
 
-    /// `None` if the node no longer has the next byte.
-    fn resume(&self, address: &str, from: &Point) -> Result<Option<Connection>> {
+    /// Another connection to the primary that has this stream.
+    fn open_link(&self, address: &str, stream: &str) -> Result<Connection> {
         let mut link = self.locator.connect(address)?;
+        let lineage = link.lineage()?;
         // Otherwise a node that has restarted since the view would seem to have lost the bytes.
-        if link.lineage()?.end.stream != from.stream {
+        if lineage.end.stream != stream {
             return Err(link.error("the node has another stream by now"));
         }
+        // A replica that is cut off stops relaying. It has the same stream, but not all of it.
+        if self.is_standalone && lineage.slots.is_empty() {
+            return Err(link.error("the node that has answered is not the primary"));
+        }
+        Ok(link)
+    }
+
+    /// `None` if the node no longer has the next byte.
+    fn resume(&self, address: &str, from: &Point) -> Result<Option<Connection>> {
+        let mut link = self.open_link(address, &from.stream)?;
         psync::observe(&mut link, &["capa", "psync2"])?;
         match psync::request(&mut link, Some(from))? {
             (Answer::Continue(stream), _) if stream == from.stream => {}

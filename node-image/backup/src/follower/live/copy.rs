@@ -42,6 +42,7 @@ impl Live<'_> {
         if !is_whole && self.primary(shard)?.reader.link.is_none() {
             // The backlog may be shorter than the writes during the first snapshot.
             self.read(shard, shard.end.offset, 1)?;
+            self.primary(shard)?.reader.expect_nothing();
         }
         let mut snapshot = self.request_snapshot(shard, &slots)?;
         // The slots were whole before the snapshot. If they still are, they were so in between.
@@ -74,7 +75,7 @@ impl Live<'_> {
     }
 
     fn request_snapshot(&self, shard: &ShardView, slots: &SlotSet) -> Result<Snapshot> {
-        let mut link = self.locator.connect(&shard.name)?;
+        let mut link = self.open_link(&shard.name, &shard.end.stream)?;
         link.set_timeout(SNAPSHOT_TIMEOUT)?;
         psync::observe(&mut link, &["capa", "eof", "capa", "psync2"])?;
         link.call(&[b"REPLCONF", &b"holdfast-slots"[..], &slots.to_bytes()])?;

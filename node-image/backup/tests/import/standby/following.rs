@@ -1,11 +1,13 @@
 //! A standby stays equal to its source through faults on both sides, and copies only what it must.
 
+use std::time::{Duration, Instant};
+
 use holdfast_testkit::content::assert_same;
 use holdfast_testkit::types::Examples;
-use holdfast_testkit::{eventually, writes};
+use holdfast_testkit::{eventually, free_port, writes};
 use holdfast_wire::ledger::{Advance, Lineage, SourcePosition};
 
-use super::pair::{Agent, Cluster, LISTS, read_from, write_to};
+use super::pair::{Agent, Cluster, LISTS, log_in, read_from, write_to};
 use crate::every_write::send_all_on;
 use crate::relay::{Relay, Rules};
 
@@ -273,18 +275,44 @@ fn a_library_stays_until_every_shard_of_the_source_has_dropped_it() {
 
 /// The agent's other connection still works. Behind a Service, it can lead to another pod.
 #[test]
-fn a_stream_whose_connection_is_lost_without_notice_is_opened_again() {
-    let source = Cluster::form('a', (1, 0), &STANDALONE);
+fn a_stream_that_is_lost_without_notice_is_opened_again_but_not_on_a_replica() {
+    let (mut source, read_port) = (Cluster::form('a', (1, 1), &STANDALONE), free_port());
+    // There it serves its own data, as it does on every port while it is cut off.
+    source.nodes[1].server.add_args(&["--read-port", &read_port.to_string()]);
+    source.nodes[1].server.restart();
+    source.await_sync(1);
     let standby = Cluster::standby('b', (1, 0), &STANDALONE);
     let (mut client, mut load) = (source.nodes[0].connect(), writes::Load::new(false));
     writes::prepare(&mut client);
     load.run(&mut client, 500);
     let (relay, agent) = copy_through_relay(&standby, &source);
 
-    relay.change(|rules| rules.mute = Some(std::time::Instant::now()));
+    assert_eq!(log_in(read_port).unwrap().text("CLIENT PAUSE 600000 WRITE"), "OK");
     load.run(&mut client, 500);
+    assert_equal("ahead of the replica", &standby, &source);
+
+    relay.change(|rules| (rules.mute, rules.backend) = (Some(Instant::now()), read_port));
+    load.run(&mut client, 500);
+    let state = agent.until("it has reached the replica", |state| {
+        state.load.failure.is_some() || state.standby.iter().any(|one| one.recopied_bytes > 0)
+    });
+    assert_eq!(agent.figures().recopied_bytes, 0);
+    assert!(state.load.failure.unwrap().message.contains("is not the primary"));
+    relay.change(|rules| rules.backend = source.nodes[0].server.port);
     assert_equal("after the loss", &standby, &source);
     assert_eq!(agent.figures().recopied_bytes, 0);
+}
+
+#[test]
+fn the_stream_of_a_shard_without_writes_stays_open() {
+    let (source, standby) = (Cluster::form('a', (1, 0), &[]), Cluster::standby('b', (1, 0), &[]));
+    let agent = Agent::following(&standby, source.job());
+    standby.catch_up();
+    // The agent waits 8 seconds for bytes that it expects.
+    std::thread::sleep(Duration::from_secs(9));
+    assert_eq!(source.ask("SET key 1"), "OK");
+    eventually("the write arrives", || standby.ask("GET key") == "1");
+    assert_eq!(agent.process.log().matches("Following ").count(), 1, "{}", agent.process.log());
 }
 
 #[test]
@@ -298,7 +326,7 @@ fn every_type_database_library_and_index_follows_in_standalone_mode() {
     assert_eq!(client.text("FT.CREATE early PREFIX 1 doc: SCHEMA name TAG"), "OK");
     let (relay, agent) = copy_through_relay(&standby, &source);
 
-    relay.change(|rules| rules.cut = Some(std::time::Instant::now()));
+    relay.change(|rules| rules.cut = Some(Instant::now()));
     writes::load_library(&mut client, "second");
     for line in ["FUNCTION DELETE first", "HSET doc:1 name a", "FT.CREATE late SCHEMA name TAG"] {
         assert!(!client.text(line).starts_with('-'), "{line}");
