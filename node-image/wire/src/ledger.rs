@@ -241,6 +241,7 @@ impl Ledger {
     /// The handoff before those stays without its `from`: a follower would otherwise take an older
     /// position for one in that tenure, and apply the deletions of a slot that left and came back.
     #[must_use]
+    #[doc(hidden)]
     pub fn with_handoff(&self, handoff: Handoff) -> Self {
         let mut ledger = self.of(&handoff.slots);
         let mut newer_moves = vec![0; usize::from(SLOTS)];
@@ -273,7 +274,7 @@ impl Ledger {
         self.positions.set_all(&adds.positions);
         self.promotions.set_all(&adds.promotions);
         self.handoffs.extend_from_slice(&adds.handoffs);
-        if self.handoffs.len() > HANDOFFS_MAX {
+        if !adds.handoffs.is_empty() && self.handoffs.len() > HANDOFFS_MAX {
             self.merge_oldest_handoffs();
         }
         if !adds.ended_term.is_empty() {
@@ -283,14 +284,15 @@ impl Ledger {
 
     /// Leaves one without a `from` for all of their slots, as [`Self::with_handoff`] does. It must
     /// be the last move of its own slots, because only then is its `to` in this shard's stream.
+    /// So the ledger can exceed its limit by one note, which keeps that note's own `from`.
     fn merge_oldest_handoffs(&mut self) {
-        let (mut later, mut first) = (SlotSet::new(), 0);
-        for (index, one) in self.handoffs.iter().enumerate().rev().take(HANDOFFS_MAX) {
-            if !one.slots.intersects(&later) {
-                first = index;
-            }
+        let (mut later, excess) = (SlotSet::new(), self.handoffs.len() - HANDOFFS_MAX);
+        let first = self.handoffs.iter().enumerate().rev().find_map(|(index, one)| {
+            let is_last_move = !one.slots.intersects(&later);
             later = later.union(&one.slots);
-        }
+            (is_last_move && index <= excess).then_some(index)
+        });
+        let Some(first @ 1..) = first else { return };
         let merged =
             self.handoffs.drain(..first).fold(SlotSet::new(), |all, one| all.union(&one.slots));
         if let Some(oldest) = self.handoffs.first_mut() {
@@ -377,6 +379,19 @@ mod tests {
         };
         assert_eq!(moves(0), [(0, 96), (97, 97), (98, 98), (99, 99), (100, 100)]);
         assert_eq!(moves(9), [(0, 91), (92, 92), (93, 93), (94, 94), (100, 100)]);
+    }
+
+    #[test]
+    fn a_migration_with_more_handoffs_than_a_shard_keeps_does_not_lose_its_own() {
+        let moved = |slots, offset| {
+            let point = Point { stream: "a".to_owned(), offset };
+            Handoff { slots, from: point.clone(), to: point, time_ms: 0 }
+        };
+        let handoffs = (0..1024).map(|slot| moved(range(slot, slot), 1)).collect();
+        let (source, last) = (Ledger { handoffs, ..Ledger::default() }, moved(range(0, 1023), 2));
+        let mut target = Ledger::default();
+        target.apply(&Note { adds: source.with_handoff(last.clone()), ..Note::default() });
+        assert_eq!(target.handoffs.last(), Some(&last));
     }
 
     #[test]

@@ -252,7 +252,7 @@ mod tests {
             let adds = Ledger { handoffs, ..Ledger::default() };
             x.ledger.apply(&Note { adds, ..Note::default() });
         }
-        assert!(x.ledger.handoffs.len() <= 1024);
+        assert!(x.ledger.handoffs.len() < 1024 + 2, "the limit and one note");
         x.slots = SlotSet::full();
         let first = SlotSet::from_ranges(&[(0, 0)]);
         let next = |offset| {
