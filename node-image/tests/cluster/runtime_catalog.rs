@@ -119,7 +119,7 @@ fn a_node_that_was_down_brings_no_deleted_user_back_and_one_that_exits_loses_no_
 }
 
 #[test]
-fn the_failure_of_an_earlier_round_does_not_end_the_last_one_before_an_exit() {
+fn a_silent_node_does_not_keep_the_last_changes_of_one_that_exits_from_the_others() {
     let mut cluster = Cluster::create(3, 0, &MANAGED);
     // A round asks the nodes in this order.
     cluster.nodes.sort_by_cached_key(Server::id);
@@ -128,9 +128,7 @@ fn the_failure_of_an_earlier_round_does_not_end_the_last_one_before_an_exit() {
     assert_eq!(leaving.ask("ACL SETUSER early"), "OK");
     eventually("a round has begun", || saved(leaving).contains("early"));
     assert_eq!(leaving.ask("ACL SETUSER late on >secret"), "OK");
-    leaving.signal("TERM");
-    eventually("it exits", || leaving.log().contains("ready to exit"));
-    silent.kill();
+    leaving.terminate();
     eventually("another node has it", || other.ask("AUTH late secret") == "OK");
 }
 

@@ -5,6 +5,7 @@
 //! every connection. It puts a notice into its stream instead, and they call it.
 
 use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -35,6 +36,7 @@ const RETRY_MS: u64 = 500;
 /// A restart of another node causes fewer failures than this.
 const REPORTED_FAILURES: u32 = 20;
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+const EXIT_PARTNERS_MAX: usize = 3;
 
 #[derive(Default)]
 pub(super) struct Spreading {
@@ -191,19 +193,39 @@ pub(crate) fn on_turn(core: &mut Core) {
 
 /// Gives the last changes a moment to reach the file and another node, before the process exits.
 pub(crate) fn finish(core: &mut Core) {
+    if !is_on(core) {
+        return;
+    }
     let began = Instant::now();
     let state = &mut core.runtime.spreading;
-    (state.held_ms, state.save.has_started, state.round.has_started) = (None, false, false);
-    while is_on(core) && began.elapsed() < EXIT_TIMEOUT {
-        advance(core);
-        let Spreading { save, round, .. } = &core.runtime.spreading;
-        // A run that began earlier may lack the last changes, so its failure does not count.
-        let is_over = |task: &Task| {
-            task.thread.is_none() && (!task.is_due || task.has_started && task.failures > 0)
-        };
-        if is_over(save) && (is_over(round) || core.runtime.entries.is_empty()) {
-            return;
-        }
+    (state.held_ms, state.save.has_started) = (None, false);
+    advance(core);
+    let delivery = send_last(core);
+    // A run that began earlier may lack the last changes, so its failure does not count.
+    let is_over = |task: &Task| {
+        task.thread.is_none() && (!task.is_due || task.has_started && task.failures > 0)
+    };
+    while !is_over(&core.runtime.spreading.save) && began.elapsed() < EXIT_TIMEOUT {
         std::thread::sleep(Duration::from_millis(2));
+        advance(core);
     }
+    let _ = delivery.recv_timeout(EXIT_TIMEOUT.saturating_sub(began.elapsed()));
+}
+
+/// Calls several partners at once, because a round waits for each silent one. Any that answers
+/// passes the changes on. The channel closes when none is left.
+fn send_last(core: &Core) -> Receiver<()> {
+    let ((delivered, delivery), round) = (mpsc::channel(), &core.runtime.spreading.round);
+    let is_needed = (round.is_due || round.thread.is_some()) && !core.runtime.entries.is_empty();
+    let others = partners(core).into_iter().filter(|node| is_needed && *node != core.routing.my_id);
+    for node in others.take(EXIT_PARTNERS_MAX) {
+        let (shared, delivered) = (Arc::clone(&core.shared), delivered.clone());
+        let _ = std::thread::Builder::new().name("catalog".into()).spawn(move || {
+            let catalog = shared.runtime_catalog.load_full();
+            if runtime_catalog::send(&shared, node, catalog.digest(), &catalog).is_ok() {
+                let _ = delivered.send(());
+            }
+        });
+    }
+    delivery
 }
