@@ -27,7 +27,11 @@ class Release(unittest.TestCase):
 
     def components(self, *arguments):
         subprocess.run([ROOT / ".ci/notices", self.home, *arguments], check=True)
-        components = json.loads((self.home / "sbom.cdx.json").read_text())["components"]
+        system, *components = json.loads((self.home / "sbom.cdx.json").read_text())["components"]
+        self.assertEqual(system["type"], "operating-system")
+        self.assertIn({"name": "aquasecurity:trivy:SrcName", "value": "glibc"},
+                      [one for it in components for one in it.get("properties", [])])
+        self.assertLessEqual({"addr2line", "object", "gimli"}, {it["name"] for it in components})
         texts = (self.home / "THIRD-PARTY.txt").read_text()
         self.assertEqual([it for it in components if f"\n{it['name']} {it['version']} (" not in texts], [])
         return {it["name"] for it in components}
