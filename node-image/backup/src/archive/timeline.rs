@@ -5,11 +5,13 @@
 //! chain can start after its handoff. All the rest is derived from the stream, so a reader of the
 //! journal arrives at the same. Positions change many times a second, so only the last are kept.
 
+use std::sync::Arc;
+
 use holdfast_wire::ledger::{Ledger, Lineage, Note, Point, Positions, SourcePosition};
 use holdfast_wire::log_mark::{LogMark, StreamMark};
 use holdfast_wire::slot::SlotSet;
 use holdfast_wire::standby::{first_term, parse_token};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::chain::RECENT_MARKS;
 
@@ -88,13 +90,23 @@ struct Event {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Timeline {
-    events: Vec<Event>,
+    /// They are most of a catalog, of which the agent clones and compares several for each upload.
+    #[serde(serialize_with = "write_events", deserialize_with = "read_events")]
+    events: Vec<Arc<Event>>,
     /// The earlier streams, newest first. A chain may leave one before the point at which it forks.
     forks: Vec<Point>,
     /// At the end of the chain, with only their clusters and times.
     positions: Positions,
     index: Vec<Stamp>,
     recent: Vec<Stamp>,
+}
+
+fn write_events<S: Serializer>(events: &[Arc<Event>], to: S) -> Result<S::Ok, S::Error> {
+    to.collect_seq(events.iter().map(Arc::as_ref))
+}
+
+fn read_events<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Arc<Event>>, D::Error> {
+    Ok(Vec::deserialize(from)?.into_iter().map(Arc::<Event>::new).collect())
 }
 
 /// The note that a request of the stream carries. A node drops its ledger for an invalid one.
@@ -128,7 +140,7 @@ impl Timeline {
         let is_lasting =
             |term: &String| parse_token(term).is_none() || !lineage.ledger.positions.is_empty();
         let role = Role { term: lineage.term.clone().filter(is_lasting), ..Role::default() };
-        let events = vec![Event { offset, role, ..Event::default() }];
+        let events = vec![Arc::new(Event { offset, role, ..Event::default() })];
         let mut timeline = Self { events, forks: lineage.forks.clone(), ..Self::default() };
         timeline.add_note(offset, &Note { adds: lineage.ledger.clone(), ..Note::default() });
         timeline
@@ -136,7 +148,7 @@ impl Timeline {
 
     fn push(&mut self, offset: u64, note: Note, role: Role) {
         if note != Note::default() || self.events.last().is_some_and(|last| last.role != role) {
-            self.events.push(Event { offset, note, role });
+            self.events.push(Arc::new(Event { offset, note, role }));
         }
     }
 
@@ -187,9 +199,9 @@ impl Timeline {
         self.events.retain(|event| event.offset <= at.offset);
         self.index.retain(|stamp| stamp.offset <= at.offset);
         self.recent.retain(|stamp| stamp.offset <= at.offset);
-        let Some(Event { role, .. }) = self.events.last() else { return *self = Self::default() };
-        let kept = role.positions(slots, self.recent.last().and_then(|last| last.complete_ms));
-        self.positions = kept;
+        let Some(event) = self.events.last() else { return *self = Self::default() };
+        let complete_ms = self.recent.last().and_then(|last| last.complete_ms);
+        self.positions = event.role.positions(slots, complete_ms);
         self.forks.insert(0, at);
         self.forks.truncate(FORKS_MAX);
     }
@@ -207,7 +219,7 @@ impl Timeline {
         let count = self.events.partition_point(|event| event.offset <= offset);
         if let Some((adds, role)) = self.at(offset).filter(|_| count > 1) {
             let note = Note { adds, ..Note::default() };
-            self.events.splice(..count, [Event { offset, note, role }]);
+            self.events.splice(..count, [Arc::new(Event { offset, note, role })]);
         }
         let count = self.index.partition_point(|stamp| stamp.offset <= offset);
         self.index.drain(..count.saturating_sub(1));

@@ -106,6 +106,13 @@ impl<'a> Backed<'a> {
 impl Source<Target> for Backed<'_> {
     fn view(&mut self) -> Result<View> {
         self.waits.retain(|_, wait| wait.asked.elapsed() < 20 * WAIT_MAX);
+        // Gaps are rare, so what one has loaded would stay for days.
+        if self.waits.values().all(|wait| wait.asked.elapsed() > WAIT_MAX)
+            && let Ok((streams, polled)) = self.archive.try_lock().as_deref_mut()
+            && polled.take().is_some()
+        {
+            streams.unload();
+        }
         self.live.view()
     }
 

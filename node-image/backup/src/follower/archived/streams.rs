@@ -78,6 +78,11 @@ impl Streams {
         self.bucket.as_ref().map(Bucket::directory)
     }
 
+    /// Frees the catalog and the segments. The next poll reads the catalog again.
+    pub(super) fn unload(&mut self) {
+        (self.found, self.cache) = Default::default();
+    }
+
     /// Reads what is new in the store, for a reader that stays this far behind.
     pub(super) fn poll(&mut self, delay_ms: i64) -> Result {
         let silent_ms = (now_ms() - delay_ms).saturating_sub(self.found.history.catalog.last_ms());
