@@ -250,7 +250,7 @@ enum PluginError {
     #[error("failed to load the Kubernetes client configuration: {0}")]
     Config(String),
     /// The API server refused or did not answer.
-    #[error("failed to {what}: {source}")]
+    #[error("failed to {what}: {}", in_words(source))]
     Api {
         /// What was requested.
         what: String,
@@ -342,6 +342,14 @@ impl Session {
         };
         // A closed pipe means that the reader has seen enough.
         let _ = io::stdout().write_all(text.as_bytes());
+    }
+}
+
+/// The text of a refusal would otherwise end with a dump of its structure.
+fn in_words(error: &kube::Error) -> String {
+    match error {
+        kube::Error::Api(refusal) if !refusal.message.is_empty() => refusal.message.clone(),
+        other => other.to_string(),
     }
 }
 
@@ -484,6 +492,14 @@ mod tests {
     fn arguments_are_consistent() {
         use clap::CommandFactory;
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn a_refusal_of_the_api_server_is_printed_as_its_message() {
+        let status = serde_json::json!({"code": 403, "message": "pods is forbidden"});
+        let refusal = kube::Error::Api(serde_json::from_value(status).unwrap());
+        let error = api_error("list the pods".to_owned())(refusal);
+        assert_eq!(error.to_string(), "failed to list the pods: pods is forbidden");
     }
 
     #[test]

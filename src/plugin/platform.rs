@@ -51,7 +51,7 @@ pub(super) struct CheckPlatform {
     /// Keep the cluster and its namespace afterwards, for inspection.
     #[arg(long)]
     keep: bool,
-    /// Seconds that each check may take.
+    /// Seconds that each check may take. The cleanup gets at least 240.
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..))]
     timeout: u32,
 }

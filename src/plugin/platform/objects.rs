@@ -34,7 +34,8 @@ pub(super) struct Overrides {
 
 impl Overrides {
     pub(super) fn parse(text: &str) -> serde_json::Result<Self> {
-        serde_json::from_str(text)
+        // A struct alone would also accept an array.
+        serde_json::from_value(Value::Object(serde_json::from_str(text)?))
     }
 }
 
@@ -45,7 +46,7 @@ pub(super) struct Created {
 
 #[derive(Args, Clone, Copy)]
 pub(super) struct PodSize {
-    /// Memory of each pod, for platforms that have a minimum. The resize adds half of it.
+    /// Memory of each pod, from 128 to 4096, for platforms with a minimum. The resize adds half.
     #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u64).range(128..=4096))]
     pub(super) memory_mib: u64,
     /// CPU request of each pod. Its limit is the same, but at least 500.
@@ -118,14 +119,18 @@ impl Created {
         {
             eprintln!("{error}");
         }
-        let what = "create the RedisCluster (its CRD and its namespace must exist)";
+        let what = match &made {
+            Err(kube::Error::Api(refusal)) if refusal.code == 404 => {
+                "create the RedisCluster (its CRD and its namespace must exist)"
+            }
+            _ => "create the RedisCluster",
+        };
         Ok(Self { namespace, cluster: made.map_err(api_error(what.to_owned()))? })
     }
 
     pub(super) async fn remove(&self, scratch: &Scratch) -> Finding {
         let own = &ListParams::default().labels(&format!("{LABEL_CLUSTER}={}", scratch.name));
         let claims = scratch.api::<PersistentVolumeClaim>();
-        let former = claims.list(own).await.map(|list| list.items).ok();
         // The namespace would take the operator's permissions with it, which a finalizer needs.
         await_deletion(scratch, &scratch.api(), &self.cluster).await;
         let are_gone = async || {
@@ -142,23 +147,21 @@ impl Created {
             }
             None => scratch.wait("the deletion of the pods and claims", are_gone).await,
         }
-        Ok(check_volumes(scratch, former).await)
+        Ok(check_volumes(scratch).await)
     }
 }
 
 /// Deleting the object of a retained volume would leave its disk, and hide that.
-async fn check_volumes(
-    scratch: &Scratch,
-    claims: Option<Vec<PersistentVolumeClaim>>,
-) -> (Outcome, String) {
+async fn check_volumes(scratch: &Scratch) -> (Outcome, String) {
     let volumes: Api<PersistentVolume> = Api::all(scratch.session.client.clone());
+    // A claim that is deleted before it is bound never names its volume.
+    let is_own = |volume: &&PersistentVolume| {
+        let claim = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
+        claim.and_then(|it| it.name.as_ref()).is_some_and(|name| name.contains(&scratch.name))
+    };
     let left = async || {
-        let mut left = Vec::new();
-        for name in claims.as_ref()?.iter().filter_map(|it| it.spec.as_ref()?.volume_name.as_ref())
-        {
-            left.extend(volumes.get_opt(name).await.ok()?.map(|_| name.as_str()));
-        }
-        Some(left.join(" "))
+        let all = volumes.list(&ListParams::default()).await.ok()?;
+        Some(all.iter().filter(is_own).map(ResourceExt::name_any).collect::<Vec<_>>().join(" "))
     };
     let began = Instant::now();
     let are_gone = async || {
@@ -187,7 +190,10 @@ where
         if found.meta().deletion_timestamp.is_none() {
             delete(api, object).await?;
         }
-        Ok(Continue("it is terminating".to_owned()))
+        let is_held = !found.finalizers().is_empty();
+        let why =
+            if is_held { "its finalizer needs a running operator" } else { "it is terminating" };
+        Ok(Continue(why.to_owned()))
     };
     scratch.wait(&format!("the deletion of the {}", K::kind(&())), is_gone).await;
 }
@@ -223,6 +229,7 @@ mod tests {
         let placed = with(r#"{"scheduling": {"nodeSelector": {"pool": "a"}}}"#).unwrap();
         assert_eq!(placed.spec.scheduling.node_selector["pool"], "a");
         for (overrides, field) in [
+            ("[]", "expected a map"),
             (r#"{"backup": {}}"#, "`backup`"),
             (r#"{"scheduling": {"nodeSelectr": {}}}"#, "scheduling.nodeSelectr"),
             (r#"{"scheduling": {"nodeSelector": 1}}"#, "scheduling.nodeSelector"),

@@ -154,7 +154,10 @@ impl Scratch {
             obstacle => {
                 let ready = status.conditions.iter().find(|it| it.type_ == "Ready");
                 let why = ready.map_or_else(|| in_one_line(&status), |it| it.message.clone());
-                Continue(obstacle.unwrap_or(why))
+                // It names a quota or a StorageClass, where a pod shows only the consequence.
+                let mut holding = status.conditions.iter().filter(|it| it.status == "True");
+                let blocked = holding.find(|it| it.type_ == "PodsBlocked");
+                Continue(blocked.map(|it| it.message.clone()).or(obstacle).unwrap_or(why))
             }
         })
     }

@@ -5,7 +5,7 @@ use std::process::{Child, Stdio};
 use holdfast_e2e::context::command;
 use holdfast_e2e::world::{WAIT_MAX, run, text};
 use holdfast_e2e::{World, program};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 const KINDS: &str =
     "rediscluster,statefulset,pod,pvc,service,secret,configmap,serviceaccount,networkpolicy,pdb";
@@ -45,8 +45,8 @@ fn a_failed_or_interrupted_check_removes_only_its_own_objects() {
     let (objects, pods) = (|| world.kubectl(&["get", KINDS, "--output=name"]), world.pods("other"));
     let (before, here) = (objects(), &format!("--namespace={}", world.namespace));
 
-    let (letters, output) = results(start(&[here, "--storage-class=missing", "--timeout=15"]));
-    assert!(letters == "FSSSSSP" && output.contains("PersistentVolumeClaim"), "{output}");
+    let (letters, output) = results(start(&[here, "--storage-class=missing", "--timeout=60"]));
+    assert!(letters == "FSSSSSP" && output.contains(r#"\"missing\" not found"#), "{output}");
 
     let plugin = start(&[here]);
     world.wait("the probe", WAIT_MAX, || objects().contains("-probe").then_some(()));
@@ -57,4 +57,27 @@ fn a_failed_or_interrupted_check_removes_only_its_own_objects() {
     world.wait("the garbage collector", WAIT_MAX, || (objects() == before).then_some(()));
     assert_eq!(world.pods("other"), pods);
     world.end();
+}
+
+#[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
+fn a_check_that_ends_before_its_claims_are_bound_names_the_retained_volumes() {
+    let kubectl = |args: &[&str]| run("kubectl", args, None);
+    let path = "--output=jsonpath={.items[0].provisioner}";
+    let class = json!({
+        "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "retaining"},
+        "provisioner": kubectl(&["get", "storageclass", path]), "reclaimPolicy": "Retain",
+        "volumeBindingMode": "WaitForFirstConsumer",
+    });
+    run("kubectl", &["apply", "--filename=-"], Some(&class.to_string()));
+    let (letters, output) = results(start(&["--storage-class=retaining", "--timeout=1"]));
+    let path = "--output=jsonpath={.items[?(@.spec.storageClassName=='retaining')].metadata.name}";
+    let left = kubectl(&["get", "pv", path]);
+    for name in left.split_whitespace() {
+        let patch = r#"--patch={"spec": {"persistentVolumeReclaimPolicy": "Delete"}}"#;
+        kubectl(&["patch", "pv", name, patch]);
+    }
+    kubectl(&["delete", "storageclass", "retaining"]);
+    assert!(left.split_whitespace().all(|name| output.contains(name)), "{left}: {output}");
+    assert_eq!(letters, if left.is_empty() { "FSSSSSP" } else { "FSSSSSW" }, "{output}");
 }
