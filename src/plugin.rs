@@ -250,7 +250,7 @@ enum PluginError {
     #[error("failed to load the Kubernetes client configuration: {0}")]
     Config(String),
     /// The API server refused or did not answer.
-    #[error("failed to {what}: {}", in_words(source))]
+    #[error("failed to {what}: {}", api_error_message(source))]
     Api {
         /// What was requested.
         what: String,
@@ -346,7 +346,7 @@ impl Session {
 }
 
 /// The text of a refusal would otherwise end with a dump of its structure.
-fn in_words(error: &kube::Error) -> String {
+fn api_error_message(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(refusal) if !refusal.message.is_empty() => refusal.message.clone(),
         other => other.to_string(),

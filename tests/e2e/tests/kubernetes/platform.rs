@@ -61,23 +61,25 @@ fn a_failed_or_interrupted_check_removes_only_its_own_objects() {
 
 #[test]
 #[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
-fn a_check_that_ends_before_its_claims_are_bound_names_the_retained_volumes() {
-    let kubectl = |args: &[&str]| run("kubectl", args, None);
-    let path = "--output=jsonpath={.items[0].provisioner}";
-    let class = json!({
-        "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "retaining"},
-        "provisioner": kubectl(&["get", "storageclass", path]), "reclaimPolicy": "Retain",
-        "volumeBindingMode": "WaitForFirstConsumer",
+fn a_retained_volume_is_reported_although_its_claim_was_never_bound() {
+    let world = World::new("retained");
+    let here = &format!("--namespace={}", world.namespace);
+    let plugin = start(&[here, "--storage-class=missing", "--timeout=10"]);
+    let claims = || world.kubectl(&["get", "pvc", "--output=jsonpath={.items[*].metadata.name}"]);
+    let claim = world.wait("a claim", WAIT_MAX, || Some(claims().split_once(' ')?.0.to_owned()));
+    // As if it were provisioned too late. The other UID keeps it from being bound.
+    let spec = json!({
+        "capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"],
+        "csi": {"driver": "missing.example", "volumeHandle": "late"},
+        "claimRef": {"namespace": world.namespace, "name": claim, "uid": "other"},
     });
-    run("kubectl", &["apply", "--filename=-"], Some(&class.to_string()));
-    let (letters, output) = results(start(&["--storage-class=retaining", "--timeout=1"]));
-    let path = "--output=jsonpath={.items[?(@.spec.storageClassName=='retaining')].metadata.name}";
-    let left = kubectl(&["get", "pv", path]);
-    for name in left.split_whitespace() {
-        let patch = r#"--patch={"spec": {"persistentVolumeReclaimPolicy": "Delete"}}"#;
-        kubectl(&["patch", "pv", name, patch]);
-    }
-    kubectl(&["delete", "storageclass", "retaining"]);
-    assert!(left.split_whitespace().all(|name| output.contains(name)), "{left}: {output}");
-    assert_eq!(letters, if left.is_empty() { "FSSSSSP" } else { "FSSSSSW" }, "{output}");
+    let metadata = json!({"name": world.namespace});
+    let volume =
+        json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec});
+    world.apply(&volume.to_string()).unwrap();
+    let (letters, output) = results(plugin);
+    world.kubectl(&["delete", "pv", &world.namespace]);
+    assert_eq!(letters, "FSSSSSW", "{output}");
+    assert!(output.contains(&format!("disks: {}", world.namespace)), "{output}");
+    world.end();
 }
