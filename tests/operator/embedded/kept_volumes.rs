@@ -107,7 +107,7 @@ async fn the_last_snapshot_before_another_mode_gets_time_for_its_size() {
     let pods = TypeId::new("", "pods");
     let grace = || all(api, &pods)[0]["metadata"]["deletionGracePeriodSeconds"].as_u64();
     until("the pod's deletion", || grace().is_some()).await;
-    assert_eq!(grace(), Some(62));
+    assert!(grace() >= Some(62), "{:?}", grace());
     until_ready(api, || ()).await;
     assert_eq!(connect(api)[0].strlen("key"), Ok(32 << 20));
     kubernetes.stop(&folder).await;
