@@ -41,6 +41,16 @@ pub(crate) use view::{ShardView, Size, View};
 /// A view can contradict a position for a moment, because its shards answer at different times.
 const DOUBT_MS: i64 = 1000;
 
+/// The position of slots while a copy is written over them, after the `old` ones.
+///
+/// No stream is selected, so `db` numbers the attempt. A node then refuses a late batch of an
+/// earlier attempt, or one of another agent. Older agents would drop a new field.
+pub(crate) fn partial(cluster: &str, old: &Positions, now_ms: i64) -> SourcePosition {
+    let later = old.iter().map(|(_, one)| one.db.saturating_add(1));
+    let db = later.fold(usize::try_from(now_ms).unwrap_or(0), usize::max);
+    SourcePosition { cluster: cluster.to_owned(), db, is_partial: true, ..Default::default() }
+}
+
 /// What is followed. After an error, it must work again once the cause is gone.
 pub(crate) trait Source<T: Destination> {
     /// Which shard has which slots, and how far its stream may be applied.

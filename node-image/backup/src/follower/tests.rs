@@ -205,6 +205,14 @@ fn a_standby_has_only_states_of_its_source_and_catches_up() {
     assert!(!is_full_run || counts.len() == 21, "a kind of event no longer happens");
 }
 
+/// In these seeds, a batch of another agent or of an earlier attempt arrives during a copy.
+#[test]
+fn a_copy_in_place_takes_no_batch_of_another_one() {
+    for seed in [1511, 2795, 3503, 3625, 4769, 5279, 5285, 5330] {
+        assert_eq!(Model::new(seed, Crashes::Random).run_long(), Ok(()), "HOLDFAST_SEED={seed}");
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_crash_at_any_call_changes_nothing_of_that() {

@@ -125,7 +125,7 @@ impl Import<'_> {
     }
 
     fn partial(&self) -> SourcePosition {
-        let cluster = self.foreign.source.job.address.clone();
-        SourcePosition { cluster, is_partial: true, ..SourcePosition::default() }
+        let cluster = &self.foreign.source.job.address;
+        crate::follower::partial(cluster, &self.target.positions(), now_ms())
     }
 }

@@ -18,8 +18,9 @@ use holdfast_wire::standby::parse_token;
 use super::stale::Stale;
 use super::{BATCH_BYTES, Target, no_database, request_bytes, with_request};
 use crate::error::{Error, Result};
-use crate::follower::Destination;
+use crate::follower::{Destination, partial};
 use crate::memory;
+use crate::meter::now_ms;
 
 /// A node needs this much for one batch, beside the keys, and serves nothing meanwhile.
 const SWAP_BYTES_MAX: usize = 32 << 20;
@@ -157,8 +158,7 @@ impl Swap<'_> {
         let own = old.iter().filter(|(_, one)| one.cluster == self.cluster);
         let is_known = old.slots_where(|one| one.cluster == self.cluster) == self.slots;
         let time_ms = own.map(|(_, one)| one.time_ms).min().filter(|_| is_known).unwrap_or(0);
-        let (cluster, is_partial) = (self.cluster.clone(), true);
-        let position = SourcePosition { cluster, time_ms, is_partial, ..SourcePosition::default() };
+        let position = SourcePosition { time_ms, ..partial(&self.cluster, &old, now_ms()) };
         self.target.advance(&self.slots, position);
         self.target.commit()?;
         for (slot, requests) in self.held.take().unwrap_or_default() {

@@ -219,8 +219,7 @@ impl<'a> Source<Target<'a>> for Process<'a> {
         let time_ms = shard.time_ms;
         let position =
             SourcePosition { cluster, point: Some(point), db, time_ms, ..Default::default() };
-        let partial =
-            SourcePosition { point: None, time_ms: 0, is_partial: true, ..position.clone() };
+        let partial = crate::follower::partial(&position.cluster, &old, self.world().now_ms);
         target.advance(slots, if is_in_place { partial } else { position.clone() });
         target.flush_slots(slots, None)?;
         for range in ranges_in(slots) {
