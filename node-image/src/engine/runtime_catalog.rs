@@ -19,6 +19,7 @@ pub(crate) mod users;
 use holdfast_search::Catalog;
 use holdfast_search::internal::Section;
 
+use crate::base::clock::unix_us;
 use crate::config::Name;
 use crate::engine::core::Core;
 
@@ -105,7 +106,7 @@ fn fit_memory_limit(core: &mut Core) {
 /// Records a change that this node has applied.
 fn record(core: &mut Core, section: Section, name: &[u8], value: &[u8]) {
     if is_on(core) && name.len() + value.len() <= ENTRY_BYTES_MAX {
-        let change = core.runtime.entries.edit(section, [(name, Some(value))], core.now_ms);
+        let change = core.runtime.entries.edit(section, [(name, Some(value))], unix_us());
         core.runtime.add(&change, name.len() + value.len());
     }
 }
@@ -114,11 +115,11 @@ fn record(core: &mut Core, section: Section, name: &[u8], value: &[u8]) {
 fn withdraw(
     core: &mut Core,
     section: Section,
-    now_ms: i64,
+    now_us: u64,
     ends: impl Fn(&Core, &[u8], &[u8]) -> bool,
 ) {
     let entries = &core.runtime.entries;
     let ended = entries.values(section).filter(|(name, value)| ends(core, name, value));
-    let change = entries.edit(section, ended.map(|(name, _)| (name, None)), now_ms);
+    let change = entries.edit(section, ended.map(|(name, _)| (name, None)), now_us);
     core.runtime.entries.merge_bounded(&change);
 }

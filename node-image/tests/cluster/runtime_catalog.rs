@@ -107,6 +107,18 @@ fn a_command_that_goes_to_every_node_in_turn_has_its_effect_once() {
 }
 
 #[test]
+fn of_two_changes_in_quick_succession_on_two_nodes_the_later_one_wins() {
+    let cluster = Cluster::create(2, 0, &MANAGED);
+    let [mut first, mut second] = [0, 1].map(|at| cluster.nodes[at].open());
+    for number in 0..200 {
+        assert_eq!(first.text(&format!("ACL SETUSER u{number} on")), "OK");
+        assert_eq!(second.text(&format!("ACL SETUSER u{number} off")), "OK");
+    }
+    eventually("the nodes agree", || first.text("ACL LIST") == second.text("ACL LIST"));
+    assert_eq!(first.text("ACL LIST").matches(" off ").count(), 200);
+}
+
+#[test]
 fn a_node_that_was_down_brings_no_deleted_user_back_and_one_that_exits_loses_no_change() {
     let mut cluster = Cluster::create(3, 0, &MANAGED);
     assert_eq!(cluster.nodes[0].ask("ACL SETUSER app on >secret"), "OK");

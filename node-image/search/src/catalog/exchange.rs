@@ -101,10 +101,10 @@ mod tests {
             }
         }
 
-        fn change(&mut self, at: usize, now_ms: i64) -> Catalog {
+        fn change(&mut self, at: usize, now_us: u64) -> Catalog {
             let (name, value) = ([self.below(4) as u8], vec![1; self.below(3)]);
             let edit = [(&name[..], Some(&value[..]))];
-            let change = self.nodes[at].catalog.edit(Section::Users, edit, now_ms);
+            let change = self.nodes[at].catalog.edit(Section::Users, edit, now_us);
             self.merge(at, &change);
             change
         }
@@ -156,7 +156,7 @@ mod tests {
             let (primaries, random) = ((0..SHARDS).collect(), Random::new(seed));
             let mut model = Model { nodes, primaries, old: Some(old), random, calls: 0 };
             let mut expected = Catalog::default();
-            for now_ms in 0..200 {
+            for now_us in 0..200 {
                 let at = model.below(2 * SHARDS);
                 match model.below(40) {
                     0 => {
@@ -165,7 +165,7 @@ mod tests {
                         model.primaries.iter().for_each(|it| model.nodes[*it].is_due = true);
                     }
                     1..4 if at % SHARDS != old => {
-                        expected.merge_bounded(&model.change(at, now_ms + 9 * at as i64));
+                        expected.merge_bounded(&model.change(at, now_us + 9 * at as u64));
                     }
                     _ => model.round(at, true),
                 }

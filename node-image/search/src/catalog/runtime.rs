@@ -4,6 +4,9 @@
 //! and the newest deletions of users are kept. A deleted user is an empty value and not a removal,
 //! because it must not return with a volume that is older than seven days.
 //!
+//! A version is a Unix time in microseconds, because a client can change one name on two nodes
+//! within a millisecond.
+//!
 //! An entry's nonce counts its deletions and its creations after those. So a deletion wins a tie,
 //! and a node notices one that was overwritten before it arrived.
 
@@ -18,7 +21,7 @@ type Bound = (usize, usize);
 const SCRIPTS_MAX: Bound = (1000, 2 << 20);
 const DELETED_USERS_MAX: Bound = (20_000, 2 << 20);
 /// Deletions within this time of the newest may not have spread yet, and have a higher bound.
-const FRESH_MS: u64 = 10_000;
+const FRESH_US: u64 = 10_000_000;
 const FRESH_DELETIONS_MAX: Bound = (100_000, 4 << 20);
 
 /// A kind of entry. The numbers follow those of the definitions.
@@ -62,14 +65,14 @@ impl Catalog {
         self.section(section).filter_map(|(key, entry)| Some((&*key.name, entry.value()?)))
     }
 
-    /// The change that sets or removes these entries. With `now_ms` 0, it replaces only the entries
+    /// The change that sets or removes these entries. With `now_us` 0, it replaces only the entries
     /// that this copy has, and loses against a client's change elsewhere.
     #[doc(hidden)]
     pub fn edit<'a>(
         &self,
         section: Section,
         edits: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
-        now_ms: i64,
+        now_us: u64,
     ) -> Self {
         Self::of(edits.into_iter().map(|(name, value)| {
             let key = section.key(name);
@@ -79,7 +82,7 @@ impl Catalog {
                 (former.map_or(0, |it| it.nonce), value.is_none_or(<[u8]>::is_empty));
             let nonce = nonce.wrapping_add((deletes != (nonce % 2 == 1)).into());
             let arguments = value.map(|value| [value.to_vec()].into());
-            (key, Entry { version: next.max(now_ms.unsigned_abs()), nonce, arguments })
+            (key, Entry { version: next.max(now_us), nonce, arguments })
         }))
     }
 
@@ -143,7 +146,7 @@ impl Catalog {
         let newest = all.first().map_or(0, |(_, entry)| entry.version);
         let (mut count, mut bytes) = (0, 0);
         let surplus = all.into_iter().skip_while(|(key, entry)| {
-            let bound = if newest - entry.version < FRESH_MS { fresh } else { old };
+            let bound = if newest - entry.version < FRESH_US { fresh } else { old };
             count += 1;
             bytes += key.name.len() + entry.value().map_or(0, <[u8]>::len);
             count <= bound.0 && bytes <= bound.1
@@ -167,8 +170,8 @@ impl Catalog {
 mod tests {
     use super::*;
 
-    fn set(catalog: &mut Catalog, section: Section, (name, value): (&str, &str), now_ms: i64) {
-        let change = catalog.edit(section, [(name.as_bytes(), Some(value.as_bytes()))], now_ms);
+    fn set(catalog: &mut Catalog, section: Section, (name, value): (&str, &str), now_us: u64) {
+        let change = catalog.edit(section, [(name.as_bytes(), Some(value.as_bytes()))], now_us);
         catalog.merge_bounded(&change);
     }
 

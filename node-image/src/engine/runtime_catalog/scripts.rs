@@ -4,6 +4,7 @@ use holdfast_search::Catalog;
 use holdfast_search::internal::Section;
 
 use super::{ENTRY_BYTES_MAX, is_on, record, withdraw};
+use crate::base::clock::unix_us;
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::Origin;
 use crate::lua::api::SHA1_DIGITS;
@@ -31,6 +32,6 @@ pub(crate) fn on_load(core: &mut Core, origin: Origin, sha: &str, text: &[u8]) {
 
 pub(crate) fn on_flush(core: &mut Core, origin: Origin) {
     if origin == Origin::Client {
-        withdraw(core, Section::Scripts, core.now_ms, |_, _, _| true);
+        withdraw(core, Section::Scripts, unix_us(), |_, _, _| true);
     }
 }

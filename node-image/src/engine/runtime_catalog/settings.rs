@@ -10,6 +10,7 @@ use holdfast_search::Catalog;
 use holdfast_search::internal::Section;
 
 use super::{is_on, merge, record, withdraw};
+use crate::base::clock::unix_us;
 use crate::config::{Config, Directive, Name, TABLE, When, table};
 use crate::engine::core::Core;
 use crate::engine::reconfigure::set_as_one;
@@ -86,9 +87,9 @@ pub(crate) fn adopt(core: &mut Core, json: &[u8]) {
     };
     for (name, value) in values {
         let former = core.runtime.adopted.insert(name.clone(), value.clone());
-        let now_ms = if former.is_some_and(|former| former != value) { core.now_ms } else { 0 };
+        let now_us = if former.is_some_and(|former| former != value) { unix_us() } else { 0 };
         let edit = [(name.as_bytes(), Some(value.as_bytes()))];
-        merge(core, &Catalog::default().edit(Section::Settings, edit, now_ms));
+        merge(core, &Catalog::default().edit(Section::Settings, edit, now_us));
     }
 }
 
