@@ -64,8 +64,11 @@ impl Model {
         let mut world = self.world();
         if let Some(hold) = hold.as_ref().filter(|hold| hold.consent.is_some()) {
             world.note_forgotten_moves();
-            // One of two agents can take the other's first copy for foreign keys, for one step.
-            let is_raced = self.agents.len() > 1 && hold.error.reason == Reason::SourceChanged;
+            // For one step, the first copy of another agent or of a late batch looks like foreign
+            // keys.
+            let has_copy = world.positions().iter().any(|(_, one)| one.cluster == world.source.id);
+            let is_raced =
+                (self.agents.len() > 1 || has_copy) && hold.error.reason == Reason::SourceChanged;
             ensure(world.has_gap || is_raced, || {
                 format!("L2: consent is needed for no loss: {hold:?}")
             })?;
@@ -135,7 +138,14 @@ impl Model {
                 return Ok(());
             }
         }
-        Err(format!("L1: no token at {:?}", self.world().positions()))
+        // Two demoted clusters with different data wait for the user to choose one.
+        let is_undecided =
+            self.tick()?.is_some_and(|it| it.error.reason == Reason::AwaitingPromotion);
+        let positions = self.world().positions();
+        ensure(is_undecided && self.world().has_gap && positions.is_empty(), || {
+            format!("L1: no token at {positions:?}")
+        })?;
+        self.promote_by_force()
     }
 
     /// The old primary takes more writes, and must keep them until the user gives them up.

@@ -123,7 +123,8 @@ impl World {
         }
     }
 
-    /// A slot has moved so often since its position that a ledger no longer leads back to it.
+    /// A ledger no longer leads back to a slot's position: the slot has moved too often since, or
+    /// its former owner in a demoted cluster has lost the point of the handoff.
     pub(super) fn note_forgotten_moves(&mut self) {
         let timed = self.positions().slots_where(|one| one.time_ms > 0);
         let is_forgotten = |first: &Handoff, is_source: bool| {
@@ -131,9 +132,14 @@ impl World {
             is_source && first.slots.intersects(&older.intersection(&timed))
                 || self.promoted_ms <= first.time_ms && !first.slots.is_subset(&timed)
         };
+        let is_cut_off = |one: &&Handoff| {
+            let mut forks = self.standby.shards.iter().flat_map(|shard| &shard.forks);
+            one.from.stream.is_empty()
+                || forks.any(|fork| fork.stream == one.from.stream && fork.offset < one.from.offset)
+        };
         self.has_gap |= [(&self.source, true), (&self.standby, false)].iter().any(|(side, is)| {
             let handoffs = side.shards.iter().flat_map(|shard| &shard.state.ledger.handoffs);
-            handoffs.filter(|one| one.from.stream.is_empty()).any(|one| is_forgotten(one, *is))
+            handoffs.filter(is_cut_off).any(|one| is_forgotten(one, *is))
         });
     }
 
