@@ -62,7 +62,7 @@ struct Live {
     written_ms: i64,
     /// There are writes that no upload has taken yet.
     has_writes: bool,
-    /// The catalog was deleted or damaged, so other objects may be too.
+    /// The catalog was deleted, damaged or claimed late, so it may name objects that are gone.
     has_doubt: bool,
     /// The last mark that this process has read was the final one of the last shard.
     has_stopped: bool,
@@ -93,10 +93,10 @@ pub(crate) struct Archive {
 }
 
 impl Archive {
-    /// `agent` identifies this process. What no time from `cutoff_ms` on needs is not offered,
-    /// because retention deletes from a full store without recording that in the catalog.
-    pub(crate) fn new(agent: String, is_continuous: bool, cutoff_ms: i64) -> Self {
-        let stored = Mutex::new(Stored::new(agent, is_continuous, cutoff_ms));
+    /// `agent` identifies this process. What has expired is not offered, because retention
+    /// deletes from a full store without recording that in the catalog.
+    pub(crate) fn new(agent: String, is_continuous: bool, retention_ms: Option<i64>) -> Self {
+        let stored = Mutex::new(Stored::new(agent, is_continuous, retention_ms));
         let (live, filled, uploads, added) = Default::default();
         Self { stored, live, filled, uploads, added }
     }
@@ -197,7 +197,7 @@ impl Archive {
         self.uploads.load(SeqCst) > 0
     }
 
-    /// True once after the store has lost the catalog.
+    /// True once when the store must be audited at once.
     pub(crate) fn take_doubt(&self) -> bool {
         std::mem::take(&mut lock(&self.live).has_doubt)
     }
@@ -208,11 +208,10 @@ impl Archive {
 
     pub(crate) fn offer(&self) -> Offer {
         let stored = lock(&self.stored);
-        let (mut catalog, live) = (stored.catalog.clone(), lock(&self.live));
+        let (catalog, live) = (stored.retained(), lock(&self.live));
         let (written_ms, newest) = (live.written_ms, live.history.catalog.clone());
         let is_unfinished = !live.has_stopped;
         drop(live);
-        catalog.trim(stored.cutoff_ms, 0);
         let windows = catalog.windows();
         let end_ms = windows.last().map(|(_, end_ms)| *end_ms);
         let is_behind = end_ms < Some(written_ms);

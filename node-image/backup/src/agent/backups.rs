@@ -7,7 +7,7 @@ use holdfast_wire::backup_agent::{BackupJob, Instructions, StoredBackup, Task};
 use super::{Agent, archiver};
 use crate::archive::{Archive, Urgency};
 use crate::error::{Reason, Result, lock};
-use crate::meter::{Meter, now_ms};
+use crate::meter::Meter;
 use crate::net::random_id;
 use crate::restore::Selection;
 use crate::retention::{Requests, Retention, Run};
@@ -23,8 +23,7 @@ struct Backups<'a> {
 }
 
 pub(super) fn run(agent: &Agent, job: &BackupJob, store: &dyn Store) -> Result {
-    let cutoff_ms = job.retention_ms.map_or(0, |retention_ms| now_ms() - retention_ms);
-    let archive = &Archive::new(format!("{:.8}", random_id()?), job.continuous, cutoff_ms);
+    let archive = &Archive::new(format!("{:.8}", random_id()?), job.continuous, job.retention_ms);
     let mut signals = signal_hook::iterator::Signals::new([signal_hook::consts::SIGTERM])
         .map_err(|error| Reason::InvalidSettings.error(error))?;
     let retention = Retention::new(job.retention_ms);

@@ -40,7 +40,12 @@ pub(super) struct Stored {
     is_needed: bool,
     /// The checkpoint with its journal, and with the amendments since.
     pub(super) catalog: Catalog,
-    pub(super) cutoff_ms: i64,
+    /// `None` keeps everything.
+    retention_ms: Option<i64>,
+    /// Any agent may delete what only earlier times need, except the newest.
+    old_ms: i64,
+    /// The cutoff of this agent's last run of retention.
+    cutoff_ms: Option<i64>,
     /// By stream, the offset up to which the checkpoint has segments.
     ends: BTreeMap<String, u64>,
     /// The version of the checkpoint. The outer `None` means that it has not been read.
@@ -64,8 +69,16 @@ pub(super) struct Stored {
 }
 
 impl Stored {
-    pub(super) fn new(agent: String, is_needed: bool, cutoff_ms: i64) -> Self {
-        Self { agent, is_needed, cutoff_ms, ..Self::default() }
+    pub(super) fn new(agent: String, is_needed: bool, retention_ms: Option<i64>) -> Self {
+        Self { agent, is_needed, retention_ms, ..Self::default() }
+    }
+
+    /// The catalog without what some agent may have deleted.
+    pub(super) fn retained(&self) -> Catalog {
+        let mut catalog = self.catalog.clone();
+        let newest_ms = self.cutoff_ms.map_or(i64::MAX, |ms| ms.max(catalog.end_ms().unwrap_or(0)));
+        catalog.trim(self.old_ms.min(newest_ms), 0);
+        catalog
     }
 
     fn entry_name(&self) -> String {
@@ -82,6 +95,7 @@ impl Archive {
     pub(crate) fn publish(&self, store: &dyn Store, now: Moment, urgency: Urgency) -> Result {
         let stored = &mut *lock(&self.stored);
         stored.is_needed |= urgency == Urgency::Checkpoint;
+        stored.old_ms = stored.retention_ms.map_or(0, |retention_ms| now.now_ms - retention_ms);
         if !self.is_owner() && !self.claim(store, stored, now)? {
             return Ok(());
         }
@@ -156,7 +170,7 @@ impl Archive {
         if claimed.is_err() && stored.version == Some(version) {
             return claimed.map(|_| false);
         }
-        let Found { checkpoint, version, history, unreadable, .. } = History::read(store)?;
+        let Found { checkpoint, version, mut history, unreadable, .. } = History::read(store)?;
         match &unreadable {
             Some(error) if error.reason == Reason::AccessDenied => {
                 let error = error.reason.error(format!(
@@ -170,15 +184,23 @@ impl Archive {
             None => {}
         }
         let is_owner = checkpoint.owner == catalog.owner;
+        // This agent's audit was of another catalog.
+        let has_doubt = is_owner && stored.version.is_some();
         *stored = Stored {
             catalog: history.catalog.clone(),
             ends: checkpoint.ends(),
             version: Some(version),
             needs_checkpoint: !history.tail.is_empty() || unreadable.is_some(),
-            ..Stored::new(std::mem::take(&mut stored.agent), is_needed, stored.cutoff_ms)
+            old_ms: stored.old_ms,
+            cutoff_ms: stored.cutoff_ms,
+            ..Stored::new(std::mem::take(&mut stored.agent), is_needed, stored.retention_ms)
         };
+        // A full store may have lost all objects of an expired chain, and still have its entry.
+        for chain in history.catalog.chains.iter_mut().filter(|one| !one.recent.is_empty()) {
+            chain.is_closed |= chain.last_ms() < stored.old_ms;
+        }
         let written_ms = next_second(history.catalog.last_ms());
-        *lock(&self.live) = Live { history, is_owner, written_ms, ..Live::default() };
+        *lock(&self.live) = Live { history, is_owner, written_ms, has_doubt, ..Live::default() };
         if is_owner || !is_needed { Ok(is_owner) } else { claimed.and(Err(replaced())) }
     }
 
@@ -272,7 +294,7 @@ impl Archive {
 
     /// See [`Archive::new`].
     pub(crate) fn offer_from(&self, cutoff_ms: i64) {
-        lock(&self.stored).cutoff_ms = cutoff_ms;
+        lock(&self.stored).cutoff_ms = Some(cutoff_ms);
     }
 
     /// Fails unless the store's catalog still is that of `owner`, as this agent knows it.

@@ -29,10 +29,9 @@ pub(super) struct Agent {
 
 impl Agent {
     pub(super) fn start(cluster: &Cluster, retention_ms: Option<i64>) -> Self {
-        let cutoff_ms = retention_ms.map_or(0, |retention_ms| cluster.now_ms() - retention_ms);
         Self {
             store: cluster.store.for_new_process(),
-            archive: Archive::new(random_id().unwrap(), true, cutoff_ms),
+            archive: Archive::new(random_id().unwrap(), true, retention_ms),
             retention: Retention::new(retention_ms),
             requests: Requests::default(),
             contact_ms: None,
@@ -54,6 +53,10 @@ impl Agent {
     pub(super) fn back_up(&mut self, id: &str) {
         let started_ms = self.now().now_ms;
         self.backup.get_or_insert_with(|| (id.to_owned(), started_ms, Collected::default()));
+    }
+
+    pub(super) fn is_backing_up(&self) -> bool {
+        self.backup.is_some()
     }
 
     pub(super) fn backups(&self) -> Vec<String> {
@@ -103,16 +106,24 @@ impl Agent {
     }
 
     pub(super) fn run_retention(&mut self) -> Result {
+        self.maintain(false)
+    }
+
+    fn maintain(&mut self, is_thorough: bool) -> Result {
         let Self { store, archive, retention, requests, contact_ms, clock, .. } = self;
         let clock = &|| Moment { now_ms: clock.load(SeqCst), contact_ms: *contact_ms };
-        retention.run(&Run { store, archive, requests, clock }, false)
+        retention.run(&Run { store, archive, requests, clock }, is_thorough)
     }
 
     /// Everything that is due.
     pub(super) fn work(&mut self) -> Result {
         let result = self.upload().and(self.publish(Urgency::IfDue));
-        if self.backup.is_none() && self.retention.is_due(&self.requests, self.now()) {
-            return result.and(self.run_retention());
+        if self.is_backing_up() {
+            return result;
+        }
+        let has_doubt = self.archive.take_doubt();
+        if has_doubt || self.retention.is_due(&self.requests, self.now()) {
+            return result.and(self.maintain(has_doubt));
         }
         result
     }

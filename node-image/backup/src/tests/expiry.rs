@@ -125,6 +125,59 @@ fn retention_frees_a_store_that_accepts_no_write() {
     assert_eq!(successor.archive.offer().windows, agent.archive.offer().windows);
 }
 
+/// Archives a few more seconds, without a run of retention.
+fn resume(cluster: &mut Cluster, agent: &mut Agent) {
+    for _ in 0..4 {
+        agent.publish(Urgency::IfDue).unwrap();
+        cluster.write(None);
+        cluster.pass(1000);
+        agent.read(cluster);
+        agent.upload().unwrap();
+    }
+    assert!(agent.archive.offer().windows.last().unwrap().1 > cluster.now_ms() - 4000);
+}
+
+#[test]
+fn an_archive_that_has_expired_in_a_full_store_is_not_continued() {
+    let (mut cluster, mut agent) = later(Some(60_000));
+    agent.back_up("new");
+    while agent.is_backing_up() {
+        agent.read(&mut cluster);
+        agent.upload().unwrap();
+    }
+    cluster.store.shared().capacity = Some(0);
+    agent.run_retention().unwrap_err();
+    assert_eq!(cluster.store.names("log/"), [""; 0]);
+
+    cluster.store.shared().capacity = None;
+    let mut successor = Agent::start(&cluster, Some(60_000));
+    resume(&mut cluster, &mut successor);
+    check_offered(&cluster, &successor);
+}
+
+#[test]
+fn what_another_agent_may_delete_is_withdrawn_between_two_runs() {
+    let (mut cluster, mut agent) = later(Some(60_000));
+    agent.run_retention().unwrap();
+    assert!(agent.archive.offer().windows[0].0 < START_MS + 30_000, "the newest time");
+    resume(&mut cluster, &mut agent);
+    let mut other = Agent::start(&cluster, Some(60_000));
+    other.contact();
+    other.run_retention().unwrap();
+    check_offered(&cluster, &agent);
+}
+
+#[test]
+fn an_agent_that_gets_the_catalog_late_looks_for_its_objects_again() {
+    let (cluster, mut agent) = later(None);
+    cluster.store.shared().capacity = Some(0);
+    agent.work().unwrap_err();
+    cluster.store.delete(&cluster.store.names("log/")[..1]).unwrap();
+    cluster.store.shared().capacity = None;
+    agent.work().unwrap();
+    check_offered(&cluster, &agent);
+}
+
 #[test]
 fn after_an_audit_only_what_restores_is_offered() {
     let (cluster, mut agent) = later(None);

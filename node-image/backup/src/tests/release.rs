@@ -55,7 +55,7 @@ fn an_archive_of_format_version_1_continues_without_a_gap_or_a_new_base() {
     for object in old.list("", "", usize::MAX).unwrap() {
         store.put(&object.name, old.get(&object.name).unwrap().unwrap()).unwrap();
     }
-    let (archive, now) = (Archive::new("new".to_owned(), true, 0), Moment::default());
+    let (archive, now) = (Archive::new("new".to_owned(), true, None), Moment::default());
     archive.publish(&store, now, Urgency::IfDue).unwrap();
     for chain in archive.with_catalog(|catalog| catalog.chains.clone()) {
         let (stream, last) = (&chain.streams.last().unwrap().0, chain.changes.last().unwrap());
