@@ -46,7 +46,8 @@ pub struct SourcePosition {
     pub cluster: String,
     /// The keys are as of this point. `None` if they must be copied again.
     pub point: Option<Point>,
-    /// The database that the stream has selected there.
+    /// The database that the stream has selected there. During a copy in place, the number of the
+    /// attempt.
     pub db: usize,
     /// The keys have every write that the source acknowledged before this Unix time. 0 until the
     /// first copy is complete.
