@@ -112,10 +112,7 @@ impl ActError {
     /// The cause alone, for callers that describe the failed action themselves.
     fn cause(&self) -> String {
         match self {
-            Self::Api { source, .. } => match source.as_ref() {
-                ::kube::Error::Api(refusal) => refusal.message.clone(),
-                other => other.to_string(),
-            },
+            Self::Api { source, .. } => api_error_message(source),
             Self::Node { source, .. } => source.to_string(),
             Self::Agent { source, .. } => source.to_string(),
             Self::Token { source, .. } => source.to_string(),
@@ -129,6 +126,14 @@ impl ActError {
             Self::NotInstalled { add_on, .. } => format!("{add_on} is not installed"),
             Self::NotLeading => self.to_string(),
         }
+    }
+}
+
+/// The text of a refusal would otherwise end with a dump of its structure.
+pub(crate) fn api_error_message(error: &::kube::Error) -> String {
+    match error {
+        ::kube::Error::Api(refusal) if !refusal.message.is_empty() => refusal.message.clone(),
+        other => other.to_string(),
     }
 }
 

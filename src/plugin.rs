@@ -37,6 +37,7 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Api, Client, Config, ResourceExt};
 
 use crate::api::{LABEL_CLUSTER, RedisCluster};
+use crate::internal::act::api_error_message;
 use crate::runtime::proxy;
 use crate::runtime::terminal::exit_code;
 use figures::{Current, Scope};
@@ -342,14 +343,6 @@ impl Session {
         };
         // A closed pipe means that the reader has seen enough.
         let _ = io::stdout().write_all(text.as_bytes());
-    }
-}
-
-/// The text of a refusal would otherwise end with a dump of its structure.
-fn api_error_message(error: &kube::Error) -> String {
-    match error {
-        kube::Error::Api(refusal) if !refusal.message.is_empty() => refusal.message.clone(),
-        other => other.to_string(),
     }
 }
 

@@ -159,23 +159,25 @@ async fn check_volumes(scratch: &Scratch) -> (Outcome, String) {
         let claim = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
         claim.and_then(|it| it.name.as_ref()).is_some_and(|name| name.contains(&scratch.name))
     };
-    let left = async || {
-        let all = volumes.list(&ListParams::default()).await.ok()?;
-        Some(all.iter().filter(is_own).map(ResourceExt::name_any).collect::<Vec<_>>().join(" "))
+    // A cluster can have many volumes, so they are listed only once.
+    let Ok(all) = volumes.list(&ListParams::default()).await else {
+        return (Outcome::Warning, "the claims are gone, but their volumes cannot be read".into());
     };
+    let own: Vec<_> = all.iter().filter(is_own).map(ResourceExt::name_any).collect();
     let began = Instant::now();
     let are_gone = async || {
-        Ok(match left().await {
-            Some(names) if !names.is_empty() && began.elapsed() < VOLUMES_TIMEOUT => {
-                Continue(names)
+        let mut left = Vec::new();
+        for name in &own {
+            if !matches!(volumes.get_opt(name).await, Ok(None)) {
+                left.push(name.as_str());
             }
-            names => Break(names),
-        })
+        }
+        let is_over = left.is_empty() || began.elapsed() >= VOLUMES_TIMEOUT;
+        Ok(if is_over { Break(left.join(" ")) } else { Continue(left.join(" ")) })
     };
-    match scratch.wait("the deletion of the volumes", are_gone).await.as_deref() {
-        Some("") => (Outcome::Passed, format!("removed {} and its volumes", scratch.name)),
-        Some(names) => (Outcome::Warning, format!("delete these volumes and their disks: {names}")),
-        None => (Outcome::Warning, "the claims are gone, but their volumes cannot be read".into()),
+    match scratch.wait("the deletion of the volumes", are_gone).await.as_str() {
+        "" => (Outcome::Passed, format!("removed {} and its volumes", scratch.name)),
+        names => (Outcome::Warning, format!("delete these volumes and their disks: {names}")),
     }
 }
 
