@@ -208,11 +208,10 @@ impl Archive {
 
     pub(crate) fn offer(&self) -> Offer {
         let stored = lock(&self.stored);
-        let (catalog, live) = (stored.retained(), lock(&self.live));
+        let (windows, live) = (stored.windows(), lock(&self.live));
         let (written_ms, newest) = (live.written_ms, live.history.catalog.clone());
         let is_unfinished = !live.has_stopped;
         drop(live);
-        let windows = catalog.windows();
         let end_ms = windows.last().map(|(_, end_ms)| *end_ms);
         let is_behind = end_ms < Some(written_ms);
         let archived_ms = if is_behind { end_ms } else { end_ms.max(newest.end_ms()) };

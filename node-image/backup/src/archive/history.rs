@@ -86,6 +86,8 @@ pub(crate) struct Found {
     pub(crate) history: History,
     /// Why the history ends early: a journal entry is corrupt or missing, or its key is.
     pub(crate) unreadable: Option<Error>,
+    /// Some entry is from a former owner, so the present one may not know of it.
+    pub(super) has_foreign_entry: bool,
     /// The name of the last journal entry that `history` has.
     last_entry: String,
 }
@@ -96,7 +98,7 @@ impl History {
             let (version, checkpoint) = read_checkpoint(store)?;
             let history = Self { catalog: checkpoint.clone(), tail: Vec::new() };
             let last_entry = checkpoint.journaled.clone();
-            let mut found = Found { checkpoint, version, history, unreadable: None, last_entry };
+            let mut found = Found { checkpoint, version, history, last_entry, ..Found::default() };
             let is_whole = found.read_journal(store)?;
             // A new checkpoint deletes the journal of the one before. After some of those, the
             // catalog itself has all that was archived when the reading began.
@@ -211,6 +213,8 @@ impl Found {
         let (entries, mut is_whole) = (store.list(JOURNAL, &self.last_entry, usize::MAX)?, true);
         let last_entry = entries.last().map_or(&self.last_entry, |entry| &entry.name).clone();
         let (keys, mut ahead) = (store.keys()?, Vec::new());
+        self.has_foreign_entry |=
+            entries.iter().any(|it| !it.name.contains(&self.checkpoint.owner));
         let read = |entry: crate::store::Listed| {
             let object = store.get(&entry.name)?;
             Ok(object.map(|object| crate::format::unpack(&entry.name, object, &keys)))

@@ -39,13 +39,15 @@ pub(super) struct Stored {
     /// that backups work in a bucket that refuses to overwrite objects.
     is_needed: bool,
     /// The checkpoint with its journal, and with the amendments since.
-    pub(super) catalog: Catalog,
+    catalog: Catalog,
     /// `None` keeps everything.
     retention_ms: Option<i64>,
     /// Any agent may delete what only earlier times need, except the newest.
     old_ms: i64,
     /// The cutoff of this agent's last run of retention.
     cutoff_ms: Option<i64>,
+    /// Later times are only in journal entries that the catalog's owner may discard.
+    certain_ms: Option<i64>,
     /// By stream, the offset up to which the checkpoint has segments.
     ends: BTreeMap<String, u64>,
     /// The version of the checkpoint. The outer `None` means that it has not been read.
@@ -73,12 +75,14 @@ impl Stored {
         Self { agent, is_needed, retention_ms, ..Self::default() }
     }
 
-    /// The catalog without what some agent may have deleted.
-    pub(super) fn retained(&self) -> Catalog {
+    /// The times that no agent may have deleted or may discard.
+    pub(super) fn windows(&self) -> Vec<(i64, i64)> {
         let mut catalog = self.catalog.clone();
         let newest_ms = self.cutoff_ms.map_or(i64::MAX, |ms| ms.max(catalog.end_ms().unwrap_or(0)));
         catalog.trim(self.old_ms.min(newest_ms), 0);
-        catalog
+        let end_ms = self.certain_ms.unwrap_or(i64::MAX);
+        let all = catalog.windows().into_iter().filter(|(from_ms, _)| *from_ms <= end_ms);
+        all.map(|(from_ms, to_ms)| (from_ms, to_ms.min(end_ms))).collect()
     }
 
     fn entry_name(&self) -> String {
@@ -170,7 +174,8 @@ impl Archive {
         if claimed.is_err() && stored.version == Some(version) {
             return claimed.map(|_| false);
         }
-        let Found { checkpoint, version, mut history, unreadable, .. } = History::read(store)?;
+        let Found { checkpoint, version, mut history, unreadable, has_foreign_entry, .. } =
+            History::read(store)?;
         match &unreadable {
             Some(error) if error.reason == Reason::AccessDenied => {
                 let error = error.reason.error(format!(
@@ -191,6 +196,7 @@ impl Archive {
             ends: checkpoint.ends(),
             version: Some(version),
             needs_checkpoint: !history.tail.is_empty() || unreadable.is_some(),
+            certain_ms: (has_foreign_entry && !is_owner).then(|| checkpoint.end_ms().unwrap_or(0)),
             old_ms: stored.old_ms,
             cutoff_ms: stored.cutoff_ms,
             ..Stored::new(std::mem::take(&mut stored.agent), is_needed, stored.retention_ms)

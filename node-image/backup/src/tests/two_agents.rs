@@ -185,11 +185,14 @@ fn seeds() -> usize {
     std::env::var("HOLDFAST_SEEDS").map_or(8, |seeds| seeds.parse().unwrap())
 }
 
+/// `HOLDFAST_SEED` replays one seed.
 #[test]
 fn replaced_agents_and_a_failing_store_lose_nothing_that_was_offered() {
-    for seed in 0..seeds() as u64 {
-        seeded(seed).unwrap_or_else(|why| panic!("seed {seed}: {why}"));
-    }
+    let only = std::env::var("HOLDFAST_SEED").ok().map(|seed| seed.parse().unwrap());
+    let failure = |seed| seeded(seed).err().map(|why| format!("HOLDFAST_SEED={seed}: {why}"));
+    let all = only.map_or(0..seeds() as u64, |seed| seed..seed + 1);
+    let failures: Vec<_> = all.filter_map(failure).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]
@@ -204,6 +207,23 @@ fn a_404_a_full_store_or_a_freeze_at_a_request_loses_nothing_that_was_offered() 
                 .unwrap_or_else(|why| panic!("{fault:?} at {step}: {why}"));
         }
     }
+}
+
+#[test]
+fn an_agent_without_the_catalog_offers_no_time_that_its_owner_may_discard() {
+    let mut cluster = Cluster::run(3, 9, Memory::default());
+    let [mut former, owner, mut waiting] = [(); 3].map(|()| Agent::start(&cluster, None));
+    for agent in [&former, &owner] {
+        agent.publish(Urgency::Checkpoint).unwrap();
+    }
+    cluster.write(None);
+    cluster.pass(3000);
+    former.read(&mut cluster);
+    former.publish(Urgency::IfDue).unwrap_err();
+    assert_eq!(cluster.store.names("journal/").len(), 1);
+    cluster.store.shared().capacity = Some(0);
+    waiting.work().unwrap_err();
+    assert_eq!(waiting.archive.offer().windows, owner.archive.offer().windows);
 }
 
 /// An agent with a short retention freezes at each request of its run. Its successor keeps
