@@ -64,8 +64,8 @@ impl Model {
         let mut world = self.world();
         if let Some(hold) = hold.as_ref().filter(|hold| hold.consent.is_some()) {
             world.note_forgotten_moves();
-            // For one step, the first copy of another agent or of a late batch looks like foreign
-            // keys.
+            // Until it connects again, an agent takes a first copy that it does not know of for
+            // foreign keys. `Model::step` checks that it did not know.
             let has_copy = world.positions().iter().any(|(_, one)| one.cluster == world.source.id);
             let is_raced =
                 (self.agents.len() > 1 || has_copy) && hold.error.reason == Reason::SourceChanged;
@@ -138,9 +138,8 @@ impl Model {
                 return Ok(());
             }
         }
-        // Two demoted clusters with different data wait for the user to choose one.
-        let is_undecided =
-            self.tick()?.is_some_and(|it| it.error.reason == Reason::AwaitingPromotion);
+        // Two demoted clusters whose histories differ wait for the user to choose one.
+        let is_undecided = self.tick()?.is_some_and(|it| it.error.message.contains("demoted too"));
         let positions = self.world().positions();
         ensure(is_undecided && self.world().has_gap && positions.is_empty(), || {
             format!("L1: no token at {positions:?}")

@@ -76,12 +76,17 @@ impl Model {
         if agent.follower.read_bytes == READ_BYTES && world.happens(6) {
             agent.follower.read_bytes = 100;
         }
+        let knows_source = connection.stored.iter().any(|(_, one)| one.cluster == world.source.id);
         let (now_ms, consent) = (world.now_ms, self.consent.borrow().clone());
         drop(world);
         let (mut source, mut target) = (process, Target(process, connection));
         let result = agent.follower.step(&mut source, &mut target, consent.as_deref(), now_ms);
         let mut world = self.world.borrow_mut();
         world.note("results", format_args!("agent {index}: {result:?}"));
+        let hold = result.as_ref().ok().and_then(|stepped| stepped.hold.as_ref());
+        if knows_source && hold.is_some_and(|hold| hold.error.reason == Reason::SourceChanged) {
+            world.violation.get_or_insert("L2: the source counts as another one".to_owned());
+        }
         if process.is_dead.get() {
             *agent = Agent::default();
             return None;
