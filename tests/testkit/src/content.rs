@@ -105,9 +105,14 @@ pub(crate) fn payload_sum(client: &mut Connection, key: &str) -> String {
 
 fn stream_fields(pairs: &[Value], left_out: &[&str]) -> String {
     let mut shown = String::new();
+    // With the default of 100 seconds, a message can be forgotten between two readings.
+    let forgets = pairs
+        .chunks(2)
+        .any(|it| matches!(it[1], Value::Integer(100)) && text(&it[0]) == "idmp-duration");
     for pair in pairs.chunks(2) {
         match (text(&pair[0]).as_str(), &pair[1]) {
             (name, _) if left_out.contains(&name) || name.starts_with("radix") => {}
+            ("pids-tracked" | "iids-tracked", _) if forgets => {}
             // The node reports these only where they are in use.
             ("idmp-duration" | "idmp-maxsize", Value::Integer(100)) => {}
             (name, Value::Integer(0)) if name.contains("ids-") || name == "nacked-count" => {}
