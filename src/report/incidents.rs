@@ -161,6 +161,10 @@ impl IncidentLog {
                 self.last_served.retain(|last| last.boot_id != primary.state.boot_id);
                 continue;
             }
+            if primary.copies() == Some(0) {
+                // After a restart, it may still leave the shard to a member with a longer log.
+                continue;
+            }
             let now = LastServed::of(shard, primary.state);
             let Some(before) = self.replace(now.clone()) else { continue };
             let is_behind = before.boot_id != now.boot_id && now.offset < before.offset;

@@ -189,6 +189,23 @@ fn only_a_new_process_with_fewer_keys_and_a_lower_offset_is_a_loss() {
     }
 }
 
+/// It may yet find that its files were rolled back, and leave the shard to a complete copy.
+#[test]
+fn a_durable_primary_that_has_restarted_is_no_loss_before_it_serves() {
+    let spec = json!({"shards": 3, "storage": {"size": "1Gi"}, "durability": {"mode": "Sync"}});
+    let mut cluster = Watched::new(spec);
+    cluster.status.last_served[0].offset = 5000;
+    for (copies, losses) in [(0, 0), (1, 1)] {
+        cluster.reconcile(|observed| {
+            observed.served.clear();
+            let primary = node(observed, 0);
+            (primary.boot_id, primary.keys, primary.offset) = ("new".into(), 1, 4000);
+            primary.durability.as_mut().unwrap().copies = copies;
+        });
+        assert_eq!(cluster.losses(), losses, "{copies} copies");
+    }
+}
+
 #[test]
 fn scaling_updates_and_failovers_are_no_loss() {
     let mut cluster = Watched::new(limited(3));
