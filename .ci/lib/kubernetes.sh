@@ -4,6 +4,8 @@
 # Without this, Go's compiler spends a quarter of its time on garbage collection.
 make_rig() { GOGC=400 tests/rig/build; }
 
+make_kubectl() { GOGC=400 tests/rig/build kubectl; }
+
 # retag_images DIST: the released images again in $OUT, as "ci" and as "other" to update to.
 retag_images() {
   local name tag id buildah=(buildah --root "$OUT/storage" --runroot "$OUT/run" --storage-driver vfs)
