@@ -12,6 +12,7 @@
 //! - A time is offered only after the store had it while the catalog still named this agent as its
 //!   owner. A successor claims the catalog before it reads the journal, so it has all those times.
 
+mod bounds;
 mod catalog;
 mod chain;
 pub(crate) mod follow;
@@ -34,6 +35,7 @@ use holdfast_wire::slot::SlotSet;
 
 use crate::error::{Reason, Result, lock};
 use crate::format::{OBJECT_BYTES_MAX, Snapshot};
+use bounds::Bounds;
 use chain::next_second;
 use publish::Stored;
 
@@ -93,10 +95,9 @@ pub(crate) struct Archive {
 }
 
 impl Archive {
-    /// `agent` identifies this process. What has expired is not offered, because retention
-    /// deletes from a full store without recording that in the catalog.
+    /// `agent` identifies this process.
     pub(crate) fn new(agent: String, is_continuous: bool, retention_ms: Option<i64>) -> Self {
-        let stored = Mutex::new(Stored::new(agent, is_continuous, retention_ms));
+        let stored = Mutex::new(Stored::new(agent, is_continuous, Bounds::new(retention_ms)));
         let (live, filled, uploads, added) = Default::default();
         Self { stored, live, filled, uploads, added }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::SeqCst;
 
+use super::bounds::Bounds;
 use super::chain::next_second;
 use super::history::{Found, Segment, read_checkpoint};
 use super::{Archive, Catalog, History, Live};
@@ -40,14 +41,7 @@ pub(super) struct Stored {
     is_needed: bool,
     /// The checkpoint with its journal, and with the amendments since.
     catalog: Catalog,
-    /// `None` keeps everything.
-    retention_ms: Option<i64>,
-    /// Any agent may delete what only earlier times need, except the newest.
-    old_ms: i64,
-    /// The cutoff of this agent's last run of retention.
-    cutoff_ms: Option<i64>,
-    /// Later times are only in journal entries that the catalog's owner may discard.
-    certain_ms: Option<i64>,
+    bounds: Bounds,
     /// By stream, the offset up to which the checkpoint has segments.
     ends: BTreeMap<String, u64>,
     /// The version of the checkpoint. The outer `None` means that it has not been read.
@@ -71,18 +65,12 @@ pub(super) struct Stored {
 }
 
 impl Stored {
-    pub(super) fn new(agent: String, is_needed: bool, retention_ms: Option<i64>) -> Self {
-        Self { agent, is_needed, retention_ms, ..Self::default() }
+    pub(super) fn new(agent: String, is_needed: bool, bounds: Bounds) -> Self {
+        Self { agent, is_needed, bounds, ..Self::default() }
     }
 
-    /// The times that no agent may have deleted or may discard.
     pub(super) fn windows(&self) -> Vec<(i64, i64)> {
-        let mut catalog = self.catalog.clone();
-        let newest_ms = self.cutoff_ms.map_or(i64::MAX, |ms| ms.max(catalog.end_ms().unwrap_or(0)));
-        catalog.trim(self.old_ms.min(newest_ms), 0);
-        let end_ms = self.certain_ms.unwrap_or(i64::MAX);
-        let all = catalog.windows().into_iter().filter(|(from_ms, _)| *from_ms <= end_ms);
-        all.map(|(from_ms, to_ms)| (from_ms, to_ms.min(end_ms))).collect()
+        self.bounds.windows(self.catalog.clone())
     }
 
     fn entry_name(&self) -> String {
@@ -99,7 +87,7 @@ impl Archive {
     pub(crate) fn publish(&self, store: &dyn Store, now: Moment, urgency: Urgency) -> Result {
         let stored = &mut *lock(&self.stored);
         stored.is_needed |= urgency == Urgency::Checkpoint;
-        stored.old_ms = stored.retention_ms.map_or(0, |retention_ms| now.now_ms - retention_ms);
+        stored.bounds.advance(now.now_ms);
         if !self.is_owner() && !self.claim(store, stored, now)? {
             return Ok(());
         }
@@ -191,19 +179,18 @@ impl Archive {
         let is_owner = checkpoint.owner == catalog.owner;
         // This agent's audit was of another catalog.
         let has_doubt = is_owner && stored.version.is_some();
+        stored.bounds.certain_ms =
+            (has_foreign_entry && !is_owner).then(|| checkpoint.end_ms().unwrap_or(0));
         *stored = Stored {
             catalog: history.catalog.clone(),
             ends: checkpoint.ends(),
             version: Some(version),
             needs_checkpoint: !history.tail.is_empty() || unreadable.is_some(),
-            certain_ms: (has_foreign_entry && !is_owner).then(|| checkpoint.end_ms().unwrap_or(0)),
-            old_ms: stored.old_ms,
-            cutoff_ms: stored.cutoff_ms,
-            ..Stored::new(std::mem::take(&mut stored.agent), is_needed, stored.retention_ms)
+            ..Stored::new(std::mem::take(&mut stored.agent), is_needed, stored.bounds)
         };
         // A full store may have lost all objects of an expired chain, and still have its entry.
         for chain in history.catalog.chains.iter_mut().filter(|one| !one.recent.is_empty()) {
-            chain.is_closed |= chain.last_ms() < stored.old_ms;
+            chain.is_closed |= stored.bounds.has_expired(chain.last_ms());
         }
         let written_ms = next_second(history.catalog.last_ms());
         *lock(&self.live) = Live { history, is_owner, written_ms, has_doubt, ..Live::default() };
@@ -298,9 +285,9 @@ impl Archive {
         [stored.catalog.clone(), live]
     }
 
-    /// See [`Archive::new`].
+    /// Records the cutoff of a run of retention.
     pub(crate) fn offer_from(&self, cutoff_ms: i64) {
-        lock(&self.stored).cutoff_ms = Some(cutoff_ms);
+        lock(&self.stored).bounds.cutoff_ms = Some(cutoff_ms);
     }
 
     /// Fails unless the store's catalog still is that of `owner`, as this agent knows it.
