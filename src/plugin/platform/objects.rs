@@ -168,7 +168,9 @@ async fn check_volumes(scratch: &Scratch) -> (Outcome, String) {
     let are_gone = async || {
         let mut left = Vec::new();
         for name in &own {
-            if !matches!(volumes.get_opt(name).await, Ok(None)) {
+            // Unlike `get`, this needs no other permission than the request above.
+            let named = ListParams::default().fields(&format!("metadata.name={name}"));
+            if !volumes.list(&named).await.is_ok_and(|found| found.items.is_empty()) {
                 left.push(name.as_str());
             }
         }
