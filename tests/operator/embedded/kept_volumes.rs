@@ -1,5 +1,6 @@
 //! Real nodes return to their volumes, after a hibernation or under a new manifest.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
@@ -7,14 +8,16 @@ use holdfast::local::api::Api;
 use holdfast_api_store::object::{items, text};
 use holdfast_api_store::{Context, DeleteOptions, Target, TypeId};
 use holdfast_node::config::{Config, secrets};
-use redis::Commands;
+use redis::{Commands, Connection, InfoDict};
 use serde_json::{Value, json};
 
 use crate::memory_policy::{connect, secret};
 use crate::operator::Operator;
 use crate::{TIMEOUT, all, clusters, kubernetes, set_spec, until_ready};
 
-pub(crate) async fn until(what: &str, holds: impl Fn() -> bool) {
+type Fields = HashMap<String, redis::Value>;
+
+pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
         assert!(began.elapsed() < TIMEOUT, "timed out waiting for {what}");
@@ -42,6 +45,14 @@ fn peer_password(api: &Api) -> String {
     secrets::peer_password(&config, UNIX_EPOCH.elapsed().unwrap().as_millis() as i64).unwrap()
 }
 
+/// Whether the operator would see the last write. A node reports its offset at intervals.
+fn has_reported_its_offset(node: &mut Connection) -> bool {
+    let info: InfoDict = redis::cmd("INFO").arg("replication").query(node).unwrap();
+    let shards: Vec<Fields> = redis::cmd("CLUSTER").arg("SHARDS").query(node).unwrap();
+    let nodes: Vec<Fields> = redis::from_redis_value_ref(&shards[0]["nodes"]).unwrap();
+    nodes[0]["replication-offset"] == redis::Value::Int(info.get("master_repl_offset").unwrap())
+}
+
 fn hibernating(spec: &Value) -> Value {
     let mut spec = spec.clone();
     spec["hibernate"] = json!(true);
@@ -67,6 +78,7 @@ async fn the_last_snapshot_may_outlast_the_grace_period_and_its_loss_is_reported
     {
         let mut node = connect(api).remove(0);
         let () = node.set("key", value).unwrap();
+        until("the report of the write", || has_reported_its_offset(&mut node)).await;
         redis::cmd("AUTH").arg(peer_password(api)).exec(&mut node).unwrap();
         redis::cmd("CONFIG").arg(&["SET", "rdb-key-save-delay", delay_us]).exec(&mut node).unwrap();
         set_spec(api, "cache", hibernating(&spec));
