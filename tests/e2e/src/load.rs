@@ -93,7 +93,8 @@ pub struct Outcome {
     pub doubled: u64,
 }
 
-type Addresses = Arc<Mutex<Vec<String>>>;
+/// Each pod's address, and whether the pod is Ready.
+type Addresses = Arc<Mutex<Vec<(String, bool)>>>;
 type Pods = fn(&World, &str) -> Vec<Pod>;
 
 impl Load {
@@ -280,8 +281,9 @@ pub fn key_in_slot(slot: u16) -> String {
         .expect("each slot has a key")
 }
 
-fn addresses_of(pods: Vec<Pod>) -> Vec<String> {
-    pods.iter().filter(|pod| !pod.ip.is_empty()).map(|pod| format!("{}:6379", pod.ip)).collect()
+fn addresses_of(pods: Vec<Pod>) -> Vec<(String, bool)> {
+    let reachable = pods.iter().filter(|pod| !pod.ip.is_empty());
+    reachable.map(|pod| (format!("{}:6379", pod.ip), pod.ready)).collect()
 }
 
 /// Writes one list, and follows redirects.
@@ -294,9 +296,12 @@ struct Client {
 }
 
 impl Client {
-    /// `None` if no node was reached, so that nothing was sent.
+    /// `None` if no member of the cluster was reached, so that nothing was written.
     fn write(&mut self, id: u64, pause: Duration) -> Option<Reply> {
-        let mut connection = self.connection.take().or_else(|| self.any_connection())?;
+        let (mut connection, is_member) = match self.connection.take() {
+            Some(connection) => (connection, true),
+            None => self.any_connection()?,
+        };
         let error = match redis::cmd("RPUSH").arg(&self.key).arg(id).query(&mut connection) {
             Ok(position) => {
                 self.connection = Some(connection);
@@ -309,6 +314,11 @@ impl Client {
         let Some(code) = error.code() else {
             return Some(Reply::Unanswered { has_timed_out: error.is_timeout() });
         };
+        // A new pod has yet to join the cluster. No Service would lead a client there.
+        if !is_member && error.detail() == Some("Hash slot not served") {
+            sleep(RETRY_PAUSE);
+            return None;
+        }
         // ASK applies to one command only. The next round goes to the owner again.
         match error.redirect_node().filter(|_| code == "MOVED") {
             Some((address, _)) => match open_address(address, &self.password) {
@@ -322,11 +332,13 @@ impl Client {
         Some(Reply::Refused(code.to_owned()))
     }
 
-    fn any_connection(&mut self) -> Option<Connection> {
+    /// Also says whether the pod is Ready.
+    fn any_connection(&mut self) -> Option<(Connection, bool)> {
         let known = self.addresses.lock().unwrap().clone();
         self.turn += 1;
-        let address = known.get(self.turn % known.len().max(1))?;
-        open_address(address, &self.password).inspect_err(|_| sleep(RETRY_PAUSE)).ok()
+        let (address, is_ready) = known.get(self.turn % known.len().max(1))?;
+        let connection = open_address(address, &self.password).inspect_err(|_| sleep(RETRY_PAUSE));
+        Some((connection.ok()?, *is_ready))
     }
 }
 
@@ -338,7 +350,7 @@ fn open_address(address: &str, password: &str) -> redis::RedisResult<Connection>
 /// The whole list, read from its owner wherever it is now.
 fn stored_list(world: &World, cluster: &str, password: &str, key: &str) -> Vec<u64> {
     let lookup = || {
-        for address in addresses_of(world.pods(cluster)) {
+        for (address, _) in addresses_of(world.pods(cluster)) {
             let (host, port) = address.rsplit_once(':')?;
             let connection = connect_to(host, port.parse().ok()?, password, Duration::from_secs(5));
             let Ok(mut connection) = connection else { continue };
