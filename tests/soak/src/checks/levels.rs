@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::time::Instant;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
 use holdfast_testkit::field;
 
@@ -16,6 +18,7 @@ use crate::log;
 
 /// Three in each third, so that a median ignores one outlier.
 const SAMPLES_MIN: usize = 9;
+const RESIDENT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A name, and the growth that noise explains: an amount plus a percentage.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +36,8 @@ const REQUESTS: Figure = Figure("requests a minute", 0, 25);
 pub(crate) struct Levels<'a> {
     cluster: &'a Cluster<'a>,
     pods: Vec<Pod>,
-    operator: u32,
+    /// The pods' processes, and the operator's.
+    processes: Vec<Process>,
     /// The store's count at the last sample.
     requests: (usize, Instant),
     samples: BTreeMap<(String, Figure), Vec<usize>>,
@@ -50,22 +54,23 @@ impl<'a> Levels<'a> {
         cluster.spare(&pods);
         let (platform, samples) = (cluster.platform, BTreeMap::new());
         let requests = (platform.store.requests(), Instant::now());
-        Self { cluster, pods, operator: platform.operator_pid().unwrap(), requests, samples }
+        let mut processes = vec![Process::watch("the operator", platform.operator_pid().unwrap())];
+        processes.extend(pods.iter().map(|pod| Process::watch(&pod.name, pod.pid.unwrap())));
+        Self { cluster, pods, processes, requests, samples }
     }
 
     pub(crate) fn sample(&mut self) -> Verdict {
         let platform = self.cluster.platform;
-        self.sample_process("the operator", self.operator)?;
-        for pod in self.pods.clone() {
-            self.sample_process(&pod.name, pod.pid.unwrap())?;
-            if pod.has_data() {
-                let info = status::connect(self.cluster, &pod)?.text("INFO memory");
-                let used: usize = field(&info, "used_memory").parse().unwrap();
-                let files = platform.files(&pod);
-                let bytes: u64 = files.iter().flat_map(fs::metadata).map(|it| it.len()).sum();
-                let sizes = [(USED, used >> 10), (FILE_SIZE, bytes as usize >> 10)];
-                self.record(&pod.name, &[&sizes[..], &[(FILES, files.len())]].concat());
-            }
+        for process in self.processes.clone() {
+            self.record(&process.name, &process.sample()?);
+        }
+        for pod in self.pods.clone().into_iter().filter(Pod::has_data) {
+            let info = status::connect(self.cluster, &pod)?.text("INFO memory");
+            let used: usize = field(&info, "used_memory").parse().unwrap();
+            let files = platform.files(&pod);
+            let bytes: u64 = files.iter().flat_map(fs::metadata).map(|it| it.len()).sum();
+            let sizes = [(USED, used >> 10), (FILE_SIZE, bytes as usize >> 10)];
+            self.record(&pod.name, &[&sizes[..], &[(FILES, files.len())]].concat());
         }
         let now = (platform.store.requests(), Instant::now());
         let (before, since) = std::mem::replace(&mut self.requests, now);
@@ -89,14 +94,6 @@ impl<'a> Levels<'a> {
         Check::Growth.require(growing.is_empty(), || growing.join("; "))
     }
 
-    fn sample_process(&mut self, name: &str, pid: u32) -> Verdict {
-        let (resident, threads) = (process_status(pid)("RssAnon"), lasting_threads(pid));
-        Check::Growth.require(resident > 0, || format!("{name} has ended, which hides a leak"))?;
-        let figures = [(RESIDENT, resident), (THREADS, threads), (DESCRIPTORS, descriptors(pid))];
-        self.record(name, &figures);
-        Ok(())
-    }
-
     fn record(&mut self, owner: &str, figures: &[(Figure, usize)]) {
         let texts: Vec<_> = figures.iter().map(|(it, value)| format!("{value} {}", it.0)).collect();
         log(format!("sample: {owner} has {}", texts.join(", ")));
@@ -104,6 +101,42 @@ impl<'a> Levels<'a> {
             self.samples.entry((owner.to_owned(), *figure)).or_default().push(*value);
         }
     }
+}
+
+#[derive(Clone)]
+struct Process {
+    name: String,
+    pid: u32,
+    /// The lowest resident memory since the last sample. A leak raises it, whereas a single reading
+    /// mostly tells how full the agents' stream buffers are.
+    lowest_kib: Arc<AtomicUsize>,
+}
+
+impl Process {
+    fn watch(name: &str, pid: u32) -> Self {
+        let lowest_kib = Arc::new(AtomicUsize::new(usize::MAX));
+        let watched = Arc::downgrade(&lowest_kib);
+        std::thread::spawn(move || {
+            while let Some(lowest_kib) = watched.upgrade() {
+                lowest_kib.fetch_min(resident_kib(pid), Relaxed);
+                std::thread::sleep(RESIDENT_INTERVAL);
+            }
+        });
+        Self { name: name.to_owned(), pid, lowest_kib }
+    }
+
+    fn sample(&self) -> Verdict<[(Figure, usize); 3]> {
+        let Self { name, pid, lowest_kib } = self;
+        let resident = lowest_kib.swap(usize::MAX, Relaxed).min(resident_kib(*pid));
+        Check::Growth.require(resident > 0, || format!("{name} has ended, which hides a leak"))?;
+        let threads = lasting_threads(*pid);
+        Ok([(RESIDENT, resident), (THREADS, threads), (DESCRIPTORS, descriptors(*pid))])
+    }
+}
+
+/// 0 if the process has ended.
+fn resident_kib(pid: u32) -> usize {
+    process_status(pid)("RssAnon")
 }
 
 /// The pools of search have a fixed limit, and their size follows the last burst of queries.
