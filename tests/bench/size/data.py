@@ -10,6 +10,7 @@ from servers import PASSWORD, Client, Server
 BLOCK_KEYS = 1000
 # The probe overwrites the keys whose number is a multiple of this.
 PROBED = 10
+MOMENT_SAMPLES = 500
 
 
 def key(number: int) -> str:
@@ -54,6 +55,16 @@ class Shard:
         for name, value in expected.items():
             if read(clients, name) != value:
                 raise SystemExit(f"the copy has a wrong value in {name}")
+
+    def check_moment(self, server: Server, written: list[str]) -> None:
+        """A snapshot shows one moment. So of the keys that were first overwritten in this order,
+        the later ones have their first values, and no other has."""
+        client, has_first_value = Client(server.port), []
+        for name in written[:: len(written) // MOMENT_SAMPLES + 1]:
+            block, at = divmod(int(name.removeprefix("key:")), BLOCK_KEYS)
+            has_first_value.append(read([client], name) == self.values(block)[at])
+        if has_first_value[-1:] == [False] or has_first_value != sorted(has_first_value):
+            raise SystemExit("the snapshot has writes that were made after it began")
 
 
 def read(clients: list[Client], name: str) -> str | None:

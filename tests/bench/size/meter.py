@@ -24,7 +24,7 @@ class Cost:
     peak_mb: float = 0
     agent_mb: float = 0
     pause_ms: float = 0
-    # The last value of each key that the probe has written.
+    # The last value of each key that the probe has written, in the order of their first writes.
     writes: dict[str, str] = field(default_factory=dict)
 
 
