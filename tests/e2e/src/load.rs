@@ -132,8 +132,7 @@ impl Load {
         let keys: Vec<String> = slots.map(|slot| format!("{}{load}", key_in_slot(slot))).collect();
         let start = |key: String| {
             let (addresses, password) = (Arc::clone(&addresses), password.clone());
-            let mut client =
-                Client { key: key.clone(), password, addresses, turn: 0, connection: None };
+            let mut client = Client { key: key.clone(), password, addresses, ..Client::default() };
             (key, Writer::start(Duration::ZERO, move |id| client.write(id, pause)))
         };
         let (started_at, writers) = (Instant::now(), keys.into_iter().map(start).collect());
@@ -287,18 +286,21 @@ fn addresses_of(pods: Vec<Pod>) -> Vec<(String, bool)> {
 }
 
 /// Writes one list, and follows redirects.
+#[derive(Default)]
 struct Client {
     key: String,
     password: String,
     addresses: Addresses,
     turn: usize,
     connection: Option<Connection>,
+    /// The errors that have been printed.
+    refusals: BTreeSet<String>,
 }
 
 impl Client {
     /// `None` if no member of the cluster was reached, so that nothing was written.
     fn write(&mut self, id: u64, pause: Duration) -> Option<Reply> {
-        let (mut connection, is_member) = match self.connection.take() {
+        let (mut connection, was_ready) = match self.connection.take() {
             Some(connection) => (connection, true),
             None => self.any_connection()?,
         };
@@ -315,7 +317,7 @@ impl Client {
             return Some(Reply::Unanswered { has_timed_out: error.is_timeout() });
         };
         // A new pod has yet to join the cluster. No Service would lead a client there.
-        if !is_member && error.detail() == Some("Hash slot not served") {
+        if !was_ready && error.detail() == Some("Hash slot not served") {
             sleep(RETRY_PAUSE);
             return None;
         }
@@ -327,12 +329,17 @@ impl Client {
                     return Some(Reply::Misdirected { has_timed_out: error.is_timeout() });
                 }
             },
-            None => sleep(RETRY_PAUSE),
+            None => {
+                if self.refusals.insert(error.to_string()) {
+                    println!("{} was refused: {error}", self.key);
+                }
+                sleep(RETRY_PAUSE);
+            }
         }
         Some(Reply::Refused(code.to_owned()))
     }
 
-    /// Also says whether the pod is Ready.
+    /// Also says whether the pod was Ready when the watcher last saw it.
     fn any_connection(&mut self) -> Option<(Connection, bool)> {
         let known = self.addresses.lock().unwrap().clone();
         self.turn += 1;
