@@ -115,7 +115,7 @@ impl Primary {
             (b"LOAD", 2 * BATCH_BYTES)
         };
         for chunk in bytes.chunks(chunk_bytes) {
-            self.node.send(&[b"HOLDFAST", command, chunk])?;
+            self.node.send(&[&b"HOLDFAST"[..], command, chunk])?;
             self.unanswered += 1;
             self.wait(UNANSWERED_MAX)?;
         }

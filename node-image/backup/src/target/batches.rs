@@ -46,7 +46,7 @@ impl Primary {
         self.send_chunks(first)?;
         self.wait(0)?;
         self.staged_bytes = 0;
-        self.node.send(&[b"HOLDFAST", &b"APPLY"[..], advance.as_bytes(), last]).map(|()| true)
+        self.node.send(&[&b"HOLDFAST"[..], b"APPLY", advance.as_bytes(), last]).map(|()| true)
     }
 }
 

@@ -62,7 +62,7 @@ impl Target {
         for key in keys.iter().map(K::as_ref) {
             encode_into(
                 &mut requests[self.owner(key)],
-                &[b"HOLDFAST", &b"LOAD-DUMP"[..], db.as_bytes(), key],
+                &[&b"HOLDFAST"[..], b"LOAD-DUMP", db.as_bytes(), key],
             );
         }
         self.primaries

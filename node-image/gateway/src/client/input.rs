@@ -299,7 +299,7 @@ fn is_subscription(command: Command) -> bool {
 fn answer_subscriber(command: Command, args: &[&[u8]]) -> Vec<u8> {
     match (command.handling, args) {
         (Handling::Ping, [_]) => encode(&["pong", ""]),
-        (Handling::Ping, [_, message]) => encode(&[b"pong", *message]),
+        (Handling::Ping, [_, message]) => encode(&[&b"pong"[..], *message]),
         (Handling::Ping, _) => reply::error("ERR wrong number of arguments for 'ping' command"),
         _ => reply::error(&format!(
             "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET \

@@ -63,7 +63,7 @@ impl LibraryCopy {
     }
 
     fn send(&mut self, job: &Job, peer: &mut Peer) -> Result<(), PeerError> {
-        match peer.call(&[b"CLIENT", &b"SETNAME"[..], LIBRARY_COPY]) {
+        match peer.call(&[&b"CLIENT"[..], b"SETNAME", LIBRARY_COPY]) {
             Ok(_) | Err(PeerError::Refused(..)) => {}
             Err(error) => return Err(error),
         }

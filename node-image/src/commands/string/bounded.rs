@@ -147,8 +147,8 @@ pub(super) fn increx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     ctx.keys().set(key, StringValue::new(&new), at_ms);
     ctx.touched(key);
     match at_ms {
-        Some(at_ms) => ctx.effect(&[b"SET", key, &new, b"PXAT", &IntText::new(at_ms)]),
-        None => ctx.effect(&[b"SET", key, &new]),
+        Some(at_ms) => ctx.effect(&[&b"SET"[..], key, &new, b"PXAT", &IntText::new(at_ms)]),
+        None => ctx.effect(&[&b"SET"[..], key, &new]),
     }
     ctx.emit(Class::String, event, key);
     if wanted_ms.is_some() {

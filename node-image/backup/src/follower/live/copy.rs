@@ -78,7 +78,7 @@ impl Live<'_> {
         let mut link = self.open_link(&shard.name, &shard.end.stream)?;
         link.set_timeout(SNAPSHOT_TIMEOUT)?;
         psync::observe(&mut link, &["capa", "eof", "capa", "psync2"])?;
-        link.call(&[b"REPLCONF", &b"holdfast-slots"[..], &slots.to_bytes()])?;
+        link.call(&[&b"REPLCONF"[..], b"holdfast-slots", &slots.to_bytes()])?;
         if !self.is_standalone {
             link.call(&["REPLCONF", "rdb-only", "1"])?;
         }
