@@ -9,6 +9,7 @@ mod leftovers;
 mod replays;
 mod shapes;
 
+use holdfast_testkit::field;
 use holdfast_wire::resp::value::Value;
 
 use crate::harness::{Client, Node, eventually, info, text};
@@ -66,8 +67,11 @@ fn memory_stays_below_the_limit_whatever_the_policy() {
                 - number(&mut client, "mem_not_counted_for_evict");
             // The reply to INFO itself is in a buffer of the client.
             assert!(counted <= max + 20_000, "{policy}: {counted} of {max}");
-            let (left, gone) = (client.ask("DBSIZE"), number(&mut client, "evicted_keys") - before);
-            let left: i64 = left.parse().unwrap();
+            // One reply has both counts, because the next request may evict another key.
+            let counts = client.ask("INFO stats keyspace");
+            let gone = field(&counts, "evicted_keys").parse::<i64>().unwrap() - before;
+            let left: i64 =
+                field(&counts, "db0").split(['=', ',']).nth(1).unwrap().parse().unwrap();
             assert_eq!(left + gone, KEYS as i64 + 100, "{policy}");
             assert!(left > 200, "{policy}: {left} are left");
         }
