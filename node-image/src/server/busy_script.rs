@@ -8,7 +8,8 @@
 //! The script's state (its effects, slot and client) is set aside meanwhile. Time is frozen for the
 //! script. A key that expires is hidden from others, but is not removed until the script ends, nor
 //! logged ahead of the script's effects. Replicas, files and the mailbox wait for the end of the
-//! turn. So do replies to earlier writes of this turn, because no replica has them yet.
+//! turn. So do the replies from this turn's first write on, because no replica has it yet. If
+//! replies wait for the disk or a commit, all those of the turn do.
 
 use holdfast_store::ExpiryRule;
 
@@ -65,7 +66,7 @@ fn read_others(core: &mut Core, running: ClientId) {
 mod tests {
     use super::*;
     use crate::base::effect_log::EntryKind;
-    use crate::engine::core::tests::{connect, core};
+    use crate::engine::core::tests::{connect, core, say};
 
     /// A write can share a turn with a script that runs for a minute. Its client must not get OK
     /// before the script ends, because no replica has the write until then.
@@ -83,5 +84,24 @@ mod tests {
             assert!(core.has_queued_clients());
         }
         assert_eq!(core.take_unflushed(), [writer]);
+    }
+
+    /// That client may be the one that would kill the script.
+    #[test]
+    fn a_reply_from_before_the_first_write_does_not_wait_for_a_long_script() {
+        let mut core = core();
+        let connections = [(); 5].map(|()| connect(&mut core));
+        let [running, early, notified, writer, late] = connections.each_ref().map(|it| it.0);
+        core.begin_turn(core.now_ms);
+        for id in [early, notified, writer] {
+            say(&mut core, id, &["PING"]);
+        }
+        // A keyspace event precedes its write in the log.
+        core.push(notified, b"+event\r\n");
+        say(&mut core, writer, &["FLUSHDB"]);
+        say(&mut core, late, &["DBSIZE"]);
+        serve_others(&mut core, running);
+        assert!(core.clients.get(early).unwrap().output.is_empty(), "PONG has not been sent");
+        assert_eq!(core.take_unflushed(), [notified, writer, late]);
     }
 }

@@ -34,9 +34,9 @@ impl Core {
 
     /// Schedules the client's output to be written.
     pub fn want_flush(&mut self, id: ClientId) {
-        if let Some(client) = self.clients.get_mut(id)
-            && !client.flush_queued
-        {
+        let Some(client) = self.clients.get_mut(id) else { return };
+        client.precedes_writes = false;
+        if !client.flush_queued {
             client.flush_queued = true;
             self.to_flush.push(id);
         }

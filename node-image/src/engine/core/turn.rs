@@ -121,20 +121,21 @@ impl Core {
     }
 
     /// Runs `answer` in the middle of a turn, and takes the clients that can be flushed at once.
-    /// After a write, those with earlier replies stay queued, because no replica has the write yet.
+    /// Output that may follow a write of this turn stays queued, because no replica has the write.
     pub(crate) fn take_answered(&mut self, answer: impl FnOnce(&mut Self)) -> Vec<ClientId> {
-        let early = take(&mut self.to_flush);
+        let is_writing_turn = write_lease::is_writing_turn(self);
+        let (early, held): (Vec<_>, Vec<_>) =
+            take(&mut self.to_flush).into_iter().partition(|id| {
+                !is_writing_turn
+                    || self.clients.get(*id).is_some_and(|client| client.precedes_writes)
+            });
         answer(self);
         // Disconnected replicas must not keep counting until the turn ends.
         for id in self.to_close.clone() {
             feed::on_client_closed(self, id);
         }
-        let mut answered = take(&mut self.to_flush);
-        if write_lease::is_writing_turn(self) {
-            self.to_flush = early;
-        } else {
-            answered.extend(early);
-        }
+        let mut answered = std::mem::replace(&mut self.to_flush, held);
+        answered.extend(early);
         answered
     }
 }

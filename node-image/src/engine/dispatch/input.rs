@@ -4,7 +4,7 @@ use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::resp::request::{Ahead, Limits, Parser, Step};
 
 use super::fast_path::{FastPath, Passed};
-use super::{Ran, checks, close_reply, open_reply, prefetch, run_request};
+use super::{Ran, checks, close_reply, open_reply, prefetch, run_request, write_lease};
 use crate::config::Name;
 use crate::engine::clients::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
@@ -96,7 +96,9 @@ fn run_input(core: &mut Core, id: ClientId, new: &mut &[u8]) -> bool {
     core.read_ahead = ahead;
     close_reply(core, id, reply);
     core.executing.id = None;
+    let precedes_writes = !write_lease::is_writing_turn(core);
     if let Some(client) = core.clients.get_mut(id) {
+        client.precedes_writes = precedes_writes;
         client.put_back(input, at, parser);
         prefetch::compact(&mut client.input, &mut client.input_start);
     }
