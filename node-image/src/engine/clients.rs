@@ -248,8 +248,6 @@ pub struct Client {
     pub speaks_of_writes: bool,
     /// Is on the core's list of clients that have output.
     pub flush_queued: bool,
-    /// All of its output was made before the first write of this turn.
-    pub(crate) precedes_writes: bool,
     /// Its memory use when it was last measured.
     pub counted_bytes: usize,
     /// The same, plus the announced size of an argument that is still arriving.
@@ -325,7 +323,6 @@ impl Client {
             half_closed: false,
             speaks_of_writes: false,
             flush_queued: false,
-            precedes_writes: false,
             counted_bytes: 0,
             claims: 0,
             soft_limit_since_ms: None,

@@ -92,6 +92,8 @@ pub struct Output {
     is_torn: bool,
     /// The latest turn that a pushed message depends on.
     pushed_after: u64,
+    /// All of it was made before the first write of this turn.
+    pub(crate) precedes_writes: bool,
 }
 
 impl Output {

@@ -35,7 +35,7 @@ impl Core {
     /// Schedules the client's output to be written.
     pub fn want_flush(&mut self, id: ClientId) {
         let Some(client) = self.clients.get_mut(id) else { return };
-        client.precedes_writes = false;
+        client.output.precedes_writes = false;
         if !client.flush_queued {
             client.flush_queued = true;
             self.to_flush.push(id);

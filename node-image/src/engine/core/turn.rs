@@ -127,7 +127,7 @@ impl Core {
         let (early, held): (Vec<_>, Vec<_>) =
             take(&mut self.to_flush).into_iter().partition(|id| {
                 !is_writing_turn
-                    || self.clients.get(*id).is_some_and(|client| client.precedes_writes)
+                    || self.clients.get(*id).is_some_and(|client| client.output.precedes_writes)
             });
         answer(self);
         // Disconnected replicas must not keep counting until the turn ends.

@@ -98,7 +98,7 @@ fn run_input(core: &mut Core, id: ClientId, new: &mut &[u8]) -> bool {
     core.executing.id = None;
     let precedes_writes = !write_lease::is_writing_turn(core);
     if let Some(client) = core.clients.get_mut(id) {
-        client.precedes_writes = precedes_writes;
+        client.output.precedes_writes = precedes_writes;
         client.put_back(input, at, parser);
         prefetch::compact(&mut client.input, &mut client.input_start);
     }
