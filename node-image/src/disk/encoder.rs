@@ -56,12 +56,16 @@ impl KeyDelay {
 
     /// Sleeps for the configured delay after a key.
     pub fn after_key(&self) {
+        self.sleep_unless(|| false);
+    }
+
+    fn sleep_unless(&self, is_aborted: impl Fn() -> bool) {
         const POLL_INTERVAL: Duration = Duration::from_millis(10);
-        let began = Instant::now();
-        loop {
-            let delay_us = self.0.config.load().int(Name::RdbKeySaveDelay).max(0) as u64;
-            let left = Duration::from_micros(delay_us).saturating_sub(began.elapsed());
-            if delay_us == 0 || left.is_zero() {
+        let mut began = None;
+        while let delay_us @ 1.. = self.0.config.load().int(Name::RdbKeySaveDelay) {
+            let slept = began.get_or_insert_with(Instant::now).elapsed();
+            let left = Duration::from_micros(delay_us as u64).saturating_sub(slept);
+            if left.is_zero() || is_aborted() {
                 return;
             }
             std::thread::sleep(left.min(POLL_INTERVAL));
@@ -95,7 +99,8 @@ enum Request {
     Finish,
 }
 
-/// The command thread's handle to an encoder. Dropping it aborts the snapshot.
+/// The command thread's handle to an encoder. Dropping it aborts the snapshot, which still ends
+/// with [`FromDisk::SnapshotEnded`], once the thread holds no values.
 #[derive(Debug)]
 pub struct Encoder {
     requests: Sender<Request>,
@@ -128,7 +133,7 @@ impl Encoder {
                 result: Some(Err("the snapshot encoder thread exited unexpectedly".into())),
             };
             let result = Sink::open(run, &end.target, &end.core, permits)
-                .and_then(|sink| encode(sink, &head, &receiver, &pace));
+                .and_then(|sink| encode(sink, &head, receiver, &pace));
             end.result = result.map_err(|error| error.to_string()).transpose();
         })?;
         Ok(Encoder { requests, permit })
@@ -168,11 +173,12 @@ impl Drop for End {
             // A partial snapshot is useless.
             let _ = std::fs::remove_file(path);
         }
-        let Some(result) = result else { return };
         let file = match &self.target {
-            Target::File(path) => Some(path.clone()),
-            Target::Core => None,
+            // After an abort, the name may be in use again.
+            Target::File(path) if result.is_some() => Some(path.clone()),
+            _ => None,
         };
+        let result = result.unwrap_or_else(|| Err("the snapshot was aborted".into()));
         self.core.send(ToCore::Disk(FromDisk::SnapshotEnded { run: self.run, result, file }));
     }
 }
@@ -225,10 +231,15 @@ impl<'a> Sink<'a> {
     fn part(&mut self, bytes: Vec<u8>) -> io::Result<bool> {
         let bytes = self.write(bytes, false)?;
         if self.file.is_some() {
-            return Ok(!matches!(self.permits.try_recv(), Err(TryRecvError::Disconnected)));
+            return Ok(!self.is_aborted());
         }
         self.report(bytes, true);
         Ok(self.permits.recv().is_ok())
+    }
+
+    /// This loses no permit: one is sent only while `part` waits for it.
+    fn is_aborted(&self) -> bool {
+        matches!(self.permits.try_recv(), Err(TryRecvError::Disconnected))
     }
 }
 
@@ -236,7 +247,7 @@ impl<'a> Sink<'a> {
 fn encode(
     mut sink: Sink<'_>,
     head: &Head,
-    requests: &Receiver<Request>,
+    requests: Receiver<Request>,
     pace: &KeyDelay,
 ) -> io::Result<Option<u64>> {
     let mut output = Output::begin(head);
@@ -258,7 +269,7 @@ fn encode(
                         return Ok(None);
                     }
                 }
-                pace.after_key();
+                pace.sleep_unless(|| sink.is_aborted());
             }
         } else {
             output.finish();

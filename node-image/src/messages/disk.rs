@@ -82,7 +82,7 @@ pub enum FromDisk {
         /// Only part of the batch. The encoder waits for permission to continue.
         is_part: bool,
     },
-    /// The snapshot has completed or failed.
+    /// The snapshot has completed, failed or been aborted.
     SnapshotEnded {
         /// Number of the run.
         run: u64,

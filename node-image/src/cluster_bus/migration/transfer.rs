@@ -141,6 +141,8 @@ impl<'a> Transfer<'a> {
         };
         let result = transfer.pump();
         let result = transfer.end(result);
+        // After `End`, the values that are still queued would count nowhere.
+        drop(transfer.feed);
         road.request(KeyRequest::End { job: job.number });
         if result.is_err() {
             transfer.line.abandon();

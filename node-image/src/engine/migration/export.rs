@@ -106,6 +106,8 @@ impl Export {
 #[derive(Debug, Default)]
 pub struct Exports {
     running: BTreeMap<u64, Export>,
+    /// The loans of spoilt exports. Their jobs hold the values until they end.
+    spoilt: BTreeMap<u64, VecDeque<(usize, Loan)>>,
     pace: TimeBudget,
     /// Slots closed by a promise that this node made before it restarted. Usually `None`, which is
     /// cheap to test: scanning an empty bit set would cost each command 5% of its time.
@@ -347,6 +349,7 @@ pub(super) fn open(core: &mut Core, job: u64) {
 
 /// Forgets the job.
 pub(super) fn end(core: &mut Core, job: u64) {
+    core.migrations.exports.spoilt.remove(&job);
     if let Some(export) = core.migrations.exports.running.remove(&job)
         && let Some(snapshot) = export.snapshot
     {
@@ -368,7 +371,9 @@ fn spoil(core: &mut Core, job: u64, reason: &'static str) {
         let _ = export.feed.send(ExportChunk::Spoilt(reason));
         // A job that closed the slots has told the target so, and reopens them itself.
         if !export.is_closed {
+            let loans = std::mem::take(&mut export.loans);
             end(core, job);
+            core.migrations.exports.spoilt.insert(job, loans);
         }
     }
 }
@@ -419,6 +424,23 @@ fn weight(entries: &[SnapshotEntry]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::core::tests::{connect, core, say};
+
+    #[test]
+    fn the_values_of_a_spoilt_export_count_until_its_job_has_ended() {
+        let (mut core, (feed, _queued)) = (core(), std::sync::mpsc::channel());
+        let (client, _socket) = connect(&mut core);
+        say(&mut core, client, &["SETRANGE", "large", "4000000", "x"]);
+        begin(&mut core, 1, SlotSet::default(), feed, Arc::default()).unwrap();
+        let export = core.migrations.exports.running.get_mut(&1).unwrap();
+        export.snapshot = Some(core.store.begin_cut(SnapshotFilter::All));
+        while walk(&mut core, 1) {}
+        say(&mut core, client, &["DEL", "large"]);
+        spoil(&mut core, 1, "the target cannot keep up with writes");
+        assert!(core.store.retained_bytes() > 4_000_000);
+        end(&mut core, 1);
+        assert_eq!(core.store.retained_bytes(), 0);
+    }
 
     #[test]
     fn a_slot_that_went_to_its_new_owner_is_held_no_more_when_it_comes_back() {

@@ -4,7 +4,7 @@
 //! only while their encoders have room. An encoder acknowledges each batch, late if its receivers
 //! are slow, and that wakes the command thread for the next step.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -86,6 +86,8 @@ struct Running {
 #[derive(Debug, Default)]
 pub struct Snapshots {
     running: Vec<Running>,
+    /// The loans of cancelled runs. Their encoders hold the values until they end.
+    cancelled: BTreeMap<u64, VecDeque<Vec<Loan>>>,
     begun: u64,
     share: time_budget::TimeBudget,
     /// The last turn ran out of time with work remaining.
@@ -245,6 +247,7 @@ pub fn cancel(core: &mut Core, run: u64) {
     let running = &mut core.persistence.snapshots.running;
     if let Some(index) = running.iter().position(|running| running.run == run) {
         let gone = running.swap_remove(index);
+        core.persistence.snapshots.cancelled.insert(run, gone.in_flight);
         forget_snapshot(core, gone.snapshot);
     }
 }
@@ -374,7 +377,8 @@ pub fn on_piece(core: &mut Core, run: u64, bytes: Vec<u8>, is_part: bool) {
 pub fn on_ended(core: &mut Core, run: u64, result: Result<u64, String>, file: Option<PathBuf>) {
     let running = &mut core.persistence.snapshots.running;
     let Some(index) = running.iter().position(|running| running.run == run) else {
-        // The snapshot was cancelled after its encoder had received all its input.
+        core.persistence.snapshots.cancelled.remove(&run);
+        // There is a file if the encoder had received all its input.
         let _ = file.map(std::fs::remove_file);
         return;
     };
@@ -406,4 +410,34 @@ pub fn append_info(core: &Core, out: &mut String) {
         snapshots.side_bytes_last.0,
         snapshots.side_bytes_last.1,
     );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::core::tests::{connect, core, say};
+    use crate::messages::disk::FromDisk;
+    use crate::messages::{ToCore, mailbox};
+
+    #[test]
+    fn the_values_of_a_cancelled_snapshot_count_until_its_encoder_has_ended() {
+        let (mut core, (outbox, inbox)) = (core(), mailbox(None));
+        core.to_core = outbox;
+        let (client, _socket) = connect(&mut core);
+        say(&mut core, client, &["SETRANGE", "large", "4000000", "x"]);
+        let run = begin(&mut core, Purpose::Sync, Parts::ALL, Target::Core, Vec::new()).unwrap();
+        while slice(&mut core, 0) {}
+        say(&mut core, client, &["DEL", "large"]);
+        cancel(&mut core, run);
+        assert!(core.store.retained_bytes() > 4_000_000);
+        loop {
+            if let ToCore::Disk(FromDisk::SnapshotEnded { run, result, file }) =
+                inbox.recv().unwrap()
+            {
+                on_ended(&mut core, run, result, file);
+                break;
+            }
+        }
+        assert_eq!(core.store.retained_bytes(), 0);
+    }
 }
