@@ -10,10 +10,11 @@ def shard(output: Output) -> str:
     rows = []
     for step in STEPS:
         runs = output.all(rf"^(?:holdfast|valkey) +(\d+) x +(\d+) B  {step}{COST}", 3)
-        keys, sizes, *costs, pauses, agent = zip(*runs)
+        keys, sizes, *times, peaks, pauses, agent = zip(*runs)
         # A server that loads a file at its start has no clients yet.
         waits = [pause for pause in pauses if pause != "0"]
-        cells = [" / ".join(f"{float(it):,.0f}" for it in one) for one in (*costs, waits)]
+        cells = [" / ".join(f"{float(it):,.1f}" for it in one) for one in times]
+        cells += [" / ".join(f"{int(it):,}" for it in one) for one in (peaks, waits)]
         rows.append((step.capitalize(), *cells, " / ".join(it for it in agent if it != "0")))
     title = f"{int(keys[1]):,} values of {int(sizes[1]):,} bytes"
     head = (title, "Seconds", "CPU seconds", "Peak MB", "Longest pause, ms", "Agent, MB")
