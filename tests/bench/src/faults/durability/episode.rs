@@ -169,6 +169,9 @@ fn disturb(
     sleep(plan.hold);
     release(shards, plan, &members, &victim_id)?;
     shards.cluster.annotate_logs("the fault has ended")?;
+    if plan.migration.is_some() {
+        tally.demoted += usize::from(shards.demote_second_primary(plan.shard, &keys[..MOVING])?);
+    }
     retry(RECOVERY, || shards.check_settled())?;
     retry(RECOVERY, || shards.check_gateways(keys))?;
     let read_all = || keys.iter().map(|key| shards.read(key)).collect::<Result<Vec<_>, _>>();

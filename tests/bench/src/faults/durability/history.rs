@@ -70,6 +70,8 @@ pub struct Tally {
     pub migrations: usize,
     /// Migrations that completed despite the fault.
     pub moved: usize,
+    /// Episodes in which the harness made a second primary a replica.
+    pub demoted: usize,
     pub reads: usize,
     pub acknowledged: usize,
     pub unknown: usize,
@@ -82,12 +84,13 @@ pub struct Tally {
 
 impl Tally {
     /// Each count with its title in the report.
-    pub fn columns(&mut self) -> [(&'static str, &mut usize); 11] {
+    pub fn columns(&mut self) -> [(&'static str, &mut usize); 12] {
         [
             ("episodes", &mut self.episodes),
             ("failovers", &mut self.failovers),
             ("migrations", &mut self.migrations),
             ("moved", &mut self.moved),
+            ("demoted", &mut self.demoted),
             ("  reads", &mut self.reads),
             ("acknowledged", &mut self.acknowledged),
             ("unknown", &mut self.unknown),

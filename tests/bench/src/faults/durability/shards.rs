@@ -16,12 +16,15 @@ use crate::nodes::{Cluster, Program, SHARDS, Server};
 /// How long a step of the recovery may take.
 pub const RECOVERY: Duration = Duration::from_secs(40);
 
+/// A deposed primary has learned of its successor after this long.
+const LEARNED: Duration = Duration::from_secs(5);
+
 pub struct Shards {
     pub gateways: Vec<Gateway>,
     pub cluster: Cluster,
     program: Rc<Program>,
     copies: usize,
-    is_sync: bool,
+    subject: Subject,
 }
 
 /// Repeats `attempt` until it succeeds. After `timeout` it returns the last error.
@@ -46,12 +49,12 @@ impl Shards {
     pub fn new(args: &Args, subject: Subject, subnet: u8) -> Result<Self, Failure> {
         let mut cluster = Cluster::empty()?;
         cluster.subnet = subnet;
-        let (copies, is_sync) = (usize::from(args.replicas) + 1, subject == Subject::Sync);
+        let copies = usize::from(args.replicas) + 1;
         let mut program = subject.program(args);
         if args.gateways > 0 {
             program.options.extend(control_password(&cluster)?);
         }
-        Ok(Shards { gateways: Vec::new(), cluster, program: Rc::new(program), copies, is_sync })
+        Ok(Shards { gateways: Vec::new(), cluster, program: Rc::new(program), copies, subject })
     }
 
     pub fn form(&mut self, args: &Args) -> Result<(), Failure> {
@@ -93,7 +96,7 @@ impl Shards {
         }
         for shard in 0..SHARDS {
             let primary = self.primary(shard)?;
-            let copies = if self.is_sync {
+            let copies = if self.subject == Subject::Sync {
                 field(&text(&primary.ask("CLUSTER INFO")?), "holdfast_in_sync_copies")
             } else {
                 (primary.role()?.1 + 1).to_string()
@@ -140,14 +143,26 @@ impl Shards {
 
     /// Starts an atomic migration of the keys' slots. Returns when it was requested.
     pub fn migrate(&self, keys: &[String], from: usize, to: usize) -> Result<Instant, Failure> {
-        let range = |key: &String| format!("{0} {0}", key_slot(key.as_bytes()).0);
-        let ranges = keys.iter().map(range).collect::<Vec<_>>().join(" ");
-        retry(RECOVERY, || {
-            let (source, id) = (self.primary(from)?, text(&self.primary(to)?.ask("CLUSTER MYID")?));
-            let began = Instant::now();
-            source.run_command(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {ranges} NODE {id}"))?;
-            Ok(began)
-        })
+        retry(RECOVERY, || start_migration(keys, self.primary(from)?, self.primary(to)?))
+    }
+
+    /// Outside durable mode, the deposed source or target of a migration can stay a second primary,
+    /// with no slots or with those of the keys (ADR 8). Returns whether one was made a replica.
+    pub fn demote_second_primary(&self, shard: usize, keys: &[String]) -> Result<bool, Failure> {
+        if self.subject != Subject::Async || retry(LEARNED, || self.primary(shard)).is_ok() {
+            return Ok(false);
+        }
+        let slots = |n: usize| slots_as_primary(&self.cluster.servers[n]);
+        let is_second = |n: &usize| slots(*n).is_some_and(|count| [0, keys.len()].contains(&count));
+        let (seconds, others): (Vec<_>, _) = self.members(shard).into_iter().partition(is_second);
+        let [second] = seconds[..] else { return Ok(false) };
+        let primary = &self.cluster.servers[self.primary_among(&others)?];
+        if slots(second) == Some(keys.len()) {
+            retry(RECOVERY, || start_migration(keys, &self.cluster.servers[second], primary))?;
+        }
+        // This is refused until the slots have left.
+        retry(RECOVERY, || self.cluster.servers[second].follow(primary))?;
+        Ok(true)
     }
 
     /// Replaces the dead node `n` by an empty replica, once its shard has a primary.
@@ -168,4 +183,22 @@ impl Shards {
         }
         servers[n].follow(&servers[primary])
     }
+}
+
+fn start_migration(keys: &[String], source: &Server, target: &Server) -> Result<Instant, Failure> {
+    let range = |key: &String| format!("{0} {0}", key_slot(key.as_bytes()).0);
+    let ranges = keys.iter().map(range).collect::<Vec<_>>().join(" ");
+    let (id, began) = (text(&target.ask("CLUSTER MYID")?), Instant::now());
+    source.run_command(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {ranges} NODE {id}"))?;
+    Ok(began)
+}
+
+/// How many slots a node claims for itself. `None` for a replica.
+fn slots_as_primary(server: &Server) -> Option<usize> {
+    let nodes = text(&server.ask("CLUSTER NODES").ok()?);
+    let count = |range: &str| {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        Some(last.parse::<usize>().ok()? + 1 - first.parse::<usize>().ok()?)
+    };
+    nodes.lines().find(|line| line.contains("myself,master"))?.split(' ').skip(8).map(count).sum()
 }
