@@ -170,6 +170,7 @@ impl<'a> Transfer<'a> {
             if self.line.job.is_cancelled() {
                 return Err(JobError::Cancelled);
             }
+            check_unspoilt(&self.line)?;
             match self.next_chunk()? {
                 Some(chunk) => self.pass_on(chunk)?,
                 None if self.line.hurries => {}
@@ -398,6 +399,11 @@ fn awaits_memory(mark: usize, bytes: usize, timeout: Duration) -> bool {
     true
 }
 
+/// Fails ahead of [`ExportChunk::Spoilt`], which a slow target can keep in the queue for long.
+fn check_unspoilt(line: &MigrationStream<'_>) -> Result<(), JobError> {
+    line.flow.spoilt.get().map_or(Ok(()), |reason| Err(JobError::Spoilt(reason)))
+}
+
 /// Adds the requests that build a key. Large ones travel one at a time, and only if they fit.
 fn build(
     line: &mut MigrationStream<'_>,
@@ -415,6 +421,7 @@ fn build(
     };
     line.select(entry.db as usize)?;
     let mut send = |args: &[&[u8]]| match args.iter().map(|arg| arg.len()).sum() {
+        _ if let Err(error) = check_unspoilt(line) => Err(error),
         ..LARGE_REQUEST_BYTES => Ok(line.request(args)?),
         bytes if !fits(bytes) => Err(failure(bytes, None)),
         bytes => line

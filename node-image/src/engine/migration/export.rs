@@ -371,6 +371,7 @@ fn spoil(core: &mut Core, job: u64, reason: &'static str) {
         let _ = export.feed.send(ExportChunk::Spoilt(reason));
         // A job that closed the slots has told the target so, and reopens them itself.
         if !export.is_closed {
+            export.flow.spoilt.get_or_init(|| reason);
             let loans = std::mem::take(&mut export.loans);
             end(core, job);
             core.migrations.exports.spoilt.insert(job, loans);
@@ -434,10 +435,12 @@ mod tests {
         begin(&mut core, 1, SlotSet::default(), feed, Arc::default()).unwrap();
         let export = core.migrations.exports.running.get_mut(&1).unwrap();
         export.snapshot = Some(core.store.begin_cut(SnapshotFilter::All));
+        let flow = Arc::clone(&export.flow);
         while walk(&mut core, 1) {}
         say(&mut core, client, &["DEL", "large"]);
         spoil(&mut core, 1, "the target cannot keep up with writes");
         assert!(core.store.retained_bytes() > 4_000_000);
+        assert!(flow.spoilt.get().is_some(), "the job need not send what is queued");
         end(&mut core, 1);
         assert_eq!(core.store.retained_bytes(), 0);
     }

@@ -8,6 +8,7 @@
 //! with half of the writes acknowledged afterwards. This slows them to the pace of the stream, and
 //! further when much has accumulated.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed};
 
 use crate::base::buffer_budget;
@@ -54,6 +55,8 @@ pub struct Flow {
     pub(crate) takes_ledger: AtomicBool,
     /// The resident set that the job's thread must not exceed.
     pub(crate) resident_bytes_max: AtomicUsize,
+    /// Why the rest of the stream is useless. Writers may be waiting for the values in it.
+    pub(crate) spoilt: OnceLock<&'static str>,
     /// The command thread is waiting for room.
     is_missed: AtomicBool,
 }

@@ -142,7 +142,8 @@ fn a_stalled_backup_is_aborted_and_delays_no_writer() {
     write(&mut client, shape, 500);
     assert!(field(&node, "holdfast_snapshot_side_bytes") > 4_000_000, "there is room for these");
     write(&mut client, shape, 4000);
-    assert_eq!(["holdfast_snapshot_side_bytes", "evicted_keys"].map(|it| field(&node, it)), [0; 2]);
+    eventually("the encoder has ended", || field(&node, "holdfast_snapshot_side_bytes") == 0);
+    assert_eq!(field(&node, "evicted_keys"), 0);
     assert_within_limit(&node, "backup");
 }
 

@@ -11,6 +11,7 @@
 //! a single command that retains more than the allowance, such as DEL of a large key, and for
 //! replicas: they cannot delay one key, so they apply their stream until they are crowded. A
 //! backup must delay nobody, so the first row does not apply to it, and the others abort it.
+//! Once a snapshot is aborted, all rows apply to it until its thread has freed its values.
 
 use crate::base::buffer_budget::ALLOWANCE_BYTES_MIN;
 use crate::engine::core::Core;
