@@ -33,6 +33,9 @@ use history::Tally;
 use plan::{Kind, Plan};
 use shards::Shards;
 
+/// A second primary takes a rare order of events. If more migrations leave one, the cause is new.
+const DEMOTED_PERCENT_MAX: usize = 15;
+
 /// A job gives up after this many failed episodes, since each may take a long timeout.
 const MAX_FAILURES: usize = 3;
 
@@ -144,6 +147,8 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
             || total.episodes as u64 != args.episodes
         {
             Some("FAILED: episodes failed or did not run")
+        } else if total.demoted > 1 + total.migrations * DEMOTED_PERCENT_MAX / 100 {
+            Some("FAILED: too many migrations left a second primary")
         } else if is_control && (total.lost == 0 || total.illegal == 0) {
             Some("FAILED: a control must show lost writes")
         } else {
