@@ -187,9 +187,10 @@ class LargeShards(unittest.TestCase):
             for name, keys, s, mb in runs
             for step in size.STEPS
         )
-        table, cell = size.size(printed(text)).text, "2 / 20 / 1,500"
+        table = size.size(printed(text)).text
+        costs = "2.1 / 20.1 / 1,500.1 | 2.2 / 20.2 / 1,500.2 | 2 / 20 / 1,500"
         self.assertIn("| 8,000 values of 16 bytes |", table)
-        self.assertIn(f"| Full sync | {cell} | {cell} | {cell} | 7 / 7 / 7 | 30 / 31 |", table)
+        self.assertIn(f"| Full sync | {costs} | 7 / 7 / 7 | 30 / 31 |", table)
 
 
 class EndToEnd(unittest.TestCase):
