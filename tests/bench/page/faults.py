@@ -45,6 +45,7 @@ def durability(output: Output) -> Figures:
                 int(total["episodes"]),
                 lost(total["lost"], total["acknowledged"]),
                 int(total["non-linearizable"]),
+                int(total["demoted"]),
                 int(total["failed"]),
             )
         )
@@ -53,6 +54,7 @@ def durability(output: Output) -> Figures:
         "Episodes",
         "Acknowledged writes lost",
         "Histories not linearizable",
+        "Second primaries repaired",
         "Failed episodes",
     )
     return Figures(table(head, rows))

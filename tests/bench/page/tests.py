@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from unittest import mock
 
-from . import kubernetes, size, verdict
+from . import faults, kubernetes, size, verdict
 from .build import Build
 from .headline import headline
 from .publish import README, fill
@@ -176,6 +176,19 @@ class Headline(unittest.TestCase):
     def test_a_missing_row_is_named(self) -> None:
         with self.assertRaisesRegex(Failure, "no row Its process is killed"):
             headline(Page(PUBLISHED.text.replace("Its process is killed", "It ends")))
+
+
+class Durability(unittest.TestCase):
+    def test_repairs_stand_beside_the_failed_episodes(self) -> None:
+        text = "".join(
+            f"{subject}: a server\n"
+            "kind  episodes  demoted  acknowledged  lost  non-linearizable  failed\n"
+            f"total  60  {demoted}  4000  20  18  1\n"
+            for demoted, subject in enumerate(faults.SUBJECTS, start=2)
+        )
+        table = faults.durability(printed(text)).text
+        self.assertIn("| Second primaries repaired | Failed episodes |", table)
+        self.assertIn("| `Async` | 60 | 20 of 4,000 | 18 | 3 | 1 |", table)
 
 
 class LargeShards(unittest.TestCase):
