@@ -245,7 +245,11 @@ impl Fault {
             }
             Kind::LoseFile(_) => {
                 signal(pid, Signal::STOP);
-                let files = platform.files(pod);
+                let mut files = platform.files(pod);
+                // The other files come and go, so only this one can be told from a plan.
+                if self.choice % 10 == 2 {
+                    files.retain(|file| file.ends_with("nodes.conf"));
+                }
                 let file = files.get(random.below(files.len().max(1)));
                 let removed = file.filter(|file| fs::remove_file(file).is_ok());
                 signal(pid, Signal::KILL);
