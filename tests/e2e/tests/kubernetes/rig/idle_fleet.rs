@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use holdfast_e2e::redis_nodes::connect;
-use holdfast_e2e::world::{WAIT_MAX, manifest};
+use holdfast_e2e::world::{OPERATORS, WAIT_MAX, manifest};
 use holdfast_e2e::{Pod, World};
 use redis::{Commands, InfoDict};
 
@@ -47,6 +47,14 @@ fn history(world: &World, name: &str) -> BTreeMap<String, String> {
     values
 }
 
+/// The lines of the operators' logs about one cluster.
+fn logged(world: &World, name: &str) -> String {
+    let operators = "--selector=app.kubernetes.io/name=holdfast";
+    let log = world.kubectl(&["logs", "--namespace", OPERATORS, operators, "--tail=-1"]);
+    let lines: Vec<_> = log.lines().filter(|line| line.contains(&format!("\"{name}\""))).collect();
+    lines.join("\n")
+}
+
 #[test]
 #[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
 fn thirty_idle_clusters_stay_ready_on_a_quarter_of_a_core() {
@@ -71,7 +79,7 @@ fn thirty_idle_clusters_stay_ready_on_a_quarter_of_a_core() {
     println!("{CLUSTERS} idle clusters in {} pods: {millicores} millicores", pods.len());
 
     for (name, before) in names.iter().zip(before) {
-        assert_eq!(history(&world, name), before);
+        assert_eq!(history(&world, name), before, "{}", logged(&world, name));
         assert_eq!(count(name), 2);
     }
     assert!(millicores <= MILLICORES_MAX);
