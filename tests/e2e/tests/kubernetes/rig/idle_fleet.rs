@@ -49,7 +49,7 @@ fn history(world: &World, name: &str) -> BTreeMap<String, String> {
 
 /// The lines of the operators' logs about one cluster.
 fn logged(world: &World, name: &str) -> String {
-    let operators = "--selector=app.kubernetes.io/name=holdfast";
+    let operators = "--selector=app.kubernetes.io/name=holdfast-operator";
     let log = world.kubectl(&["logs", "--namespace", OPERATORS, operators, "--tail=-1"]);
     let lines: Vec<_> = log.lines().filter(|line| line.contains(&format!("\"{name}\""))).collect();
     lines.join("\n")
