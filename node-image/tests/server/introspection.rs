@@ -164,7 +164,8 @@ fn what_replication_sends_is_distinguished() {
     eventually("the replica has heard of its primary", || {
         bytes(&replica, "total_net_repl_input_bytes") > 0
     });
-    assert!(bytes(&primary, "total_net_repl_output_bytes") > 0);
+    // During the handshake, the primary takes it for an ordinary client.
+    eventually("the primary has a replica", || bytes(&primary, "total_net_repl_output_bytes") > 0);
     assert_eq!(bytes(&primary, "total_net_repl_input_bytes"), 0);
     assert_eq!(bytes(&replica, "unexpected_error_replies"), 0);
 }
