@@ -1,12 +1,12 @@
 //! Servers under strace, for faults at a system call of one kind.
 
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::Command;
 
 use holdfast_testkit::programs::on_path;
+use holdfast_testkit::{eventually, is_port_free};
 
-use super::servers::{Server, until};
+use super::servers::Server;
 
 /// System calls by which files change. `write` is also how threads wake each other and log, so some
 /// of its points lie between two operations.
@@ -34,7 +34,7 @@ impl Faulty {
         let notes = std::fs::read_to_string(&self.notes).unwrap();
         server.kill();
         // That ended strace; the node under it dies a moment later, and has the port until then.
-        until("the port is free", || TcpListener::bind(("127.0.0.1", server.port)).ok());
+        eventually("the port is free", || is_port_free(server.port));
         notes.contains("INJECTED") || notes.contains("killed by SIGKILL")
     }
 }

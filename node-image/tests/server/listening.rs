@@ -17,7 +17,7 @@ fn the_port_moves_while_clients_stay_and_a_taken_one_changes_nothing() {
     assert!(refused.contains("'port') - Unable to listen on this port"), "{refused}");
     assert_eq!(client.ask("CONFIG GET maxmemory"), "[maxmemory 0]");
     assert_eq!(node.client().ask("PING"), "PONG");
-    drop(free);
+    holdfast_testkit::stop_listening(free);
     assert_eq!(client.ask(&format!("CONFIG SET port {port}")), "OK");
     assert_eq!(Client::connect(port).ask("PING"), "PONG");
     assert_eq!(client.ask("PING"), "PONG");

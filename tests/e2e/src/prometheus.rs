@@ -1,6 +1,5 @@
 //! A real Prometheus on the loopback address, which ends with the test.
 
-use std::net::TcpListener;
 use std::process::Child;
 
 use serde_json::Value;
@@ -24,7 +23,7 @@ impl Prometheus {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().display();
         std::fs::write(folder.path().join("config.yaml"), config.to_string()).unwrap();
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+        let address = format!("127.0.0.1:{}", holdfast_testkit::free_port());
         let process = tethered(&[
             &program,
             &format!("--config.file={path}/config.yaml"),

@@ -19,7 +19,7 @@ pub mod writes;
 use std::time::{Duration, Instant};
 
 pub use connection::{Connection, field, text};
-pub use ports::free_port;
+pub use ports::{free_port, is_port_free, stop_listening};
 pub use process::Process;
 pub use server::Server;
 

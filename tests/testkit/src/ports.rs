@@ -9,8 +9,9 @@
 //! - Both lie below the kernel's ephemeral range, so no outgoing connection takes them.
 
 use std::collections::VecDeque;
-use std::net::{TcpListener, UdpSocket};
+use std::net::{Shutdown, TcpListener, TcpStream, UdpSocket};
 use std::ops::Range;
+use std::os::fd::OwnedFd;
 use std::sync::Mutex;
 
 const FIRST: u16 = 12_000;
@@ -27,6 +28,19 @@ pub fn free_port() -> u16 {
     PORTS.lock().unwrap().take()
 }
 
+/// Frees the port of `listener` at once.
+///
+/// A drop does not: a child process that another thread is starting holds a copy of each descriptor
+/// until its `exec`, and the socket listens as long as a copy is open.
+pub fn stop_listening(listener: TcpListener) {
+    TcpStream::from(OwnedFd::from(listener)).shutdown(Shutdown::Both).unwrap();
+}
+
+/// Whether a server can listen on this loopback port now.
+pub fn is_port_free(port: u16) -> bool {
+    TcpListener::bind(("127.0.0.1", port)).map(stop_listening).is_ok()
+}
+
 struct Ports {
     reservations: VecDeque<UdpSocket>,
     /// The rest of the newest block.
@@ -39,10 +53,9 @@ impl Ports {
     }
 
     fn take(&mut self) -> u16 {
-        let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
         for _ in 0..BLOCKS {
             if let Some(port) =
-                self.unused.find(|port| is_free(*port) && is_free(port + BUS_OFFSET))
+                self.unused.find(|port| is_port_free(*port) && is_port_free(port + BUS_OFFSET))
             {
                 return port;
             }
@@ -78,6 +91,15 @@ mod tests {
         let (mut one, mut other) = (Ports::new(), Ports::new());
         let taken: BTreeSet<u16> = (0..200).flat_map(|_| [one.take(), other.take()]).collect();
         assert_eq!(taken.len(), 400);
+    }
+
+    #[test]
+    fn a_port_is_free_although_a_copy_of_its_former_listener_is_open() {
+        let address = ("127.0.0.1", free_port());
+        let listener = TcpListener::bind(address).unwrap();
+        let _in_a_child_process = listener.try_clone().unwrap();
+        stop_listening(listener);
+        TcpListener::bind(address).unwrap();
     }
 
     #[test]
