@@ -50,6 +50,8 @@ def probe(servers: list[Server], shard: Shard | None, parent: Connection) -> Non
     longest wait and the most that a child process has copied. A busy host adds little to a wait."""
     clients = {server.port: (Client(server.port), server.child.pid) for server in servers}
     longest_s, copied_bytes, rounds, writes = 0.0, 0, 0, dict[str, str]()
+    # Valkey can refuse writes during a split of many keys. The node must not.
+    refusals = ("MOVED", "LOADING") + (() if servers[0].is_ours else ("CLUSTERDOWN",))
 
     def ask(port: int, line: str) -> str:
         nonlocal longest_s
@@ -58,7 +60,7 @@ def probe(servers: list[Server], shard: Shard | None, parent: Connection) -> Non
         try:
             reply = client.ask(line)
         except OSError as error:
-            if not (reply := str(error)).startswith(("MOVED", "LOADING")):
+            if not (reply := str(error)).startswith(refusals):
                 raise
         longest_s = max(longest_s, time.perf_counter() - queued_s(pid, os.getpid()) - began)
         return reply

@@ -71,6 +71,7 @@ class Process:
 
 class Server(Process):
     def __init__(self, program: str, is_ours: bool, home: Path, port: int) -> None:
+        self.is_ours = is_ours
         options = f"""--bind 127.0.0.1 --port {port} --cluster-enabled yes
             --repl-diskless-sync-delay 0 --repl-diskless-load on-empty-db"""
         if is_ours:
