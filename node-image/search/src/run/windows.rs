@@ -14,6 +14,7 @@ mod bounds;
 mod pass;
 mod phrase;
 mod plan;
+mod skip;
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -160,7 +161,10 @@ impl Windows {
         pending: &mut RoaringBitmap,
         work: &mut Work,
     ) {
-        let next = self.root.next().min(self.changed.min().unwrap_or(Id::MAX)).max(self.rest.start);
+        let changed = self.changed.min().unwrap_or(Id::MAX);
+        let unchanged = self.root.next().max(self.rest.start)..changed.min(self.rest.end);
+        let next = skip::first_possible(&self.root, index, unchanged, work);
+        let next = next.min(changed).max(self.rest.start);
         let start = next - offset(next) as Id;
         let ids = start..self.rest.end.min(start.saturating_add(WINDOW as Id));
         self.rest.start = ids.end;

@@ -161,6 +161,47 @@ fn the_best_rows_cost_a_fraction_of_all_rows() {
 }
 
 #[test]
+fn rare_terms_find_all_of_their_common_documents() {
+    let (mut corpus, mut totals) = (Corpus::new("", 4), BTreeSet::new());
+    for first in 8..60 {
+        (0..40).for_each(|_| corpus.change());
+        let query = format!("wa{first}lk wa{}lk {}", first + 40, corpus.pick(&["", "", "-wa0lk"]));
+        let (ranking, scorer) = (Ranking::Score, Some(Scorer::Bm25Std));
+        let selection =
+            Selection { scorer, ranking, limit: 10, ..corpus.node.selection(&query, &[]) };
+        let (found, expected) = (corpus.run(&selection).0, corpus.score_all(selection));
+        assert_eq!(format!("{found:?}"), format!("{expected:?}"), "{query}");
+        totals.insert(found.total);
+    }
+    assert!(totals.len() > 3, "{totals:?}");
+}
+
+#[test]
+fn windows_in_which_rare_terms_do_not_meet_are_skipped_unless_they_change() {
+    let mut node = Node::new("SCHEMA t TEXT");
+    for key in 0..KEYS {
+        let text = match key % 200 {
+            _ if key == KEYS - 1 => "x walked",
+            0 => "x z",
+            100 => "walking",
+            _ => "other",
+        };
+        node.set(&format!("k{key}"), &[("t", text)]);
+    }
+    let mut total_and_steps = |query, rewritten: Option<&str>| {
+        let selection = Selection { limit: 0, ..node.selection(query, &[]) };
+        let mut run = Run { step_work: 1, ..Run::new(Task::Select(selection.into())) };
+        assert!(node.step(&mut run).0.is_none());
+        rewritten.into_iter().for_each(|key| node.set(key, &[("t", "x walks")]));
+        (1..).find_map(|steps| Some((node.step(&mut run).0?.total, steps))).unwrap()
+    };
+    let [(total, steps), (_, of_all_windows)] =
+        ["x walk", "x z"].map(|it| total_and_steps(it, None));
+    assert_eq!((total, steps + 2), (1, of_all_windows));
+    assert_eq!(total_and_steps("x walk", Some("k200")).0, 2);
+}
+
+#[test]
 fn a_window_that_takes_too_long_is_left_to_its_documents() {
     let mut corpus = Corpus::new("", 3);
     let query = format!("wa3lk{}", " | (@n:[0 1] -wa0lk) | -@n:[-400 inf]".repeat(5));

@@ -14,7 +14,7 @@ use crate::run::Work;
 use crate::run::listing::DOCUMENT_WORK;
 use crate::run::scoring::Saturation;
 
-const SEEK_WORK: usize = 4;
+pub(super) const SEEK_WORK: usize = 4;
 pub(super) const POSTINGS_PER_WORK: usize = 8;
 
 /// Searching for an id costs as much as reading this many postings.
