@@ -14,11 +14,11 @@ HOME = CACHE / "clients"
 # Pinned, so that the numbers of two days can be compared.
 VERSIONS = {
     "redis-py": "8.1.0",
-    "ioredis": "6.0.0",
-    "node-redis": "6.3.1",
-    "redis-rs": "1.8.1",
+    "ioredis": "6.2.0",
+    "node-redis": "6.4.0",
+    "redis-rs": "1.8.6",
     "go-redis": "9.23.0",
-    "jedis": "7.5.3",
+    "jedis": "8.0.2",
 }
 PROGRAMS = list(VERSIONS)
 SUITES = ["redis-py", "go-redis"]
