@@ -2,11 +2,13 @@
 # Installs what CI needs beyond Rust, on Debian 12 as root. What is already there is kept.
 
 # PROGRAM:PACKAGE
-DEBIAN_TOOLS=(redis-server:redis-server redis-cli:redis-tools buildah:buildah tclsh:tcl node:nodejs
-  npm:npm javac:default-jdk-headless mvn:maven strace:strace pgrep:procps cc:build-essential
-  openssl:openssl shellcheck:shellcheck ip:iproute2 nft:nftables age-keygen:age)
+DEBIAN_TOOLS=(redis-server:redis-server redis-cli:redis-tools buildah:buildah tclsh:tcl mvn:maven
+  strace:strace pgrep:procps cc:build-essential openssl:openssl shellcheck:shellcheck ip:iproute2
+  nft:nftables age-keygen:age)
 TOOLS=$CACHE/tools
-export HOLDFAST_PYTHON=$TOOLS/venv/bin/python HOLDFAST_CHECKOV=$TOOLS/venv/bin/checkov
+PYTHON_VERSION=$(<.python-version)
+VENV=$TOOLS/venv-$PYTHON_VERSION
+export HOLDFAST_PYTHON=$VENV/bin/python HOLDFAST_CHECKOV=$VENV/bin/checkov
 PATH=$PATH:$TOOLS/conda/bin:$TOOLS/prometheus/usr/bin
 PATH=${KUBE_CACHE:-$HOME/.cache/holdfast-kubernetes}/bin:$PATH
 
@@ -22,24 +24,22 @@ make_clients() {
     mkdir -p "$TOOLS/prometheus"
     (cd "$TOOLS/prometheus" && apt-get download -qq prometheus && dpkg-deb -x prometheus_*.deb .)
   fi
-  [ -x "$HOLDFAST_PYTHON" ] || python3 -m venv "$TOOLS/venv"
-  "$HOLDFAST_PYTHON" -m pip install -q 'redis>=8.1,<8.2' 'checkov==3.4.5' pyyaml
+  [ -x "$HOLDFAST_PYTHON" ] || "python$PYTHON_VERSION" -m venv "$VENV"
+  "$HOLDFAST_PYTHON" -m pip install -q redis==8.2.1 checkov==3.4.20 pyyaml
 }
 
 make_tools() {
   local tool missing=()
-  # Debian 12's Go is too old for Kubernetes, and it has no micromamba.
-  for tool in go micromamba; do
-    command -v $tool >/dev/null || {
-      echo "$tool is not on PATH: install Go 1.26 or later and micromamba, then run again."
+  # Debian 12's compilers and interpreters are too old, and it has no micromamba.
+  for tool in "python$PYTHON_VERSION" go node npm javac micromamba; do
+    command -v "$tool" >/dev/null || {
+      echo "$tool is not on PATH: install the toolchains in docs/development/testing.md, then run again."
       return 1
     }
   done
   for tool in "${DEBIAN_TOOLS[@]}"; do
     command -v "${tool%%:*}" >/dev/null || missing+=("${tool##*:}")
   done
-  python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3-venv)
-  python3 -m pip --version || missing+=(python3-pip)
   if [ ${#missing[@]} -gt 0 ] || ! command -v promtool; then
     apt-get update -qq || true
     DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${missing[@]}"

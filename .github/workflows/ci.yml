@@ -103,6 +103,7 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with: {cache-on-failure: true}
       - run: mkdir -p target # or the scripts would build outside that cache
+      - uses: actions/setup-python@v6 # reads .python-version
       - uses: azure/setup-helm@v4
         with: {version: v3.19.0}
       - run: sudo apt-get update -qq && sudo apt-get install -y -qq redis-tools

@@ -35,9 +35,16 @@ jobs:
         run: git config --system --add safe.directory '*'
       - run: rustup toolchain install
       - uses: actions/setup-go@v6
-        with: {go-version: "1.26", cache: false}
+        with: {go-version: "1.27", cache: false}
       - uses: mamba-org/setup-micromamba@v2
         with: {init-shell: none}
+      - name: Install Python, Node.js and Java
+        # The builds of setup-python need a later C library than Debian 12 has.
+        run: |
+          micromamba create -q -y -p "$RUNNER_TEMP/languages" --override-channels -c conda-forge \
+            "python=$(<.python-version)" pip nodejs=26 openjdk=25
+          echo "$RUNNER_TEMP/languages/bin" >>"$GITHUB_PATH"
+          echo "JAVA_HOME=$RUNNER_TEMP/languages/lib/jvm" >>"$GITHUB_ENV"
       - run: .ci/full "$PART"
         timeout-minutes: 225
       - name: Pack the logs
