@@ -5,8 +5,8 @@
 # From static binaries named `holdfast-node` and `holdfast-backup` in FOLDER, without a network:
 #   docker build -t holdfast/node:0.4.0 --target prebuilt -f node-image/Dockerfile FOLDER
 
-# Any image of Debian or Ubuntu with cargo, a C compiler, the static C library and Python 3.11.
-ARG BUILDER=rust:1.95.0-bookworm
+# Any image of Debian or Ubuntu with cargo, a C compiler, the static C library and Python 3.11 or later.
+ARG BUILDER=rust:1.100.1-bookworm
 
 FROM scratch AS base
 LABEL org.opencontainers.image.title="Holdfast node" \

@@ -203,7 +203,7 @@ fn endpoints(
         replicas: if cluster.mode == ClientMode::Cluster { String::new() } else { replicas },
         gateway: gateway.unwrap_or_default(),
         sentinel: sentinel.unwrap_or_default(),
-        tls: tls.map(|_| at(TLS_PORT)).unwrap_or_default(),
+        tls: tls.map_or_default(|_| at(TLS_PORT)),
         external: external.take(EXTERNAL_MAX).cloned().collect(),
         password_secret: password.name,
         password_key: password.key,
@@ -211,7 +211,7 @@ fn endpoints(
 }
 
 fn gateway_status(cluster: &ValidatedCluster, observed: &Observed) -> Option<GatewayStatus> {
-    cluster.gateway().map(|_| observed.gateway().map(GatewayFact::counts).unwrap_or_default())
+    cluster.gateway().map(|_| observed.gateway().map_or_default(GatewayFact::counts))
 }
 
 fn binding(cluster: &ValidatedCluster, observed: &Observed) -> Option<Binding> {
@@ -223,7 +223,7 @@ fn binding(cluster: &ValidatedCluster, observed: &Observed) -> Option<Binding> {
 fn volume_size(cluster: &ValidatedCluster, observed: &Observed) -> String {
     let sizes = observed.volumes.iter().map(|volume| volume.requested_bytes);
     let largest = sizes.max().filter(|_| cluster.storage.is_some());
-    largest.map(quantity::of_bytes).unwrap_or_default()
+    largest.map_or_default(quantity::of_bytes)
 }
 
 /// Builds the report for a cluster with an invalid spec: the validation errors, and the health
@@ -413,7 +413,7 @@ fn describe_revisions(
     let Ok(cluster_id) = status.cluster_id.parse() else { return };
     let volumes = crate::internal::plan::storage::Change::new(cluster, observed);
     status.target_revision = volumes.approval(&revision(cluster, cluster_id));
-    let first = observed.pods.first().map(|pod| pod.revision.clone()).unwrap_or_default();
+    let first = observed.pods.first().map_or_default(|pod| pod.revision.clone());
     if observed.pods.iter().all(|pod| pod.revision == first) {
         status.current_revision = first;
     }

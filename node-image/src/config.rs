@@ -256,7 +256,7 @@ impl Config {
     pub fn save_points(&self) -> Vec<(u64, u64)> {
         let numbers: Vec<u64> =
             self.text(Name::Save).split_whitespace().filter_map(|arg| arg.parse().ok()).collect();
-        numbers.chunks_exact(2).filter_map(|p| Some((*p.first()?, *p.get(1)?))).collect()
+        numbers.as_chunks().0.iter().map(|&[seconds, changes]| (seconds, changes)).collect()
     }
 
     /// The output buffer limits of a client class (`normal`, `slave`, `pubsub`): hard bytes, soft
@@ -284,8 +284,7 @@ impl Config {
         let mut limits = OutputLimits::default();
         let text = self.text(Name::ClientOutputBufferLimit);
         let args: Vec<&str> = text.split_whitespace().collect();
-        for group in args.chunks_exact(4) {
-            let [class, hard, soft, seconds] = group else { continue };
+        for [class, hard, soft, seconds] in args.as_chunks().0 {
             let number = |arg: &str| arg.parse().unwrap_or(0_usize);
             let limit = (number(hard), number(soft), number(seconds) as u64);
             match *class {

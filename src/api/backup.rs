@@ -91,7 +91,7 @@ impl RedisBackup {
 
     /// The phase in its status.
     pub fn phase(&self) -> BackupPhase {
-        self.status.as_ref().map(|status| status.phase).unwrap_or_default()
+        self.status.as_ref().map_or_default(|status| status.phase)
     }
 
     /// The value of [`ANNOTATION_KEEP`]. A mistyped one keeps the backup.
@@ -109,7 +109,7 @@ impl RedisBackupStatus {
     pub(crate) fn delete_command(&self, id: &str) -> String {
         let store = self.destination.clone().unwrap_or_default();
         let options = [("endpoint", store.endpoint), ("region", store.region)]
-            .map(|(flag, value)| value.map(|text| format!(" --{flag} {text}")).unwrap_or_default());
+            .map(|(flag, value)| value.map_or_default(|text| format!(" --{flag} {text}")));
         format!(
             "holdfast backup delete {}{} --cluster {} --backup {id}",
             store.url.as_deref().unwrap_or("DIRECTORY"),
@@ -303,7 +303,7 @@ pub struct BootstrapStatus {
 /// A Unix time as RFC 3339.
 pub(crate) fn date(at_ms: i64) -> String {
     let time = k8s_openapi::jiff::Timestamp::from_millisecond(at_ms);
-    time.map(|at| at.to_string()).unwrap_or_default()
+    time.map_or_default(|at| at.to_string())
 }
 
 /// A Unix time as RFC 3339, in whole seconds.

@@ -90,7 +90,7 @@ fn one_line(cluster: &Value) -> String {
             format!("{name} {phase}: {message}")
         }
         _ => {
-            let cause = obstacle(cluster).map(|cause| format!(": {cause}")).unwrap_or_default();
+            let cause = obstacle(cluster).map_or_default(|cause| format!(": {cause}"));
             format!(
                 "{name} [{bar}] {ready_nodes}/{nodes} nodes, {slots}/16384 slots, {phase}{cause}"
             )

@@ -184,7 +184,7 @@ impl Forwarder {
 
 /// Forwards each connection to the same port of a ready pod. Without one, it is closed.
 async fn accept(listener: TcpListener, api: Api, service: Target, port: u16) {
-    for turn in 0_usize.. {
+    for turn in 0..=usize::MAX {
         let Ok((mut client, _)) = listener.accept().await else {
             // The process is out of file descriptors.
             tokio::time::sleep(Duration::from_millis(100)).await;

@@ -80,8 +80,7 @@ fn stateful_set(set: &StatefulSet, cluster_uid: &str) -> Option<StatefulSetFact>
             .as_ref()
             .and_then(|claims| claims.first()?.spec.as_ref()?.resources.as_ref()?.requests.as_ref())
             .and_then(|requests| requests.get("storage"))
-            .map(|size| size.0.clone())
-            .unwrap_or_default(),
+            .map_or_default(|size| size.0.clone()),
         volume_class: (spec.volume_claim_templates.iter().flatten().next())
             .and_then(|claim| claim.spec.as_ref()?.storage_class_name.clone())
             .unwrap_or_default(),
@@ -162,11 +161,7 @@ pub(super) fn pod_fact_in(pod: &Pod, shard: u16) -> Option<PodFact> {
         evictable_volumes: evictable.cloned().unwrap_or_default(),
         has_empty_dir: pod.spec.iter().flat_map(|s| s.volumes.iter().flatten()).any(is_empty_data),
         created_at_ms: created_at_ms(pod),
-        container: containers
-            .iter()
-            .find(|c| c.name == CONTAINER)
-            .map(container)
-            .unwrap_or_default(),
+        container: containers.iter().find(|c| c.name == CONTAINER).map_or_default(container),
         oom_kills: all().flat_map(oom_kills).collect(),
         view: NodeView::NotAsked,
         incarnation: None,

@@ -31,7 +31,7 @@ pub(super) async fn observe(ctx: &OperatorContext, all: &Observation, has_time: 
     let (key, cache) = (&all.key, &ctx.shelves.users);
     let Some(objects) = cache.of(key) else { return UserFacts::default() };
     let stored = users_secret(&key.name, &all.observed);
-    let accounts = stored.map(|fact| Account::in_secret(&fact.live)).unwrap_or_default();
+    let accounts = stored.map_or_default(|fact| Account::in_secret(&fact.live));
     let mut facts = UserFacts::listed(objects, &accounts);
     let mut known = cache.secrets().remove(key).unwrap_or_default();
     let is_enabled = all.object.spec.auth.redis_users.as_ref().is_some_and(|it| it.enabled);

@@ -202,7 +202,7 @@ pub(super) fn needs_voters(cluster: &ValidatedCluster, observed: &Observed) -> b
 /// Whether this silent node is in an in-sync set whose primary does not serve. It may then have
 /// the only copy of some writes, or know a newer set, so it must not be forgotten.
 pub(super) fn is_indispensable(topology: &Topology<'_>, id: NodeId, shard: Option<u16>) -> bool {
-    let members = shard.map(|shard| topology.shard_members(shard)).unwrap_or_default();
+    let members = shard.map_or_default(|shard| topology.shard_members(shard));
     newest_set(&members).is_some_and(|set| set.members.contains(&id.to_string()))
         && members.iter().all(|member| member.copies().unwrap_or(0) == 0)
 }

@@ -49,7 +49,7 @@ pub(super) fn remove(context: &Context<'_>, plan: &mut Plan) {
 pub(super) fn what_delays_tls(observed: &Observed, next: TlsStage) -> Option<String> {
     let live = observed.gateway().filter(|_| !next.accepts_both())?;
     let uses_tls = live.directive("tls-cluster") == Some("yes");
-    let cause = live.obstacle().map(|obstacle| format!(": {obstacle}")).unwrap_or_default();
+    let cause = live.obstacle().map_or_default(|obstacle| format!(": {obstacle}"));
     (uses_tls != next.opens_tls() || !live.is_uniform())
         .then(|| format!("waiting until the gateway's pods are replaced{cause}"))
 }

@@ -222,7 +222,7 @@ impl Settings {
         if heavier.is_empty() || self.accepts_eviction(max) {
             return;
         }
-        let in_force = config_map(observed).map(revision_in).unwrap_or_default();
+        let in_force = config_map(observed).map_or_default(revision_in);
         if above(max).is_some()
             || heavier.iter().any(|(_, state)| state.config_revision != in_force)
         {

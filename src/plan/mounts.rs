@@ -53,7 +53,7 @@ impl<'a> Files<'a> {
             config_revision: config.map_or("", |fact| revision_in(&fact.live)),
             users_revision: users.map_or("", |live| revision_of(users_in(live))),
             users_resource_version: version.unwrap_or_default(),
-            password: mounted.map(|record| record.current.clone()).unwrap_or_default(),
+            password: mounted.map_or_default(|record| record.current.clone()),
             record,
             certificate: match &observed.certificate {
                 Some(CertificateFact::Readable(certificate)) => Some(certificate),

@@ -36,7 +36,7 @@ pub(crate) struct Change {
 impl Change {
     pub(crate) fn new(cluster: &ValidatedCluster, observed: &Observed) -> Self {
         let (before, storage) = (&observed.carried.storage, cluster.storage.as_ref());
-        let size = storage.map(|storage| text_of(&storage.size)).unwrap_or_default();
+        let size = storage.map_or_default(|storage| text_of(&storage.size));
         let class = storage.and_then(|storage| storage.storage_class_name.clone());
         let mut status = StorageStatus {
             size,

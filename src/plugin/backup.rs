@@ -190,7 +190,7 @@ fn progress_line(message: &str, progress: Option<&TransferProgress>) -> String {
     let Some(TransferProgress { percent, bytes_per_second, eta_seconds }) = progress else {
         return message.to_owned();
     };
-    let eta = eta_seconds.map(|seconds| format!(", {seconds} s left")).unwrap_or_default();
+    let eta = eta_seconds.map_or_default(|seconds| format!(", {seconds} s left"));
     format!(
         "{} {percent}%, {}/s{eta}: {message}",
         bar(*percent as u64),
@@ -202,7 +202,7 @@ fn progress_line(message: &str, progress: Option<&TransferProgress>) -> String {
 pub(super) fn summary(status: &RedisClusterStatus) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
     if let Some(load) = &status.bootstrap {
-        let lag = load.lag.as_ref().map(|lag| format!(" (lag: {lag})")).unwrap_or_default();
+        let lag = load.lag.as_ref().map_or_default(|lag| format!(" (lag: {lag})"));
         lines.push(("Bootstrap", progress_line(&load.message, load.progress.as_ref()) + &lag));
     }
     let ignored = status.conditions.iter().find(|condition| condition.reason == "EditIgnored");
@@ -257,7 +257,7 @@ async fn take(
 }
 
 fn size(status: &RedisBackupStatus) -> String {
-    status.size_bytes.map(|size| bytes(size as u64)).unwrap_or_default()
+    status.size_bytes.map_or_default(|size| bytes(size as u64))
 }
 
 async fn list(session: &Session, only: Option<&str>) -> Result<(), PluginError> {

@@ -10,9 +10,9 @@ use redis::{Cmd, Value};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::runtime::link::exchange;
 
@@ -23,6 +23,8 @@ pub(super) enum OptionError {
     NoPassword,
     #[error("--key: {0}")]
     Key(pem::Error),
+    #[error("--tls: {0}")]
+    Tls(tokio_rustls::rustls::Error),
     #[error("--cert with --key: {0}")]
     KeyPair(tokio_rustls::rustls::Error),
     #[error("failed to read {0} {1}: {2}")]
@@ -159,7 +161,7 @@ fn tls_connector(options: &ConnectOptions) -> Result<TlsConnector, OptionError> 
         Some(path) => certificates("--cacert", path)?,
         None => rustls_native_certs::load_native_certs().certs,
     });
-    let builder = ClientConfig::builder().with_root_certificates(roots);
+    let builder = holdfast_pki::internal::client(roots).map_err(OptionError::Tls)?;
     let config = match (&options.cert, &options.key) {
         (Some(cert), Some(key)) => {
             let key = PrivateKeyDer::from_pem_file(key).map_err(OptionError::Key)?;

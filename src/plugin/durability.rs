@@ -49,5 +49,5 @@ impl AcceptLoss {
 pub(super) fn summary(DurabilityStatus { since, min_copies, .. }: &DurabilityStatus) -> String {
     let since = if since.is_empty() { String::new() } else { format!(" since {since}") };
     let line = |copies| format!("Durability: Sync{since}, minCopies {copies}\n");
-    min_copies.map(line).unwrap_or_default()
+    min_copies.map_or_default(line)
 }

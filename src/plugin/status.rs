@@ -53,7 +53,7 @@ pub(super) fn overview(clusters: &[Current], with_namespace: bool, colours: bool
         let keys: i64 = status.shard_status.iter().map(|shard| shard.keys).sum();
         let used: i64 = status.shard_status.iter().map(|shard| shard.used_bytes).sum();
         let primaries = || status.shard_status.iter().map(|shard| &shard.primary);
-        let now = status.operation.as_ref().map(in_short).unwrap_or_default();
+        let now = status.operation.as_ref().map_or_default(in_short);
         let mut row = vec![
             plain(cluster.name_any()),
             phase(&status),

@@ -131,7 +131,7 @@ impl<'f, 'a> Facts<'f, 'a> {
             ConditionType::DataLost => self.history.data_lost(),
             ConditionType::OOMKilled => self.history.oom_killed(),
             ConditionType::Standby => {
-                self.standby.as_ref().map(|it| it.judgement.clone()).unwrap_or_default()
+                self.standby.as_ref().map_or_default(|it| it.judgement.clone())
             }
         };
         Verdict { kind, holds, reason, message }

@@ -66,7 +66,7 @@ impl IncidentLog {
         let standing = object.status.as_ref();
         let acknowledged = object.annotations().get(ANNOTATION_ACKNOWLEDGED);
         let mut history = Self {
-            last_served: standing.map(|s| s.last_served.clone()).unwrap_or_default(),
+            last_served: standing.map_or_default(|s| s.last_served.clone()),
             data_losses: standing.and_then(|s| s.data_losses.clone()).unwrap_or_default(),
             oom_kills: standing.and_then(|s| s.oom_kills.clone()).unwrap_or_default(),
             cluster: format!("-n {} {}", object.namespace().unwrap_or_default(), object.name_any()),

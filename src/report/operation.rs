@@ -71,7 +71,7 @@ pub(super) fn operation(
         }
         _ => {}
     }
-    operation.progress = operation.progress_percent.map(|n| format!("{n}%")).unwrap_or_default();
+    operation.progress = operation.progress_percent.map_or_default(|n| format!("{n}%"));
     operation.eta = match operation.eta_seconds {
         Some(seconds @ ..=60) => format!("{seconds}s"),
         Some(seconds) => format!("{}m", seconds / 60),

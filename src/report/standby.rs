@@ -269,7 +269,7 @@ pub(super) fn events(standing: &RedisClusterStatus, new: &Standing) -> Vec<Event
     let old = standing.standby.as_ref();
     let old_reason = ConditionType::Standby.find(&standing.conditions).map(|it| &*it.reason);
     let (status, reason) = (&new.status, new.judgement.1);
-    let is_changed = old.map(|old| old.stage).unwrap_or_default() != status.stage;
+    let is_changed = old.map_or_default(|old| old.stage) != status.stage;
     let of_stage = match (status.stage, &status.promotion) {
         _ if !is_changed => None,
         (StandbyStage::Demoting, _) if !status.has_first_term() => {

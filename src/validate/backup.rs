@@ -59,7 +59,7 @@ impl BackupSettings {
 pub(crate) fn stage(object: &RedisCluster) -> BootstrapStage {
     let recorded = object.status.as_ref().and_then(|status| status.bootstrap.as_ref());
     match object.spec.bootstrap {
-        Some(_) => recorded.map(|recorded| recorded.stage).unwrap_or_default(),
+        Some(_) => recorded.map_or_default(|recorded| recorded.stage),
         None => BootstrapStage::Completed,
     }
 }

@@ -43,7 +43,7 @@ impl DurabilitySettings {
             min_copies: spec.is_sync().then(|| spec.min_copies.map_or(default, u32::from)),
             is_default: spec.min_copies.is_none(),
             accepted_loss: annotation(object, ANNOTATION_ACCEPT_LOSS).trim().to_owned(),
-            reported: status.map(|status| status.durability.clone()).unwrap_or_default(),
+            reported: status.map_or_default(|status| status.durability.clone()),
             ..Self::default()
         }
     }

@@ -41,7 +41,7 @@ impl StandbySettings {
     }
 
     pub(crate) fn stage(&self) -> StandbyStage {
-        self.recorded.as_ref().map(|status| status.stage).unwrap_or_default()
+        self.recorded.as_ref().map_or_default(|status| status.stage)
     }
 
     pub(crate) fn is_enabled(&self) -> bool {

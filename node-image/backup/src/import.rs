@@ -162,7 +162,7 @@ impl<'a> Import<'a> {
         // The status would otherwise hide why an import starts again and again.
         let cause = self.foreign.cause.take().map(|error| error.message);
         let cause = self.meter.read().failure.map(|one| one.message).or(cause);
-        let after = cause.map(|cause| format!(" again, after: {cause}")).unwrap_or_default();
+        let after = cause.map_or_default(|cause| format!(" again, after: {cause}"));
         let is_all = *slots == SlotSet::full();
         let part = if is_all { String::new() } else { format!("{} slots of ", slots.len()) };
         self.activity = format!("copying {part}{}{after}", self.foreign.source.job.address);

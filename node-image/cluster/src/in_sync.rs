@@ -293,7 +293,7 @@ impl Node {
             acknowledges: follows_record && !self.wants_to_leave(),
             is_confirmed: confirmed.is_some(),
             has_enough_copies: confirmed.is_some_and(|record| self.has_enough_copies(record)),
-            awaited: confirmed.map(|record| self.awaited(record)).unwrap_or_default(),
+            awaited: confirmed.map_or_default(|record| self.awaited(record)),
             mutant: Mutant::OF_DURABLE_MODE.into_iter().find(|mutant| self.config().is(*mutant)),
         };
         if rules != *old {

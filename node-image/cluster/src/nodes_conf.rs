@@ -85,7 +85,7 @@ pub(crate) fn print(node: &Node) -> String {
     text += &format!(
         "{} {}:{}@{}{} myself,{role} {} 0 0 {} connected{}",
         node.id(),
-        node.ip().map(|ip| ip.to_string()).unwrap_or_default(),
+        node.ip().map_or_default(|ip| ip.to_string()),
         node.own_port(),
         node.config().bus_port,
         aux(&node.config().hostname, Some(node.shard())),
@@ -106,7 +106,7 @@ pub(crate) fn print(node: &Node) -> String {
         }
         text += &format!(
             "{id} {}:{}@{}{} {flags} {} 0 0 {} connected{}\n",
-            peer.ip.map(|ip| ip.to_string()).unwrap_or_default(),
+            peer.ip.map_or_default(|ip| ip.to_string()),
             peer.port,
             peer.bus_port,
             aux(&peer.hostname, peer.shard) + if peer.is_arbiter { ",arbiter=yes" } else { "" },
@@ -128,7 +128,7 @@ pub(crate) fn print(node: &Node) -> String {
         text += &format!(" voters {}", node.voters());
     }
     node.in_sync.print(&mut text);
-    text += &node.cluster().map(|id| format!(" clusterId {id}")).unwrap_or_default();
+    text += &node.cluster().map_or_default(|id| format!(" clusterId {id}"));
     text
 }
 

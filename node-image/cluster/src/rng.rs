@@ -10,9 +10,8 @@ impl Rng {
     /// A stream that depends on every bit of the seed.
     pub(crate) fn new(seed: [u8; 32]) -> Self {
         let mut state = [0x9e37_79b9_7f4a_7c15; 4];
-        for (word, chunk) in state.iter_mut().zip(seed.chunks_exact(8)) {
-            let bytes = chunk.try_into().unwrap_or_default();
-            *word ^= u64::from_le_bytes(bytes);
+        for (word, chunk) in state.iter_mut().zip(seed.as_chunks().0) {
+            *word ^= u64::from_le_bytes(*chunk);
         }
         if state == [0; 4] {
             state = [1; 4];

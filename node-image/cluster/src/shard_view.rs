@@ -167,7 +167,7 @@ impl Node {
         if self.config().endpoint_type == EndpointType::Hostname && !hostname.is_empty() {
             return hostname.to_owned();
         }
-        ip.map(|ip| ip.to_string()).unwrap_or_default()
+        ip.map_or_default(|ip| ip.to_string())
     }
 
     fn as_member(&self, primary: Option<NodeId>) -> Member {

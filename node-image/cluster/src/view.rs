@@ -27,14 +27,14 @@ struct NodeView<'a> {
 impl Node {
     fn shown(&self, id: NodeId) -> Option<NodeView<'_>> {
         if id == self.id() {
-            let ip = self.ip().map(|ip| ip.to_string()).unwrap_or_default();
+            let ip = self.ip().map_or_default(|ip| ip.to_string());
             let Config { hostname, ports, external, .. } = self.config();
             return Some(NodeView { id, ip, hostname, ports: *ports, external, peer: None });
         }
         let peer = self.peers.get(&id)?;
         Some(NodeView {
             id,
-            ip: peer.ip.map(|ip| ip.to_string()).unwrap_or_default(),
+            ip: peer.ip.map_or_default(|ip| ip.to_string()),
             hostname: &peer.hostname,
             ports: self.ports_of(peer),
             external: &peer.external,
@@ -369,7 +369,7 @@ impl Node {
     /// What `HOLDFAST STATE` shows of the cluster; the shell adds what only it knows (pod, memory,
     /// keys, migrations, fence).
     pub fn state(&self) -> NodeState {
-        let id_or_empty = |id: Option<NodeId>| id.map(|id| id.to_string()).unwrap_or_default();
+        let id_or_empty = |id: Option<NodeId>| id.map_or_default(|id| id.to_string());
         let primary_offset =
             self.primary().and_then(|id| self.peers.get(&id)).map_or(0, |peer| peer.offset);
         let lag = match self.primary() {
@@ -381,7 +381,7 @@ impl Node {
         NodeState {
             node_id: self.id().to_string(),
             boot_id: self.config().boot_id.to_string(),
-            cluster_id: self.cluster().map(|id| id.to_string()).unwrap_or_default(),
+            cluster_id: self.cluster().map_or_default(|id| id.to_string()),
             stays_out: self.foreign_volume().is_some(),
             boot: match (self.lost_data(), self.leaving.deadline().is_some()) {
                 _ if self.foreign_volume().is_some() => BootState::Loading,
@@ -405,7 +405,7 @@ impl Node {
             slots: self.slots.of(self.id()).ranges(),
             slots_assigned: self.slots.assigned().min(SLOTS),
             synced_replicas: if self.is_primary() { synced } else { Vec::new() },
-            address: self.ip().map(|ip| ip.to_string()).unwrap_or_default(),
+            address: self.ip().map_or_default(|ip| ip.to_string()),
             port: self.own_port(),
             bus_port: self.config().bus_port,
             hostname: self.config().hostname.clone(),
@@ -424,12 +424,12 @@ impl Node {
     fn peer_state(&self, id: NodeId, peer: &Peer) -> PeerState {
         PeerState {
             node_id: id.to_string(),
-            boot_id: peer.boot.map(|boot| boot.to_string()).unwrap_or_default(),
-            address: peer.ip.map(|ip| ip.to_string()).unwrap_or_default(),
+            boot_id: peer.boot.map_or_default(|boot| boot.to_string()),
+            address: peer.ip.map_or_default(|ip| ip.to_string()),
             port: peer.port,
             hostname: peer.hostname.clone(),
             role: if peer.is_replica { NodeRole::Replica } else { NodeRole::Primary },
-            primary_id: peer.primary.map(|id| id.to_string()).unwrap_or_default(),
+            primary_id: peer.primary.map_or_default(|id| id.to_string()),
             config_epoch: peer.config_epoch,
             offset: peer.offset,
             pfail: peer.pfail,

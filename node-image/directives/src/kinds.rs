@@ -201,8 +201,10 @@ pub(super) fn output_limits(args: &[&str], before: &str) -> Result<String, Strin
     let mut limits: Vec<(String, String)> = before
         .split_whitespace()
         .collect::<Vec<_>>()
-        .chunks_exact(4)
-        .filter_map(|c| Some(((*c.first()?).to_owned(), c.get(1..)?.join(" "))))
+        .as_chunks::<4>()
+        .0
+        .iter()
+        .map(|[class, limits @ ..]| ((*class).to_owned(), limits.join(" ")))
         .collect();
     for group in args.chunks(4) {
         let [class, hard, soft, seconds] = group else { continue };

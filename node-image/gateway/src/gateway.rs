@@ -195,7 +195,7 @@ impl Gateway {
 
     /// What is to be written to a client.
     pub fn client_output(&self, client: usize) -> &[u8] {
-        self.client(client).map(Client::output).unwrap_or_default()
+        self.client(client).map_or_default(Client::output)
     }
 
     /// The first `count` bytes of a client's output have been written.

@@ -250,7 +250,7 @@ impl Links {
             && self.routing.unserved_since_ms(None).is_some_and(|ms| now_ms >= ms + SILENCE_MS)
             && !self.missing_peers().is_empty();
         let Some(link) = self.get_mut(index) else { return };
-        let former = link.view.take().map(|view| view.slots).unwrap_or_default();
+        let former = link.view.take().map_or_default(|view| view.slots);
         let has_moved = !former.is_empty() && !view.slots.is_empty() && former != view.slots;
         link.view = Some(view);
         self.moves += u64::from(has_moved);

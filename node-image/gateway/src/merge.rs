@@ -65,7 +65,7 @@ impl Merge {
 
     pub(crate) fn apply(self, replies: &Replies<'_>) -> Vec<u8> {
         let parts = replies.parts;
-        let first = parts.first().map(Vec::as_slice).unwrap_or_default();
+        let first = parts.first().map_or_default(Vec::as_slice);
         // The old form of CLIENT KILL succeeds only on the nodes that have the client.
         let has_killed = self == Merge::Max && parts.iter().any(|part| part.starts_with(b"+"));
         if self == Merge::OneSucceeded || has_killed {

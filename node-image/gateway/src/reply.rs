@@ -87,7 +87,7 @@ fn first_line(reply: &[u8]) -> Option<(&[u8], &[u8])> {
 /// The elements of an array, a set or a push, or the keys and values of a map. Otherwise nothing.
 pub(crate) fn elements(reply: &[u8]) -> impl Iterator<Item = &[u8]> {
     let body = first_line(reply).filter(|_| is_aggregate(reply));
-    let mut rest = body.map(|(_, rest)| rest).unwrap_or_default();
+    let mut rest = body.map_or_default(|(_, rest)| rest);
     std::iter::from_fn(move || {
         let element;
         (element, rest) = rest.split_at_checked(Scanner::default().scan(rest)?)?;

@@ -8,6 +8,8 @@
 //! Holdfast's own crates. It can change in any release.
 
 mod defect;
+#[doc(hidden)]
+pub mod internal;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +17,6 @@ use std::time::Duration;
 use holdfast_wire::state::CertificateState;
 use holdfast_wire::trust::TrustState;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, TrustAnchor};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -79,7 +80,7 @@ impl Chain {
 
     /// The chain with its private key, as rustls presents it.
     pub fn with_key(&self, key: PrivateKeyDer<'static>) -> Result<CertifiedKey, Defect> {
-        let signer = default_provider().key_provider.load_private_key(key);
+        let signer = internal::provider().key_provider.load_private_key(key);
         let all = std::iter::once(&self.leaf).chain(&self.intermediates).cloned().collect();
         let certified = CertifiedKey::new(all, signer.map_err(|_| Defect::UnsupportedKey)?);
         match certified.keys_match() {
@@ -119,7 +120,7 @@ impl Chain {
 
     /// Verifies the chain as a connecting node verifies a server, except for the hostname.
     pub fn verify_as_server(&self, roots: &RootCertStore, now: UnixTime) -> Result<(), Defect> {
-        let algorithms = default_provider().signature_verification_algorithms.all;
+        let algorithms = internal::provider().signature_verification_algorithms.all;
         let verdict = ParsedCertificate::try_from(&self.leaf).and_then(|leaf| {
             let intermediates = &self.intermediates;
             verify_server_cert_signed_by_trust_anchor(&leaf, roots, intermediates, now, algorithms)
@@ -133,7 +134,7 @@ impl Chain {
         roots: &Arc<RootCertStore>,
         now: UnixTime,
     ) -> Result<(), Defect> {
-        let provider = Arc::new(default_provider());
+        let provider = Arc::new(internal::provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), provider);
         let verifier = verifier.build().map_err(|error| malformed("the CA file", error))?;
         let verdict = verifier.verify_client_cert(&self.leaf, &self.intermediates, now);
@@ -168,7 +169,7 @@ impl Chain {
             return Defect::Other(error.to_string());
         };
         let last = parse(self.intermediates.last().unwrap_or(&self.leaf));
-        let issuer = last.map(|last| last.issuer().to_string()).unwrap_or_default();
+        let issuer = last.map_or_default(|last| last.issuer().to_string());
         match error {
             E::ExpiredContext { not_after, .. } => Defect::Expired(not_after),
             E::NotValidYetContext { not_before, .. } => Defect::NotYetValid(not_before),

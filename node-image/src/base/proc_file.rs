@@ -34,5 +34,5 @@ pub(crate) fn processor_times(file: &str) -> [f64; 4] {
 pub(crate) fn read(file: &str) -> String {
     let mut text = String::with_capacity(4096);
     let read = File::open(file).and_then(|file| file.take(u64::MAX).read_to_string(&mut text));
-    read.map(|_| text).unwrap_or_default()
+    read.map_or_default(|_| text)
 }

@@ -149,7 +149,7 @@ fn prompt(nodes: &mut Nodes, as_json: bool) -> Result<bool, CliError> {
 }
 
 fn is(args: &[Vec<u8>], names: &[&str]) -> bool {
-    let first = args.first().map(Vec::as_slice).unwrap_or_default();
+    let first = args.first().map_or_default(Vec::as_slice);
     names.iter().any(|name| first.eq_ignore_ascii_case(name.as_bytes()))
 }
 

@@ -80,8 +80,7 @@ impl Bus {
         }
         state.certificate = shared.tls.contexts().and_then(|contexts| contexts.shown.clone());
         state.trust = shared.tls.contexts().and_then(|contexts| contexts.trust.clone());
-        state.ca_digest =
-            shared.tls.contexts().map(|tls| tls.ca_digest.clone()).unwrap_or_default();
+        state.ca_digest = shared.tls.contexts().map_or_default(|tls| tls.ca_digest.clone());
         state.certificate_fault = shared.tls.fault();
         state.tls_stage = Some(self.links.tls_stage());
         state.has_plaintext_port = config.int(Name::Port) != 0;

@@ -11,23 +11,21 @@ use std::sync::{Mutex, OnceLock};
 use std::thread::Thread;
 use std::time::Duration;
 
-use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t, mi_thread_init};
+use libmimalloc_sys::{mi_collect, mi_option_purge_delay, mi_option_set, mi_thread_init};
 use mimalloc::MiMalloc;
 
 use crate::base::proc_file::kernel_bytes;
 use crate::config::table::Name;
 use crate::config::{Config, cpu_affinity};
 
-/// `mi_option_purge_delay` of mimalloc.h, in milliseconds; the binding has no name for it.
-const PURGE_DELAY: mi_option_t = 15;
 /// Long enough that mimalloc never purges before the thread does.
 const AN_HOUR_MS: std::ffi::c_long = 3_600_000;
 /// As with Redis' jemalloc. Most free pages belong to buffers that are reused immediately, and each
 /// returned page costs the command thread a page fault.
 const EVERY: Duration = Duration::from_secs(10);
 
-/// Blocks of these sizes share pages of 512 KiB or 4 MiB, which mimalloc returns only when all
-/// their blocks are free. Larger blocks have pages of their own.
+/// Up to 80 KiB, these blocks share pages of 512 KiB, which mimalloc returns only when all their
+/// blocks are free. The others have pages of their own, which would wait for the next purge.
 const LARGE_BLOCK_BYTES: std::ops::RangeInclusive<usize> = 16 << 10..=512 << 10;
 /// A larger block that grows is moved in steps of this size.
 const MOVE_STEP_BYTES: usize = 2 << 20;
@@ -131,7 +129,7 @@ pub(crate) fn release_on_free(is_on: bool) {
 #[allow(unsafe_code)]
 pub(crate) fn start(config: Config) -> std::io::Result<()> {
     // SAFETY: it takes no pointer, and no other thread reads options yet.
-    unsafe { mi_option_set(PURGE_DELAY, AN_HOUR_MS) };
+    unsafe { mi_option_set(mi_option_purge_delay, AN_HOUR_MS) };
     let giver = std::thread::Builder::new().name("give-back".to_owned()).spawn(move || {
         cpu_affinity::bind(&config, Name::BioCpulist);
         loop {
@@ -178,17 +176,4 @@ pub(crate) fn stays_below(mark: usize, more: usize) -> bool {
         fits()
     };
     more <= mark && (fits() || fits_after_purge())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    #[allow(unsafe_code)]
-    fn the_number_of_the_option_is_still_that_of_the_delay() {
-        // SAFETY: it takes no pointer, and no test sets an option.
-        let delay_ms = unsafe { libmimalloc_sys::mi_option_get(PURGE_DELAY) };
-        assert_eq!(delay_ms, 1000, "its default");
-    }
 }

@@ -93,7 +93,7 @@ impl Clients {
         }
         set_socket_options(&cx.config, &tcp);
         let text = |at: SocketAddr| SocketAddr::new(at.ip().to_canonical(), at.port()).to_string();
-        let local = tcp.local_addr().map(text).unwrap_or_default();
+        let local = tcp.local_addr().map_or_default(text);
         let socket = match cx.discovery.tls.contexts() {
             _ if !is_secured => Some(Socket::Plain(tcp)),
             tls => tls.and_then(|tls| Socket::accepted(tcp, Arc::clone(&tls.server)).ok()),

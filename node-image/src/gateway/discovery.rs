@@ -76,8 +76,7 @@ fn resolve(options: &Options, (host, port): &(String, u16)) -> Vec<SocketAddr> {
     let resolved = (host.as_str(), *port).to_socket_addrs();
     resolved
         .inspect_err(|error| tracing::debug!("failed to resolve {host}: {error}"))
-        .map(Iterator::collect)
-        .unwrap_or_default()
+        .map_or_default(Iterator::collect)
 }
 
 /// The addresses of a name in the text of a hosts file.

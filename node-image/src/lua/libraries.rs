@@ -72,7 +72,7 @@ fn check_limits_periodically(lua: &Lua, count: &mut usize, bytes: usize) -> mlua
 fn located(lua: &Lua, text: &str) -> mlua::Error {
     let location = lua.inspect_stack(1, |frame| {
         let source = frame.source();
-        let name = source.short_src.map(|name| name.into_owned()).unwrap_or_default();
+        let name = source.short_src.map_or_default(|name| name.into_owned());
         frame.current_line().map(|line| format!("{name}:{line}: "))
     });
     mlua::Error::runtime(format!("{}{text}", location.flatten().unwrap_or_default()))

@@ -434,7 +434,7 @@ pub(super) fn location_in_script(lua: &Lua, from: usize) -> Option<Place> {
     for level in from..from + FRAMES_MAX {
         let found = lua.inspect_stack(level, |frame| {
             let source = frame.source();
-            let name = source.source.map(|name| name.into_owned()).unwrap_or_default();
+            let name = source.source.map_or_default(|name| name.into_owned());
             let in_script = source.what != "C" && name != "=prelude" && name != "=?";
             if in_script { Some(Place { source: name, line: frame.current_line()? }) } else { None }
         })?;

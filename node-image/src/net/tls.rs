@@ -301,9 +301,9 @@ impl Contexts {
     fn load(settings: Settings) -> Result<Self, TlsError> {
         // Taken before the files are read, so that the next check sees a concurrent change.
         let stamps = settings.stamps();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(holdfast_pki::internal::provider());
         let ca_file = crate::config::file::read_secret(&settings.authorities);
-        let ca_digest = ca_file.map(|pem| secrets::hash(pem.as_bytes())).unwrap_or_default();
+        let ca_digest = ca_file.map_or_default(|pem| secrets::hash(pem.as_bytes()));
         let roots = Arc::new(authorities(&settings)?);
         let identity = Identity::load(&settings, Arc::clone(&roots))?;
         let serving = |proof| server_config(&settings, &identity.server, proof, &provider, &roots);

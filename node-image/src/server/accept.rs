@@ -113,7 +113,7 @@ fn route(core: &mut Core, incoming: Incoming) {
         Destination::Unknown | Destination::Here => {}
     }
     if let Some(socket) = secure(core, incoming.socket, incoming.secured) {
-        welcome(core, socket, &from, local.map(|at| at.to_string()).unwrap_or_default());
+        welcome(core, socket, &from, local.map_or_default(|at| at.to_string()));
     }
 }
 

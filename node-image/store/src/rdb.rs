@@ -168,7 +168,7 @@ pub struct RdbError {
 }
 
 fn at_key(key: Option<&[u8]>) -> String {
-    key.map(|key| format!(", key '{}'", key.escape_ascii())).unwrap_or_default()
+    key.map_or_default(|key| format!(", key '{}'", key.escape_ascii()))
 }
 
 #[cfg(test)]

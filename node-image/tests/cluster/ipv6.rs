@@ -32,7 +32,7 @@ impl Node {
     fn ask(&self, line: &str) -> String {
         let socket = TcpStream::connect((Ipv6Addr::LOCALHOST, self.server.port));
         let connection = socket.and_then(|socket| Connection::over(socket, TIMEOUT));
-        connection.map(|mut connection| connection.text(line)).unwrap_or_default()
+        connection.map_or_default(|mut connection| connection.text(line))
     }
 
     fn run(&self, line: &str) {

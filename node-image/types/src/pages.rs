@@ -38,7 +38,7 @@ struct Promise(AtomicUsize);
 
 impl Promise {
     fn settle(&self, bytes: usize) {
-        let before = self.0.fetch_update(Relaxed, Relaxed, |left| Some(left.saturating_sub(bytes)));
+        let before = self.0.try_update(Relaxed, Relaxed, |left| Some(left.saturating_sub(bytes)));
         PROMISED_BYTES.fetch_sub(before.unwrap_or(0).min(bytes), Relaxed);
     }
 }

@@ -275,8 +275,8 @@ impl SlotSet {
     /// The bitmap as a packet header carries it: 2048 bytes, lowest bit first.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = vec![0; WORDS * 8];
-        for (eight, word) in bytes.chunks_exact_mut(8).zip(self.0.iter()) {
-            eight.copy_from_slice(&word.to_le_bytes());
+        for (eight, word) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(self.0.iter()) {
+            *eight = word.to_le_bytes();
         }
         bytes
     }
@@ -287,8 +287,8 @@ impl SlotSet {
             return None;
         }
         let mut set = Self::new();
-        for (word, chunk) in set.words_mut().iter_mut().zip(bytes.chunks_exact(8)) {
-            *word = u64::from_le_bytes(chunk.try_into().ok()?);
+        for (word, chunk) in set.words_mut().iter_mut().zip(bytes.as_chunks().0) {
+            *word = u64::from_le_bytes(*chunk);
         }
         Some(set)
     }

@@ -15,7 +15,7 @@ async fn read(session: &Session, name: &str) -> Result<(BootstrapStatus, String)
         return refuse(format!("RedisCluster {name} is not importing; see spec.bootstrap.import"));
     };
     let condition = ConditionType::Bootstrapped.find(&status.conditions);
-    Ok((load, condition.map(|one| one.reason.clone()).unwrap_or_default()))
+    Ok((load, condition.map_or_default(|one| one.reason.clone())))
 }
 
 /// Whether the cluster is loading from a server, and not from a store.

@@ -45,8 +45,8 @@ fn set_all(client: &mut Client, spread: Spread, count: usize) -> Result<Distribu
     let numbers: Vec<i64> =
         reply.lines().filter_map(|line| line.strip_prefix(':')?.parse().ok()).collect();
     // The first is the number of all calls.
-    let buckets = numbers.get(1..).unwrap_or_default().chunks_exact(2);
-    Ok(buckets.filter_map(|pair| Some((*pair.first()?, *pair.last()?))).collect())
+    let buckets = numbers.get(1..).unwrap_or_default().as_chunks().0;
+    Ok(buckets.iter().map(|&[bound, count]| (bound, count)).collect())
 }
 
 fn show(what: &str, distribution: &Distribution) {

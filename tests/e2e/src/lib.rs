@@ -47,8 +47,7 @@ pub fn in_repository(path: &str) -> String {
 
 /// A program that cargo has built beside this test.
 pub fn program(name: &str) -> String {
-    let test = std::env::current_exe().expect("a test has a path");
-    test.ancestors().nth(2).expect("it lies in deps").join(name).display().to_string()
+    holdfast_testkit::programs::built(name).display().to_string()
 }
 
 /// The tag of a second pair of preloaded images: an earlier version, or the same one retagged.

@@ -80,7 +80,7 @@ async fn no_login_is_refused_until_the_user_is_deleted() {
     until("there are pods", || !all(api, &TypeId::new("", "pods")).is_empty()).await;
     *relay.refuses.lock().unwrap() = None;
     let check = || {
-        let replies = auth(api).map(|auth| log_in(api, &auth)).unwrap_or_default();
+        let replies = auth(api).map_or_default(|auth| log_in(api, &auth));
         replies.iter().for_each(|(reply, _)| assert_eq!(reply, "OK"));
     };
     let has = |reason: &str, version: Option<i64>| {

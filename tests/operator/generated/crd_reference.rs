@@ -196,7 +196,7 @@ fn constraints(schema: &Value) -> Vec<String> {
         all.push(format!("one of {}", values.collect::<Vec<_>>().join(", ")));
     }
     all.extend(schema.get("pattern").map(|pattern| format!("matches {}", code(pattern))));
-    let of_items = schema.get("items").map(constraints).unwrap_or_default();
+    let of_items = schema.get("items").map_or_default(constraints);
     all.extend(of_items.iter().map(|constraint| format!("each {constraint}")));
     all
 }
@@ -206,7 +206,7 @@ fn row(sections: &Sections<'_>, parent: &Value, field: &str) -> [String; 4] {
     let is_required = parent["required"].as_array().is_some_and(|all| all.contains(&field.into()));
     let default = match schema.get("default").filter(|value| !value.is_object()) {
         _ if is_required => "required".to_owned(),
-        value => value.map(code).unwrap_or_default(),
+        value => value.map_or_default(code),
     };
     let mut description = schema["description"].as_str().expect(field).to_owned();
     // The default has a column of its own.

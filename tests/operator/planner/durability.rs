@@ -68,7 +68,7 @@ pub(crate) fn created(spec: Value) -> World {
 
 pub(crate) fn condition(world: &World, name: &str) -> String {
     let found = world.agent.status.conditions.iter().find(|one| one.type_ == name);
-    found.map(|one| format!("{} {}", one.status, one.reason)).unwrap_or_default()
+    found.map_or_default(|one| format!("{} {}", one.status, one.reason))
 }
 
 fn since(world: &World) -> String {

@@ -59,7 +59,7 @@ fn condition(status: &RedisClusterStatus, kind: &str) -> String {
 #[test]
 fn a_build_is_awaited_for_as_long_as_it_advances() {
     assert_eq!(minutes_waited(|minute| (None, 1_000_000 - minute * 10_000)), Some(100));
-    let backfill = |minute| (Some(minute as u8 / 4).filter(|_| minute < 80), 0);
+    let backfill = |minute| ((minute < 80).then_some(minute as u8 / 4), 0);
     assert_eq!(minutes_waited(backfill), Some(80));
 }
 

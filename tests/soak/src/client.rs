@@ -102,7 +102,7 @@ impl Connection {
     }
 
     pub(crate) fn text(&mut self, line: &str) -> String {
-        self.call(&[command(line)]).map(|reply| text(&reply)).unwrap_or_default()
+        self.call(&[command(line)]).map_or_default(|reply| text(&reply))
     }
 
     pub(crate) fn send(&mut self, commands: &[Command]) -> io::Result<()> {

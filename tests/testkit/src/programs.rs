@@ -5,8 +5,15 @@ use std::path::PathBuf;
 
 /// The `holdfast-node` that cargo has built for this test.
 pub fn node() -> PathBuf {
-    let beside = || env::current_exe().unwrap().ancestors().nth(2).unwrap().join("holdfast-node");
-    env::var_os("CARGO_BIN_EXE_holdfast-node").map_or_else(beside, PathBuf::from)
+    env::var_os("CARGO_BIN_EXE_holdfast-node").map_or_else(|| built("holdfast-node"), PathBuf::from)
+}
+
+/// A program of this workspace, from the build that made this test.
+pub fn built(name: &str) -> PathBuf {
+    let test = env::current_exe().unwrap();
+    // How deep a test lies below the programs depends on the version of cargo.
+    let found = test.ancestors().map(|dir| dir.join(name)).find(|file| file.is_file());
+    found.unwrap_or_else(|| panic!("this test needs {name}: run `cargo build --workspace`"))
 }
 
 /// A program of Redis 7.0, such as `redis-server` or `redis-cli`, from PATH.

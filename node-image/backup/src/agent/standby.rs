@@ -76,7 +76,7 @@ impl Standby<'_> {
         // While nothing is written, no error would show that the nodes have changed.
         let is_idle =
             !stepped.is_busy && self.failing_since.is_some_and(|at| at.elapsed() > RETRY_MAX);
-        self.target = Some(target).filter(|_| !is_idle);
+        self.target = (!is_idle).then_some(target);
         Ok(stepped)
     }
 

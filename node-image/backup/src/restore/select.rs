@@ -106,7 +106,7 @@ pub(crate) fn clusters(location: &Location) -> Result<Vec<String>> {
 pub(crate) fn find_cluster(job: &RecoveryJob, now_ms: i64) -> Result<Bucket> {
     let (all, url) = (clusters(&job.location)?, &job.location.url);
     let open = |directory: &str| Ok(Bucket::new(&job.location)?.within(directory));
-    let start = job.cluster.as_ref().map(|name| format!("{name}.")).unwrap_or_default();
+    let start = job.cluster.as_ref().map_or_default(|name| format!("{name}."));
     let found: Vec<&String> =
         all.iter().filter(|one| format!("{one}.").starts_with(&start)).collect();
     let name = |directory: &'_ str| directory.rsplit_once('.').unwrap_or_default().0.to_owned();

@@ -43,7 +43,7 @@ pub(super) fn explain(error: &object_store::Error, is_read: bool) -> Error {
 /// rest can repeat parts of the credentials.
 fn answer(error: &object_store::Error) -> String {
     let causes = std::iter::successors(Some(error as &dyn std::error::Error), |one| one.source());
-    let cause = causes.last().map(ToString::to_string).unwrap_or_default();
+    let cause = causes.last().map_or_default(ToString::to_string);
     let cause = cause.split_once(STATUS).map_or(&*cause, |(_, rest)| rest);
     let element = |name| Some(cause.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
     let start = cause.split('<').next().unwrap_or_default().trim_end_matches([':', ' ', '\n']);

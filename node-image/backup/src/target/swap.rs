@@ -215,7 +215,7 @@ impl Swap<'_> {
                 bytes += requests.len();
                 is_full.then_some(*slot)
             });
-            let later = end.map(|end| held.split_off(&end)).unwrap_or_default();
+            let later = end.map_or_default(|end| held.split_off(&end));
             let group: SlotSet =
                 rest.iter().take_while(|slot| end.is_none_or(|end| *slot < end)).collect();
             self.target.advance(&group, position.clone());

@@ -163,7 +163,7 @@ impl Node {
 
     /// The record's witnesses, and the voters that may have replaced them.
     fn witness_sets(&self) -> [Vec<NodeId>; 2] {
-        let recorded = self.record().map(|record| record.witnesses.clone()).unwrap_or_default();
+        let recorded = self.record().map_or_default(|record| record.witnesses.clone());
         [self.desired_witnesses(&recorded), recorded]
     }
 

@@ -81,8 +81,8 @@ fn newcomers_are_known_to_all_before_the_node_that_they_met_is_gone() {
 #[test]
 fn an_address_used_again_by_another_cluster_joins_nothing() {
     let mut net = Net::new(4);
-    for at in 2..4 {
-        net.hosts[at].config.cluster_id = Some(ClusterId([9; 20]));
+    for host in &mut net.hosts[2..] {
+        host.config.cluster_id = Some(ClusterId([9; 20]));
     }
     (0..4).for_each(|at| net.start(at));
     net.ok(0, meet(1));

@@ -50,10 +50,10 @@ fn primaries(count: usize) -> Net {
         let (ip, epoch) = (ip(at), at + 1);
         format!("{id} {ip}:6379@16379 {flags} - 0 0 {epoch} connected {first}-{last}\n")
     };
-    for me in 0..count {
+    for (me, host) in net.hosts[..count].iter_mut().enumerate() {
         let flags = |at: usize| if at == me { "myself,master" } else { "master" };
-        net.hosts[me].disk = Some((0..count).map(|at| line(at, flags(at))).collect());
-        net.hosts[me].has_keys = true;
+        host.disk = Some((0..count).map(|at| line(at, flags(at))).collect());
+        host.has_keys = true;
     }
     (0..count).for_each(|at| net.start(at));
     net.run_until("leave for all", |net| (0..count).all(|at| net.acknowledges(at)));

@@ -85,8 +85,8 @@ fn the_last_slot_given_away_makes_a_follower() {
         )
     });
     let mut net = Net::new(3);
-    for at in 0..3 {
-        net.hosts[at].config.allow_replica_migration = false;
+    for host in &mut net.hosts {
+        host.config.allow_replica_migration = false;
     }
     net.form(2);
     let (from, new) = (net.id(0), net.id(1));

@@ -158,7 +158,7 @@ impl Client {
             self.answer(self.cursor, self.null_array());
             return false;
         } else if fails {
-            let refusal = extras.refusal.take().map(|refusal| refusal.text).unwrap_or_default();
+            let refusal = extras.refusal.take().map_or_default(|refusal| refusal.text);
             let refusal = (!extras.has_run).then_some(refusal.as_str());
             self.give_up(cx, self.cursor, refusal);
         }

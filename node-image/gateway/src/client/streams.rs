@@ -130,7 +130,7 @@ impl Client {
             let mut opening = self.opening.clone();
             (opening.is_first, opening.is_listener) = (self.session.is_none(), is_listener);
             let subscriptions = self.subscriptions.as_ref().filter(|_| is_listener);
-            let requests = subscriptions.map(|all| all.requests()).unwrap_or_default();
+            let requests = subscriptions.map_or_default(|all| all.requests());
             (opening.has_marks, opening.resubscriptions) = (is_listener, requests.len() as u8);
             link.send(&Frame::Open(id, opening));
             if let Some(session) = &self.session {

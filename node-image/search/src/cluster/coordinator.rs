@@ -294,7 +294,7 @@ impl<'a> Coordinator<'a> {
         self.is_in_doubt = true;
         loop {
             match self.cover(SlotSet::full(), &Ask::Agree) {
-                Ok(_) => return Ok(self.proposed.take().map(|it| it.reply).unwrap_or_default()),
+                Ok(_) => return Ok(self.proposed.take().map_or_default(|it| it.reply)),
                 Err(Stop::Outdated) => self.check_time()?,
                 Err(Stop::Failed(error)) => return Err(error),
             }

@@ -221,7 +221,7 @@ impl<'a> Pairs<'a> {
 
 fn arguments(reply: Pairs<'_>) -> Draft {
     let (mut draft, rule) = (Draft::default(), Pairs(reply.list("index_definition")));
-    draft.list("PREFIX", &rule.get("prefixes").map(texts).unwrap_or_default());
+    draft.list("PREFIX", &rule.get("prefixes").map_or_default(texts));
     // Redis leaves out a score of 0.
     draft.pair("SCORE", rule.text("default_score").unwrap_or(b"0".to_vec()));
     for (option, name) in [

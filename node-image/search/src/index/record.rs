@@ -125,7 +125,7 @@ impl<'a> Record<'a> {
         if hash.expiring() == 0 {
             return None;
         }
-        let filtered = schema.filter.as_ref().map(|(_, it)| it.properties()).unwrap_or_default();
+        let filtered = schema.filter.as_ref().map_or_default(|(_, it)| it.properties());
         let names = schema.fields.iter().map(|field| &field.identifier).chain(&filtered);
         let names = names.chain(&schema.score_field).chain(&schema.language_field);
         let named = names.map(|name| hash.expiry_ms(name.as_bytes()));

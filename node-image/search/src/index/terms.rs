@@ -106,7 +106,7 @@ impl TextWriter<'_> {
             self.dictionary.remove(term, self.id);
         }
         let mut terms = Terms { digest: extract.digest?, ..Terms::default() };
-        let mut list = Builder::reusing(former.map(|it| it.occurrences).unwrap_or_default());
+        let mut list = Builder::reusing(former.map_or_default(|it| it.occurrences));
         self.split(&mut terms, extract, &mut list);
         (terms.occurrences, terms.record_bytes) = list.finish(terms.end());
         let all = terms.occurrences().by_term();

@@ -82,7 +82,7 @@ impl Printer<'_> {
             Clause::Missing(field) => format!("ISMISSING{{{}}}", self.name(*field)),
             Clause::Near(position) => {
                 let clause = self.query.vectors.get(*position);
-                format!("VECTOR {}", clause.map(|it| self.vector(it)).unwrap_or_default())
+                format!("VECTOR {}", clause.map_or_default(|it| self.vector(it)))
             }
         }
     }

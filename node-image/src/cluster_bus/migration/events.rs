@@ -17,7 +17,7 @@ const DIRECTIVE: &str = "notify-keyspace-events";
 /// A refusal is only logged. After [`JobError::Peer`] it can be tried again.
 pub(super) fn add_to_target(job: &Job, road: &Channels) -> Result<(), JobError> {
     let directive = table::find(DIRECTIVE);
-    let classes = directive.map(|row| road.shared.config.load().shown(row)).unwrap_or_default();
+    let classes = directive.map_or_default(|row| road.shared.config.load().shown(row));
     if classes.is_empty() {
         return Ok(());
     }

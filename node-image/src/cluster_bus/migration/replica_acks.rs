@@ -303,7 +303,7 @@ impl UnacknowledgedSince {
         if since.elapsed() < TIMEOUT {
             return Ok(());
         }
-        let id = replica.map(|id| format!(" ({id})")).unwrap_or_default();
+        let id = replica.map_or_default(|id| format!(" ({id})"));
         Err(not_transferred(&format!("a replica of this node{id} {SOURCE_ALONE}")))
     }
 }

@@ -99,7 +99,7 @@ fn row(name: &str, since: &str, page: &Page, sentence: &str) -> String {
     let since = if name.starts_with("holdfast") { "–" } else { since };
     let arguments = syntax::shown(&page.arguments);
     let asked = format!("{} {arguments}", name.to_uppercase().replace('|', " "));
-    let note = page.differs.map(|how| format!(" **Differs:** {how}")).unwrap_or_default();
+    let note = page.differs.map_or_default(|how| format!(" **Differs:** {how}"));
     let asked = asked.trim_end().replace('|', "\\|");
     format!("| `{asked}` | {since} | {sentence}{note} |\n")
 }

@@ -232,6 +232,7 @@ impl Output {
         if !self.open.is_empty() {
             // A slow subscriber gets a segment for each turn, which must not pin a whole buffer.
             let bytes = if self.open.len() < OPEN_BYTES / 2 {
+                #[expect(clippy::drain_collect, reason = "the copy has no spare capacity")]
                 self.open.drain(..).collect()
             } else {
                 std::mem::take(&mut self.open)

@@ -321,7 +321,7 @@ fn route(
     match route {
         Route::Here => Ok(Some(slot)),
         other => {
-            let listener = core.clients.get(id).map(Client::door).unwrap_or_default();
+            let listener = core.clients.get(id).map_or_default(Client::door);
             Err(CommandError::text(other.error(slot, listener).unwrap_or_default()))
         }
     }

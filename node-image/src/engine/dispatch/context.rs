@@ -164,7 +164,7 @@ impl Ctx<'_> {
 
     /// The listener that the client connected to.
     pub fn door(&self) -> holdfast_cluster::ClientListener {
-        self.core.clients.get(self.client).map(clients::Client::door).unwrap_or_default()
+        self.core.clients.get(self.client).map_or_default(clients::Client::door)
     }
 
     /// True for commands from the replication stream or from loading. Keys do not expire then.

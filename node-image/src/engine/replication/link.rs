@@ -316,7 +316,7 @@ fn finish_connect(core: &mut Core, writable: bool) {
     }
     if let Some(client) = core.clients.get_mut(core.primary_client) {
         let shown = |address: io::Result<std::net::SocketAddr>| {
-            address.map(|address| address.to_string()).unwrap_or_default()
+            address.map_or_default(|address| address.to_string())
         };
         client.address = shown(socket.peer_addr());
         client.local_address = shown(socket.local_addr());

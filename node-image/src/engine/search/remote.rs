@@ -247,7 +247,7 @@ impl Remote {
         let add = |others: usize| {
             others.checked_add(bytes).filter(|sum| stays_below(self.hard_bytes, *sum))
         };
-        while all.fetch_update(Relaxed, Relaxed, add).is_err() {
+        while all.try_update(Relaxed, Relaxed, add).is_err() {
             if self.is_late(until) {
                 return Err(NO_ROOM);
             }

@@ -208,7 +208,7 @@ impl Channel {
     }
 
     pub(in crate::net) fn with_socket<T: Default>(&self, call: impl FnOnce(&mut Socket) -> T) -> T {
-        lock(&self.connection.state).socket.as_mut().map(call).unwrap_or_default()
+        lock(&self.connection.state).socket.as_mut().map_or_default(call)
     }
 
     pub(in crate::net) fn holds_back(&self) -> bool {

@@ -130,7 +130,7 @@ fn protocols_that_are_not_spoken_are_not_agreed_on() {
 #[test]
 fn whose_order_of_suites_counts_is_as_the_directive_says() {
     let files = TlsFiles::new("a.b");
-    let mut provider = rustls::crypto::ring::default_provider();
+    let mut provider = holdfast_pki::internal::provider();
     let first_of_node = provider.cipher_suites.first().unwrap().suite();
     // Those of one protocol only, or its version would decide.
     provider.cipher_suites.retain(|suite| suite.tls13().is_some());
@@ -152,6 +152,15 @@ fn whose_order_of_suites_counts_is_as_the_directive_says() {
         ours.client = Arc::new(client.clone());
         assert_eq!(shake_hands(&ours, &ours, "a.b").unwrap(), Some(suite), "{directive}");
     }
+}
+
+#[test]
+fn nodes_agree_on_the_cheapest_key_exchange_at_once() {
+    let files = TlsFiles::new("a.b");
+    let ours = files.contexts(&[]).unwrap();
+    let [client, _] = meet(&ours, &ours, "a.b").unwrap();
+    assert_eq!(client.negotiated_key_exchange_group().unwrap().name(), rustls::NamedGroup::X25519);
+    assert_eq!(client.handshake_kind(), Some(HandshakeKind::Full));
 }
 
 /// `tls-session-caching` must take effect, not just be accepted.

@@ -38,7 +38,7 @@ impl Histogram {
         let m = REGISTERS as f64;
         let mut z = m * tau((m - self.count(RUN_BITS + 1)) / m);
         for value in (1..=RUN_BITS).rev() {
-            z = (z + self.count(value)) * 0.5;
+            z = f64::midpoint(z, self.count(value));
         }
         z += m * sigma(self.count(0) / m);
         (ALPHA * m * m / z).round() as u64

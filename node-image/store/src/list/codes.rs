@@ -100,7 +100,7 @@ impl Codes {
 
 /// The bytes that a number needs, with its sign.
 fn width_of(number: i64) -> u8 {
-    let bits = i64::BITS - (number ^ (number >> 63)).leading_zeros();
+    let bits = (number ^ (number >> 63)).cast_unsigned().bit_width();
     (bits / 8 + 1) as u8
 }
 

@@ -56,7 +56,7 @@ impl Default for Node {
 
 impl AsRef<[u8]> for Node {
     fn as_ref(&self) -> &[u8] {
-        self.open_block().map(Block::as_bytes).unwrap_or_default()
+        self.open_block().map_or_default(Block::as_bytes)
     }
 }
 

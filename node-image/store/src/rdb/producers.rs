@@ -10,7 +10,7 @@ use super::stream::{id, name_chunk};
 use crate::stream::{Producers, Window};
 
 pub(super) fn chunks(producers: Option<&Producers>) -> impl Iterator<Item = Chunk<'_>> {
-    let window = producers.map(Producers::window).unwrap_or_default();
+    let window = producers.map_or_default(Producers::window);
     let count = producers.map_or(0, |all| all.by_producer().len() as u64);
     let each =
         producers.into_iter().flat_map(Producers::by_producer).flat_map(|(name, messages)| {

@@ -66,11 +66,11 @@ fn a_rolling_restart_and_a_reshard_cost_no_error_and_no_message() {
     let mut reader = block(&gateway, &cluster.nodes[0], "XREAD BLOCK 0 STREAMS {b}log $");
     let counter = Counter::start(&gateway);
     move_slots(&cluster, (0, 1), "3000 4000");
-    for primary in 0..3 {
-        assert_eq!(cluster.nodes[primary].terminate().0, Some(0));
+    for primary in &mut cluster.nodes[..3] {
+        assert_eq!(primary.terminate().0, Some(0));
         counter.writer.go_on();
-        cluster.nodes[primary].restart();
-        eventually("it follows", || cluster.nodes[primary].state().link_up);
+        primary.restart();
+        eventually("it follows", || primary.state().link_up);
     }
     gateway.wait_for_links(6);
     cluster.switch_over(1);

@@ -53,14 +53,14 @@ fn a_backlog_outlives_the_restart_of_its_node_with_and_without_a_last_snapshot()
         let (mut channel, mut reader) = (Channel::open(&gateway), gateway.open());
         assert_eq!(reader.text("SETRANGE large 6999999 x"), "7000000");
         reader.write(b"GET large\r\nINCR n\r\n").unwrap();
-        for primary in 0..2 {
+        for primary in &mut cluster.nodes[..2] {
             channel.publish(70);
             assert_eq!(channel.publisher.text("CONFIG SET rdb-key-save-delay 2000000"), "OK");
-            eventually("it is in sync", || cluster.nodes[primary].ask("WAIT 1 100") == "1");
-            assert_eq!(cluster.nodes[primary].terminate().0, Some(0));
+            eventually("it is in sync", || primary.ask("WAIT 1 100") == "1");
+            assert_eq!(primary.terminate().0, Some(0));
             assert_eq!(channel.publisher.text("CONFIG SET rdb-key-save-delay 0"), "OK");
-            cluster.nodes[primary].restart();
-            eventually("it follows", || cluster.nodes[primary].state().link_up);
+            primary.restart();
+            eventually("it follows", || primary.state().link_up);
             gateway.wait_for_links(2);
         }
         channel.publish(1);

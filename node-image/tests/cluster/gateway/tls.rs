@@ -8,7 +8,7 @@ use holdfast_wire::resp::Client;
 use holdfast_wire::resp::request::encode;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use rustls::{ClientConnection, RootCertStore, StreamOwned};
 
 use super::Gateway;
 use crate::nodes::{Cluster, free_port};
@@ -30,7 +30,7 @@ fn a_clients_certificate_names_its_user_on_every_shard() {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(&ca).unwrap()).unwrap();
     let chain = vec![CertificateDer::from_pem_file(&cert).unwrap()];
-    let config = ClientConfig::builder().with_root_certificates(roots);
+    let config = holdfast_pki::internal::client(roots).unwrap();
     let config = config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(&key).unwrap());
     let session = ClientConnection::new(Arc::new(config.unwrap()), "localhost".try_into().unwrap());
     let socket = TcpStream::connect(("127.0.0.1", port)).unwrap();

@@ -178,7 +178,7 @@ impl Translator<'_> {
         if self.next().ok_or(OPEN_BRACE)? != b'}' || (min.is_none() && !has_comma) {
             return Err(BAD_BOUNDS);
         }
-        let max = max.map(|max| max.to_string()).unwrap_or_default();
+        let max = max.map_or_default(|max| max.to_string());
         self.output.push_str(&format!("{{{},{max}}}", min.unwrap_or(0)));
         Ok(())
     }

@@ -44,8 +44,7 @@ impl<'a> Request<'a> {
 
     /// Like Redis, this ignores arguments that it does not know.
     pub(super) fn of_reserve(args: &[&[u8]]) -> Result<Self, Error> {
-        let Some([_, _, error, capacity, options @ ..]) = Some(args).filter(|_| args.len() <= 7)
-        else {
+        let Some([_, _, error, capacity, options @ ..]) = (args.len() <= 7).then_some(args) else {
             return Err(Error::wrong_arity(args));
         };
         let error = parse_f64(error).ok_or(Error::new("ERR bad error rate"))?;

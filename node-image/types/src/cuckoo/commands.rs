@@ -179,7 +179,7 @@ fn buckets_for(capacity: i64, bucket_size: u64) -> Option<u64> {
 }
 
 fn reserve(keys: &mut dyn Keyspace, reply: &mut ReplyBuf, args: &[&[u8]]) -> Result<(), Error> {
-    let Some([_, key, capacity, options @ ..]) = Some(args).filter(|_| args.len() % 2 == 1) else {
+    let Some([_, key, capacity, options @ ..]) = (args.len() % 2 == 1).then_some(args) else {
         return Err(Error::wrong_arity(args));
     };
     let capacity = parse_i64(capacity).ok_or(BAD_CAPACITY)?;

@@ -221,6 +221,7 @@ impl Samples {
             self.len += chunk.len();
             self.chunks.insert(range.start, Arc::new(chunk));
         }
+        #[expect(clippy::drain_collect, reason = "the new block has no spare capacity")]
         if self.chunks.len() < self.chunks.capacity() / 4 {
             self.chunks = self.chunks.drain(..).collect();
         }

@@ -102,7 +102,7 @@ impl Elements {
     /// The name must be new, and the ID free or the next one.
     pub(super) fn insert(&mut self, id: NodeId, element: Element) {
         let (run, at) = self.position(Bound::Included(&element.name));
-        let mut ids = self.sorted.get(run).map(|run| run.to_vec()).unwrap_or_default();
+        let mut ids = self.sorted.get(run).map_or_default(|run| run.to_vec());
         ids.insert(at, id);
         self.replace_runs(run..self.sorted.len().min(run + 1), &ids);
         self.set(id, Some(element));

@@ -45,7 +45,7 @@ impl Entry {
             api_version: text(value, &["apiVersion"]).to_owned(),
             subresource: text(value, &["subresource"]).to_owned(),
             time: text(value, &["time"]).to_owned(),
-            fields: value.get("fieldsV1").map(FieldSet::from_json).unwrap_or_default(),
+            fields: value.get("fieldsV1").map_or_default(FieldSet::from_json),
         }
     }
 
@@ -204,7 +204,7 @@ pub fn apply(
     resolve(&mut all, &changed, writer, force)?;
 
     let previous = all.iter().find(|entry| entry.is(writer, "Apply"));
-    let previous_fields = previous.map(|entry| entry.fields.clone()).unwrap_or_default();
+    let previous_fields = previous.map_or_default(|entry| entry.fields.clone());
     let mut others = FieldSet::default();
     for entry in all.iter().filter(|entry| !entry.is(writer, "Apply")) {
         others.absorb(&entry.fields);

@@ -114,7 +114,7 @@ impl Server {
     pub fn role(&self) -> Result<(String, usize), Failure> {
         let role = self.ask("ROLE")?;
         let role = role.as_array().unwrap_or_default();
-        let arg = |at: usize| role.get(at).map(text).unwrap_or_default();
+        let arg = |at: usize| role.get(at).map_or_default(text);
         Ok(match arg(0).as_str() {
             "master" => {
                 let replicas = role.get(2).and_then(Value::as_array).map_or(0, <[_]>::len);
@@ -126,7 +126,7 @@ impl Server {
 
     /// Whom it knows, in short.
     fn view(&self) -> String {
-        let nodes = self.ask("CLUSTER NODES").map(|said| text(&said)).unwrap_or_default();
+        let nodes = self.ask("CLUSTER NODES").map_or_default(|said| text(&said));
         let known = nodes.lines().filter_map(|line| {
             let mut args = line.split(' ').skip(1);
             Some(format!("{} {}", args.next()?.split(':').next()?, args.next()?))
@@ -315,7 +315,7 @@ impl Cluster {
     pub fn foreign_node(&self) -> Option<Ipv4Addr> {
         let count = self.living().count();
         let knows_all = |server: &Server| {
-            let nodes = server.ask("CLUSTER NODES").map(|said| text(&said)).unwrap_or_default();
+            let nodes = server.ask("CLUSTER NODES").map_or_default(|said| text(&said));
             nodes.lines().count() == count
                 && !["fail", "handshake"].iter().any(|w| nodes.contains(w))
         };

@@ -138,10 +138,7 @@ fn add_docs(name: &str, docs: &Reply, facts: &mut Facts) {
     }
     let history = field(docs, "history").map_or_else(String::new, kinds);
     facts.insert(format!("{name} kind of history"), history);
-    for pair in field(docs, "subcommands")
-        .map(|subs| subs.elements.as_slice())
-        .unwrap_or_default()
-        .chunks(2)
+    for pair in field(docs, "subcommands").map_or_default(|subs| subs.elements.as_slice()).chunks(2)
     {
         add_docs(&text(&pair[0]), &pair[1], facts);
     }
@@ -226,7 +223,7 @@ fn later_commands_are_described_as_valkey_describes_them() {
         }
         // What older commands are is Redis' word, but for options that came later.
         let (differs, excuses) = if redis.contains_key(&arity) {
-            let known = ours.get(&name).map(|said| tokens_of(said)).unwrap_or_default();
+            let known = ours.get(&name).map_or_default(|said| tokens_of(said));
             let misses = fact == "arguments" && !tokens_of(&expected).is_subset(&known);
             (misses, TOKENS_ON_PURPOSE)
         } else {

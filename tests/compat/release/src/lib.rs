@@ -36,6 +36,7 @@ macro_rules! fields {
 /// Named fields of an enum's variant.
 macro_rules! variant {
     ($($segment:ident)::+, $variant:ident : $($name:ident)+) => {
+        #[expect(clippy::unneeded_wildcard_pattern, reason = "the names are what is checked")]
         const _: fn(&$($segment)::+) -> bool =
             |value| matches!(value, $($segment)::+::$variant { $($name: _,)+ .. });
     };

@@ -153,7 +153,7 @@ impl World {
             machine: pod.kube_node.clone(),
             machine_ip: format!("ip-of-{}", pod.kube_node),
             zone: self.zones.get(&pod.kube_node).cloned().unwrap_or_default(),
-            options: options.map(|text| serde_json::from_str(text).unwrap()).unwrap_or_default(),
+            options: options.map_or_default(|text| serde_json::from_str(text).unwrap()),
             memory_limit_bytes: self.limit_bytes(pod),
             revision: pod.revision.clone(),
             template: name_of(&pod.template),
@@ -200,7 +200,7 @@ impl World {
                 None => BootState::Ready,
             },
             role,
-            primary_id: node.primary.map(|id| id.to_string()).unwrap_or_default(),
+            primary_id: node.primary.map_or_default(|id| id.to_string()),
             link_up: node.link_up,
             has_copy: node
                 .primary
@@ -279,7 +279,7 @@ impl World {
             port: 6379,
             hostname: format!("{}.cache-nodes.shop.svc.cluster.local", peer.pod),
             role: if peer.primary.is_some() { NodeRole::Replica } else { NodeRole::Primary },
-            primary_id: peer.primary.map(|id| id.to_string()).unwrap_or_default(),
+            primary_id: peer.primary.map_or_default(|id| id.to_string()),
             config_epoch: peer.config_epoch,
             offset: peer.offset,
             pfail: !peer.alive && peer.dead_ticks > 4,

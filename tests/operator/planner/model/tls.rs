@@ -21,7 +21,7 @@ impl World {
 
     /// The stage that a node reports.
     pub(super) fn tls_stage_of(&self, id: NodeId) -> Option<TlsStage> {
-        Some(self.nodes[&id].tls_stage).filter(|_| !self.has_old_nodes)
+        (!self.has_old_nodes).then_some(self.nodes[&id].tls_stage)
     }
 
     /// Lets one node follow the ConfigMap, and checks that all can communicate and restart.

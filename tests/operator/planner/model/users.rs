@@ -78,7 +78,7 @@ impl World {
         if self.users.is_unlisted {
             return UserFacts::default();
         }
-        let accounts = self.objects.get(&users_key()).map(Account::in_secret).unwrap_or_default();
+        let accounts = self.objects.get(&users_key()).map_or_default(Account::in_secret);
         let objects = self.users.objects.values().cloned().map(Arc::new);
         let mut facts = UserFacts::listed(objects.collect(), &accounts);
         facts

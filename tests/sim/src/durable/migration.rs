@@ -176,6 +176,6 @@ fn step_import(world: &mut World, host: HostId) -> Result<(), String> {
         (None, Some(_)) => false,
         (None, None) => world.hosts[import.source].server.migrations.exports.is_empty(),
     };
-    world.hosts[host].server.migrations.import = Some(import).filter(|_| !is_over);
+    world.hosts[host].server.migrations.import = (!is_over).then_some(import);
     Ok(())
 }

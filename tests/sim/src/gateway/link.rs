@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use holdfast_gateway::{Gateway, LinkError};
 use holdfast_wire::gateway::{End, Frame, HEARTBEAT_MS, MAGIC, PAYLOAD_BYTES_MAX, Session};
 
-use super::cluster::{Health, NODES, peers};
+use super::cluster::{Health, peers};
 use super::stream::{Outbox, Stream};
 use super::{Context, Verdict};
 
@@ -87,9 +87,9 @@ pub(super) struct Link {
 
 /// Connects to each node that listens and has no link.
 pub(super) fn dial(links: &mut Vec<Link>, gateway: &mut Gateway, cx: &Context) {
-    for node in 0..NODES {
+    for (node, server) in cx.cluster.nodes.iter().enumerate() {
         let is_linked = links.iter().any(|link| link.node == node && link.index.is_some());
-        if !is_linked && matches!(cx.cluster.nodes[node].health, Health::Up | Health::Frozen) {
+        if !is_linked && matches!(server.health, Health::Up | Health::Frozen) {
             let index = Some(gateway.add_link(String::new()));
             links.push(Link { node, index, ..Link::default() });
         }

@@ -22,7 +22,7 @@ pub(crate) fn gateways_serve(cluster: &Cluster<'_>, spec: &Value) -> Verdict {
         let reply = connection.as_mut().and_then(|it| it.call(&divided).ok()).map(|it| leaves(&it));
         let wrong = || format!("Ready, but {} answers a transaction with {reply:?}", pod.name);
         Check::Status.require(reply.as_ref().is_some_and(|it| *it == ["1", "2", "2"]), wrong)?;
-        let keys = connection.map(|mut it| it.text("DBSIZE")).unwrap_or_default();
+        let keys = connection.map_or_default(|mut it| it.text("DBSIZE"));
         let wrong = || format!("Ready, but {} answers DBSIZE with {keys:?}", pod.name);
         Check::Status.require(keys.parse::<u64>().is_ok(), wrong)
     })

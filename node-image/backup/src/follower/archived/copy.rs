@@ -213,7 +213,7 @@ impl Archived {
 /// If this is the ledger in the snapshot of a standby, the time up to which it has these slots.
 fn complete_ms(item: &Item, slots: &SlotSet) -> Option<i64> {
     let Item::Aux { key, value } = item else { return None };
-    let json = Some(value).filter(|_| key == ledger::NAME.as_bytes())?;
+    let json = (key == ledger::NAME.as_bytes()).then_some(value)?;
     let positions = serde_json::from_slice::<Ledger>(json).ok()?.positions.of(slots);
     positions.iter().map(|(_, position)| position.time_ms).min()
 }

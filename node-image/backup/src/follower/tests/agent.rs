@@ -94,7 +94,7 @@ impl Model {
         let stepped = result.inspect_err(|error| assert!(error.reason.is_transient(), "{error}"));
         // The real agent also connects again while something is wrong.
         let is_kept = stepped.as_ref().is_ok_and(|one| one.hold.is_none() || world.below(4) > 0);
-        agent.connection = Some(target.1).filter(|_| is_kept);
+        agent.connection = is_kept.then_some(target.1);
         stepped.ok()
     }
 }

@@ -91,7 +91,7 @@ impl Cluster {
     /// The slots that no shard serves, because they are being handed off.
     pub(super) fn closed(&self) -> SlotSet {
         let closed = self.migration.as_ref().filter(|one| one.stage >= Stage::Closed);
-        closed.map(|one| one.slots.clone()).unwrap_or_default()
+        closed.map_or_default(|one| one.slots.clone())
     }
 
     pub(super) fn lineage(&self, shard: &Shard, time_ms: i64) -> Lineage {

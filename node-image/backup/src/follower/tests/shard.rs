@@ -189,7 +189,7 @@ impl Shard {
     /// Runs and logs one unit of work. `also` is the rest of its effect.
     pub(super) fn run(&mut self, writes: &[Write], also: impl FnOnce(&mut State)) {
         let before = self.state.clone();
-        let open = Some(&before).filter(|_| writes.len() > 1);
+        let open = (writes.len() > 1).then_some(&before);
         if open.is_some() {
             self.append(&["MULTI"], open);
         }

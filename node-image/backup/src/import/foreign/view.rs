@@ -39,7 +39,7 @@ impl Primary {
         if self.slots.is_subset(slots) {
             return Ok(Some(Size { keys: info.keys(), bytes }));
         }
-        let mut keys = Some(0_u64).filter(|_| !self.id.is_empty());
+        let mut keys = (!self.id.is_empty()).then_some(0_u64);
         for db in info.databases().into_keys() {
             self.request_all(db, &[], &[])?;
             let count = |slot: Slot| encode(&["CLUSTER", "COUNTKEYSINSLOT", &slot.0.to_string()]);

@@ -20,7 +20,7 @@ pub(super) fn named_slots(args: &[&[u8]]) -> Option<SlotSet> {
         [_, name, slot, ..] if is("cluster") && is_one_of(&[name], &["flushslot"]) => &[*slot; 2],
         _ => return None,
     };
-    let ranges = bounds.chunks_exact(2).map(|range| number(range[0])..=number(range[1]));
+    let ranges = bounds.as_chunks().0.iter().map(|&[first, last]| number(first)..=number(last));
     let slots = ranges.flat_map(|range| range.map_while(|slot| Slot::new(slot as u64)));
     Some(slots.collect())
 }

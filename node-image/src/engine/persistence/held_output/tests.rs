@@ -73,7 +73,7 @@ impl World {
         let mut all = (String::new(), None);
         for message in self.disk.try_iter() {
             if let ToDisk::Append { batch, end } = message {
-                all.0 += &String::from_utf8(batch.map(|b| b.bytes).unwrap_or_default()).unwrap();
+                all.0 += &String::from_utf8(batch.map_or_default(|b| b.bytes)).unwrap();
                 all.1 = Some(end);
             }
         }

@@ -34,7 +34,7 @@ fn random_writes_agree_with_a_map_and_with_a_replica_that_reloads() {
         assert_eq!(names(&mut memory, &format!("VRANGE k ({name} +")), expected);
         let mut plain = Memory::new(0);
         for (name, (vector, attributes)) in &model {
-            let attributes = attributes.map(|number| number.to_string()).unwrap_or_default();
+            let attributes = attributes.map_or_default(|number| number.to_string());
             say(&mut plain, &format!("VADD k {vector} {name} EF 1 M 4 SETATTR '{attributes}'"));
         }
         assert!(plain.keys == memory.keys, "step {step}");

@@ -32,7 +32,7 @@ fn read_all(
 
 fn error_of(bytes: &[u8]) -> String {
     let (_, _, error) = read_all(&mut Parser::new(), bytes, &LIMITS);
-    error.map(|error| error.0).unwrap_or_default()
+    error.map_or_default(|error| error.0)
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn errors_are_those_that_clients_know() {
 fn an_unauthenticated_client_may_send_little() {
     let read = |bytes: &[u8]| {
         let (_, _, error) = read_all(&mut Parser::new(), bytes, &Limits::UNAUTHENTICATED);
-        error.map(|error| error.0).unwrap_or_default()
+        error.map_or_default(|error| error.0)
     };
     assert_eq!(read(b"*10\r\n"), "");
     assert_eq!(read(b"*11\r\n"), "unauthenticated multibulk length");

@@ -27,10 +27,8 @@ fn write(key: String, seed: String, password: String, pause: Duration) -> Writer
     Writer::start(pause, move |_| {
         node = node.take().or_else(|| connect(&seed, 6379, &password));
         let sent_ms = now_ms();
-        let reply = node
-            .as_mut()
-            .map(|node| node.text(&format!("RPUSH {key} {sent_ms}")))
-            .unwrap_or_default();
+        let reply =
+            node.as_mut().map_or_default(|node| node.text(&format!("RPUSH {key} {sent_ms}")));
         if reply.parse::<u64>().is_ok() {
             return Some((sent_ms, now_ms()));
         }

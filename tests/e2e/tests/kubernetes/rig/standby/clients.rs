@@ -59,7 +59,7 @@ impl Client {
         let mut replies = replies.map_err(|_| Outcome::Unknown)?;
         let moved = replies.iter().find_map(|reply| reply.strip_prefix("-MOVED "));
         self.redirect = moved.and_then(|it| Some(it.split_once(' ')?.1.rsplit_once(':')?.0.into()));
-        self.node = Some(node).filter(|_| self.redirect.is_none());
+        self.node = self.redirect.is_none().then_some(node);
         replies.pop().filter(|reply| reply.starts_with('[')).ok_or(Outcome::Refused)
     }
 }
