@@ -106,6 +106,7 @@ impl From<StoreArgs> for Location {
 
 /// Runs the program. `args` excludes its name.
 pub fn main_with_args(args: Vec<String>) -> ExitCode {
+    holdfast_node::Allocator::configure();
     // With huge pages, a block that is barely used takes 2 MiB. Some kernels lack them anyway.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     let command = Command::parse_from(args);

@@ -5,13 +5,16 @@
 //! short (`engine/keyspace/memory/resident.rs`).
 
 use std::alloc::{GlobalAlloc, Layout};
-use std::ffi::{c_int, c_void};
+use std::ffi::{c_int, c_long, c_void};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock};
 use std::thread::Thread;
 use std::time::Duration;
 
-use libmimalloc_sys::{mi_collect, mi_option_purge_delay, mi_option_set, mi_thread_init};
+use libmimalloc_sys::{
+    mi_collect, mi_option_arena_purge_immediate_size, mi_option_arena_purge_min_size,
+    mi_option_purge_delay, mi_option_set, mi_thread_init,
+};
 use mimalloc::MiMalloc;
 
 use crate::base::proc_file::kernel_bytes;
@@ -19,7 +22,9 @@ use crate::config::table::Name;
 use crate::config::{Config, cpu_affinity};
 
 /// Long enough that mimalloc never purges before the thread does.
-const AN_HOUR_MS: std::ffi::c_long = 3_600_000;
+const AN_HOUR_MS: c_long = 3_600_000;
+/// mimalloc's smallest page.
+const SMALL_PAGE_KIB: c_long = 64;
 /// As with Redis' jemalloc. Most free pages belong to buffers that are reused immediately, and each
 /// returned page costs the command thread a page fault.
 const EVERY: Duration = Duration::from_secs(10);
@@ -45,6 +50,17 @@ unsafe extern "C" {
 /// that the few values that survive an eviction do not keep megabytes resident each.
 #[derive(Debug)]
 pub struct Allocator;
+
+impl Allocator {
+    /// Lets a purge return every free page. On a host with transparent huge pages, mimalloc would
+    /// return only whole ones of 2 MiB, which eviction and compaction seldom free.
+    #[doc(hidden)]
+    #[allow(unsafe_code)]
+    pub fn configure() {
+        // SAFETY: it takes no pointer, and stores the option atomically.
+        unsafe { mi_option_set(mi_option_arena_purge_min_size, SMALL_PAGE_KIB) };
+    }
+}
 
 // SAFETY: mimalloc provides every block, with the layout that was asked for.
 #[allow(unsafe_code)]
@@ -129,7 +145,11 @@ pub(crate) fn release_on_free(is_on: bool) {
 #[allow(unsafe_code)]
 pub(crate) fn start(config: Config) -> std::io::Result<()> {
     // SAFETY: it takes no pointer, and no other thread reads options yet.
-    unsafe { mi_option_set(mi_option_purge_delay, AN_HOUR_MS) };
+    unsafe {
+        mi_option_set(mi_option_purge_delay, AN_HOUR_MS);
+        // Otherwise the thread that frees a block of 32 MiB or more would wait for the kernel.
+        mi_option_set(mi_option_arena_purge_immediate_size, c_long::MAX);
+    }
     let giver = std::thread::Builder::new().name("give-back".to_owned()).spawn(move || {
         cpu_affinity::bind(&config, Name::BioCpulist);
         loop {

@@ -21,7 +21,9 @@ fn collect(code: TokenStream, phrases: &mut BTreeSet<String>) {
         match token {
             _ if is_test => is_test = text != ";" && !text.starts_with('{'),
             TokenTree::Group(_) if text == "[cfg (test)]" => is_test = true,
-            TokenTree::Group(group) if !text.starts_with("[doc") => {
+            TokenTree::Group(group)
+                if !text.starts_with("[doc") && !text.starts_with("[expect") =>
+            {
                 collect(group.stream(), phrases);
             }
             TokenTree::Literal(_) if text.starts_with('"') => {
