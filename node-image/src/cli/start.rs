@@ -90,7 +90,7 @@ fn system(what: &'static str) -> impl Fn(std::io::Error) -> StartError {
 
 /// Runs a node until it exits. `args` excludes the program's name.
 pub fn main_with_args(args: Vec<String>) -> ExitCode {
-    crate::Allocator::configure();
+    allocator::Allocator::configure();
     match args.first().map(String::as_str) {
         Some("--version" | "-v") => {
             println!("holdfast-node v={VERSION} redis={REDIS_VERSION}");
