@@ -7,8 +7,8 @@ use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::{self, kx_group};
 use rustls::{ClientConfig, ConfigBuilder, Error, RootCertStore};
 
-/// ring's algorithms. A client offers X25519 first: rustls would begin with P-384, which costs
-/// both ends several times the CPU time, on the threads that also serve commands.
+/// ring's algorithms. X25519 comes first, whatever rustls prefers: P-384 costs both ends several
+/// times the CPU time, on the threads that also serve commands.
 #[expect(deprecated, reason = "the provider with post-quantum algorithms would double the binary")]
 pub fn provider() -> CryptoProvider {
     let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
