@@ -14,7 +14,7 @@ const PREPARE: &str = r#"cd "$0"
     cp -r charts/holdfast-instance "$1/shop/charts"
     files=$(for name in bash sleep timeout redis-cli; do
       echo "$(type -P $name)=/bin/$name"
-      ldd "$(type -P $name)" | grep -o '/[^ ]*' | sed 's/.*/&=&/'
+      tests/rig/libraries "$(type -P $name)"
     done | sort -u)
     tests/rig/image holdfast/shell:test "$1/shell.tar" $files
     tests/rig/load "$1/shell.tar""#;
