@@ -29,9 +29,9 @@ def definitions(folder: Path) -> list[str]:
 
 def main(folder: Path, output: Path) -> None:
     tokenizer = Tokenizer.from_file(hf_hub_download(MODEL, "tokenizer.json"))
-    tokenizer.no_padding()
+    tokenizer.padding = None
     model = onnxruntime.InferenceSession(hf_hub_download(MODEL, "onnx/model.onnx"))
-    tokens = [encoding.ids for encoding in tokenizer.encode_batch(definitions(folder))]
+    tokens = [encoding.ids for encoding in tokenizer.compile().encode_batch(definitions(folder))]
     # Texts of one length need no padding.
     by_length: dict[int, list[int]] = {}
     for row, ids in enumerate(tokens):
