@@ -117,16 +117,19 @@ pub struct Damaged;
 
 /// Decompresses `input`, which must produce exactly `length` bytes.
 ///
-/// Memory grows with the actual output, never with the declared length alone.
+/// Memory grows with the actual output, never with the declared length alone. The result has no
+/// spare capacity, which would count against `maxmemory` for as long as a value keeps it.
 pub fn decompress(input: &[u8], length: usize) -> Result<Vec<u8>, Damaged> {
     if length > input.len().saturating_mul(GROWTH_MAX) {
         return Err(Damaged);
     }
-    let mut out: Vec<u8> = Vec::with_capacity(length.min(input.len().saturating_mul(4)));
+    let mut out = Vec::new();
+    make_room(&mut out, length.min(input.len().saturating_mul(2)), length)?;
     let mut rest = input;
     while let Some((&control, after)) = rest.split_first() {
         if control < 32 {
             let (run, after) = after.split_at_checked(control as usize + 1).ok_or(Damaged)?;
+            make_room(&mut out, run.len(), length)?;
             out.extend_from_slice(run);
             rest = after;
         } else {
@@ -137,13 +140,22 @@ pub fn decompress(input: &[u8], length: usize) -> Result<Vec<u8>, Damaged> {
             }
             let offset = ((((control & 0x1f) as usize) << 8) | next(&mut rest)?) + 1;
             let from = out.len().checked_sub(offset).ok_or(Damaged)?;
+            make_room(&mut out, copy, length)?;
             copy_within(&mut out, from, copy);
-        }
-        if out.len() > length {
-            return Err(Damaged);
         }
     }
     if out.len() == length { Ok(out) } else { Err(Damaged) }
+}
+
+/// The capacity is `length` halved some times, so that its last doubling ends exactly there.
+#[inline]
+fn make_room(out: &mut Vec<u8>, more: usize, length: usize) -> Result<(), Damaged> {
+    let needed = out.len() + more;
+    if needed > out.capacity() {
+        let halvings = (length / needed).checked_ilog2().ok_or(Damaged)?;
+        out.reserve_exact((length >> halvings) - out.len());
+    }
+    Ok(())
 }
 
 fn next(rest: &mut &[u8]) -> Result<usize, Damaged> {
@@ -177,7 +189,8 @@ mod tests {
             let mut compressor = Compressor::default();
             for _ in 0..2 {
                 if let Some(packed) = compressor.compress(&input, input.len() * 2 + 8) {
-                    prop_assert_eq!(decompress(&packed, input.len()), Ok(input.clone()));
+                    let out = decompress(&packed, input.len()).unwrap();
+                    prop_assert_eq!((out.capacity(), out), (input.len(), input.clone()));
                 }
             }
         }
@@ -218,5 +231,6 @@ mod tests {
         assert_eq!(decompress(b"\x00a", usize::MAX), Err(Damaged));
         assert_eq!(decompress(b"\x00a", 2), Err(Damaged));
         assert_eq!(decompress(b"\x20\x05", 3), Err(Damaged));
+        assert_eq!(decompress(b"\x01ab", 1), Err(Damaged));
     }
 }

@@ -1,34 +1,42 @@
 //! BITOP. The result is as long as the longest source, and shorter ones count as padded with zeros.
 
-use holdfast_store::StringValue;
 use holdfast_store::bits::{self, BitOp};
+use holdfast_store::{StringValue, Value};
 
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::Class;
 use crate::engine::replication::features::Feature;
 
+/// An empty result that need not grow. Growth would double it, and the value would keep that size.
+fn buffer(ctx: &Ctx<'_>, sources: &[&[u8]]) -> Vec<u8> {
+    let lengths = sources.iter().filter_map(|key| {
+        match ctx.core.store.stored_key(ctx.db, key)?.value().as_ref() {
+            Value::String(string) => Some(string.len()),
+            _ => None,
+        }
+    });
+    Vec::with_capacity(lengths.max().unwrap_or(0))
+}
+
 /// Starts with the first source, and combines each further one into it.
 fn fold(
     ctx: &mut Ctx<'_>,
     sources: &[&[u8]],
+    mut result: Vec<u8>,
     mut combine: impl FnMut(&mut Vec<u8>, &[u8]),
 ) -> Result<Vec<u8>, CommandError> {
-    let mut result = None;
-    for key in sources {
+    for (index, key) in sources.iter().enumerate() {
         let mut keys = ctx.keys();
         let text = keys.string(key)?.map(StringValue::text);
         let bytes = text.as_deref().unwrap_or_default();
-        match &mut result {
-            Some(result) => combine(result, bytes),
-            None => result = Some(bytes.to_vec()),
-        }
+        if index == 0 { result.extend_from_slice(bytes) } else { combine(&mut result, bytes) }
     }
-    Ok(result.unwrap_or_default())
+    Ok(result)
 }
 
 fn combine(ctx: &mut Ctx<'_>, sources: &[&[u8]], op: BitOp) -> Result<Vec<u8>, CommandError> {
-    fold(ctx, sources, |result, bytes| bits::combine_into(op, result, bytes))
+    fold(ctx, sources, buffer(ctx, sources), |result, bytes| bits::combine_into(op, result, bytes))
 }
 
 /// The bits of `kept` that `removed` lacks.
@@ -40,8 +48,8 @@ fn without(mut kept: Vec<u8>, removed: &[u8]) -> Vec<u8> {
 
 /// The bits that exactly one source has.
 fn exactly_one(ctx: &mut Ctx<'_>, sources: &[&[u8]]) -> Result<Vec<u8>, CommandError> {
-    let mut repeated = Vec::new();
-    let any = fold(ctx, sources, |any, bytes| {
+    let mut repeated = buffer(ctx, sources);
+    let any = fold(ctx, sources, buffer(ctx, sources), |any, bytes| {
         repeated.resize(any.len(), 0);
         repeated
             .iter_mut()
@@ -60,8 +68,9 @@ fn relate(ctx: &mut Ctx<'_>, name: &str, sources: &[&[u8]]) -> Result<Vec<u8>, C
             "ERR BITOP {name} must be called with at least two source keys."
         )));
     }
-    let mut first = combine(ctx, &sources[..1], BitOp::Or)?;
-    let others = combine(ctx, &sources[1..], BitOp::Or)?;
+    let or = |result: &mut Vec<u8>, bytes: &[u8]| bits::combine_into(BitOp::Or, result, bytes);
+    let mut first = fold(ctx, &sources[..1], buffer(ctx, sources), or)?;
+    let others = fold(ctx, &sources[1..], buffer(ctx, sources), or)?;
     Ok(match name {
         "DIFF" => without(first, &others),
         "DIFF1" => without(others, &first),

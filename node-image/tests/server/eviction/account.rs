@@ -80,7 +80,24 @@ fn a_small_payload_of_a_large_value_is_restored_only_if_that_fits() {
     assert_eq!(restore("b"), "OK");
     let refusal = restore("c");
     assert!(refusal.starts_with("-OOM "), "{refusal}");
+    assert_eq!(number(&mut client, "evicted_keys"), 0);
     assert_within_limit(&node, "restore");
+}
+
+#[test]
+fn a_string_that_is_built_in_steps_takes_no_more_than_its_length() {
+    let node = limited_with("noeviction", &["--rdbcompression", "yes"]);
+    let mut client = node.client();
+    for line in ["SETRANGE a 2000000 x", "SETRANGE b 2020000 x"] {
+        client.ask(line);
+    }
+    let operations = ["AND", "OR", "XOR", "ONE", "DIFF", "DIFF1", "ANDOR"];
+    let lines = operations.map(|name| format!("BITOP {name} c a b"));
+    for line in lines.iter().map(String::as_str).chain(["DEBUG RELOAD"]) {
+        assert!(["2020001", "OK"].contains(&client.ask(line).as_str()), "{line}");
+        let bytes: usize = client.ask("MEMORY USAGE c").parse().unwrap();
+        assert!(bytes < 2_030_000, "{line}: {bytes}");
+    }
 }
 
 #[test]
