@@ -42,6 +42,8 @@ const UNAVAILABLE: CommandError =
     CommandError::new("LOADING No primary is available through this node; reconnect and try again");
 const READ_PORT: CommandError =
     CommandError::new("READONLY You can't write against a read only replica.");
+/// How long Sentinel's clients may still dial a former primary once it knows its successor.
+const ANNOUNCEMENT_MS: u64 = 1000;
 
 /// A connection that has been accepted, but is neither served nor relayed yet.
 pub(crate) struct Incoming {
@@ -61,6 +63,10 @@ pub(crate) struct Standalone {
     serves: bool,
     /// The primary that the relayed connections lead to.
     primary: Option<NodeId>,
+    /// It has served, and has followed no primary since.
+    was_primary: bool,
+    /// When this former primary learned of its successor, until [`dismiss_misdirected`] has run.
+    succeeded_ms: Option<u64>,
     /// Started with the first relayed connection.
     relay: Option<Relay>,
     pub(crate) held: Vec<Incoming>,
@@ -94,6 +100,13 @@ impl Standalone {
         let relay = self.relay.take().map_or_else(Relay::start, Ok)?;
         self.relay.insert(relay).open(client.socket, primary, name);
         Ok(())
+    }
+
+    fn drain(&mut self, timeout: Duration) {
+        if let Some(relay) = &self.relay {
+            relay.drain(timeout);
+            self.reports.on_drain();
+        }
     }
 
     /// Delivers the last replies of relayed connections, before the process exits.
@@ -245,15 +258,29 @@ pub(crate) fn on_routing(core: &mut Core) {
         routing.is_primary_unreachable || routing.node(*id).is_none_or(|node| node.failed)
     };
     let primary = routing.my_primary.filter(|id| is_up && !has_failed(id));
-    let former = std::mem::replace(&mut core.standalone.primary, primary);
-    if let (Some(former), Some(relay)) = (former, &core.standalone.relay)
+    let state = &mut core.standalone;
+    if let Some(former) = std::mem::replace(&mut state.primary, primary)
         && primary != Some(former)
     {
-        relay.drain(if has_failed(&former) { Duration::ZERO } else { DRAIN_TIMEOUT });
-        core.standalone.reports.on_drain();
+        state.drain(if has_failed(&former) { Duration::ZERO } else { DRAIN_TIMEOUT });
     }
-    if std::mem::replace(&mut core.standalone.serves, serves) && !serves {
+    state.was_primary |= serves;
+    if primary.is_some() && std::mem::take(&mut state.was_primary) {
+        state.succeeded_ms = Some(core.shared.clock.now_ms());
+    }
+    if std::mem::replace(&mut state.serves, serves) && !serves {
         dismiss(core, |client| !client.is_reader);
+    }
+}
+
+/// Closes the relayed connections of a former primary once more, after Sentinel has named its
+/// successor. A client that reconnected before then was still given this node's address, and would
+/// stay relayed. Called once a second.
+pub(crate) fn dismiss_misdirected(core: &mut Core) {
+    let (now_ms, state) = (core.shared.clock.now_ms(), &mut core.standalone);
+    let is_due = state.succeeded_ms.take_if(|at_ms| now_ms >= *at_ms + ANNOUNCEMENT_MS).is_some();
+    if is_due && core.config.sentinel_port() != 0 {
+        state.drain(DRAIN_TIMEOUT);
     }
 }
 

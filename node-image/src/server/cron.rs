@@ -65,6 +65,7 @@ impl EventLoop {
             cut_silent_clients(core, second_due_ms);
             clients::peers::reject_silent(core, second_due_ms);
             standalone::dismiss_stranded(core);
+            standalone::dismiss_misdirected(core);
             standalone::relayed::close_orphans(core);
             standalone::traffic::publish(core);
         }

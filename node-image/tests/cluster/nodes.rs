@@ -108,7 +108,12 @@ impl Server {
     /// Asserts a condition while this node's timers run for at least `duration`. Only steps that
     /// end with an answer from its bus thread count, so a stalled host cannot pass the time.
     #[track_caller]
-    pub(crate) fn assert_for(&self, duration: Duration, what: &str, holds: impl Fn() -> bool) {
+    pub(crate) fn assert_for(
+        &self,
+        duration: Duration,
+        what: &str,
+        mut holds: impl FnMut() -> bool,
+    ) {
         const STEP: Duration = Duration::from_millis(100);
         for _ in 0..duration.as_millis() / STEP.as_millis() {
             std::thread::sleep(STEP);

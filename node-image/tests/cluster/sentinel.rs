@@ -180,6 +180,30 @@ fn a_failover_through_either_node_is_announced_and_loses_no_write() {
 }
 
 #[test]
+fn a_client_that_reconnects_to_the_former_primary_is_closed_once_more_if_it_may_use_sentinel() {
+    let cluster = shard(1, "");
+    let [first, second] = &cluster.nodes[..] else { unreachable!() };
+    let reconnected = |from: &Server, to: &Server| {
+        let mut client = from.open();
+        assert_eq!(client.text("WAIT 1 0"), "1");
+        assert_eq!(to.control().text("CLUSTER FAILOVER"), "OK");
+        assert!(client.read().is_err());
+        from.open()
+    };
+    let assert_stays = |mut client: Connection| {
+        first.assert_for(Duration::from_millis(2500), "it stays", || client.text("PING") == "PONG");
+    };
+    let mut client = reconnected(first, second);
+    assert_eq!(client.text("INCR a"), "1");
+    eventually("it is closed", || client.call(&["PING"]).is_err());
+    assert_stays(first.open());
+
+    wait_whole(&cluster, 1);
+    assert_eq!(second.ask("CONFIG SET sentinel-port 0"), "OK");
+    assert_stays(reconnected(second, first));
+}
+
+#[test]
 fn a_crash_is_announced_and_the_former_primary_is_a_replica_that_is_down() {
     let mut cluster = shard(1, "");
     let _arbiters = add_arbiters(&cluster);
