@@ -15,7 +15,7 @@ mod status;
 mod support;
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, UdpSocket};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -23,6 +23,7 @@ use holdfast_api_store::object::{self, set, text};
 use holdfast_api_store::patch::Patch;
 use holdfast_api_store::{Context, Target, TypeId};
 use serde_json::{Value, json};
+use tokio::net::TcpSocket;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -165,14 +166,37 @@ impl Addresses {
             self.next = self.next.wrapping_add(1);
             let [high, low] = self.next.to_be_bytes();
             let address = Ipv4Addr::new(127, 10, high, low);
-            let is_free = |port| TcpListener::bind((address, port)).is_ok();
             if low != 0
                 && low != 255
                 && let Ok(reservation) = UdpSocket::bind((address, PROBED_PORTS[0]))
-                && PROBED_PORTS.into_iter().all(is_free)
+                && PROBED_PORTS.into_iter().all(|port| probe_port(address, port).is_ok())
             {
                 return (address, reservation);
             }
         }
+    }
+}
+
+/// Fails if something listens there. The probe itself must not listen: a container that is starting
+/// holds a copy of each socket until its `exec`, which would keep the port from the next one.
+fn probe_port(address: Ipv4Addr, port: u16) -> std::io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((address, port).into())?;
+    Ok(socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn a_probe_that_is_still_open_leaves_the_port_free_and_a_listener_does_not() {
+        let ((address, _reservation), port) = (Addresses::default().take(), PROBED_PORTS[0]);
+        let _in_a_child_process = probe_port(address, port).unwrap();
+        let _node = TcpListener::bind((address, port)).unwrap();
+        assert!(probe_port(address, port).is_err());
     }
 }
