@@ -158,6 +158,8 @@ enum StartError {
 }
 
 fn main() -> ExitCode {
+    #[cfg(feature = "local")]
+    holdfast_node::Allocator::configure();
     let done = match Cli::parse().command {
         Command::Run(args) => runtime(OPERATOR_THREADS).and_then(|runtime| {
             // A large cluster's reconcile may still be computing, and would panic without timers.
