@@ -38,12 +38,16 @@ jobs:
         with: {go-version: "1.27", cache: false}
       - uses: mamba-org/setup-micromamba@v2
         with: {init-shell: none}
-      - name: Install Python, Node.js and Java
+      - name: Install GCC, Python, Node.js and Java
         # The builds of setup-python need a later C library than Debian 12 has.
         run: |
           micromamba create -q -y -p "$RUNNER_TEMP/languages" --override-channels -c conda-forge \
             "python=$(<.python-version)" pip nodejs=26 openjdk=25
           echo "$RUNNER_TEMP/languages/bin" >>"$GITHUB_PATH"
+          micromamba create -q -y -p "$RUNNER_TEMP/gcc" --override-channels -c conda-forge gcc=16
+          # With Debian's C library, whose license texts the SBOM needs.
+          printf '#!/bin/sh\nexec %q --sysroot=/ "$@"\n' "$RUNNER_TEMP/gcc/bin/x86_64-conda-linux-gnu-cc" >"$RUNNER_TEMP/languages/bin/cc"
+          chmod +x "$RUNNER_TEMP/languages/bin/cc"
           echo "JAVA_HOME=$RUNNER_TEMP/languages/lib/jvm" >>"$GITHUB_ENV"
       - run: .ci/full "$PART"
         timeout-minutes: 225

@@ -19,6 +19,8 @@ enter_release_tree() {
   mkdir -p "$tree"
   [ -e "$tree/Cargo.toml" ] || git -C "$root" archive "$commit" | tar -x -C "$tree"
   cd "$tree"
+  # A release names its own Rust.
+  cargo --version >&2 || rustup toolchain install >&2
   unset CARGO_TARGET_DIR CARGO_BUILD_TARGET
   export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
 }
