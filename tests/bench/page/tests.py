@@ -125,6 +125,14 @@ class Verdicts(unittest.TestCase):
         self.assertEqual(self.outcome(0.1, target=1), "")
         self.assertEqual(self.outcome(9, target=3, is_higher_better=True), "")
 
+    def test_a_remeasured_baseline_has_the_published_noise(self) -> None:
+        for name, value, status in (("a", 5, 0), ("a", 5.01, REGRESSED), ("b", 1.01, REGRESSED)):
+            judge = Verdict({"a": (2, 1.25)})
+            judge.remeasure(name, 4)
+            judge.judge(name, value, target=1)
+            with contextlib.redirect_stdout(io.StringIO()):
+                self.assertEqual(judge.report(), status, (name, value))
+
     def test_slack_moves_the_bound_and_not_the_target(self) -> None:
         self.assertEqual(self.outcome(3, target=2.9, slack=0.5), "MISSED")
         self.assertEqual(self.outcome(3.1, target=2.9, slack=0.5), "MISSED REGRESSED")

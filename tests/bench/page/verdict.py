@@ -23,6 +23,11 @@ class Verdict:
     missed: list[str] = field(default_factory=list)
     regressed: list[str] = field(default_factory=list)
 
+    def remeasure(self, name: str, baseline: float) -> None:
+        """Replaces a published figure by that of the same build in this run. The noise stays."""
+        if name in self.baselines:
+            self.baselines[name] = baseline, self.baselines[name][1]
+
     def judge(self, name: str, value: float, target: float, slack: float = 0) -> None:
         """The target stands in for a missing baseline. `slack` is noise in the figure's unit."""
         sign = -1 if self.is_higher_better else 1
