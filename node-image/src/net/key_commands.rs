@@ -87,14 +87,22 @@ fn is_bare_stream(value: &Value) -> bool {
     matches!(value, Value::Stream(stream) if stream.log.is_empty())
 }
 
+/// A long string grows in steps of at least an eighth, each with its last chunk first. After a
+/// smaller step the target would keep spare capacity, and need more memory than the source.
 fn string(key: &[u8], text: &[u8], at: Option<&str>, emit: &mut Emit<'_>) {
-    let mut chunks = text.chunks(STRING_BYTES);
-    let first = chunks.next().unwrap_or_default();
+    let previous = |end: &usize| end.checked_sub(STRING_BYTES.max(end / 8)).filter(|it| *it > 0);
+    let mut ends: Vec<_> = std::iter::successors(Some(text.len()), previous).collect();
+    ends.reverse();
+    let first = &text[..ends[0]];
     match at {
         Some(at) => emit(&[b"SET", key, first, b"PXAT", at.as_bytes()]),
         None => emit(&[b"SET", key, first]),
     }
-    chunks.for_each(|chunk| emit(&[b"APPEND", key, chunk]));
+    for &[start, end] in ends.array_windows() {
+        for (index, chunk) in text[start..end].chunks(STRING_BYTES).enumerate().rev() {
+            emit(&[b"SETRANGE", key, (start + index * STRING_BYTES).to_string().as_bytes(), chunk]);
+        }
+    }
 }
 
 /// Accumulates arguments until they fill a command.
@@ -299,7 +307,8 @@ mod tests {
         let text = vec![b'x'; STRING_BYTES * 2 + 1];
         let commands = reported(&holdfast_store::string::StringValue::new(&text).into(), None);
         let names: Vec<&[u8]> = commands.iter().map(|args| &args[0][..]).collect();
-        assert_eq!(names, [&b"SET"[..], b"APPEND", b"APPEND"]);
-        assert_eq!(commands.iter().map(|args| args[2].len()).sum::<usize>(), text.len());
+        assert_eq!(names, [&b"SET"[..], b"SETRANGE", b"SETRANGE"]);
+        let lengths: Vec<_> = commands.iter().map(|args| args.last().unwrap().len()).collect();
+        assert_eq!(lengths, [1, STRING_BYTES, STRING_BYTES]);
     }
 }

@@ -391,9 +391,11 @@ impl<'a> Keyspace<'a> {
         if let Some(mut value) = self.core.store.get_mut(self.db, key, self.now_ms) {
             let Value::String(string) = &mut *value else { return Err(CommandError::WRONG_TYPE) };
             let bytes = string.bytes_mut();
-            if needed > bytes.capacity().max(1 << 20) {
+            let capacity = bytes.capacity();
+            if needed > capacity.max(64 << 10) {
                 // Spare capacity counts against `maxmemory`, so a large string must not double.
-                bytes.reserve_exact(needed + needed / 8 - bytes.len());
+                // A step of an eighth or more leaves none, which `key_commands` relies on.
+                bytes.reserve_exact(needed.max(capacity + capacity / 8) - bytes.len());
             }
             bytes.resize(needed.max(bytes.len()), 0);
             change(bytes);

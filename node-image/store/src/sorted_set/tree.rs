@@ -152,7 +152,9 @@ impl Node {
                 if entries.len() <= LEAF_MAX {
                     return None;
                 }
-                let right = entries.split_off(cut(entries.len(), index));
+                // A snapshot has the members in descending order, which must leave full leaves too.
+                let at = if index == 0 { 1 } else { cut(entries.len(), index) };
+                let right = entries.split_off(at);
                 heap::shrink(entries);
                 Some((right.first()?.clone(), Self::Leaf(right)))
             }
