@@ -10,7 +10,8 @@ const COUNTS_BYTES: usize = 2 * size_of::<usize>();
 const TREE_NODE_ENTRIES: usize = 11;
 
 /// The allocator's size class for a request: 16, 32, ... 128, then four steps per doubling, and
-/// whole OS pages above 512 KiB. From 80 KiB to there, this is an upper bound.
+/// whole OS pages above 512 KiB. Above 80 KiB a block also owns the rest of its last 64 KiB. That
+/// is not counted, because it is resident only if an earlier block has used it since a purge.
 #[inline]
 pub const fn block(bytes: usize) -> usize {
     if bytes > 512 << 10 {
