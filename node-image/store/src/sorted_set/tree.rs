@@ -107,10 +107,11 @@ fn child_of(children: &[Child], key: (f64, &[u8])) -> usize {
     above.partition_point(|child| child.separator.compare(key).is_le())
 }
 
-/// The split index of a full node: the middle, or before the last item if it grew at its end.
-/// In-order insertion then leaves full nodes.
+/// The split index of a full node: the middle, or near its end if it grew there. In-order insertion
+/// then leaves nearly full nodes. The new item takes its neighbour along, or a descending run would
+/// return to the full node and split it each time.
 fn cut(len: usize, grown_at: usize) -> usize {
-    if grown_at + 1 == len { len - 1 } else { len / 2 }
+    if grown_at + 1 == len { len - 2 } else { len / 2 }
 }
 
 impl Node {
@@ -152,8 +153,8 @@ impl Node {
                 if entries.len() <= LEAF_MAX {
                     return None;
                 }
-                // A snapshot has the members in descending order, which must leave full leaves too.
-                let at = if index == 0 { 1 } else { cut(entries.len(), index) };
+                // A snapshot has the members in descending order, which must fill the leaves too.
+                let at = if index == 0 { 2 } else { cut(entries.len(), index) };
                 let right = entries.split_off(at);
                 heap::shrink(entries);
                 Some((right.first()?.clone(), Self::Leaf(right)))

@@ -131,6 +131,10 @@ fn a_sorted_set_takes_no_more_after_a_load_than_if_it_was_filled_in_order() {
     let [before, _, after] = ["MEMORY USAGE a", "DEBUG RELOAD", "MEMORY USAGE a"]
         .map(|line| client.ask(line).parse().unwrap_or(0_u64));
     assert!(before > 0 && after <= before + before / 100, "{after} instead of {before}");
+    // These come just above a full leaf, and each below the one before.
+    repeat(&mut client, 20_000, "'ZADD','a',1e9-i,-i");
+    let both: u64 = client.ask("MEMORY USAGE a").parse().unwrap();
+    assert!(both < before * 5 / 2, "{both} for twice the members of {before}");
 }
 
 #[test]
