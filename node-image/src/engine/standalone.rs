@@ -65,7 +65,8 @@ pub(crate) struct Standalone {
     primary: Option<NodeId>,
     /// It has served, and has followed no primary since.
     was_primary: bool,
-    /// When this former primary learned of its successor, until [`dismiss_misdirected`] has run.
+    /// Since when this former primary knows its successor and holds no connection. `None` once
+    /// [`dismiss_misdirected`] has closed its relays.
     succeeded_ms: Option<u64>,
     /// Started with the first relayed connection.
     relay: Option<Relay>,
@@ -278,6 +279,10 @@ pub(crate) fn on_routing(core: &mut Core) {
 /// stay relayed. Called once a second.
 pub(crate) fn dismiss_misdirected(core: &mut Core) {
     let (now_ms, state) = (core.shared.clock.now_ms(), &mut core.standalone);
+    if !state.held.is_empty() {
+        // They will be relayed only once the successor has accepted this node as its replica.
+        state.succeeded_ms = state.succeeded_ms.and(Some(now_ms));
+    }
     let is_due = state.succeeded_ms.take_if(|at_ms| now_ms >= *at_ms + ANNOUNCEMENT_MS).is_some();
     if is_due && core.config.sentinel_port() != 0 {
         state.drain(DRAIN_TIMEOUT);
