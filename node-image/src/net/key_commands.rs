@@ -8,9 +8,12 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use holdfast_store::listpack::Element;
+use holdfast_store::number::IntText;
 use holdfast_store::rdb::dump_payload;
 use holdfast_store::stream::{Log, Stream, StreamId};
 use holdfast_store::{Limits, Value};
+
+use crate::engine::keyspace::access::least_growth;
 
 /// A collection up to this size is sent as one RESTORE.
 const WHOLE_BYTES: usize = 32 * 1024;
@@ -87,21 +90,19 @@ fn is_bare_stream(value: &Value) -> bool {
     matches!(value, Value::Stream(stream) if stream.log.is_empty())
 }
 
-/// A long string grows in steps of at least an eighth, each with its last chunk first. After a
-/// smaller step the target would keep spare capacity, and need more memory than the source.
+/// A long string grows in steps that leave the target no spare capacity, each with its last chunk
+/// first. Otherwise the target would need more memory than the source.
 fn string(key: &[u8], text: &[u8], at: Option<&str>, emit: &mut Emit<'_>) {
-    let previous = |end: &usize| end.checked_sub(STRING_BYTES.max(end / 8)).filter(|it| *it > 0);
-    let mut ends: Vec<_> = std::iter::successors(Some(text.len()), previous).collect();
-    ends.reverse();
-    let first = &text[..ends[0]];
-    match at {
-        Some(at) => emit(&[b"SET", key, first, b"PXAT", at.as_bytes()]),
-        None => emit(&[b"SET", key, first]),
+    let start = text.len().saturating_sub(STRING_BYTES.max(least_growth(text.len())));
+    if start == 0 {
+        return match at {
+            Some(at) => emit(&[b"SET", key, text, b"PXAT", at.as_bytes()]),
+            None => emit(&[b"SET", key, text]),
+        };
     }
-    for &[start, end] in ends.array_windows() {
-        for (index, chunk) in text[start..end].chunks(STRING_BYTES).enumerate().rev() {
-            emit(&[b"SETRANGE", key, (start + index * STRING_BYTES).to_string().as_bytes(), chunk]);
-        }
+    string(key, &text[..start], at, emit);
+    for (index, chunk) in text[start..].chunks(STRING_BYTES).enumerate().rev() {
+        emit(&[b"SETRANGE", key, &IntText::new((start + index * STRING_BYTES) as i64), chunk]);
     }
 }
 

@@ -8,24 +8,25 @@ use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::Class;
 use crate::engine::replication::features::Feature;
 
-/// An empty result that need not grow. Growth would double it, and the value would keep that size.
-fn buffer(ctx: &Ctx<'_>, sources: &[&[u8]]) -> Vec<u8> {
+/// The length of the result. A buffer that grew to it would double, and the value would keep that.
+fn result_bytes(ctx: &Ctx<'_>, sources: &[&[u8]]) -> usize {
     let lengths = sources.iter().filter_map(|key| {
         match ctx.core.store.stored_key(ctx.db, key)?.value().as_ref() {
             Value::String(string) => Some(string.len()),
             _ => None,
         }
     });
-    Vec::with_capacity(lengths.max().unwrap_or(0))
+    lengths.max().unwrap_or(0)
 }
 
 /// Starts with the first source, and combines each further one into it.
 fn fold(
     ctx: &mut Ctx<'_>,
     sources: &[&[u8]],
-    mut result: Vec<u8>,
+    len: usize,
     mut combine: impl FnMut(&mut Vec<u8>, &[u8]),
 ) -> Result<Vec<u8>, CommandError> {
+    let mut result = Vec::with_capacity(len);
     for (index, key) in sources.iter().enumerate() {
         let mut keys = ctx.keys();
         let text = keys.string(key)?.map(StringValue::text);
@@ -35,8 +36,8 @@ fn fold(
     Ok(result)
 }
 
-fn combine(ctx: &mut Ctx<'_>, sources: &[&[u8]], op: BitOp) -> Result<Vec<u8>, CommandError> {
-    fold(ctx, sources, buffer(ctx, sources), |result, bytes| bits::combine_into(op, result, bytes))
+fn by(op: BitOp) -> impl Fn(&mut Vec<u8>, &[u8]) {
+    move |result, bytes| bits::combine_into(op, result, bytes)
 }
 
 /// The bits of `kept` that `removed` lacks.
@@ -47,9 +48,9 @@ fn without(mut kept: Vec<u8>, removed: &[u8]) -> Vec<u8> {
 }
 
 /// The bits that exactly one source has.
-fn exactly_one(ctx: &mut Ctx<'_>, sources: &[&[u8]]) -> Result<Vec<u8>, CommandError> {
-    let mut repeated = buffer(ctx, sources);
-    let any = fold(ctx, sources, buffer(ctx, sources), |any, bytes| {
+fn exactly_one(ctx: &mut Ctx<'_>, sources: &[&[u8]], len: usize) -> Result<Vec<u8>, CommandError> {
+    let mut repeated = Vec::with_capacity(len);
+    let any = fold(ctx, sources, len, |any, bytes| {
         repeated.resize(any.len(), 0);
         repeated
             .iter_mut()
@@ -62,15 +63,19 @@ fn exactly_one(ctx: &mut Ctx<'_>, sources: &[&[u8]]) -> Result<Vec<u8>, CommandE
 }
 
 /// DIFF, DIFF1 and ANDOR relate the first source to the union of the others.
-fn relate(ctx: &mut Ctx<'_>, name: &str, sources: &[&[u8]]) -> Result<Vec<u8>, CommandError> {
+fn relate(
+    ctx: &mut Ctx<'_>,
+    name: &str,
+    sources: &[&[u8]],
+    len: usize,
+) -> Result<Vec<u8>, CommandError> {
     if sources.len() < 2 {
         return Err(CommandError::text(format!(
             "ERR BITOP {name} must be called with at least two source keys."
         )));
     }
-    let or = |result: &mut Vec<u8>, bytes: &[u8]| bits::combine_into(BitOp::Or, result, bytes);
-    let mut first = fold(ctx, &sources[..1], buffer(ctx, sources), or)?;
-    let others = fold(ctx, &sources[1..], buffer(ctx, sources), or)?;
+    let mut first = fold(ctx, &sources[..1], len, by(BitOp::Or))?;
+    let others = fold(ctx, &sources[1..], len, by(BitOp::Or))?;
     Ok(match name {
         "DIFF" => without(first, &others),
         "DIFF1" => without(others, &first),
@@ -90,12 +95,13 @@ pub(super) fn bitop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let is_simple = matches!(name.as_str(), "AND" | "OR" | "XOR" | "NOT");
     reservation.take(if is_simple { longest } else { 2 * longest })?;
     ctx.keep_result(&mut reservation, target, longest)?;
+    let len = result_bytes(ctx, sources);
     let result = match name.as_str() {
-        "AND" => combine(ctx, sources, BitOp::And)?,
-        "OR" => combine(ctx, sources, BitOp::Or)?,
-        "XOR" => combine(ctx, sources, BitOp::Xor)?,
+        "AND" => fold(ctx, sources, len, by(BitOp::And))?,
+        "OR" => fold(ctx, sources, len, by(BitOp::Or))?,
+        "XOR" => fold(ctx, sources, len, by(BitOp::Xor))?,
         "NOT" if sources.len() == 1 => {
-            let mut result = combine(ctx, sources, BitOp::Or)?;
+            let mut result = fold(ctx, sources, len, by(BitOp::Or))?;
             bits::invert(&mut result);
             result
         }
@@ -104,8 +110,8 @@ pub(super) fn bitop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
                 "ERR BITOP NOT must be called with a single source key.",
             ));
         }
-        "ONE" => exactly_one(ctx, sources)?,
-        "DIFF" | "DIFF1" | "ANDOR" => relate(ctx, &name, sources)?,
+        "ONE" => exactly_one(ctx, sources, len)?,
+        "DIFF" | "DIFF1" | "ANDOR" => relate(ctx, &name, sources, len)?,
         _ => return Err(CommandError::SYNTAX),
     };
     if !is_simple {

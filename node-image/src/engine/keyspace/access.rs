@@ -393,9 +393,7 @@ impl<'a> Keyspace<'a> {
             let bytes = string.bytes_mut();
             let capacity = bytes.capacity();
             if needed > capacity.max(64 << 10) {
-                // Spare capacity counts against `maxmemory`, so a large string must not double.
-                // A step of an eighth or more leaves none, which `key_commands` relies on.
-                bytes.reserve_exact(needed.max(capacity + capacity / 8) - bytes.len());
+                bytes.reserve_exact(needed.max(capacity + least_growth(capacity)) - bytes.len());
             }
             bytes.resize(needed.max(bytes.len()), 0);
             change(bytes);
@@ -408,6 +406,12 @@ impl<'a> Keyspace<'a> {
         self.set(key, StringValue::raw(bytes), None);
         Ok(len)
     }
+}
+
+/// The smallest step in which a large string grows. Spare capacity counts against `maxmemory`, so
+/// it must not double.
+pub(crate) const fn least_growth(capacity: usize) -> usize {
+    capacity / 8
 }
 
 #[cfg(test)]
