@@ -131,16 +131,13 @@ fn ranges_are_removed_across_leaves_and_a_clone_keeps_them() {
 
 #[test]
 fn members_that_come_in_order_fill_their_leaves() {
-    let limits = limits(0);
     let mut tree = Tree::default();
     for n in 0..6_400_u32 {
         tree.insert(Entry { score: f64::from(n), name: Element::new(0, &[&name(n)], None) });
     }
     tree.check();
-    assert_eq!(limits.zset_max_listpack_entries, 0);
-    // Hundred full leaves: a walk of one leaf's length stays in one leaf.
-    let mut walk = tree.range(0, 64);
-    assert!(walk.by_ref().all(|entry| entry.score < 64.0));
+    let (bytes, entries) = (tree.heap_bytes(), 6_400 * size_of::<Entry>());
+    assert!(bytes < entries + entries / 5, "{bytes} bytes of nodes hold {entries}");
 }
 
 #[test]
