@@ -27,6 +27,8 @@ FROM ${BUILDER} AS build
 WORKDIR /src
 COPY . .
 RUN python3 .ci/notices /licenses holdfast-node holdfast-backup
+# As in .cargo/config.toml.
+ENV MIMALLOC_DEFINES=MI_PAGE_LARGE_CACHE_OFFSET=0
 RUN for name in holdfast-node holdfast-backup; do \
       cargo rustc --locked --target-dir /target --profile node -p $name --bin $name \
         -- -C target-feature=+crt-static || exit; \

@@ -8,6 +8,7 @@ mod large_scripts;
 mod leftovers;
 mod replays;
 mod shapes;
+mod sizes;
 
 use holdfast_testkit::field;
 use holdfast_wire::resp::value::Value;

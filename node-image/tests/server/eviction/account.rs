@@ -1,8 +1,6 @@
 //! Work that does not fit the memory limit is refused before it has any effect.
 
-use holdfast_node::internal::key_commands;
 use holdfast_store::rdb::seal_payload;
-use holdfast_store::{HashSeed, Limits, StringValue};
 use holdfast_wire::resp::request::encode;
 
 use super::container::{assert_converges, assert_within_limit, limited, limited_with, replicate};
@@ -84,57 +82,6 @@ fn a_small_payload_of_a_large_value_is_restored_only_if_that_fits() {
     assert!(refusal.starts_with("-OOM "), "{refusal}");
     assert_eq!(number(&mut client, "evicted_keys"), 0);
     assert_within_limit(&node, "restore");
-}
-
-#[test]
-fn a_string_that_is_built_in_steps_takes_no_more_than_its_length() {
-    let node = limited_with("noeviction", &["--rdbcompression", "yes"]);
-    let mut client = node.client();
-    for line in ["SETRANGE a 2000000 x", "SETRANGE b 2020000 x"] {
-        client.ask(line);
-    }
-    let operations = ["AND", "OR", "XOR", "ONE", "DIFF", "DIFF1", "ANDOR"];
-    let lines = operations.map(|name| format!("BITOP {name} c a b"));
-    for line in lines.iter().map(String::as_str).chain(["DEBUG RELOAD"]) {
-        assert!(["2020001", "OK"].contains(&client.ask(line).as_str()), "{line}");
-        let bytes: usize = client.ask("MEMORY USAGE c").parse().unwrap();
-        assert!(bytes < 2_030_000, "{line}: {bytes}");
-    }
-}
-
-#[test]
-fn a_string_that_moves_in_chunks_takes_no_more_than_its_length() {
-    let node = limited("noeviction");
-    let mut client = node.client();
-    for len in [0, 1 << 18, (1 << 18) + 1, 300_000, 530_000, 1_100_000, 2_400_000, 9_000_000] {
-        let bytes: String = (0..len).map(|at: u32| char::from(b'0' + (at % 61) as u8)).collect();
-        let value = StringValue::new(bytes.as_bytes()).into();
-        let limits = Limits::new(HashSeed([0; 16]));
-        assert!(key_commands(b"a", &value, Some(1 << 42), &limits, &mut |args| {
-            client.send_raw(&encode(args));
-            assert!(!text(&client.receive()).starts_with('-'));
-        }));
-        assert!(text(&client.call(&["GET", "a"])) == bytes, "{len} bytes");
-        assert_eq!(text(&client.call(&["SET", "b", &bytes, "KEEPTTL"])), "OK");
-        assert_eq!(client.ask("PEXPIRETIME a"), (1_u64 << 42).to_string());
-        let [moved, set] = ["a", "b"].map(|key| client.ask(&format!("MEMORY USAGE {key}")));
-        let [moved, set]: [u64; 2] = [moved, set].map(|it| it.parse().unwrap());
-        assert!(moved <= set + 100, "{len} bytes take {moved} instead of {set}");
-    }
-}
-
-#[test]
-fn a_sorted_set_takes_no_more_after_a_load_than_if_it_was_filled_in_order() {
-    let node = limited("noeviction");
-    let mut client = node.client();
-    repeat(&mut client, 20_000, "'ZADD','a',i,i");
-    let [before, _, after] = ["MEMORY USAGE a", "DEBUG RELOAD", "MEMORY USAGE a"]
-        .map(|line| client.ask(line).parse().unwrap_or(0_u64));
-    assert!(before > 0 && after <= before + before / 100, "{after} instead of {before}");
-    // These come just above a full leaf, and each below the one before.
-    repeat(&mut client, 20_000, "'ZADD','a',1e9-i,-i");
-    let both: u64 = client.ask("MEMORY USAGE a").parse().unwrap();
-    assert!(both < before * 5 / 2, "{both} for twice the members of {before}");
 }
 
 #[test]
