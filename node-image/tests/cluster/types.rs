@@ -170,6 +170,25 @@ fn a_sketch_moves_only_if_both_nodes_have_room_for_its_request() {
 }
 
 #[test]
+fn a_step_of_a_long_string_does_not_take_the_target_past_its_limit() {
+    let cluster = Cluster::create(2, 0, EXTRA);
+    let [target, source] = &cluster.nodes[..] else { unreachable!() };
+    // The last step begins below `maxmemory`, at 111 MiB.
+    assert_eq!(source.ask("SETRANGE a 132999999 x"), "133000000");
+    assert_eq!(target.ask("CONFIG SET holdfast-memory-limit 128mb maxmemory 118mb"), "OK");
+    let limit = format!("holdfast_memory_limit:{}", 128 << 20);
+    eventually("it applies", || target.ask("INFO memory").contains(&limit));
+    let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 15495 15495 NODE {}", target.id());
+    eventually("it begins", || source.ask(&line) == "OK");
+    eventually("it fails", || job_state(&cluster, 1).0 == "failed");
+    let peak_kib = target.status("VmHWM").unwrap() - target.status("RssFile").unwrap();
+    assert!(peak_kib < 128 << 10, "{peak_kib}");
+    let error = job_state(&cluster, 1).2;
+    assert!(error.contains("exceed the memory limit of 128 MiB"), "{error}");
+    assert_eq!(source.ask("STRLEN a"), "133000000");
+}
+
+#[test]
 fn the_keys_of_a_rule_stay_together_if_the_target_refuses_one() {
     let cluster = Cluster::create(2, 0, EXTRA);
     let [target, source] = &cluster.nodes[..] else { unreachable!() };

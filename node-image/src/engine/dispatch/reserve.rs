@@ -5,13 +5,14 @@ mod removals;
 use holdfast_search::internal::Contents;
 use holdfast_store::Value;
 
-use super::context::Ctx;
+use super::context::{Ctx, Origin};
 use super::fast_path::is_log_read;
 use super::spec::{Command, Flags, Group};
 use crate::config::Name;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory::account::{self, Reservation, UNCHECKED_BYTES};
+use crate::engine::keyspace::memory::resident;
 use crate::engine::search;
 use crate::messages::reply::CommandError;
 
@@ -211,8 +212,20 @@ impl Ctx<'_> {
             return Ok(());
         }
         let (growth, mut reservation) = (end.saturating_sub(len), self.reservation());
+        if growth > UNCHECKED_BYTES
+            && self.can_end_import()
+            && !resident::can_grow(self.core, growth)
+        {
+            return Err(reservation.refusal(growth));
+        }
         reservation.take(growth + self.core.store.bytes_to_copy(self.db, key).unwrap_or(0))?;
         reservation.keep(growth)
+    }
+
+    /// Whether this is a request of a migration, a restore or a standby, whose source would learn
+    /// of its failure. Inside a transaction it would not.
+    fn can_end_import(&self) -> bool {
+        self.origin == Origin::Load && self.client != self.core.loader_client && !self.in_exec
     }
 
     /// Checks that a result of this size may take the place of a key's value.

@@ -8,7 +8,7 @@
 //!
 //! A command reserves before its first effect, so a refusal changes nothing. The resident set
 //! stands for all other threads and buffers. The counted memory stands for a replica and a restart,
-//! where values that share their pages here may not. A replayed command is never refused.
+//! where values that share their pages here may not. A replayed command is not refused here.
 
 use std::cell::Cell;
 
