@@ -15,6 +15,12 @@ pub(crate) fn allowance(budget: usize, bytes_max: usize) -> usize {
     if budget == 0 { bytes_max } else { (budget / 32).max(ALLOWANCE_BYTES_MIN).min(bytes_max) }
 }
 
+/// The smallest step in which a large string grows. Spare capacity counts against `maxmemory`, so
+/// it must not double.
+pub(crate) const fn least_growth(capacity: usize) -> usize {
+    capacity / 8
+}
+
 /// The part of a name that a log keeps.
 pub(crate) fn logged(name: &[u8]) -> Vec<u8> {
     name.get(..LOGGED_BYTES_MAX).unwrap_or(name).to_vec()

@@ -13,7 +13,7 @@ use holdfast_store::rdb::dump_payload;
 use holdfast_store::stream::{Log, Stream, StreamId};
 use holdfast_store::{Limits, Value};
 
-use crate::engine::keyspace::access::least_growth;
+use crate::base::buffer_budget::least_growth;
 
 /// A collection up to this size is sent as one RESTORE.
 const WHOLE_BYTES: usize = 32 * 1024;

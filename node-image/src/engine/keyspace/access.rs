@@ -13,6 +13,7 @@ use holdfast_store::{ExpiryRule, Limits, StringValue, Value};
 use holdfast_wire::resp::ReplyBuf;
 
 use super::notify::Class;
+use crate::base::buffer_budget::least_growth;
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::{Ctx, Outcome};
 use crate::messages::reply::CommandError;
@@ -406,12 +407,6 @@ impl<'a> Keyspace<'a> {
         self.set(key, StringValue::raw(bytes), None);
         Ok(len)
     }
-}
-
-/// The smallest step in which a large string grows. Spare capacity counts against `maxmemory`, so
-/// it must not double.
-pub(crate) const fn least_growth(capacity: usize) -> usize {
-    capacity / 8
 }
 
 #[cfg(test)]
