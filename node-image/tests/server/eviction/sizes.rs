@@ -63,9 +63,12 @@ fn a_sorted_set_takes_no_more_after_a_load_than_if_it_was_filled_in_order() {
 fn blocks_of_8_kib_fill_the_pages_of_the_allocator() {
     let node = Node::start(&["--save", ""]);
     let mut client = node.client();
+    let element = "x".repeat(1000);
     let mut fill = |key: &str, count: usize| {
-        for _ in 0..count {
-            repeat(&mut client, 10_000, &format!("'RPUSH','{key}',string.rep('x',1000)"));
+        // Short requests, because the buffers of a long one stay resident for a while.
+        let request = [&["RPUSH", key][..], &[element.as_str(); 50]].concat();
+        for _ in 0..200 * count {
+            client.call(&request);
         }
         assert_eq!(client.ask("MEMORY PURGE"), "OK");
         let counted: u64 = client.ask(&format!("MEMORY USAGE {key} SAMPLES 0")).parse().unwrap();
@@ -73,7 +76,8 @@ fn blocks_of_8_kib_fill_the_pages_of_the_allocator() {
     };
     let ((_, before), (counted, after)) = (fill("first", 1), fill("list", 10));
     let resident = after - before;
-    assert!(resident < counted + counted / 25, "{resident} bytes are resident for {counted}");
+    println!("{resident} bytes are resident for {counted}");
+    assert!(counted > 100_000_000 && resident < counted + counted / 25);
 
     let defines = std::env::var("MIMALLOC_DEFINES").expect("cargo sets it");
     let line = format!("ENV MIMALLOC_DEFINES={defines}\n");
