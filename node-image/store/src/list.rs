@@ -16,6 +16,7 @@
 //! nodes' blocks.
 
 use std::borrow::Cow;
+use std::ops::Deref;
 
 use holdfast_wire::resp::shared::Shared;
 
@@ -89,11 +90,21 @@ impl List {
         }
         self.change_end(end, |node| match end {
             End::Left => node.open().insert(0, element),
-            End::Right => {
-                let row = node.open();
-                row.insert(row.len(), element);
-            }
+            End::Right => node.open().push(element),
         });
+    }
+
+    /// The same as pushing each element to the right end, with one change of each node.
+    pub(crate) fn extend(&mut self, elements: &[impl Deref<Target = [u8]>], limits: &Limits) {
+        let mut rest = elements.iter().peekable();
+        while let Some(first) = rest.next() {
+            self.push(End::Right, first, limits);
+            self.change_end(End::Right, |node| {
+                while let Some(element) = rest.next_if(|next| node.has_room(next.len(), limits)) {
+                    node.open().push(element);
+                }
+            });
+        }
     }
 
     /// Modifies a node, copying it first if it is shared.

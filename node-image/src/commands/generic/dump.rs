@@ -105,15 +105,11 @@ fn decode(ctx: &Ctx<'_>, key: &[u8], payload: &[u8]) -> Result<Value, CommandErr
     let resealed = ctx.core.skips_checksums.then(|| with_right_sum(payload));
     let checked = resealed.as_deref().unwrap_or(payload);
     let (limits, mut reservation) = (ctx.core.store.limits(), ctx.reservation());
-    let mut bytes_max = UNCHECKED_BYTES;
-    let mut restored = restore_payload_within(checked, &limits, bytes_max);
-    if restored.as_ref().is_err_and(|error| error.problem == TOO_LARGE) {
-        // The log's copies of the payload come later.
-        bytes_max = reservation.left(2 * payload.len());
-        restored = restore_payload_within(checked, &limits, bytes_max);
-    }
+    // The log's copies of the payload come later.
+    let left = || reservation.left(2 * payload.len());
+    let restored = restore_payload_within(checked, &limits, UNCHECKED_BYTES, &left);
     let value = restored.map_err(|error| match error.problem {
-        TOO_LARGE => reservation.refusal(bytes_max),
+        TOO_LARGE => reservation.refusal(left()),
         _ => refusal(error, key, payload),
     })?;
     ctx.keep_result(&mut reservation, key, value.heap_bytes())?;

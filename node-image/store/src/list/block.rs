@@ -167,6 +167,17 @@ impl Block {
         self.insert_encoded(position, &element);
     }
 
+    /// Inserts an element behind the last.
+    pub(super) fn push(&mut self, text: &[u8]) {
+        let element = self.encode(text);
+        if !element.is_verbatim() || self.bytes.capacity() - self.bytes.len() <= text.len() {
+            return self.insert_encoded(self.len(), &element);
+        }
+        self.bytes.push(self.last ^ element.code);
+        self.bytes.extend_from_slice(text);
+        (self.last, self.count) = (element.code, self.count + 1);
+    }
+
     fn insert_encoded(&mut self, position: usize, element: &Encoded<'_>) {
         let ((offset, before), size) = (self.seek(position), 1 + element.body_bytes());
         write(self.open_gap(offset, size), before, element);
@@ -463,7 +474,11 @@ mod tests {
             for (kind, at, element) in changes {
                 let at = usize::from(at) % (model.len() + 1);
                 match kind {
-                    0..5 => {
+                    0 => {
+                        row.push(&element);
+                        model.push(element);
+                    }
+                    1..5 => {
                         row.insert(at, &element);
                         model.insert(at, element);
                     }

@@ -124,6 +124,11 @@ impl Encoded<'_> {
         self.number.map_or(text_body_bytes(self.text.len()), |(_, width)| width)
     }
 
+    /// Whether the body is just the text.
+    pub(super) fn is_verbatim(&self) -> bool {
+        self.number.is_none() && self.code != LONG
+    }
+
     /// See [`Codes::saved_bytes`].
     pub(super) fn saved_bytes(&self) -> u16 {
         self.number.map_or(0, |(_, width)| (self.text.len() - width) as u16)

@@ -36,6 +36,27 @@ fn nodes_keep_the_limit_of_the_configuration() {
 }
 
 #[test]
+fn extending_makes_the_same_nodes_as_pushing() {
+    let element = |n: usize| match n % 7 {
+        0 => n.to_string().into_bytes(),
+        _ => vec![b'x'; n * n % 300],
+    };
+    let all: Vec<Vec<u8>> = (0..2000).map(element).collect();
+    for (size, list_compress_depth) in [(-2, 0), (-1, 1), (5, 2)] {
+        let limits = Limits { list_compress_depth, list_plain_from_bytes: 280, ..limits(size) };
+        let (mut pushed, mut extended) = (List::new(), List::new());
+        all.iter().for_each(|element| pushed.push(End::Right, element, &limits));
+        all.chunks(333).for_each(|chunk| extended.extend(chunk, &limits));
+        assert_eq!(elements(&extended), all);
+        let [pushed, extended] = [pushed, extended].map(|list| {
+            let nodes = list.nodes.iter().map(|node| (node.len(), node.is_packed()));
+            (list.len(), list.heap_bytes(), nodes.collect::<Vec<_>>())
+        });
+        assert_eq!(extended, pushed);
+    }
+}
+
+#[test]
 fn numbers_count_as_their_text_towards_the_limit_of_a_node() {
     for depth in [0, 1] {
         let limits = Limits { list_compress_depth: depth, ..limits(-2) };

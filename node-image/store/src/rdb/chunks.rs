@@ -19,10 +19,19 @@ use crate::sorted_set::SortedSet;
 use crate::string::Text;
 use crate::value::{Encoding, Value};
 
-/// The bytes of a string: borrowed from the value, or built for the snapshot.
+/// The bytes of a string: borrowed from a value or a snapshot, or built from one.
 pub(super) enum Bytes<'a> {
     Lent(Text<'a>),
     Made(Vec<u8>),
+}
+
+impl Bytes<'_> {
+    pub(super) fn into_vec(self) -> Vec<u8> {
+        match self {
+            Self::Lent(text) => text.to_vec(),
+            Self::Made(bytes) => bytes,
+        }
+    }
 }
 
 impl Deref for Bytes<'_> {

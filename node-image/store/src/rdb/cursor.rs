@@ -4,7 +4,10 @@
 //! so that the caller does not retry too early.
 
 use super::Problem;
+use super::chunks::Bytes;
 use crate::lzf;
+use crate::number::IntText;
+use crate::string::Text;
 
 /// Why a read stopped.
 #[derive(Debug, PartialEq, Eq)]
@@ -25,12 +28,14 @@ pub(crate) enum Length {
     Special(u8),
 }
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Cursor<'a> {
     bytes: &'a [u8],
     at: usize,
     /// The memory that the strings still to be read may take.
     budget: usize,
+    /// Asked once for more, when the budget runs out.
+    more: Option<&'a dyn Fn() -> usize>,
 }
 
 /// The value would take more memory than it was given.
@@ -43,14 +48,19 @@ const BYTES_PER_BLOCK_BYTE: usize = ELEMENT_BYTES;
 
 impl<'a> Cursor<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
-        Self::within(bytes, usize::MAX)
+        Self { bytes, at: 0, budget: usize::MAX, more: None }
     }
 
-    pub(crate) fn within(bytes: &'a [u8], budget: usize) -> Self {
-        Self { bytes, at: 0, budget }
+    pub(crate) fn within(bytes: &'a [u8], budget: usize, more: &'a dyn Fn() -> usize) -> Self {
+        Self { bytes, at: 0, budget, more: Some(more) }
     }
 
     pub(crate) fn spend(&mut self, bytes: usize) -> Result<(), Stop> {
+        if bytes >= self.budget
+            && let Some(more) = self.more.take()
+        {
+            self.budget = self.budget.saturating_add(more());
+        }
         self.budget = self.budget.saturating_sub(bytes);
         if self.is_spent() { Err(Stop::Bad(TOO_LARGE)) } else { Ok(()) }
     }
@@ -60,8 +70,8 @@ impl<'a> Cursor<'a> {
     }
 
     /// A string of packed elements, each of which is about to be copied.
-    pub(crate) fn block(&mut self) -> Result<Vec<u8>, Stop> {
-        let block = self.string()?;
+    pub(super) fn block(&mut self) -> Result<Bytes<'a>, Stop> {
+        let block = self.lend()?;
         self.clone().spend(block.len() * BYTES_PER_BLOCK_BYTE)?;
         Ok(block)
     }
@@ -124,13 +134,19 @@ impl<'a> Cursor<'a> {
     }
 
     pub(crate) fn string(&mut self) -> Result<Vec<u8>, Stop> {
-        let integer = |number: i32| Ok(number.to_string().into_bytes());
+        self.lend().map(Bytes::into_vec)
+    }
+
+    /// A string that is copied only if it is compressed.
+    #[inline]
+    pub(super) fn lend(&mut self) -> Result<Bytes<'a>, Stop> {
+        let integer = |number: i32| Ok(Bytes::Lent(Text::Int(IntText::new(number.into()))));
         self.spend(ELEMENT_BYTES)?;
         match self.length_or_special()? {
             Length::Plain(length) => {
                 let text = self.take(length)?;
                 self.spend(text.len())?;
-                Ok(text.to_vec())
+                Ok(Bytes::Lent(Text::Bytes(text)))
             }
             Length::Special(0) => integer(i32::from(i8::from_le_bytes(self.array()?))),
             Length::Special(1) => integer(i32::from(i16::from_le_bytes(self.array()?))),
@@ -143,6 +159,7 @@ impl<'a> Cursor<'a> {
                 // A length that these bytes cannot have is corruption.
                 self.spend(length.min(packed.len().saturating_mul(lzf::GROWTH_MAX)))?;
                 lzf::decompress(packed, length)
+                    .map(Bytes::Made)
                     .map_err(|_| Stop::Bad(Problem::Damaged("a compressed string is corrupt")))
             }
             Length::Special(_) => damaged("unknown string encoding"),

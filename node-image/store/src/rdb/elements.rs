@@ -3,6 +3,7 @@
 //! A collection is built element by element in its final form, and a long string chunk by chunk. A
 //! value of gigabytes is never held twice or parsed twice, and needs no work after its last byte.
 
+use super::chunks::Bytes;
 use super::cursor::{Cursor, Length, Stop, damaged};
 use super::objects::PartialObject;
 use super::stream::PartialStream;
@@ -14,11 +15,11 @@ use crate::hash::Hash;
 use crate::intset::IntSet;
 use crate::limits::Limits;
 use crate::list::{End, List};
-use crate::listpack;
+use crate::listpack::{self, Element};
 use crate::number::{IntText, parse_i64};
 use crate::set::Set;
 use crate::sorted_set::SortedSet;
-use crate::string::StringValue;
+use crate::string::{StringValue, Text};
 use crate::value::Value;
 
 /// A string of at least this size is read incrementally, as it arrives.
@@ -128,7 +129,6 @@ pub(crate) fn begin(
     cursor: &mut Cursor<'_>,
     limits: &Limits,
 ) -> Result<Begun, Stop> {
-    let blob = |elements: Result<Vec<Vec<u8>>, Problem>| elements.map_err(Stop::Bad);
     let value = match code {
         kind::STRING => return text(cursor),
         // In later Redis versions this type code means something else.
@@ -163,24 +163,24 @@ pub(crate) fn begin(
         kind::STREAM | kind::STREAM_2 | kind::STREAM_3 | kind::STREAM_4 | kind::STREAM_5 => {
             return Ok(Begun::Partial(Partial::Stream(Box::new(PartialStream::new(code)))));
         }
-        kind::LIST_ZIPLIST => list(blob(legacy::ziplist(&cursor.block()?))?, limits)?,
+        kind::LIST_ZIPLIST => list(&made(legacy::ziplist(&cursor.block()?))?, limits)?,
         kind::SORTED_SET_ZIPLIST => {
-            scores::from_block(blob(legacy::ziplist(&cursor.block()?))?, limits)?
+            scores::from_block(&made(legacy::ziplist(&cursor.block()?))?, limits)?
         }
         kind::SORTED_SET_LISTPACK => {
-            scores::from_block(blob(listpack_elements(&cursor.block()?))?, limits)?
+            scores::from_block(&listpack_elements(&cursor.block()?)?, limits)?
         }
-        kind::SET_INTSET => set(blob(intset_elements(&cursor.block()?))?, limits)?,
-        kind::SET_LISTPACK => set(blob(listpack_elements(&cursor.block()?))?, limits)?,
-        kind::HASH_ZIPMAP => hash(blob(legacy::zipmap(&cursor.block()?))?, TWICE, limits)?,
-        kind::HASH_ZIPLIST => hash(blob(legacy::ziplist(&cursor.block()?))?, TWICE, limits)?,
+        kind::SET_INTSET => set(&intset_elements(&cursor.block()?)?, limits)?,
+        kind::SET_LISTPACK => set(&listpack_elements(&cursor.block()?)?, limits)?,
+        kind::HASH_ZIPMAP => hash(&made(legacy::zipmap(&cursor.block()?))?, TWICE, limits)?,
+        kind::HASH_ZIPLIST => hash(&made(legacy::ziplist(&cursor.block()?))?, TWICE, limits)?,
         kind::HASH_LISTPACK => {
-            let elements = blob(listpack_elements(&cursor.block()?))?;
-            hash(elements, "a hash is a listpack with dup elements", limits)?
+            let twice = "a hash is a listpack with dup elements";
+            hash(&listpack_elements(&cursor.block()?)?, twice, limits)?
         }
         kind::HASH_LISTPACK_EX => {
             cursor.take(8)?;
-            timed_hash(&blob(listpack_elements(&cursor.block()?))?, limits)?
+            timed_hash(&listpack_elements(&cursor.block()?)?, limits)?
         }
         other => {
             let object = PartialObject::of_native(other).ok_or(Stop::Bad(from.refusal(other)))?;
@@ -212,7 +212,7 @@ impl Elements {
     fn step(&mut self, cursor: &mut Cursor<'_>, limits: &Limits) -> Result<bool, Stop> {
         match &mut self.grown {
             Growing::SortedSet(set) => {
-                let member = cursor.string()?;
+                let member = cursor.lend()?;
                 let score = match self.form {
                     kind::SORTED_SET => scores::score_of_text(cursor)?,
                     _ => f64::from_le_bytes(cursor.array()?),
@@ -221,19 +221,19 @@ impl Elements {
             }
             Growing::Hash(hash) if self.form == kind::HASH_METADATA => {
                 let distance = cursor.length()?.checked_sub(1);
-                let (field, value) = (cursor.string()?, cursor.string()?);
+                let (field, value) = (cursor.lend()?, cursor.lend()?);
                 let at_ms = distance.map(|ms| i64::try_from(self.earliest_ms.saturating_add(ms)));
                 let Ok(at_ms) = at_ms.transpose() else { return damaged(BAD_EXPIRY) };
                 add_field(hash, &field, &value, at_ms, limits)?;
             }
             Growing::Hash(hash) => {
-                let (field, value) = (cursor.string()?, cursor.string()?);
+                let (field, value) = (cursor.lend()?, cursor.lend()?);
                 // -1 means no expiry.
                 let is_timed = self.form == kind::HASH_TIMED;
                 let at_ms = if is_timed { i64::from_le_bytes(cursor.array()?) } else { -1 };
                 add_field(hash, &field, &value, (at_ms >= 0).then_some(at_ms), limits)?;
             }
-            Growing::Set(set) => add_member(set, &cursor.string()?, limits)?,
+            Growing::Set(set) => add_member(set, &cursor.lend()?, limits)?,
             Growing::List(list) => add_node(list, self.form, cursor, limits)?,
         }
         self.left -= 1;
@@ -252,21 +252,20 @@ fn add_node(
     cursor: &mut Cursor<'_>,
     limits: &Limits,
 ) -> Result<(), Stop> {
-    let elements = match form {
-        kind::LIST_QUICKLIST => legacy::ziplist(&cursor.string()?).map_err(Stop::Bad)?,
+    match form {
+        kind::LIST_QUICKLIST => list.extend(&made(legacy::ziplist(&cursor.lend()?))?, limits),
         kind::LIST_QUICKLIST_2 => {
             let container = cursor.length()?;
-            let node = cursor.string()?;
+            let node = cursor.lend()?;
             match container {
                 NODE_PLAIN if node.is_empty() => return damaged("empty quicklist node"),
-                NODE_PLAIN => vec![node],
-                NODE_PACKED => listpack_elements(&node).map_err(Stop::Bad)?,
+                NODE_PLAIN => list.push(End::Right, &node, limits),
+                NODE_PACKED => list.extend(&listpack_elements(&node)?, limits),
                 _ => return damaged("unknown quicklist node type"),
             }
         }
-        _ => vec![cursor.string()?],
-    };
-    elements.iter().for_each(|element| list.push(End::Right, element, limits));
+        _ => list.push(End::Right, &cursor.lend()?, limits),
+    }
     Ok(())
 }
 
@@ -274,20 +273,20 @@ fn add_member(set: &mut Set, member: &[u8], limits: &Limits) -> Result<(), Stop>
     if set.insert(member, limits) { Ok(()) } else { damaged("duplicate set member") }
 }
 
-fn list(elements: Vec<Vec<u8>>, limits: &Limits) -> Result<Value, Stop> {
+fn list(elements: &[Bytes<'_>], limits: &Limits) -> Result<Value, Stop> {
     let mut list = List::new();
-    elements.iter().for_each(|element| list.push(End::Right, element, limits));
+    list.extend(elements, limits);
     if list.is_empty() { Err(Stop::Bad(Problem::Empty)) } else { Ok(list.into()) }
 }
 
-fn set(elements: Vec<Vec<u8>>, limits: &Limits) -> Result<Value, Stop> {
+fn set(elements: &[Bytes<'_>], limits: &Limits) -> Result<Value, Stop> {
     let mut set = Set::new();
     elements.iter().try_for_each(|member| add_member(&mut set, member, limits))?;
     if set.is_empty() { Err(Stop::Bad(Problem::Empty)) } else { Ok(set.into()) }
 }
 
 /// `twice` is the error text for a duplicate field.
-fn hash(elements: Vec<Vec<u8>>, twice: &'static str, limits: &Limits) -> Result<Value, Stop> {
+fn hash(elements: &[Bytes<'_>], twice: &'static str, limits: &Limits) -> Result<Value, Stop> {
     if elements.is_empty() {
         return Err(Stop::Bad(Problem::Empty));
     }
@@ -305,7 +304,7 @@ fn hash(elements: Vec<Vec<u8>>, twice: &'static str, limits: &Limits) -> Result<
 }
 
 /// From field, value and expiry in turn. An expiry of 0 means none.
-fn timed_hash(elements: &[Vec<u8>], limits: &Limits) -> Result<Value, Stop> {
+fn timed_hash(elements: &[Bytes<'_>], limits: &Limits) -> Result<Value, Stop> {
     let (triples, []) = elements.as_chunks::<3>() else {
         return damaged("a hash has an incomplete field");
     };
@@ -333,13 +332,25 @@ pub(super) fn add_field(
     Ok(())
 }
 
-fn intset_elements(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Problem> {
-    let numbers = IntSet::read(bytes).map_err(|_| Problem::Damaged("an intset is corrupt"))?;
-    Ok(numbers.iter().map(|number| IntText::new(number).to_vec()).collect())
+/// The elements of a block in a legacy format.
+fn made(elements: Result<Vec<Vec<u8>>, Problem>) -> Result<Vec<Bytes<'static>>, Stop> {
+    Ok(elements.map_err(Stop::Bad)?.into_iter().map(Bytes::Made).collect())
 }
 
-pub(super) fn listpack_elements(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Problem> {
-    const BAD: Problem = Problem::Damaged("a listpack is corrupt");
-    let elements = listpack::read(bytes).map_err(|_| BAD)?;
-    elements.map(|element| element.map(|e| e.to_vec()).map_err(|_| BAD)).collect()
+fn integer(number: i64) -> Bytes<'static> {
+    Bytes::Lent(Text::Int(IntText::new(number)))
+}
+
+fn intset_elements(bytes: &[u8]) -> Result<Vec<Bytes<'static>>, Stop> {
+    let Ok(numbers) = IntSet::read(bytes) else { return damaged("an intset is corrupt") };
+    Ok(numbers.iter().map(integer).collect())
+}
+
+pub(super) fn listpack_elements(bytes: &[u8]) -> Result<Vec<Bytes<'_>>, Stop> {
+    let text = |element| match element {
+        Element::Bytes(text) => Bytes::Lent(Text::Bytes(text)),
+        Element::Integer(number) => integer(number),
+    };
+    let elements = listpack::read(bytes).and_then(|all| all.map(|it| it.map(text)).collect());
+    elements.or(damaged("a listpack is corrupt"))
 }

@@ -32,7 +32,7 @@ pub fn seal_payload(mut body: Vec<u8>) -> Vec<u8> {
 pub fn dump_payload(value: &Value, limits: &Limits) -> Vec<u8> {
     let mut writer = Writer::bare(WriterOptions::with_limits(limits));
     writer.bare_value(value);
-    seal_payload(writer.take())
+    seal_payload(writer.into_bytes())
 }
 
 /// The size of a value in a snapshot, without its type and its key. It is counted chunk by chunk.
@@ -51,17 +51,19 @@ pub fn saved_len(value: &Value, limits: &Limits) -> usize {
 /// `RESTORE` reports [`Problem::Version`] and [`Problem::Checksum`], which concern the footer, as
 /// `ERR DUMP payload version or checksum are wrong`, and other errors as `ERR Bad data format`.
 pub fn restore_payload(payload: &[u8], limits: &Limits) -> Result<Value, RdbError> {
-    restore_payload_within(payload, limits, usize::MAX)
+    restore_payload_within(payload, limits, usize::MAX, &|| 0)
 }
 
-/// Like [`restore_payload`], but fails with [`TOO_LARGE`] before it takes much
-/// more memory than `bytes_max`. A compressed payload can be a hundredth of its value.
+/// Like [`restore_payload`], but fails with [`TOO_LARGE`] before it takes much more memory than
+/// `bytes` and what `more` then grants. A compressed payload can be a hundredth of its value.
 pub fn restore_payload_within(
     payload: &[u8],
     limits: &Limits,
-    bytes_max: usize,
+    bytes: usize,
+    more: &dyn Fn() -> usize,
 ) -> Result<Value, RdbError> {
-    whole(payload, limits, bytes_max).map_err(|problem| RdbError { offset: 0, key: None, problem })
+    let read = |(version, body)| whole(version, Cursor::within(body, bytes, more), limits);
+    body(payload).and_then(read).map_err(|problem| RdbError { offset: 0, key: None, problem })
 }
 
 /// A copy of a payload with its checksum recomputed, for tests that corrupt payloads on purpose.
@@ -86,7 +88,7 @@ pub fn libraries_payload<S: AsRef<[u8]>>(
     for source in sources {
         writer.library(source.as_ref());
     }
-    seal_payload(writer.take())
+    seal_payload(writer.into_bytes())
 }
 
 /// The sources of a payload's libraries, in its order; errors as with [`restore_payload`].
@@ -128,9 +130,7 @@ fn problem(stop: Stop) -> Problem {
     }
 }
 
-fn whole(payload: &[u8], limits: &Limits, bytes_max: usize) -> Result<Value, Problem> {
-    let (version, body) = body(payload)?;
-    let mut cursor = Cursor::within(body, bytes_max);
+fn whole(version: Version, mut cursor: Cursor<'_>, limits: &Limits) -> Result<Value, Problem> {
     let value = value(version, &mut cursor, limits);
     // The decoders of objects report any failure to read as damage.
     let value = value.map_err(|stop| if cursor.is_spent() { TOO_LARGE } else { problem(stop) })?;

@@ -9,6 +9,7 @@
 //! The order of members in the file is not trusted: the value sorts them again.
 
 use super::Problem;
+use super::chunks::Bytes;
 use super::cursor::{Cursor, Stop, damaged};
 use crate::limits::Limits;
 use crate::sorted_set::SortedSet;
@@ -48,7 +49,7 @@ pub(super) fn add(
 }
 
 /// Builds a sorted set from alternating members and scores.
-pub(super) fn from_block(elements: Vec<Vec<u8>>, limits: &Limits) -> Result<Value, Stop> {
+pub(super) fn from_block(elements: &[Bytes<'_>], limits: &Limits) -> Result<Value, Stop> {
     if elements.is_empty() {
         return Err(Stop::Bad(Problem::Empty));
     }

@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::chunks::Bytes;
 use super::cursor::{Cursor, Stop, damaged};
 use super::elements::{Begun, Partial, add_field, listpack_elements};
 use super::kind;
@@ -91,7 +92,7 @@ impl Values {
     /// Reads one value. Returns true if it was the last.
     pub(super) fn step(&mut self, cursor: &mut Cursor<'_>, limits: &Limits) -> Result<bool, Stop> {
         if let Some(name) = self.names.get(self.hash.len()) {
-            add_field(&mut self.hash, name, &cursor.string()?, None, limits)?;
+            add_field(&mut self.hash, name, &cursor.lend()?, None, limits)?;
         }
         Ok(self.hash.len() == self.names.len())
     }
@@ -106,5 +107,5 @@ fn strings(cursor: &mut Cursor<'_>) -> Result<Vec<Vec<u8>>, Stop> {
 }
 
 fn listpack(cursor: &mut Cursor<'_>) -> Result<Vec<Vec<u8>>, Stop> {
-    listpack_elements(&cursor.string()?).map_err(Stop::Bad)
+    Ok(listpack_elements(&cursor.lend()?)?.into_iter().map(Bytes::into_vec).collect())
 }

@@ -215,6 +215,11 @@ impl Writer {
         out
     }
 
+    /// The bytes that were not taken, for a payload, which has its own checksum.
+    pub(super) fn into_bytes(self) -> Vec<u8> {
+        self.out
+    }
+
     pub(super) fn push(&mut self, chunk: Chunk<'_>) {
         match chunk {
             Chunk::Length(length) => self.push_length(length),

@@ -219,7 +219,8 @@ fn any_damage_of_a_compressed_snapshot_is_found() {
 fn the_text_of_a_cbor_document_counts_against_the_free_memory() {
     let id = modules::id_of("ReJSON-RL", 4).to_be_bytes();
     let body = [&b"\x07\x81"[..], &id, b"\x05\x50\x05\xd8\x54\x59\x10\0", &[1; 4096], b"\0"];
-    let within = |bytes| restore_payload_within(&payload_of(14, &body.concat()), &limits(), bytes);
+    let within =
+        |bytes| restore_payload_within(&payload_of(14, &body.concat()), &limits(), 1, &|| bytes);
     assert!(within(200_000).is_ok());
     assert_eq!(within(20_000).unwrap_err().problem, TOO_LARGE);
 }
