@@ -180,24 +180,15 @@ fn write_history(
     log: &Log,
     group: &mut Group,
     consumer: &[u8],
-    (after, now_ms, count): (StreamId, i64, usize),
+    (mut last, now_ms, count): (StreamId, i64, usize),
     budget: &mut Budget,
     reply: &mut ReplyBuf,
 ) -> Claims {
-    let mut delivered = Claims::default();
-    let start = after.next().unwrap_or(StreamId::MAX);
-    let mut ids = Vec::new();
-    if let Some(owner) = group.consumer(consumer) {
-        // Counted first: a long history would be copied at each doubling.
-        ids.reserve_exact(owner.pending_from(start).take(count).count());
-        ids.extend(owner.pending_from(start).take(count));
-    }
-    let (mark, mut written) = (reply.mark(), 0);
-    for id in ids {
-        if !budget.admit(reply) {
-            break;
-        }
-        written += 1;
+    let after =
+        |group: &Group, id: StreamId| group.consumer(consumer)?.pending_from(id.next()?).next();
+    let (mark, mut written, mut delivered) = (reply.mark(), 0, Claims::default());
+    while let Some(id) = after(group, last).filter(|_| written < count && budget.admit(reply)) {
+        (last, written) = (id, written + 1);
         match log.get(id) {
             Some(entry) => {
                 write_entry(reply, &entry);

@@ -16,39 +16,37 @@ const SHORT_RUN_MAX: usize = 16;
 /// The most ids in one XCLAIM.
 const BATCH_MAX: usize = 1024;
 
-/// Consecutive claims that differ in their ids only.
+/// Consecutive claims that differ in their ids only, and fit one XCLAIM.
 struct Run {
     pending: Pending,
-    len: usize,
+    ids: Vec<StreamId>,
 }
 
 /// The entries that one command claimed, in order.
 #[derive(Default)]
 pub(super) struct Claims {
-    ids: Vec<StreamId>,
     runs: Vec<Run>,
 }
 
 impl Claims {
     pub(super) fn is_empty(&self) -> bool {
-        self.ids.is_empty()
+        self.runs.is_empty()
     }
 
     /// Records that an entry is pending with this consumer, delivery time and delivery count.
     pub(super) fn push(&mut self, id: StreamId, consumer: &[u8], at_ms: i64, deliveries: u64) {
-        self.ids.push(id);
         let consumer = match self.runs.last_mut() {
-            Some(Run { pending, len }) if *pending.consumer == *consumer => {
-                if (pending.delivered_ms, pending.deliveries) == (at_ms, deliveries) {
-                    *len += 1;
-                    return;
+            Some(Run { pending, ids }) if *pending.consumer == *consumer => {
+                let is_alike = (pending.delivered_ms, pending.deliveries) == (at_ms, deliveries);
+                if is_alike && ids.len() < BATCH_MAX {
+                    return ids.push(id);
                 }
                 Arc::clone(&pending.consumer)
             }
             _ => consumer.into(),
         };
         let pending = Pending { consumer, delivered_ms: at_ms, deliveries };
-        self.runs.push(Run { pending, len: 1 });
+        self.runs.push(Run { pending, ids: vec![id] });
     }
 
     /// Writes the effects. `last_id` is how far the group has read; `None` if it advanced to each
@@ -59,12 +57,9 @@ impl Claims {
         (key, group): (&[u8], &[u8]),
         last_id: Option<StreamId>,
     ) {
-        let mut rest = self.ids.as_slice();
-        for Run { pending, len } in &self.runs {
-            let (run, later) = rest.split_at(*len);
-            rest = later;
+        for Run { pending, ids: run } in &self.runs {
             let (time, count) = (pending.delivered_ms.to_string(), pending.deliveries.to_string());
-            for batch in run.chunks(if *len > SHORT_RUN_MAX { BATCH_MAX } else { 1 }) {
+            for batch in run.chunks(if run.len() > SHORT_RUN_MAX { BATCH_MAX } else { 1 }) {
                 let ids: Vec<String> = batch.iter().map(StreamId::to_string).collect();
                 let last = last_id.or(batch.last().copied()).unwrap_or_default().to_string();
                 let options =
