@@ -204,8 +204,11 @@ impl types::Keyspace for Keyspace<'_> {
     }
 
     fn reserve(&mut self, bytes: usize) -> Result<(), Error> {
-        if bytes < RESERVE_FROM_BYTES || self.0.is_replay() {
+        if bytes < RESERVE_FROM_BYTES {
             return Ok(());
+        }
+        if self.0.is_replay() {
+            return self.0.reserve_replayed(bytes).map_err(|error| Error::text(error.as_str()));
         }
         let (core, memory) = (&*self.0.core, &self.0.core.memory);
         // Eviction makes room afterwards, but may take only keys with a TTL.

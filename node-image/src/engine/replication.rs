@@ -89,7 +89,7 @@ pub struct Replication {
     pub(crate) waits: wait::Waits,
     pub(crate) own_keys: local_writes::LocalWrites,
     pub(crate) failover: Option<failover::Failover>,
-    /// The first error inside the transaction that is being replayed.
+    /// An error inside the request that is being replayed, which its reply may not show.
     pub(crate) nested_failure: Option<CommandError>,
     /// Offset that the bus waits for.
     watched_offset: Option<u64>,

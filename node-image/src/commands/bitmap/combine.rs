@@ -90,12 +90,10 @@ fn relate(
 pub(super) fn bitop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (target, sources) = (args[2], &args[3..]);
     let name = String::from_utf8_lossy(args[1]).to_ascii_uppercase();
-    let sizes = sources.iter().filter_map(|key| ctx.core.store.entry_bytes(ctx.db, key));
-    let (longest, mut reservation) = (sizes.max().unwrap_or(0), ctx.reservation());
+    let (len, mut reservation) = (result_bytes(ctx, sources), ctx.reservation());
     let is_simple = matches!(name.as_str(), "AND" | "OR" | "XOR" | "NOT");
-    reservation.take(if is_simple { longest } else { 2 * longest })?;
-    ctx.keep_result(&mut reservation, target, longest)?;
-    let len = result_bytes(ctx, sources);
+    reservation.take(if is_simple { len } else { 2 * len })?;
+    ctx.keep_result(&mut reservation, target, len)?;
     let result = match name.as_str() {
         "AND" => fold(ctx, sources, len, by(BitOp::And))?,
         "OR" => fold(ctx, sources, len, by(BitOp::Or))?,

@@ -12,7 +12,6 @@ use crate::config::Name;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory::account::{self, Reservation, UNCHECKED_BYTES};
-use crate::engine::keyspace::memory::resident;
 use crate::engine::search;
 use crate::messages::reply::CommandError;
 
@@ -193,10 +192,12 @@ fn reply_refusal(bytes: usize) -> CommandError {
 impl Ctx<'_> {
     /// Begins to reserve memory for this command.
     pub(crate) fn reservation(&self) -> Reservation {
-        if self.is_replay() {
-            Reservation::for_replay(self.core)
-        } else {
+        if !self.is_replay() {
             Reservation::new(self.core)
+        } else if self.origin == Origin::Load && self.client != self.core.loader_client {
+            Reservation::for_import(self.core)
+        } else {
+            Reservation::for_replay(self.core)
         }
     }
 
@@ -212,20 +213,15 @@ impl Ctx<'_> {
             return Ok(());
         }
         let (growth, mut reservation) = (end.saturating_sub(len), self.reservation());
-        if growth > UNCHECKED_BYTES
-            && self.can_end_import()
-            && !resident::can_grow(self.core, growth)
-        {
-            return Err(reservation.refusal(growth));
-        }
         reservation.take(growth + self.core.store.bytes_to_copy(self.db, key).unwrap_or(0))?;
         reservation.keep(growth)
     }
 
-    /// Whether this is a request of a migration, a restore or a standby, whose source would learn
-    /// of its failure. Inside a transaction it would not.
-    fn can_end_import(&self) -> bool {
-        self.origin == Origin::Load && self.client != self.core.loader_client && !self.in_exec
+    /// Reserves for a replayed command that might report a failure as a part of its reply, or go
+    /// on after it. The replay fails in any case.
+    pub(crate) fn reserve_replayed(&mut self, bytes: usize) -> Reserved {
+        let reserved = self.reservation().take(bytes);
+        reserved.inspect_err(|error| self.core.replication.nested_failure = Some(error.clone()))
     }
 
     /// Checks that a result of this size may take the place of a key's value.
@@ -247,7 +243,7 @@ impl Ctx<'_> {
         bytes: usize,
     ) -> Reserved {
         if self.is_replay() {
-            return Ok(());
+            return self.reservation().take(bytes);
         }
         let replaced = self.core.store.entry_bytes(key.0, key.1).unwrap_or(0);
         let need = Need { data: bytes, replaced, ..Need::default() };

@@ -82,6 +82,31 @@ fn a_load_waits_with_the_next_part_of_a_string_that_is_being_saved() {
     assert_within_limit(&node, "the load");
 }
 
+#[test]
+fn a_load_fails_at_a_short_request_whose_result_would_pass_the_limit() {
+    let node = limited_with("noeviction", &[]);
+    let mut agent = node.client();
+    assert_eq!(agent.ask("CONFIG SET holdfast-bootstrap yes"), "OK");
+    for line in [
+        "SETRANGE b 39999999 x",
+        "SETBIT b 319999999 1",
+        "BITOP NOT b a",
+        "COPY a b",
+        "CMS.INITBYDIM b 2000000 10",
+        // Its second layer is too large. The reply reports that only for the item.
+        "BF.INSERT b CAPACITY 1000 ERROR 0.001 EXPANSION 30000 ITEMS",
+    ] {
+        let items = (0..1100).filter(|_| line.ends_with("ITEMS")).map(|item| format!(" {item}"));
+        let request = format!("{line}{}\r\n", items.collect::<String>());
+        assert_eq!(agent.ask("HOLDFAST LOAD-BEGIN"), "OK");
+        eventually("the memory is free", || number(&mut agent, "used_memory") < 20 << 20);
+        assert_eq!(text(&agent.call(&["HOLDFAST", "LOAD", "SETRANGE a 34999999 x\r\n"])), "OK");
+        let reply = text(&agent.call(&["HOLDFAST", "LOAD", &request]));
+        assert!(reply.contains("exceed the memory limit of 64 MiB"), "{line}: {reply}");
+        assert_within_limit(&node, line);
+    }
+}
+
 /// The primary has no limit, and so accepts what it would before its own backfill.
 #[test]
 fn an_index_of_a_replica_makes_way_for_keys_and_is_built_again() {

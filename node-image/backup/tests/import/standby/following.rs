@@ -433,15 +433,30 @@ fn a_large_slot_is_copied_in_place_under_writes_by_a_user_that_only_reads() {
     );
 }
 
-/// Leaves the positions as an agent does that dies during such a copy.
-fn begin_copy_in_place(standby: &Cluster) {
+/// Leaves the positions as an agent does that dies during such a copy, after these requests.
+fn begin_copy_in_place(standby: &Cluster, requests: &str) -> String {
     let lineage: Lineage = serde_json::from_str(&standby.ask("HOLDFAST LINEAGE")).unwrap();
-    let mut advance = Advance { from: lineage.ledger.positions, ..Advance::default() };
+    let (from, bytes) = (lineage.ledger.positions, requests.len());
+    let mut advance = Advance { from, bytes, ..Advance::default() };
     for (slots, old) in advance.from.iter() {
         advance.to.set(slots, SourcePosition { point: None, is_partial: true, ..old.clone() });
     }
-    let apply = ["HOLDFAST", "APPLY", &serde_json::to_string(&advance).unwrap(), ""];
-    assert_eq!(standby.nodes[0].connect().call(&apply).unwrap(), "OK");
+    let apply = ["HOLDFAST", "APPLY", &serde_json::to_string(&advance).unwrap(), requests];
+    standby.nodes[0].connect().call(&apply).unwrap()
+}
+
+#[test]
+fn a_write_that_would_pass_the_memory_limit_fails_its_batch() {
+    let (source, standby) = (Cluster::form('a', (1, 0), &[]), Cluster::standby('b', (1, 0), &[]));
+    let mut agent = Agent::following(&standby, source.job());
+    standby.catch_up();
+    agent.process.kill();
+    assert_eq!(standby.ask("CONFIG SET holdfast-memory-limit 64mb"), "OK");
+    eventually("it applies", || standby.ask("INFO memory").contains("memory_limit:67108864"));
+    let requests = "SETRANGE a 34999999 x\r\nBITOP NOT {a}b a\r\n";
+    let failure = begin_copy_in_place(&standby, requests);
+    assert!(failure.contains("exceed the memory limit of 64 MiB"), "{failure}");
+    assert!(standby.ask("INFO keyspace").contains("keys=1,"));
 }
 
 #[test]
@@ -454,7 +469,7 @@ fn a_source_that_comes_back_empty_during_a_new_copy_does_not_empty_the_standby()
     agent.process.kill();
     let before = standby.ask("INFO keyspace");
     assert!(before.contains("keys=400,"), "{before}");
-    begin_copy_in_place(&standby);
+    assert_eq!(begin_copy_in_place(&standby, ""), "OK");
     source.lose_data();
     agent.restart();
     assert!(agent.until_failure("SourceLostData").contains("has 0 keys"));

@@ -8,7 +8,8 @@
 //!
 //! A command reserves before its first effect, so a refusal changes nothing. The resident set
 //! stands for all other threads and buffers. The counted memory stands for a replica and a restart,
-//! where values that share their pages here may not. A replayed command is not refused here.
+//! where values that share their pages here may not. A replayed command is refused only in an
+//! import, and only if it would end the process.
 
 use std::cell::Cell;
 
@@ -16,7 +17,7 @@ use holdfast_store::rdb::saved_len;
 use holdfast_store::{Limits, Value};
 
 use super::kernel_bytes;
-use super::resident::Thresholds;
+use super::resident::{Thresholds, last_mark};
 use crate::base::buffer_budget::PAYLOAD_FACTOR_MAX;
 use crate::config::allocator::{resident_bytes, stays_below};
 use crate::engine::core::Core;
@@ -139,6 +140,14 @@ pub(crate) fn index_room_bytes(core: &Core) -> usize {
     steady_bytes(core).min(Ceiling::of(core).map_or(usize::MAX, left))
 }
 
+/// Where a reservation fails.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Refusal {
+    AtHardMark,
+    AtLastMark,
+    Never,
+}
+
 /// What one command has reserved. It ends with the command.
 #[derive(Debug, Clone)]
 pub(crate) struct Reservation {
@@ -155,7 +164,7 @@ pub(crate) struct Reservation {
     granted: usize,
     /// The most that it may have, whatever is free.
     bytes_max: usize,
-    may_refuse: bool,
+    refusal: Refusal,
     is_refused: bool,
 }
 
@@ -173,14 +182,20 @@ impl Reservation {
             built: 0,
             deferred: 0,
             bytes_max: usize::MAX,
-            may_refuse: true,
+            refusal: Refusal::AtHardMark,
             is_refused: false,
         }
     }
 
     /// Refuses nothing, but returns free pages to the kernel in time, as the primary has.
     pub(crate) fn for_replay(core: &Core) -> Self {
-        Self { may_refuse: false, counted: 0, counted_max: usize::MAX, ..Self::new(core) }
+        Self { refusal: Refusal::Never, counted: 0, counted_max: usize::MAX, ..Self::new(core) }
+    }
+
+    /// For a request of a migration, a restore or a standby. No primary has reserved it on this
+    /// node, and its source learns of a failure.
+    pub(crate) fn for_import(core: &Core) -> Self {
+        Self { refusal: Refusal::AtLastMark, ..Self::for_replay(core) }
     }
 
     /// For a write that adds data. Those add up, so above the hard mark fewer go unchecked.
@@ -249,12 +264,12 @@ impl Reservation {
             hard.saturating_sub(self.counted.max(resident_bytes()) + besides).max(self.granted)
         };
         let left = self.ceiling.map_or(usize::MAX, below);
-        if self.may_refuse { left.min(host_bytes()) } else { usize::MAX }
+        if self.refusal == Refusal::AtHardMark { left.min(host_bytes()) } else { usize::MAX }
     }
 
     /// How far the counted memory is below the soft mark.
     pub(crate) fn spare_bytes(&self) -> usize {
-        let ceiling = self.ceiling.filter(|_| self.may_refuse);
+        let ceiling = self.ceiling.filter(|_| self.refusal == Refusal::AtHardMark);
         ceiling.map_or(usize::MAX, |ceiling| ceiling.soft.saturating_sub(self.counted))
     }
 
@@ -271,10 +286,15 @@ impl Reservation {
             self.counted.saturating_add(used) <= it.hard && stays_below(it.hard, pending)
         };
         let step = self.ceiling.map_or(UNCHECKED_HOST_BYTES, Ceiling::step);
+        let is_fatal = |it: Ceiling| !stays_below(last_mark(it.limit), pending);
         self.is_refused = self.is_refused
             || used > self.bytes_max
             || !(self.ceiling.is_none_or(fits) && host_has(pending.saturating_add(step)))
-                && self.may_refuse;
+                && match self.refusal {
+                    Refusal::AtHardMark => true,
+                    Refusal::AtLastMark => self.ceiling.is_some_and(is_fatal),
+                    Refusal::Never => false,
+                };
         self.granted = used.saturating_add(step).min(self.bytes_max);
         if self.is_refused { Err(self.refusal(used)) } else { Ok(()) }
     }

@@ -224,9 +224,14 @@ pub(crate) fn purged_resident_bytes() -> usize {
     kernel_bytes("/proc/self/status", "RssAnon:") as usize
 }
 
+/// Above this, the next allocation may get the process killed.
+pub(super) fn last_mark(limit: usize) -> usize {
+    limit - limit / 32
+}
+
 /// Whether the process can grow by so many bytes without being killed.
 pub(crate) fn can_grow(core: &Core, bytes: usize) -> bool {
-    core.memory.resident.limit.is_none_or(|limit| allocator::stays_below(limit - limit / 32, bytes))
+    core.memory.resident.limit.is_none_or(|limit| allocator::stays_below(last_mark(limit), bytes))
 }
 
 /// The same, and the limit holds the data.
