@@ -148,7 +148,8 @@ impl EventLoop {
         for address in self.cx.gateway.take_evicted() {
             tracing::warn!("Closed the client {address}, whose buffers exceeded a memory limit.");
         }
-        self.status.stats = self.cx.gateway.stats();
+        let before = std::mem::replace(&mut self.status.stats, self.cx.gateway.stats());
+        self.cx.memory.on_stats(&before, &self.status.stats);
         self.status.has_served |= self.status.stats.slots_unserved < u64::from(SLOTS);
         self.status.revision += 1;
         let is_quiet = self.cx.gateway.quiet_round_ms().is_some();

@@ -3,6 +3,8 @@
 //! `maxmemory` is half of the pod's limit. The other half is for a reply while it is joined, and
 //! for what the allocator has not returned yet.
 
+use holdfast_gateway::Stats;
+
 use crate::base::proc_file::kernel_bytes;
 use crate::config::{Config, Name, allocator};
 use crate::net::transport::SESSION_BYTES;
@@ -10,6 +12,9 @@ use crate::net::transport::SESSION_BYTES;
 /// The cost of a connection without TLS. It is set high, so that the buffers of small clients
 /// always fit into what is left.
 const CONNECTION_BYTES: usize = 3 * 1024;
+
+/// An idle gateway returns its free pages once it has freed so much.
+const FREED_BYTES_MIN: u64 = 1 << 20;
 
 pub(super) const FULL: &[u8] = b"-OOM The gateway has no memory for another client. Raise the \
     gateway's memory limit, or add gateway pods.\r\n";
@@ -22,13 +27,15 @@ pub(super) struct Memory {
     moved_bytes: usize,
     /// The smallest resident set since free pages were last returned.
     floor_bytes: usize,
+    /// The most that buffers have taken since free pages were returned for them.
+    buffer_bytes_max: u64,
 }
 
 impl Memory {
     pub(super) fn new(config: &Config) -> Self {
         let bytes_max = Some(config.size(Name::Maxmemory)).filter(|bytes| *bytes > 0);
         let bytes_max = bytes_max.unwrap_or(usize::MAX);
-        Self { bytes_max, connection_bytes: 0, moved_bytes: 0, floor_bytes: 0 }
+        Self { bytes_max, connection_bytes: 0, moved_bytes: 0, floor_bytes: 0, buffer_bytes_max: 0 }
     }
 
     /// Connections may take half of `maxmemory`.
@@ -54,6 +61,16 @@ impl Memory {
         self.moved_bytes += bytes;
         if self.moved_bytes > self.bytes_max / 32 {
             self.sample();
+        }
+    }
+
+    /// mimalloc returns free pages during a later allocation, which an idle gateway does not make.
+    pub(super) fn on_stats(&mut self, before: &Stats, now: &Stats) {
+        self.buffer_bytes_max = self.buffer_bytes_max.max(now.buffer_bytes);
+        let has_freed = self.buffer_bytes_max - now.buffer_bytes >= FREED_BYTES_MIN;
+        if has_freed && now.requests == before.requests {
+            allocator::give_back_now();
+            self.buffer_bytes_max = now.buffer_bytes;
         }
     }
 

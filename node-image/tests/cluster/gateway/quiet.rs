@@ -28,3 +28,19 @@ fn a_quiet_gateway_sleeps_with_idle_clients_and_notices_a_stopped_primary() {
     assert_eq!(worker.read().unwrap(), "[{b}jobs, job]");
     assert_eq!(read_unless_closed(&mut subscriber), None);
 }
+
+#[test]
+fn the_buffers_of_idle_clients_return_to_the_kernel() {
+    let (_cluster, gateway) = three_shards(0, &[]);
+    let resident_kib = || gateway.process.status("RssAnon").unwrap();
+    let (mut clients, value) = ([(); 500].map(|()| gateway.open()), "v".repeat(20_000));
+    clients.iter_mut().for_each(|client| run(client, &[("PING", "PONG")]));
+    let before = resident_kib();
+    for client in &mut clients {
+        assert_eq!(client.call(&["SET", "a", &value]).unwrap(), "OK");
+        assert!(client.text("GET a") == value);
+    }
+    let peak = resident_kib();
+    assert!(peak > before + 8000, "{before} KiB, and then {peak}");
+    eventually("the pages are returned", || resident_kib() < before + (peak - before) / 4);
+}
