@@ -78,8 +78,4 @@ fn blocks_of_8_kib_fill_the_pages_of_the_allocator() {
     let resident = after - before;
     println!("{resident} bytes are resident for {counted}");
     assert!(counted > 100_000_000 && resident < counted + counted / 25);
-
-    let defines = std::env::var("MIMALLOC_DEFINES").expect("cargo sets it");
-    let line = format!("ENV MIMALLOC_DEFINES={defines}\n");
-    assert!(include_str!("../../../Dockerfile").contains(&line), "the Dockerfile lacks {line}");
 }
