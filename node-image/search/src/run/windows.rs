@@ -171,11 +171,13 @@ impl Windows {
         if next >= ids.end {
             return;
         }
-        let Matches { mut sure, mut unsure } = self.evaluate(index, ids.clone(), work);
+        let mut found = Matches::NONE;
+        self.evaluate(index, ids.clone(), &mut found, work);
+        let Matches { sure, unsure } = &mut found;
         if !self.changed.is_empty() {
             self.changed.range(ids.clone()).for_each(|id| unsure.insert(offset(id)));
             self.changed.remove_range(ids.clone());
-            sure.subtract(&unsure);
+            sure.subtract(unsure);
         }
         let has_any_ids = self.len_max == usize::MAX;
         if has_any_ids {
@@ -186,7 +188,7 @@ impl Windows {
             }
         }
         if matches!(self.wanted, Wanted::All) {
-            unsure.add(&sure);
+            unsure.add(sure);
         } else {
             if slots.is_some() || has_any_ids && index.has_dormant() {
                 work.spend(sure.len());
@@ -196,7 +198,7 @@ impl Windows {
                 });
             }
             let (len, before) = (sure.len(), self.candidates.len());
-            self.add_candidates(index, start, &sure, worst, work);
+            self.add_candidates(index, start, sure, worst, work);
             let added = self.candidates.len() - before;
             work.spend(added / 2);
             self.counted += (len - added) as u64;
@@ -205,22 +207,21 @@ impl Windows {
     }
 
     /// No id is both sure and unsure.
-    fn evaluate(&mut self, index: &Index, ids: Range<Id>, work: &mut Work) -> Matches {
+    fn evaluate(&mut self, index: &Index, ids: Range<Id>, found: &mut Matches, work: &mut Work) {
         let ([bounds, spare_bounds], saturation) = (&mut self.bounds, self.saturation);
         bounds.clear();
-        let (len, limit, mut found) = (ids.len(), Work::new(PASS_WORK_MAX), Matches::NONE);
+        let (len, limit) = (ids.len(), Work::new(PASS_WORK_MAX));
         let mut pass = Pass { index, ids, saturation, bounds, spare_bounds, work: limit };
         if len == WINDOW {
-            pass.evaluate(&mut self.root, Within::ALL, &mut found);
+            pass.evaluate(&mut self.root, Within::ALL, found);
         } else {
-            pass.evaluate(&mut self.root, Within::new(&Bits::below(len)), &mut found);
+            pass.evaluate(&mut self.root, Within::new(&Bits::below(len)), found);
         }
         work.spend(WINDOW_WORK + pass.work.spent.min(PASS_WORK_MAX));
         if pass.work.is_spent() {
-            return Matches { sure: Bits::NONE, unsure: Bits::below(len) };
+            *found = Matches { sure: Bits::NONE, unsure: Bits::below(len) };
         }
         found.unsure.subtract(&found.sure);
-        found
     }
 
     fn add_candidates(

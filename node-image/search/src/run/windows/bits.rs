@@ -1,4 +1,5 @@
-//! A set of the ids in one window, by their offsets. Its operations skip the empty words.
+//! A set of the ids in one window, by their offsets. Its operations skip the empty words, unless
+//! they can be vectorised.
 
 use crate::index::WINDOW;
 
@@ -42,7 +43,7 @@ impl Bits {
     }
 
     pub(super) fn len(&self) -> usize {
-        ones(self.used).map(|at| self.word(at).count_ones() as usize).sum()
+        if self.is_empty() { 0 } else { self.words.iter().map(|it| it.count_ones() as usize).sum() }
     }
 
     pub(super) fn used_words(&self) -> u64 {
@@ -82,7 +83,10 @@ impl Bits {
     }
 
     pub(super) fn add(&mut self, other: &Self) {
-        self.edit(other.used, |at, word| word | other.word(at));
+        if !other.is_empty() {
+            self.words.iter_mut().zip(&other.words).for_each(|(word, more)| *word |= more);
+            self.used |= other.used;
+        }
     }
 
     pub(super) fn subtract(&mut self, other: &Self) {

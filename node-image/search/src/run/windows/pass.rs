@@ -20,7 +20,10 @@ pub(super) const POSTINGS_PER_WORK: usize = 8;
 /// Searching for an id costs as much as reading this many postings.
 const POSTINGS_PER_SEEK: usize = 24;
 
-/// So many postings beyond a window are prepared for. For a rare term, that covers the next.
+/// A part that matches less than one of so many documents is worth evaluating before any score.
+const SELECTIVE_FROM: usize = 8;
+
+/// Up to so many postings of the next window are prepared for. That is all of a rare term.
 const AHEAD: usize = 32;
 
 pub(super) struct Pass<'a> {
@@ -90,11 +93,7 @@ impl<'a> Pass<'a> {
                 });
                 out.sure.add(&found);
             }
-            Part::And(parts) => {
-                let found = self.intersect(parts, within, Self::evaluate);
-                out.sure.add(&found.sure);
-                out.unsure.add(&found.unsure);
-            }
+            Part::And(parts) => self.all_of(parts, within, out),
             Part::Or(parts) => parts.iter_mut().for_each(|part| self.evaluate(part, within, out)),
             Part::Not(part) => {
                 let (mut found, mut others) = (Matches::NONE, within.bits.clone());
@@ -110,6 +109,28 @@ impl<'a> Pass<'a> {
                 out.sure.add(within.bits);
             }
             Part::Unknown => out.unsure.add(within.bits),
+        }
+    }
+
+    /// If most postings of the first part will fail the second, only the matches are scored.
+    fn all_of(&mut self, parts: &mut [Part], within: Within<'_>, out: &mut Matches) {
+        let mut deferred = Vec::new();
+        if let [first, second, ..] = parts
+            && second.len_max() < self.index.len() / SELECTIVE_FROM
+        {
+            deferred.extend(first.terms_mut().map(|leaf| *leaf));
+            first.terms_mut().for_each(|leaf| leaf.weight = 0.0);
+        }
+        let mut found = self.intersect(parts, within, Self::evaluate);
+        out.sure.add(&found.sure);
+        out.unsure.add(&found.unsure);
+        found.unsure.add(&found.sure);
+        let matches = Within::new(&found.unsure);
+        for (leaf, mut before) in parts.iter_mut().take(1).flat_map(Part::terms_mut).zip(deferred) {
+            leaf.weight = before.weight;
+            if matches.len > 0 && before.weight > 0.0 {
+                self.term::<false>(&mut before, matches, &mut { Matches::NONE });
+            }
         }
     }
 
@@ -210,6 +231,7 @@ impl<'a> Pass<'a> {
                 }
                 if within.len == WINDOW && leaf.weight > 0.0 {
                     let ids = rest.iter().take(AHEAD).map(|head| Posting::from(head).id);
+                    let ids = ids.take_while(|id| id - end < WINDOW as Id);
                     ids.for_each(|id| self.index.lengths().prefetch(id));
                 }
                 return Posting::from(next).id;

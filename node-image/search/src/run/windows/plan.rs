@@ -82,6 +82,14 @@ impl Part {
         }
     }
 
+    /// The leaf of a term, or those of the terms in a union.
+    pub(super) fn terms_mut(&mut self) -> impl Iterator<Item = &mut Leaf> {
+        let parts = if let Self::Or(parts) = self { parts } else { std::slice::from_mut(self) };
+        parts
+            .iter_mut()
+            .filter_map(|part| if let Self::Term(leaf) = part { Some(leaf) } else { None })
+    }
+
     pub(super) fn add_counts(&self, counts: &mut DocumentCounts) {
         let count = |field, leaf: &Leaf| ((field, leaf.term), leaf.len);
         match self {
