@@ -95,13 +95,17 @@ impl List {
     }
 
     /// The same as pushing each element to the right end, with one change of each node.
-    pub(crate) fn extend(&mut self, elements: &[impl Deref<Target = [u8]>], limits: &Limits) {
-        let mut rest = elements.iter().peekable();
+    pub(crate) fn extend(
+        &mut self,
+        elements: impl IntoIterator<Item: Deref<Target = [u8]>>,
+        limits: &Limits,
+    ) {
+        let mut rest = elements.into_iter().peekable();
         while let Some(first) = rest.next() {
-            self.push(End::Right, first, limits);
+            self.push(End::Right, &first, limits);
             self.change_end(End::Right, |node| {
                 while let Some(element) = rest.next_if(|next| node.has_room(next.len(), limits)) {
-                    node.open().push(element);
+                    node.open().push(&element);
                 }
             });
         }

@@ -243,7 +243,7 @@ impl Ctx<'_> {
         bytes: usize,
     ) -> Reserved {
         if self.is_replay() {
-            return self.reservation().take(bytes);
+            return Ok(());
         }
         let replaced = self.core.store.entry_bytes(key.0, key.1).unwrap_or(0);
         let need = Need { data: bytes, replaced, ..Need::default() };

@@ -46,7 +46,7 @@ fn extending_makes_the_same_nodes_as_pushing() {
         let limits = Limits { list_compress_depth, list_plain_from_bytes: 280, ..limits(size) };
         let (mut pushed, mut extended) = (List::new(), List::new());
         all.iter().for_each(|element| pushed.push(End::Right, element, &limits));
-        all.chunks(333).for_each(|chunk| extended.extend(chunk, &limits));
+        all.chunks(333).for_each(|chunk| extended.extend(chunk.to_vec(), &limits));
         assert_eq!(elements(&extended), all);
         let [pushed, extended] = [pushed, extended].map(|list| {
             let nodes = list.nodes.iter().map(|node| (node.len(), node.is_packed()));

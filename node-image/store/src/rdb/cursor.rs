@@ -65,6 +65,11 @@ impl<'a> Cursor<'a> {
         if self.is_spent() { Err(Stop::Bad(TOO_LARGE)) } else { Ok(()) }
     }
 
+    /// For memory that is freed before the next string.
+    fn check(&mut self, bytes: usize) -> Result<(), Stop> {
+        self.spend(bytes).map(|()| self.budget += bytes)
+    }
+
     pub(crate) fn is_spent(&self) -> bool {
         self.budget == 0
     }
@@ -72,7 +77,7 @@ impl<'a> Cursor<'a> {
     /// A string of packed elements, each of which is about to be copied.
     pub(super) fn block(&mut self) -> Result<Bytes<'a>, Stop> {
         let block = self.lend()?;
-        self.clone().spend(block.len() * BYTES_PER_BLOCK_BYTE)?;
+        self.check(block.len().saturating_mul(BYTES_PER_BLOCK_BYTE))?;
         Ok(block)
     }
 
@@ -134,12 +139,17 @@ impl<'a> Cursor<'a> {
     }
 
     pub(crate) fn string(&mut self) -> Result<Vec<u8>, Stop> {
-        self.lend().map(Bytes::into_vec)
+        self.read(false).map(Bytes::into_vec)
     }
 
-    /// A string that is copied only if it is compressed.
+    /// A string that the caller copies into a value.
     #[inline]
     pub(super) fn lend(&mut self) -> Result<Bytes<'a>, Stop> {
+        self.read(true)
+    }
+
+    #[inline]
+    fn read(&mut self, is_copied: bool) -> Result<Bytes<'a>, Stop> {
         let integer = |number: i32| Ok(Bytes::Lent(Text::Int(IntText::new(number.into()))));
         self.spend(ELEMENT_BYTES)?;
         match self.length_or_special()? {
@@ -157,7 +167,9 @@ impl<'a> Cursor<'a> {
                 let packed = self.take(packed)?;
                 let length = usize::try_from(length).unwrap_or(usize::MAX);
                 // A length that these bytes cannot have is corruption.
-                self.spend(length.min(packed.len().saturating_mul(lzf::GROWTH_MAX)))?;
+                let bytes = length.min(packed.len().saturating_mul(lzf::GROWTH_MAX));
+                self.spend(bytes)?;
+                self.check(if is_copied { bytes } else { 0 })?;
                 lzf::decompress(packed, length)
                     .map(Bytes::Made)
                     .map_err(|_| Stop::Bad(Problem::Damaged("a compressed string is corrupt")))

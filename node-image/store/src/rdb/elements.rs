@@ -30,6 +30,7 @@ const LONG_BYTES: u64 = 64 << 10;
 const SEEN_PART: u64 = 8;
 
 const TWICE: &str = "duplicate hash field";
+const BAD_LISTPACK: &str = "a listpack is corrupt";
 const BAD_EXPIRY: &str = "invalid expiry of a hash field";
 
 /// A value of which the first bytes were read.
@@ -163,7 +164,7 @@ pub(crate) fn begin(
         kind::STREAM | kind::STREAM_2 | kind::STREAM_3 | kind::STREAM_4 | kind::STREAM_5 => {
             return Ok(Begun::Partial(Partial::Stream(Box::new(PartialStream::new(code)))));
         }
-        kind::LIST_ZIPLIST => list(&made(legacy::ziplist(&cursor.block()?))?, limits)?,
+        kind::LIST_ZIPLIST => list(made(legacy::ziplist(&cursor.block()?))?, limits)?,
         kind::SORTED_SET_ZIPLIST => {
             scores::from_block(&made(legacy::ziplist(&cursor.block()?))?, limits)?
         }
@@ -253,14 +254,14 @@ fn add_node(
     limits: &Limits,
 ) -> Result<(), Stop> {
     match form {
-        kind::LIST_QUICKLIST => list.extend(&made(legacy::ziplist(&cursor.lend()?))?, limits),
+        kind::LIST_QUICKLIST => list.extend(made(legacy::ziplist(&cursor.block()?))?, limits),
         kind::LIST_QUICKLIST_2 => {
             let container = cursor.length()?;
             let node = cursor.lend()?;
             match container {
                 NODE_PLAIN if node.is_empty() => return damaged("empty quicklist node"),
                 NODE_PLAIN => list.push(End::Right, &node, limits),
-                NODE_PACKED => list.extend(&listpack_elements(&node)?, limits),
+                NODE_PACKED => add_packed(list, &node, limits)?,
                 _ => return damaged("unknown quicklist node type"),
             }
         }
@@ -269,11 +270,19 @@ fn add_node(
     Ok(())
 }
 
+/// The elements are not collected, because that would take many times the size of a large node.
+fn add_packed(list: &mut List, node: &[u8], limits: &Limits) -> Result<(), Stop> {
+    let (elements, mut result) = (listpack::read(node).or(damaged(BAD_LISTPACK))?, Ok(()));
+    let elements = elements.map_while(|it| it.inspect_err(|_| result = Err(())).ok());
+    list.extend(elements.map(text_of), limits);
+    result.or(damaged(BAD_LISTPACK))
+}
+
 fn add_member(set: &mut Set, member: &[u8], limits: &Limits) -> Result<(), Stop> {
     if set.insert(member, limits) { Ok(()) } else { damaged("duplicate set member") }
 }
 
-fn list(elements: &[Bytes<'_>], limits: &Limits) -> Result<Value, Stop> {
+fn list(elements: Vec<Bytes<'_>>, limits: &Limits) -> Result<Value, Stop> {
     let mut list = List::new();
     list.extend(elements, limits);
     if list.is_empty() { Err(Stop::Bad(Problem::Empty)) } else { Ok(list.into()) }
@@ -341,16 +350,19 @@ fn integer(number: i64) -> Bytes<'static> {
     Bytes::Lent(Text::Int(IntText::new(number)))
 }
 
+fn text_of(element: Element<'_>) -> Bytes<'_> {
+    match element {
+        Element::Bytes(text) => Bytes::Lent(Text::Bytes(text)),
+        Element::Integer(number) => integer(number),
+    }
+}
+
 fn intset_elements(bytes: &[u8]) -> Result<Vec<Bytes<'static>>, Stop> {
     let Ok(numbers) = IntSet::read(bytes) else { return damaged("an intset is corrupt") };
     Ok(numbers.iter().map(integer).collect())
 }
 
 pub(super) fn listpack_elements(bytes: &[u8]) -> Result<Vec<Bytes<'_>>, Stop> {
-    let text = |element| match element {
-        Element::Bytes(text) => Bytes::Lent(Text::Bytes(text)),
-        Element::Integer(number) => integer(number),
-    };
-    let elements = listpack::read(bytes).and_then(|all| all.map(|it| it.map(text)).collect());
-    elements.or(damaged("a listpack is corrupt"))
+    let elements = listpack::read(bytes).and_then(|all| all.map(|it| it.map(text_of)).collect());
+    elements.or(damaged(BAD_LISTPACK))
 }

@@ -189,7 +189,7 @@ impl PartialStream {
     fn read_node(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Stop> {
         let base = <[u8; 16]>::try_from(cursor.string()?);
         let Ok(base) = base else { return damaged("a stream's node has no id") };
-        let listpack = cursor.string()?;
+        let listpack = cursor.lend()?;
         let pushed = self.stream.log.push_listpack(StreamId::from_bytes(base), &listpack);
         pushed.map_err(|BadNode(what)| Stop::Bad(Problem::Damaged(what)))
     }

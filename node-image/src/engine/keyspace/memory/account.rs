@@ -9,7 +9,7 @@
 //! A command reserves before its first effect, so a refusal changes nothing. The resident set
 //! stands for all other threads and buffers. The counted memory stands for a replica and a restart,
 //! where values that share their pages here may not. A replayed command is refused only in an
-//! import, and only if it would end the process.
+//! import, and only close to the limit itself.
 
 use std::cell::Cell;
 
@@ -263,8 +263,16 @@ impl Reservation {
             stays_below(hard, hard.saturating_sub(self.counted) / 4 * 3);
             hard.saturating_sub(self.counted.max(resident_bytes()) + besides).max(self.granted)
         };
-        let left = self.ceiling.map_or(usize::MAX, below);
-        if self.refusal == Refusal::AtHardMark { left.min(host_bytes()) } else { usize::MAX }
+        // An import has checked for the copies of its request already.
+        let below_last = |Ceiling { limit, hard, .. }| {
+            stays_below(hard, limit / 4);
+            last_mark(limit).saturating_sub(resident_bytes())
+        };
+        match self.refusal {
+            Refusal::AtHardMark => self.ceiling.map_or(usize::MAX, below).min(host_bytes()),
+            Refusal::AtLastMark => self.ceiling.map_or(usize::MAX, below_last),
+            Refusal::Never => usize::MAX,
+        }
     }
 
     /// How far the counted memory is below the soft mark.
