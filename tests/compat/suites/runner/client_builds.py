@@ -13,11 +13,11 @@ SOURCES = HERE / "clients.d"
 HOME = CACHE / "clients"
 # Pinned, so that the numbers of two days can be compared.
 VERSIONS = {
-    "redis-py": "8.1.0",
+    "redis-py": "8.2.1",
     "ioredis": "6.2.0",
     "node-redis": "6.4.0",
     "redis-rs": "1.8.6",
-    "go-redis": "9.23.0",
+    "go-redis": "9.24.1",
     "jedis": "8.0.2",
 }
 PROGRAMS = list(VERSIONS)

@@ -5,6 +5,7 @@ from functools import partialmethod
 
 import redis
 import redis.asyncio
+from redis.commands.search import AsyncSearch, Search
 
-for client in (redis.Redis, redis.asyncio.Redis):
+for client in (redis.Redis, redis.asyncio.Redis, Search, AsyncSearch):
     client.pipeline = partialmethod(client.pipeline, transaction=False)
