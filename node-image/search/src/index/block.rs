@@ -187,6 +187,47 @@ impl Block {
         self.heads().as_flattened().iter().step_by(64).for_each(prefetch);
     }
 
+    /// The likely ordinal of an id from `first` to [`Self::last`], if the ids are spread evenly.
+    #[inline]
+    pub(crate) fn guess(&self, first: Id, id: Id) -> usize {
+        (u64::from(id - first) * self.len() as u64 / (u64::from(self.last - first) + 1)) as usize
+    }
+
+    /// Starts to load what [`Self::find_near`] and [`Self::gaps_start`] read for a good guess.
+    #[inline]
+    pub(crate) fn prefetch_near(&self, guess: usize) {
+        const ERROR: usize = 8;
+        let heads = if guess < self.len() / 2 {
+            self.heads().get(..guess + ERROR)
+        } else {
+            self.heads().get(guess.saturating_sub(ERROR)..)
+        };
+        let bytes = heads.unwrap_or(self.heads()).as_flattened();
+        bytes.iter().step_by(64).chain(bytes.last()).for_each(prefetch);
+    }
+
+    /// The ordinal of an id. A binary search would read most of the heads' cache lines.
+    #[inline]
+    pub(crate) fn find_near(&self, guess: usize, id: Id) -> Option<usize> {
+        let id_of = |head: &Head| Posting::from(head).id;
+        let (before, after) = self.heads().split_at_checked(guess)?;
+        let at = if id_of(after.first()?) <= id {
+            guess + after.iter().position(|head| id_of(head) >= id)?
+        } else {
+            before.iter().rposition(|head| id_of(head) <= id)?
+        };
+        self.heads().get(at).filter(|head| id_of(head) == id).map(|_| at)
+    }
+
+    /// Where the positions of a posting begin in [`Self::gaps`], counted from the nearer end.
+    #[inline]
+    pub(crate) fn gaps_start(&self, at: usize) -> usize {
+        match self.heads().split_at(at) {
+            (before, after) if before.len() < after.len() => position_bytes(before),
+            (_, after) => self.gaps().len() - position_bytes(after),
+        }
+    }
+
     /// It must be neither full nor have the id.
     pub(super) fn insert(&mut self, NewPosting { posting, gaps }: &NewPosting) {
         let is_last = posting.id > self.last;
@@ -241,7 +282,7 @@ impl Block {
 
     /// Where the head and the positions of a posting begin.
     fn offsets(&self, at: usize) -> (usize, usize) {
-        (at * HEAD_BYTES, usize::from(self.used) - position_bytes(self.heads().split_at(at).1))
+        (at * HEAD_BYTES, self.len() * HEAD_BYTES + self.gaps_start(at))
     }
 
     fn reallocate(&mut self, needed: usize) {

@@ -34,8 +34,13 @@ impl Default for TextPostings {
 impl TextPostings {
     /// The blocks that have an id from this one on.
     pub(crate) fn blocks_from(&self, first: Id) -> &[Block] {
+        self.split_blocks(first).1
+    }
+
+    /// The blocks before [`Self::blocks_from`], and those.
+    pub(crate) fn split_blocks(&self, first: Id) -> (&[Block], &[Block]) {
         let blocks = self.blocks();
-        blocks.split_at(blocks.partition_point(|block| block.last() < first)).1
+        blocks.split_at(blocks.partition_point(|block| block.last() < first))
     }
 
     /// It must not have the id.
@@ -187,7 +192,11 @@ mod tests {
         let mut all = Vec::new();
         for block in postings.blocks() {
             let mut gaps = block.gaps();
-            for posting in block.heads().iter().map(Posting::from) {
+            for (at, posting) in block.heads().iter().map(Posting::from).enumerate() {
+                assert_eq!(block.gaps_start(at), block.gaps().len() - gaps.len());
+                for guess in [0, block.guess(0, posting.id), block.len() - 1] {
+                    assert_eq!(block.find_near(guess, posting.id), Some(at));
+                }
                 let own = gaps.split_off(..posting.position_bytes()).unwrap();
                 all.push((posting.id, positions(own).collect()));
             }

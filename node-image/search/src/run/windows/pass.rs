@@ -196,8 +196,9 @@ impl<'a> Pass<'a> {
         let Range { start, end } = self.ids;
         if self.prefers_seeks(leaf, within) {
             self.work.spend(within.len * SEEK_WORK);
-            let blocks = postings.blocks_from(start);
-            seek(blocks, || within.bits.iter().map(|at| start + at as Id), visit);
+            let (earlier, blocks) = postings.split_blocks(start);
+            let first = earlier.last().map_or(0, |block| block.last() + 1);
+            seek((first, blocks), within.bits.iter().map(|at| start + at as Id), visit);
             return if blocks.is_empty() { Id::MAX } else { end };
         }
         let mut ordinals: [u8; BLOCK_LEN] = std::array::from_fn(|ordinal| ordinal as u8);
@@ -291,28 +292,25 @@ impl<'a> Pass<'a> {
     }
 }
 
-/// Visits the postings that have one of these ascending ids.
-fn seek<'a, I: Iterator<Item = Id>>(
-    blocks: &'a [Block],
-    ids: impl Fn() -> I,
+/// Visits the postings that have one of these ascending ids. No block has an id below `first`.
+fn seek<'a>(
+    (mut first, mut blocks): (Id, &'a [Block]),
+    ids: impl Iterator<Item = Id>,
     visit: &mut dyn FnMut(&'a Block, &[u8]),
 ) {
-    let with_blocks = || {
-        ids().scan(blocks, |rest, id| {
-            *rest = rest.get(rest.iter().position(|block| block.last() >= id)?..)?;
-            Some((id, rest.first()?))
-        })
-    };
-    // Each step of a binary search would wait for memory.
-    let mut loaded = None;
-    for (_, block) in with_blocks().filter(|it| loaded.replace(it.1.last()) != Some(it.1.last())) {
-        block.prefetch_heads();
-    }
-    for (id, block) in with_blocks() {
-        let ordinal = count_below(block.heads(), id);
-        if block.heads().get(ordinal).is_some_and(|head| Posting::from(head).id == id) {
-            visit(block, &[ordinal as u8]);
+    // All are located first, so that their waits for memory overlap.
+    let mut wanted = Vec::with_capacity(WINDOW / POSTINGS_PER_SEEK);
+    for id in ids {
+        while let Some((passed, rest)) = blocks.split_first().filter(|it| it.0.last() < id) {
+            (first, blocks) = (passed.last() + 1, rest);
         }
+        let Some(block) = blocks.first() else { break };
+        let guess = block.guess(first, id);
+        block.prefetch_near(guess);
+        wanted.push((block, guess, id));
+    }
+    for (block, guess, id) in wanted {
+        block.find_near(guess, id).into_iter().for_each(|ordinal| visit(block, &[ordinal as u8]));
     }
 }
 

@@ -74,16 +74,18 @@ impl<'a> Pass<'a> {
         row: &mut Vec<Located<'a>>,
     ) {
         self.select(leaf, within, &mut |block, chosen| {
-            let (mut ends, mut end) = ([0u16; BLOCK_LEN], 0);
-            let count = chosen.last().map_or(0, |last| usize::from(*last) + 1);
-            for (own, head) in ends.iter_mut().zip(block.heads().split_at(count).0) {
+            let Some((&first, &last)) = chosen.first().zip(chosen.last()) else { return };
+            let (first, last) = (usize::from(first), usize::from(last));
+            let (mut ends, mut end) = ([0u16; BLOCK_LEN], block.gaps_start(first) as u16);
+            let between = block.heads().get(first..=last).unwrap_or_default();
+            for (own, head) in ends.iter_mut().zip(between) {
                 end += Posting::from(head).position_bytes() as u16;
                 *own = end;
             }
             let (heads, gaps) = (block.heads(), block.gaps());
             row.extend(chosen.iter().filter_map(|at| {
                 let posting = Posting::from(heads.get(usize::from(*at))?);
-                let end = usize::from(*ends.get(usize::from(*at))?);
+                let end = usize::from(*ends.get(usize::from(*at) - first)?);
                 let gaps = gaps.get(end - posting.position_bytes()..end)?;
                 prefetch(gaps);
                 Some(Located { gaps, ordinal, is_in_scope: posting.fields() & leaf.outside == 0 })
