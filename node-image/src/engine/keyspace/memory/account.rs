@@ -263,9 +263,9 @@ impl Reservation {
             stays_below(hard, hard.saturating_sub(self.counted) / 4 * 3);
             hard.saturating_sub(self.counted.max(resident_bytes()) + besides).max(self.granted)
         };
-        // An import has checked for the copies of its request already.
-        let below_last = |Ceiling { limit, hard, .. }| {
-            stays_below(hard, limit / 4);
+        // An import has checked for those already. Its many small payloads must not each purge.
+        let below_last = |Ceiling { limit, .. }| {
+            stays_below(last_mark(limit), besides.saturating_mul(64).min(limit / 2));
             last_mark(limit).saturating_sub(resident_bytes())
         };
         match self.refusal {
