@@ -11,6 +11,9 @@
 
 use thiserror::Error;
 
+use crate::number::IntText;
+use crate::string::Text;
+
 const HEADER_BYTES: usize = 6;
 const END: u8 = 0xff;
 
@@ -38,12 +41,17 @@ impl<'a> Element<'a> {
         canonical_integer(bytes).map_or(Element::Bytes(bytes), Element::Integer)
     }
 
+    /// Like [`Element::to_vec`], without a copy.
+    pub(crate) fn text(self) -> Text<'a> {
+        match self {
+            Element::Bytes(bytes) => Text::Bytes(bytes),
+            Element::Integer(number) => Text::Int(IntText::new(number)),
+        }
+    }
+
     /// The element as the string that was pushed.
     pub fn to_vec(self) -> Vec<u8> {
-        match self {
-            Element::Bytes(bytes) => bytes.to_vec(),
-            Element::Integer(number) => number.to_string().into_bytes(),
-        }
+        self.text().to_vec()
     }
 }
 
@@ -195,6 +203,11 @@ pub fn read(bytes: &[u8]) -> Result<Elements<'_>, Damaged> {
     let rest = bytes.get(HEADER_BYTES..).ok_or(Damaged("no header"))?;
     let left = (count != COUNT_UNKNOWN).then_some(count as usize);
     Ok(Elements { rest, left })
+}
+
+/// The number of elements, if the header has it.
+pub(crate) fn declared_len(bytes: &[u8]) -> Option<usize> {
+    read(bytes).ok()?.left
 }
 
 /// The elements of a listpack, see [`read`].

@@ -67,8 +67,7 @@ impl<'a> PackedElement<'a> {
     /// Its text.
     pub(crate) fn text(self) -> Text<'a> {
         match self {
-            Self::Element(Element::Bytes(text)) => Text::Bytes(text),
-            Self::Element(Element::Integer(number)) => Text::Int(IntText::new(number)),
+            Self::Element(element) => element.text(),
             Self::Numbered(text, digits, number) => {
                 Text::Int(IntText::behind(text, digits, number))
             }

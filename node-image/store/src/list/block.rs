@@ -19,8 +19,6 @@ use std::ops::Range;
 use super::codes::{Codes, Encoded, text_body_bytes};
 use crate::entry::allocated;
 use crate::listpack::Element;
-use crate::number::IntText;
-use crate::string::Text;
 
 /// The maximum spare room before the elements.
 const START_MAX: usize = u16::MAX as usize;
@@ -46,13 +44,6 @@ pub(super) struct Block {
 /// The size of an element of this length as text, including its link.
 pub(super) fn entry_bytes(length: usize) -> usize {
     1 + text_body_bytes(length)
-}
-
-fn text_of(element: Element<'_>) -> Text<'_> {
-    match element {
-        Element::Bytes(text) => Text::Bytes(text),
-        Element::Integer(number) => Text::Int(IntText::new(number)),
-    }
 }
 
 fn write(entry: &mut [u8], before: u8, element: &Encoded<'_>) {
@@ -190,7 +181,7 @@ impl Block {
     pub(super) fn remove(&mut self, position: usize) -> Option<Box<[u8]>> {
         let (offset, before) = self.seek(position);
         let (code, body) = self.iter_at((offset, before), position).step()?;
-        let text: Box<[u8]> = (*text_of(self.codes.decode(code, body))).into();
+        let text: Box<[u8]> = (*self.codes.decode(code, body).text()).into();
         let (size, saved_bytes) = (entry_bytes(body.len()), text.len() - body.len());
         self.close_gap(offset, size);
         self.relink(offset, code, before);
@@ -246,7 +237,7 @@ impl Block {
     fn rebuild(&mut self, codes: Codes, keeps: impl FnMut(&Element<'_>) -> bool) {
         let mut kept = Self::of(Vec::with_capacity(self.as_bytes().len()), codes);
         for element in self.iter().filter(keeps) {
-            kept.insert_encoded(kept.len(), &codes.encode(&text_of(element)));
+            kept.insert_encoded(kept.len(), &codes.encode(&element.text()));
         }
         *self = kept;
     }

@@ -43,8 +43,6 @@ pub const TOO_LARGE: Problem = Problem::Content("a value that is too large for t
 
 /// What a string takes as an element of a collection, besides its bytes.
 const ELEMENT_BYTES: usize = 48;
-/// An element takes at least two bytes of a block.
-const BYTES_PER_BLOCK_BYTE: usize = ELEMENT_BYTES;
 
 impl<'a> Cursor<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
@@ -74,10 +72,16 @@ impl<'a> Cursor<'a> {
         self.budget == 0
     }
 
-    /// A string of packed elements, each of which is about to be copied.
-    pub(super) fn block(&mut self) -> Result<Bytes<'a>, Stop> {
+    /// A string of packed elements, which are about to be collected and then copied into a value.
+    /// Its reader must not yield more of them than `declared` finds in its header.
+    pub(super) fn block(
+        &mut self,
+        declared: fn(&[u8]) -> Option<usize>,
+    ) -> Result<Bytes<'a>, Stop> {
         let block = self.lend()?;
-        self.check(block.len().saturating_mul(BYTES_PER_BLOCK_BYTE))?;
+        // An element takes at least two bytes.
+        let count = declared(&block).unwrap_or(usize::MAX).min(block.len() / 2);
+        self.check(2 * (block.len() + count * ELEMENT_BYTES))?;
         Ok(block)
     }
 

@@ -15,11 +15,11 @@ use crate::hash::Hash;
 use crate::intset::IntSet;
 use crate::limits::Limits;
 use crate::list::{End, List};
-use crate::listpack::{self, Element};
-use crate::number::{IntText, parse_i64};
+use crate::listpack::{self, Element, declared_len};
+use crate::number::parse_i64;
 use crate::set::Set;
 use crate::sorted_set::SortedSet;
-use crate::string::{StringValue, Text};
+use crate::string::StringValue;
 use crate::value::Value;
 
 /// A string of at least this size is read incrementally, as it arrives.
@@ -164,24 +164,22 @@ pub(crate) fn begin(
         kind::STREAM | kind::STREAM_2 | kind::STREAM_3 | kind::STREAM_4 | kind::STREAM_5 => {
             return Ok(Begun::Partial(Partial::Stream(Box::new(PartialStream::new(code)))));
         }
-        kind::LIST_ZIPLIST => list(made(legacy::ziplist(&cursor.block()?))?, limits)?,
-        kind::SORTED_SET_ZIPLIST => {
-            scores::from_block(&made(legacy::ziplist(&cursor.block()?))?, limits)?
-        }
+        kind::LIST_ZIPLIST => list(ziplist_elements(cursor)?, limits)?,
+        kind::SORTED_SET_ZIPLIST => scores::from_block(&ziplist_elements(cursor)?, limits)?,
         kind::SORTED_SET_LISTPACK => {
-            scores::from_block(&listpack_elements(&cursor.block()?)?, limits)?
+            scores::from_block(&listpack_elements(&cursor.block(declared_len)?)?, limits)?
         }
-        kind::SET_INTSET => set(&intset_elements(&cursor.block()?)?, limits)?,
-        kind::SET_LISTPACK => set(&listpack_elements(&cursor.block()?)?, limits)?,
-        kind::HASH_ZIPMAP => hash(&made(legacy::zipmap(&cursor.block()?))?, TWICE, limits)?,
-        kind::HASH_ZIPLIST => hash(&made(legacy::ziplist(&cursor.block()?))?, TWICE, limits)?,
+        kind::SET_INTSET => set(&intset_elements(cursor)?, limits)?,
+        kind::SET_LISTPACK => set(&listpack_elements(&cursor.block(declared_len)?)?, limits)?,
+        kind::HASH_ZIPMAP => hash(&made(legacy::zipmap(&cursor.block(|_| None)?))?, TWICE, limits)?,
+        kind::HASH_ZIPLIST => hash(&ziplist_elements(cursor)?, TWICE, limits)?,
         kind::HASH_LISTPACK => {
             let twice = "a hash is a listpack with dup elements";
-            hash(&listpack_elements(&cursor.block()?)?, twice, limits)?
+            hash(&listpack_elements(&cursor.block(declared_len)?)?, twice, limits)?
         }
         kind::HASH_LISTPACK_EX => {
             cursor.take(8)?;
-            timed_hash(&listpack_elements(&cursor.block()?)?, limits)?
+            timed_hash(&listpack_elements(&cursor.block(declared_len)?)?, limits)?
         }
         other => {
             let object = PartialObject::of_native(other).ok_or(Stop::Bad(from.refusal(other)))?;
@@ -254,7 +252,7 @@ fn add_node(
     limits: &Limits,
 ) -> Result<(), Stop> {
     match form {
-        kind::LIST_QUICKLIST => list.extend(made(legacy::ziplist(&cursor.block()?))?, limits),
+        kind::LIST_QUICKLIST => list.extend(ziplist_elements(cursor)?, limits),
         kind::LIST_QUICKLIST_2 => {
             let container = cursor.length()?;
             let node = cursor.lend()?;
@@ -274,7 +272,7 @@ fn add_node(
 fn add_packed(list: &mut List, node: &[u8], limits: &Limits) -> Result<(), Stop> {
     let (elements, mut result) = (listpack::read(node).or(damaged(BAD_LISTPACK))?, Ok(()));
     let elements = elements.map_while(|it| it.inspect_err(|_| result = Err(())).ok());
-    list.extend(elements.map(text_of), limits);
+    list.extend(elements.map(Element::text), limits);
     result.or(damaged(BAD_LISTPACK))
 }
 
@@ -346,23 +344,19 @@ fn made(elements: Result<Vec<Vec<u8>>, Problem>) -> Result<Vec<Bytes<'static>>, 
     Ok(elements.map_err(Stop::Bad)?.into_iter().map(Bytes::Made).collect())
 }
 
-fn integer(number: i64) -> Bytes<'static> {
-    Bytes::Lent(Text::Int(IntText::new(number)))
+fn ziplist_elements(cursor: &mut Cursor<'_>) -> Result<Vec<Bytes<'static>>, Stop> {
+    made(legacy::ziplist(&cursor.block(legacy::ziplist_len)?))
 }
 
-fn text_of(element: Element<'_>) -> Bytes<'_> {
-    match element {
-        Element::Bytes(text) => Bytes::Lent(Text::Bytes(text)),
-        Element::Integer(number) => integer(number),
-    }
-}
-
-fn intset_elements(bytes: &[u8]) -> Result<Vec<Bytes<'static>>, Stop> {
-    let Ok(numbers) = IntSet::read(bytes) else { return damaged("an intset is corrupt") };
-    Ok(numbers.iter().map(integer).collect())
+fn intset_elements(cursor: &mut Cursor<'_>) -> Result<Vec<Bytes<'static>>, Stop> {
+    let declared =
+        |block: &[u8]| Some(u32::from_le_bytes(*block.get(4..)?.first_chunk()?) as usize);
+    let numbers = IntSet::read(&cursor.block(declared)?).or(damaged("an intset is corrupt"))?;
+    Ok(numbers.iter().map(|number| Bytes::Lent(Element::Integer(number).text())).collect())
 }
 
 pub(super) fn listpack_elements(bytes: &[u8]) -> Result<Vec<Bytes<'_>>, Stop> {
-    let elements = listpack::read(bytes).and_then(|all| all.map(|it| it.map(text_of)).collect());
+    let lent = |element| Bytes::Lent(Element::text(element));
+    let elements = listpack::read(bytes).and_then(|all| all.map(|it| it.map(lent)).collect());
     elements.or(damaged(BAD_LISTPACK))
 }

@@ -10,6 +10,7 @@ use super::Problem;
 use super::cursor::{Cursor, Stop, damaged};
 
 const END: u8 = 0xff;
+const WRONG_COUNT: &str = "a ziplist's element count is wrong";
 
 fn whole<T>(result: Result<T, Stop>, what: &'static str) -> Result<T, Problem> {
     result.map_err(|stop| match stop {
@@ -21,6 +22,12 @@ fn whole<T>(result: Result<T, Stop>, what: &'static str) -> Result<T, Problem> {
 /// The elements of a ziplist.
 pub(crate) fn ziplist(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Problem> {
     whole(ziplist_elements(bytes), "a ziplist is truncated")
+}
+
+/// The number of a ziplist's elements, if its header has it.
+pub(crate) fn ziplist_len(bytes: &[u8]) -> Option<usize> {
+    let count = u16::from_le_bytes(*bytes.get(8..)?.first_chunk()?);
+    (count != u16::MAX).then_some(count.into())
 }
 
 fn ziplist_elements(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Stop> {
@@ -42,6 +49,9 @@ fn ziplist_elements(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Stop> {
         if before != start - last {
             return damaged("a ziplist's entries are not contiguous");
         }
+        if count != u16::MAX && elements.len() == usize::from(count) {
+            return damaged(WRONG_COUNT);
+        }
         elements.push(ziplist_element(&mut cursor)?);
         (last, start) = (start, cursor.at());
     }
@@ -49,7 +59,7 @@ fn ziplist_elements(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Stop> {
         return damaged("a ziplist's tail offset is wrong");
     }
     if !cursor.is_at_end() || (count != u16::MAX && elements.len() != count as usize) {
-        return damaged("a ziplist's element count is wrong");
+        return damaged(WRONG_COUNT);
     }
     Ok(elements)
 }

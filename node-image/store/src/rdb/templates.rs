@@ -107,5 +107,8 @@ fn strings(cursor: &mut Cursor<'_>) -> Result<Vec<Vec<u8>>, Stop> {
 }
 
 fn listpack(cursor: &mut Cursor<'_>) -> Result<Vec<Vec<u8>>, Stop> {
-    Ok(listpack_elements(&cursor.block()?)?.into_iter().map(Bytes::into_vec).collect())
+    Ok(listpack_elements(&cursor.block(crate::listpack::declared_len)?)?
+        .into_iter()
+        .map(Bytes::into_vec)
+        .collect())
 }

@@ -1,4 +1,5 @@
-//! What a primary has accepted also fits on its replica, and in a restart.
+//! What a primary has accepted also fits on its replica, and in a restart. A load by the backup
+//! agent fails before it passes the limit.
 
 use holdfast_store::rdb::seal_payload;
 use holdfast_store::{listpack, lzf};

@@ -224,3 +224,49 @@ fn the_text_of_a_cbor_document_counts_against_the_free_memory() {
     assert!(within(200_000).is_ok());
     assert_eq!(within(20_000).unwrap_err().problem, TOO_LARGE);
 }
+
+fn long(bytes: &[u8]) -> Vec<u8> {
+    [&[0x80][..], &(bytes.len() as u32).to_be_bytes(), bytes].concat()
+}
+
+/// A ziplist of equal texts, whose header declares `count` of them.
+fn ziplist_of(text: &[u8], len: usize, count: u16) -> Vec<u8> {
+    let (mut entries, mut last) = (Vec::new(), 0);
+    for _ in 0..len {
+        let before = std::mem::replace(&mut last, entries.len());
+        entries.extend([&[254][..], &((last - before) as u32).to_le_bytes(), &long(text)].concat());
+    }
+    let head = [entries.len() + 11, last + 10].map(|it| (it as u32).to_le_bytes()).concat();
+    [head, count.to_le_bytes().to_vec(), entries, vec![0xff]].concat()
+}
+
+#[test]
+fn a_block_is_charged_for_the_elements_that_it_has() {
+    let within = |head: &[u8], block: &[u8]| {
+        let payload = payload_of(10, &[head, &long(block)].concat());
+        restore_payload_within(&payload, &limits(), 1, &|| 4 << 20).map_err(|it| it.problem)
+    };
+    let listpack = |elements: &mut dyn Iterator<Item = Vec<u8>>| {
+        let mut builder = Builder::default();
+        elements.for_each(|element| builder.push(&element));
+        builder.finish()
+    };
+    let (large, list, hash) =
+        (vec![b'x'; 500_000], [kind::LIST_QUICKLIST, 1], [kind::HASH_LISTPACK]);
+    assert_eq!(within(&list, &ziplist_of(&large, 2, 2)).err(), None);
+    assert_eq!(within(&hash, &listpack(&mut [b"f".to_vec(), large].into_iter())).err(), None);
+    let numbers = [8, 20_000].map(u32::to_le_bytes).concat().into_iter();
+    let intset: Vec<u8> = numbers.chain((0..20_000).flat_map(i64::to_le_bytes)).collect();
+    assert_eq!(within(&[kind::SET_INTSET], &intset).err(), None);
+
+    for count in [60_000, 100_000] {
+        let many = listpack(&mut (0..count).map(|n: u32| n.to_string().into_bytes()));
+        assert_eq!(within(&hash, &many).err(), Some(TOO_LARGE));
+    }
+    assert_eq!(within(&list, &ziplist_of(b"", 60_000, 60_000)).err(), Some(TOO_LARGE));
+    // It ends at the second entry, before the damage in the third.
+    let mut lying = ziplist_of(b"", 3, 1);
+    lying[31] += 1;
+    let problem = within(&list, &lying).unwrap_err();
+    assert_eq!(problem, Problem::Damaged("a ziplist's element count is wrong"));
+}
