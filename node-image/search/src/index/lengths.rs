@@ -20,9 +20,11 @@ impl Lengths {
         self.windows.get(id as usize / WINDOW).map_or(&[], Vec::as_slice)
     }
 
+    /// Starts to load those of ascending ids, as far as they are in the window that begins there.
     #[inline]
-    pub(crate) fn prefetch(&self, id: Id) {
-        self.of_window(id).get(id as usize % WINDOW).into_iter().for_each(prefetch);
+    pub(crate) fn prefetch(&self, start: Id, ids: impl Iterator<Item = Id>) {
+        let window = self.of_window(start);
+        ids.map_while(|id| window.get((id - start) as usize)).for_each(prefetch);
     }
 
     pub(super) fn set(&mut self, id: Id, length: u32) {

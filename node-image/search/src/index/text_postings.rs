@@ -25,6 +25,13 @@ pub(crate) struct Many {
     block_bytes: usize,
 }
 
+/// Where a posting is, until the next write.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Place {
+    pub(crate) block: u32,
+    pub(crate) ordinal: u8,
+}
+
 impl Default for TextPostings {
     fn default() -> Self {
         Self::One(Block::default())
@@ -41,6 +48,28 @@ impl TextPostings {
     pub(crate) fn split_blocks(&self, first: Id) -> (&[Block], &[Block]) {
         let blocks = self.blocks();
         blocks.split_at(blocks.partition_point(|block| block.last() < first))
+    }
+
+    /// The place of the first posting from this id on, and the blocks from there. The right hint
+    /// saves the search, and any other does no harm.
+    #[inline]
+    pub(crate) fn resume(&self, first: Id, hint: Place) -> (Place, &[Block]) {
+        let hinted =
+            self.blocks().split_at_checked(hint.block as usize).filter(|(earlier, rest)| {
+                let heads = rest.first().map_or_default(Block::heads);
+                let id = |at: usize| heads.get(at).map(|head| Posting::from(head).id);
+                let former = match usize::from(hint.ordinal) {
+                    0 => earlier.last().map(Block::last),
+                    at => id(at - 1),
+                };
+                former < Some(first) && id(hint.ordinal.into()) >= Some(first)
+            });
+        if let Some((_, rest)) = hinted {
+            return (hint, rest);
+        }
+        let (earlier, rest) = self.split_blocks(first);
+        let ordinal = count_below(rest.first().map_or_default(Block::heads), first);
+        (Place { block: earlier.len() as u32, ordinal: ordinal as u8 }, rest)
     }
 
     /// It must not have the id.
@@ -225,6 +254,15 @@ mod tests {
                 assert_eq!(contents(&postings), Vec::from_iter(model.clone()));
                 assert!(postings.ids_from(id).eq(model.range(id..).map(|(id, _)| *id)));
                 assert_eq!(postings.len(), model.len());
+                let (place, blocks) = postings.resume(id, Place { block: u32::MAX, ordinal: 0 });
+                let head = blocks.first().and_then(|it| it.heads().get(usize::from(place.ordinal)));
+                let expected = model.range(id..).next().map(|(id, _)| *id);
+                assert_eq!(head.map(|head| Posting::from(head).id), expected);
+                for block in 0..=postings.blocks().len() as u32 {
+                    for hint in (0..=BLOCK_LEN as u8).map(|ordinal| Place { block, ordinal }) {
+                        assert_eq!(postings.resume(id, hint).0, place);
+                    }
+                }
                 assert!(postings.blocks().len() <= 2 + model.len() / (BLOCK_LEN / 4));
             }
         }
