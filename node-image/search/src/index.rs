@@ -63,7 +63,7 @@ use slab::Slab;
 use term_cache::TermCache;
 pub(crate) use terms::Terms;
 use terms::TextWriter;
-pub(crate) use text_postings::{Place, TextPostings};
+pub(crate) use text_postings::{Location, TextPostings};
 
 /// How many rewrites a run may miss between two steps, before it must look at every document.
 const REWRITES_KEPT: usize = if cfg!(test) { 64 } else { 8192 };

@@ -27,7 +27,7 @@ pub(crate) struct Many {
 
 /// Where a posting is, until the next write.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct Location {
     pub(crate) block: u32,
     pub(crate) ordinal: u8,
 }
@@ -50,10 +50,10 @@ impl TextPostings {
         blocks.split_at(blocks.partition_point(|block| block.last() < first))
     }
 
-    /// The place of the first posting from this id on, and the blocks from there. The right hint
+    /// The location of the first posting from this id on, and the blocks from there. The right hint
     /// saves the search, and any other does no harm.
     #[inline]
-    pub(crate) fn resume(&self, first: Id, hint: Place) -> (Place, &[Block]) {
+    pub(crate) fn resume(&self, first: Id, hint: Location) -> (Location, &[Block]) {
         let hinted =
             self.blocks().split_at_checked(hint.block as usize).filter(|(earlier, rest)| {
                 let heads = rest.first().map_or_default(Block::heads);
@@ -69,7 +69,7 @@ impl TextPostings {
         }
         let (earlier, rest) = self.split_blocks(first);
         let ordinal = count_below(rest.first().map_or_default(Block::heads), first);
-        (Place { block: earlier.len() as u32, ordinal: ordinal as u8 }, rest)
+        (Location { block: earlier.len() as u32, ordinal: ordinal as u8 }, rest)
     }
 
     /// It must not have the id.
@@ -254,13 +254,15 @@ mod tests {
                 assert_eq!(contents(&postings), Vec::from_iter(model.clone()));
                 assert!(postings.ids_from(id).eq(model.range(id..).map(|(id, _)| *id)));
                 assert_eq!(postings.len(), model.len());
-                let (place, blocks) = postings.resume(id, Place { block: u32::MAX, ordinal: 0 });
-                let head = blocks.first().and_then(|it| it.heads().get(usize::from(place.ordinal)));
+                let (location, blocks) =
+                    postings.resume(id, Location { block: u32::MAX, ordinal: 0 });
+                let head =
+                    blocks.first().and_then(|it| it.heads().get(usize::from(location.ordinal)));
                 let expected = model.range(id..).next().map(|(id, _)| *id);
                 assert_eq!(head.map(|head| Posting::from(head).id), expected);
                 for block in 0..=postings.blocks().len() as u32 {
-                    for hint in (0..=BLOCK_LEN as u8).map(|ordinal| Place { block, ordinal }) {
-                        assert_eq!(postings.resume(id, hint).0, place);
+                    for hint in (0..=BLOCK_LEN as u8).map(|ordinal| Location { block, ordinal }) {
+                        assert_eq!(postings.resume(id, hint).0, location);
                     }
                 }
                 assert!(postings.blocks().len() <= 2 + model.len() / (BLOCK_LEN / 4));

@@ -9,7 +9,7 @@ use super::bits::Bits;
 use super::bounds::Bounds;
 use super::plan::{Leaf, Part};
 use crate::index::block::{BLOCK_LEN, Block, Posting, count_below};
-use crate::index::{Id, IdList, Index, Place, WINDOW};
+use crate::index::{Id, IdList, Index, Location, WINDOW};
 use crate::run::Work;
 use crate::run::listing::DOCUMENT_WORK;
 use crate::run::scoring::Saturation;
@@ -172,7 +172,7 @@ impl<'a> Pass<'a> {
         let (lengths, saturation) =
             (self.index.lengths().of_window(self.ids.start), self.saturation);
         let mut highest = 0.0f32;
-        (leaf.next, leaf.place) = self.select(leaf, within, &mut |block, ordinals| {
+        (leaf.next, leaf.location) = self.select(leaf, within, &mut |block, ordinals| {
             let best =
                 score::<TAKES_BEST>(own, saturation, block, ordinals, lengths, &mut values, out);
             highest = highest.max(best);
@@ -183,32 +183,32 @@ impl<'a> Pass<'a> {
     }
 
     /// Visits the ordinals in each block of the postings that are `within`, in ascending order.
-    /// Returns the new [`Leaf::next`] and [`Leaf::place`].
+    /// Returns the new [`Leaf::next`] and [`Leaf::location`].
     pub(super) fn select(
         &mut self,
         leaf: &Leaf,
         within: Within<'_>,
         visit: &mut dyn FnMut(&'a Block, &[u8]),
-    ) -> (Id, Place) {
+    ) -> (Id, Location) {
         self.work.spend(SEEK_WORK);
         let postings = self.index.terms().postings(leaf.term).filter(|_| !self.work.is_spent());
-        let Some(postings) = postings else { return (0, leaf.place) };
+        let Some(postings) = postings else { return (0, leaf.location) };
         let Range { start, end } = self.ids;
         if self.prefers_seeks(leaf, within) {
             self.work.spend(within.len * SEEK_WORK);
             let (earlier, blocks) = postings.split_blocks(start);
             let first = earlier.last().map_or(0, |block| block.last() + 1);
             seek((first, blocks), within.bits.iter().map(|at| start + at as Id), visit);
-            return (if blocks.is_empty() { Id::MAX } else { end }, leaf.place);
+            return (if blocks.is_empty() { Id::MAX } else { end }, leaf.location);
         }
         let mut ordinals: [u8; BLOCK_LEN] = std::array::from_fn(|ordinal| ordinal as u8);
-        let (place, blocks) = postings.resume(start, leaf.place);
+        let (location, blocks) = postings.resume(start, leaf.location);
         for (count, block) in blocks.iter().enumerate() {
             if let Some(ahead) = blocks.get(count + 2).filter(|_| block.last() < end) {
                 ahead.prefetch_heads();
             }
             let heads = block.heads();
-            let first = if count == 0 { place.ordinal.into() } else { 0 };
+            let first = if count == 0 { location.ordinal.into() } else { 0 };
             let stop = if block.last() < end { heads.len() } else { count_below(heads, end) };
             let mut chosen = first..stop;
             if within.len < WINDOW {
@@ -234,11 +234,12 @@ impl<'a> Pass<'a> {
                     let ids = rest.iter().take(AHEAD).map(|head| Posting::from(head).id);
                     self.index.lengths().prefetch(end, ids);
                 }
-                let place = Place { block: place.block + count as u32, ordinal: stop as u8 };
-                return (Posting::from(next).id, place);
+                let location =
+                    Location { block: location.block + count as u32, ordinal: stop as u8 };
+                return (Posting::from(next).id, location);
             }
         }
-        (Id::MAX, place)
+        (Id::MAX, location)
     }
 
     fn prefers_seeks(&self, leaf: &Leaf, within: Within<'_>) -> bool {

@@ -6,7 +6,7 @@ use std::ops::{Bound, RangeInclusive};
 
 use crate::corpus::{Corpus, TagField};
 use crate::index::block::field_bits;
-use crate::index::{Dictionary, Id, IdList, Index, Place};
+use crate::index::{Dictionary, Id, IdList, Index, Location};
 use crate::query::{Clause, Node, Proximity, Scope};
 use crate::run::Work;
 use crate::run::gather::Walk;
@@ -50,7 +50,7 @@ pub(super) struct Leaf {
     /// It has no id between the last window and this one.
     pub(super) next: Id,
     /// Where that posting of a term was.
-    pub(super) place: Place,
+    pub(super) location: Location,
     /// Its rarity times the weights above it.
     pub(super) weight: f32,
     /// The [`field_bits`] of its scope, and of the other fields. One bit may be in both.
@@ -228,7 +228,7 @@ impl<'a> Planner<'a> {
         let count = self.corpus.and_then(|it| it.count(field, all.text(term))).unwrap_or(len);
         let weight = self.scoring.map_or(0.0, |scoring| weight * scoring.rarity(count)) as f32;
         let [inside, outside] = [scope, !scope].map(|it| field_bits(it & self.text_fields));
-        Some(Leaf { term, len, next: 0, place: Place::default(), weight, inside, outside })
+        Some(Leaf { term, len, next: 0, location: Location::default(), weight, inside, outside })
     }
 }
 
