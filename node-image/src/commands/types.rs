@@ -227,7 +227,7 @@ impl types::Keyspace for Keyspace<'_> {
     }
 
     fn spare_bytes(&self) -> usize {
-        if self.0.is_replay() { usize::MAX } else { self.0.reservation().left(0) }
+        self.0.reservation().left()
     }
 
     fn purge_hook(&self) -> fn() {

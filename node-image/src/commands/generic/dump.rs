@@ -1,5 +1,7 @@
 //! DUMP and RESTORE: a value as bytes, and back.
 
+use std::cell::Cell;
+
 use holdfast_store::Value;
 use holdfast_store::internal::{TOO_LARGE, restore_payload_within};
 use holdfast_store::number::{IntText, parse_i64};
@@ -8,6 +10,7 @@ use holdfast_store::rdb::{Problem, RdbError, dump_payload, with_right_sum};
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx, types};
 use crate::config::Name;
+use crate::engine::dispatch::reserve;
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::memory::account::UNCHECKED_BYTES;
 use crate::engine::keyspace::notify::Class;
@@ -106,10 +109,14 @@ fn decode(ctx: &Ctx<'_>, key: &[u8], payload: &[u8]) -> Result<Value, CommandErr
     let checked = resealed.as_deref().unwrap_or(payload);
     let (limits, mut reservation) = (ctx.core.store.limits(), ctx.reservation());
     // The log's copies of the payload come later.
-    let left = || reservation.left(2 * payload.len());
-    let restored = restore_payload_within(checked, &limits, UNCHECKED_BYTES, &left);
+    let (copies, wanted) = (reserve::log_copies(ctx.core, payload.len()), Cell::new(0));
+    let has_room = |bytes: usize| {
+        wanted.set(bytes.saturating_add(copies));
+        reservation.has_room(wanted.get())
+    };
+    let restored = restore_payload_within(checked, &limits, UNCHECKED_BYTES, &has_room);
     let value = restored.map_err(|error| match error.problem {
-        TOO_LARGE => reservation.refusal(left()),
+        TOO_LARGE => reservation.refusal(wanted.get()),
         _ => refusal(error, key, payload),
     })?;
     ctx.keep_result(&mut reservation, key, value.heap_bytes())?;

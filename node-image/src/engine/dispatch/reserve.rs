@@ -83,10 +83,8 @@ impl Need {
     }
 
     fn reserve(self, core: &Core) -> Reserved {
-        // The unit and the log each take a copy. Both reuse what an earlier large write has left.
-        let spare = [core.unit.spare_bytes(), core.log.surplus_bytes()];
-        let copies: usize = spare.map(|bytes| self.effects.saturating_sub(bytes)).iter().sum();
-        // So do the file and the replicas at the end of the turn. They may use half of the margin.
+        let copies = log_copies(core, self.effects);
+        // The file and the replicas take theirs at the end of the turn, from half of the margin.
         let late =
             (late_copies(core) * self.effects).saturating_sub(account::margin_bytes(core) / 2);
         let copies = if is_log_read(core) { copies + late } else { 0 };
@@ -100,6 +98,12 @@ impl Need {
 pub(super) fn is_short(core: &Core, group: Group, bytes: usize) -> bool {
     let copies = if group == Group::Hash { core.search.overlap() } else { 1 };
     bytes.saturating_mul(copies) < SHORT_REQUEST_BYTES
+}
+
+/// The unit and the log each copy the effects. Both reuse what an earlier large write has left.
+pub(crate) fn log_copies(core: &Core, effects: usize) -> usize {
+    let spare = [core.unit.spare_bytes(), core.log.surplus_bytes()];
+    spare.map(|bytes| effects.saturating_sub(bytes)).iter().sum()
 }
 
 /// The copies of a write that the file and the replicas take at the end of its turn.

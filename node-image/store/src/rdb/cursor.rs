@@ -28,14 +28,19 @@ pub(crate) enum Length {
     Special(u8),
 }
 
+/// Whether the process may take so many more bytes than it has now.
+pub(super) type HasRoom<'a> = &'a dyn Fn(usize) -> bool;
+
 #[derive(Clone)]
 pub(crate) struct Cursor<'a> {
     bytes: &'a [u8],
     at: usize,
-    /// The memory that the strings still to be read may take.
+    /// What may be spent until the next check. 0 once a check has failed.
     budget: usize,
-    /// Asked once for more, when the budget runs out.
-    more: Option<&'a dyn Fn() -> usize>,
+    /// What the current record has announced, and may not have allocated yet.
+    pending: usize,
+    /// The budget after a check, and the check.
+    guard: Option<(usize, HasRoom<'a>)>,
 }
 
 /// The value would take more memory than it was given.
@@ -46,26 +51,34 @@ const ELEMENT_BYTES: usize = 48;
 
 impl<'a> Cursor<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
-        Self { bytes, at: 0, budget: usize::MAX, more: None }
+        Self { bytes, at: 0, budget: usize::MAX, pending: 0, guard: None }
     }
 
-    pub(crate) fn within(bytes: &'a [u8], budget: usize, more: &'a dyn Fn() -> usize) -> Self {
-        Self { bytes, at: 0, budget, more: Some(more) }
+    /// Checks for room each time that about `step` bytes have been spent.
+    pub(super) fn within(bytes: &'a [u8], step: usize, has_room: HasRoom<'a>) -> Self {
+        Self { budget: step, guard: Some((step, has_room)), ..Self::new(bytes) }
     }
 
+    /// Announces memory that is about to be allocated. A small amount may be a rough estimate,
+    /// because it only decides when the real memory is checked next.
+    #[inline]
     pub(crate) fn spend(&mut self, bytes: usize) -> Result<(), Stop> {
-        if bytes >= self.budget
-            && let Some(more) = self.more.take()
-        {
-            self.budget = self.budget.saturating_add(more());
-        }
+        let Some((step, has_room)) = self.guard else { return Ok(()) };
+        self.pending = self.pending.saturating_add(bytes);
         self.budget = self.budget.saturating_sub(bytes);
+        if self.is_spent() && has_room(self.pending.saturating_add(step)) {
+            self.budget = step;
+        }
         if self.is_spent() { Err(Stop::Bad(TOO_LARGE)) } else { Ok(()) }
     }
 
-    /// For memory that is freed before the next string.
-    fn check(&mut self, bytes: usize) -> Result<(), Stop> {
-        self.spend(bytes).map(|()| self.budget += bytes)
+    /// Call after a record that began at `start`, when it has allocated all that it keeps.
+    #[inline]
+    pub(super) fn end_record(&mut self, start: usize) -> Result<(), Stop> {
+        self.pending = 0;
+        self.spend(2 * ELEMENT_BYTES + self.at - start)?;
+        self.pending = 0;
+        Ok(())
     }
 
     pub(crate) fn is_spent(&self) -> bool {
@@ -78,10 +91,10 @@ impl<'a> Cursor<'a> {
         &mut self,
         declared: fn(&[u8]) -> Option<usize>,
     ) -> Result<Bytes<'a>, Stop> {
-        let block = self.lend()?;
+        let block = self.read(0)?;
         // An element takes at least two bytes.
         let count = declared(&block).unwrap_or(usize::MAX).min(block.len() / 2);
-        self.check(2 * (block.len() + count * ELEMENT_BYTES))?;
+        self.spend(2 * (block.len() + count * ELEMENT_BYTES))?;
         Ok(block)
     }
 
@@ -142,24 +155,31 @@ impl<'a> Cursor<'a> {
         }
     }
 
+    /// A string that the caller may copy once more.
     pub(crate) fn string(&mut self) -> Result<Vec<u8>, Stop> {
-        self.read(false).map(Bytes::into_vec)
+        self.owned(1)
+    }
+
+    /// A string of which the caller makes so many copies.
+    pub(super) fn owned(&mut self, copies: usize) -> Result<Vec<u8>, Stop> {
+        let bytes = self.read(copies)?;
+        self.spend(ELEMENT_BYTES + if let Bytes::Lent(text) = &bytes { text.len() } else { 0 })?;
+        Ok(bytes.into_vec())
     }
 
     /// A string that the caller copies into a value.
     #[inline]
     pub(super) fn lend(&mut self) -> Result<Bytes<'a>, Stop> {
-        self.read(true)
+        self.read(1)
     }
 
     #[inline]
-    fn read(&mut self, is_copied: bool) -> Result<Bytes<'a>, Stop> {
+    fn read(&mut self, copies: usize) -> Result<Bytes<'a>, Stop> {
         let integer = |number: i32| Ok(Bytes::Lent(Text::Int(IntText::new(number.into()))));
-        self.spend(ELEMENT_BYTES)?;
         match self.length_or_special()? {
             Length::Plain(length) => {
                 let text = self.take(length)?;
-                self.spend(text.len())?;
+                self.spend(copies * text.len())?;
                 Ok(Bytes::Lent(Text::Bytes(text)))
             }
             Length::Special(0) => integer(i32::from(i8::from_le_bytes(self.array()?))),
@@ -172,8 +192,9 @@ impl<'a> Cursor<'a> {
                 let length = usize::try_from(length).unwrap_or(usize::MAX);
                 // A length that these bytes cannot have is corruption.
                 let bytes = length.min(packed.len().saturating_mul(lzf::GROWTH_MAX));
-                self.spend(bytes)?;
-                self.check(if is_copied { bytes } else { 0 })?;
+                self.spend(bytes.saturating_mul(1 + copies))?;
+                // The next check finds this one among the real memory.
+                self.pending = self.pending.saturating_sub(bytes);
                 lzf::decompress(packed, length)
                     .map(Bytes::Made)
                     .map_err(|_| Stop::Bad(Problem::Damaged("a compressed string is corrupt")))

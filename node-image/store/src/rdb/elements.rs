@@ -198,7 +198,7 @@ fn text(cursor: &mut Cursor<'_>) -> Result<Begun, Stop> {
         *cursor = ahead;
         return Ok(Begun::Partial(Partial::Text { bytes: Vec::new(), left }));
     }
-    let bytes = cursor.string()?;
+    let bytes = cursor.owned(0)?;
     let is_long = bytes.len() as u64 >= LONG_BYTES;
     // Reuse the buffer of a string that is too long to inline, if it has no spare capacity.
     let fits = bytes.len() > INLINE_BYTES_MAX && bytes.capacity() == bytes.len();

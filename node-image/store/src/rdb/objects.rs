@@ -128,6 +128,8 @@ impl PartialObject {
             Source::Module { format, version, fields, left } => match field(cursor)? {
                 Some(field) => {
                     *left = if let Field::Long(len) = field { len } else { 0 };
+                    // Decoding copies it.
+                    cursor.spend(if let Field::Text(text) = &field { text.len() } else { 0 })?;
                     fields.push(field);
                 }
                 None => {
@@ -155,7 +157,7 @@ fn field(cursor: &mut Cursor<'_>) -> Result<Option<Field<'static>>, Stop> {
         tag::DOUBLE => Field::Double(f64::from_le_bytes(cursor.array()?)),
         tag::TEXT => match cursor.clone().length_or_special()? {
             Length::Plain(len) if len > PART_BYTES => Field::Long(cursor.length()?),
-            _ => Field::Text(cursor.string()?.into()),
+            _ => Field::Text(cursor.owned(0)?.into()),
         },
         _ => return damaged(modules::UNKNOWN_TAG),
     }))
@@ -191,7 +193,8 @@ impl Input for Cursor<'_> {
     }
 
     fn text(&mut self) -> Result<Vec<u8>, DecodeError> {
-        self.string().map_err(decode_error)
+        // The chunk of a time series is copied twice.
+        self.owned(2).map_err(decode_error)
     }
 }
 

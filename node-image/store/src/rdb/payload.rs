@@ -6,7 +6,7 @@
 //!   (opcode 245 | source)* | version          | crc64
 //! ```
 
-use super::cursor::{Cursor, Stop, TOO_LARGE};
+use super::cursor::{Cursor, HasRoom, Stop, TOO_LARGE};
 use super::elements::{Begun, begin};
 use super::format::version_of;
 use super::templates::Templates;
@@ -51,18 +51,18 @@ pub fn saved_len(value: &Value, limits: &Limits) -> usize {
 /// `RESTORE` reports [`Problem::Version`] and [`Problem::Checksum`], which concern the footer, as
 /// `ERR DUMP payload version or checksum are wrong`, and other errors as `ERR Bad data format`.
 pub fn restore_payload(payload: &[u8], limits: &Limits) -> Result<Value, RdbError> {
-    restore_payload_within(payload, limits, usize::MAX, &|| 0)
+    restore_payload_within(payload, limits, usize::MAX, &|_| true)
 }
 
-/// Like [`restore_payload`], but fails with [`TOO_LARGE`] before it takes much more memory than
-/// `bytes` and what `more` then grants. A compressed payload can be a hundredth of its value.
+/// Like [`restore_payload`], but asks for room before each large allocation and about every `step`
+/// bytes, and fails with [`TOO_LARGE`] without it. A payload can be a hundredth of its value.
 pub fn restore_payload_within(
     payload: &[u8],
     limits: &Limits,
-    bytes: usize,
-    more: &dyn Fn() -> usize,
+    step: usize,
+    has_room: HasRoom<'_>,
 ) -> Result<Value, RdbError> {
-    let read = |(version, body)| whole(version, Cursor::within(body, bytes, more), limits);
+    let read = |(version, body)| whole(version, Cursor::within(body, step, has_room), limits);
     body(payload).and_then(read).map_err(|problem| RdbError { offset: 0, key: None, problem })
 }
 
@@ -141,9 +141,12 @@ fn value(version: Version, cursor: &mut Cursor<'_>, limits: &Limits) -> Result<V
     let code = cursor.byte()?;
     match begin(code, version, &Templates::default(), cursor, limits)? {
         Begun::Whole(value) => Ok(value),
-        Begun::Partial(mut partial) => {
-            while !partial.step(cursor, limits)? {}
-            Ok(partial.take())
-        }
+        Begun::Partial(mut partial) => loop {
+            let start = cursor.at();
+            if partial.step(cursor, limits)? {
+                break Ok(partial.take());
+            }
+            cursor.end_record(start)?;
+        },
     }
 }

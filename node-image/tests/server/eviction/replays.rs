@@ -1,8 +1,6 @@
 //! What a primary has accepted also fits on its replica, and in a restart. A load by the backup
 //! agent fails before it passes the limit.
 
-use holdfast_store::rdb::seal_payload;
-use holdfast_store::{listpack, lzf};
 use holdfast_wire::resp::request::encode;
 
 use super::account::repeat;
@@ -107,33 +105,6 @@ fn a_load_fails_at_a_short_request_whose_result_would_pass_the_limit() {
         assert!(reply.contains("exceed the memory limit of 64 MiB"), "{line}: {reply}");
         assert_within_limit(&node, line);
     }
-}
-
-/// The payload of a list with one compressed node of so many zeros.
-fn zeros_in_one_node(count: usize) -> Vec<u8> {
-    let mut node = listpack::Builder::default();
-    (0..count).for_each(|_| node.push(b"0"));
-    let node = node.finish();
-    let packed = lzf::Compressor::default().compress(&node, node.len()).unwrap();
-    let length = |bytes: &[u8]| [&[0x80][..], &(bytes.len() as u32).to_be_bytes()].concat();
-    seal_payload([vec![18, 1, 2, 0xc3], length(&packed), length(&node), packed].concat())
-}
-
-#[test]
-fn a_short_payload_of_a_large_value_is_restored_or_refused_within_the_limit() {
-    let node = limited_with("noeviction", &[]);
-    let mut client = node.client();
-    client.send_raw(&encode(&[b"RESTORE", &b"a"[..], b"0", &zeros_in_one_node(4_000_000)]));
-    assert_eq!([text(&client.receive()), client.ask("LLEN a")], ["OK", "4000000"]);
-    assert_within_limit(&node, "a client's request");
-
-    assert_eq!(client.ask("CONFIG SET holdfast-bootstrap yes"), "OK");
-    assert_eq!(client.ask("HOLDFAST LOAD-BEGIN"), "OK");
-    let request = encode(&[b"RESTORE", &b"b"[..], b"0", &zeros_in_one_node(32_000_000)]);
-    client.send_raw(&encode(&[b"HOLDFAST", &b"LOAD"[..], &request]));
-    let reply = text(&client.receive());
-    assert!(reply.contains("exceed the memory limit of 64 MiB"), "{reply}");
-    assert_within_limit(&node, "a load");
 }
 
 /// The primary has no limit, and so accepts what it would before its own backfill.

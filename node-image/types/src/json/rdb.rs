@@ -144,8 +144,12 @@ fn refusal(invalid: Invalid) -> DecodeError {
 }
 
 fn put_string(text: &mut Vec<u8>, input: &mut dyn Input) -> Result<(), DecodeError> {
+    let string = input.text()?;
+    // An escape takes up to six bytes. The parser copies the text, and the document has it too.
+    let escapes = string.iter().filter(|byte| matches!(byte, 0..32 | b'"' | b'\\')).count();
+    input.charge(3 * 5 * escapes)?;
     text.push(b'"');
-    print::put_escaped(text, &input.text()?);
+    print::put_escaped(text, &string);
     text.push(b'"');
     Ok(())
 }

@@ -256,22 +256,30 @@ impl Reservation {
         take(factor * value.heap_bytes()).or_else(|_| take(saved_len(value, limits)))
     }
 
-    /// The most that [`Self::take`] would grant besides so many bytes, for work with a budget.
-    pub(crate) fn left(&self, besides: usize) -> usize {
+    /// The most that [`Self::take`] would grant, for work with a budget. A replay has none.
+    pub(crate) fn left(&self) -> usize {
+        if self.refusal != Refusal::AtHardMark {
+            return usize::MAX;
+        }
         let below = |Ceiling { hard, .. }| {
             // Free pages are worth returning once they are a notable part of the result.
             stays_below(hard, hard.saturating_sub(self.counted) / 4 * 3);
-            hard.saturating_sub(self.counted.max(resident_bytes()) + besides).max(self.granted)
+            hard.saturating_sub(self.counted.max(resident_bytes())).max(self.granted)
         };
-        // An import has checked for those already. Its many small payloads must not each purge.
-        let below_last = |Ceiling { limit, .. }| {
-            stays_below(last_mark(limit), besides.saturating_mul(64).min(limit / 2));
-            last_mark(limit).saturating_sub(resident_bytes())
-        };
+        self.ceiling.map_or(usize::MAX, below).min(host_bytes())
+    }
+
+    /// Whether so many bytes fit beside what is resident now, for work that keeps no account.
+    pub(crate) fn has_room(&self, bytes: usize) -> bool {
         match self.refusal {
-            Refusal::AtHardMark => self.ceiling.map_or(usize::MAX, below).min(host_bytes()),
-            Refusal::AtLastMark => self.ceiling.map_or(usize::MAX, below_last),
-            Refusal::Never => usize::MAX,
+            Refusal::AtHardMark => {
+                self.ceiling.is_none_or(|it| stays_below(it.hard, bytes))
+                    && host_has(bytes.saturating_add(UNCHECKED_HOST_BYTES))
+            }
+            Refusal::AtLastMark => {
+                self.ceiling.is_none_or(|it| stays_below(last_mark(it.limit), bytes))
+            }
+            Refusal::Never => true,
         }
     }
 
@@ -294,13 +302,12 @@ impl Reservation {
             self.counted.saturating_add(used) <= it.hard && stays_below(it.hard, pending)
         };
         let step = self.ceiling.map_or(UNCHECKED_HOST_BYTES, Ceiling::step);
-        let is_fatal = |it: Ceiling| !stays_below(last_mark(it.limit), pending);
         self.is_refused = self.is_refused
             || used > self.bytes_max
             || !(self.ceiling.is_none_or(fits) && host_has(pending.saturating_add(step)))
                 && match self.refusal {
                     Refusal::AtHardMark => true,
-                    Refusal::AtLastMark => self.ceiling.is_some_and(is_fatal),
+                    Refusal::AtLastMark => !self.has_room(pending),
                     Refusal::Never => false,
                 };
         self.granted = used.saturating_add(step).min(self.bytes_max);

@@ -219,8 +219,9 @@ fn any_damage_of_a_compressed_snapshot_is_found() {
 fn the_text_of_a_cbor_document_counts_against_the_free_memory() {
     let id = modules::id_of("ReJSON-RL", 4).to_be_bytes();
     let body = [&b"\x07\x81"[..], &id, b"\x05\x50\x05\xd8\x54\x59\x10\0", &[1; 4096], b"\0"];
-    let within =
-        |bytes| restore_payload_within(&payload_of(14, &body.concat()), &limits(), 1, &|| bytes);
+    let within = |bytes| {
+        restore_payload_within(&payload_of(14, &body.concat()), &limits(), 1, &|it| it < bytes)
+    };
     assert!(within(200_000).is_ok());
     assert_eq!(within(20_000).unwrap_err().problem, TOO_LARGE);
 }
@@ -244,7 +245,7 @@ fn ziplist_of(text: &[u8], len: usize, count: u16) -> Vec<u8> {
 fn a_block_is_charged_for_the_elements_that_it_has() {
     let within = |head: &[u8], block: &[u8]| {
         let payload = payload_of(10, &[head, &long(block)].concat());
-        restore_payload_within(&payload, &limits(), 1, &|| 4 << 20).map_err(|it| it.problem)
+        restore_payload_within(&payload, &limits(), 1, &|it| it < 4 << 20).map_err(|it| it.problem)
     };
     let listpack = |elements: &mut dyn Iterator<Item = Vec<u8>>| {
         let mut builder = Builder::default();
