@@ -47,6 +47,11 @@ fn decode(bytes: &[u8]) -> i64 {
 }
 
 impl IntSet {
+    /// The count in the header of an intset that has not been validated.
+    pub(crate) fn declared_len(bytes: &[u8]) -> Option<usize> {
+        Some(u32::from_le_bytes(*bytes.first_chunk::<HEADER_BYTES>()?.last_chunk()?) as usize)
+    }
+
     /// Validates and copies an intset from untrusted input.
     pub fn read(bytes: &[u8]) -> Result<Self, Damaged> {
         let (header, numbers) =

@@ -349,9 +349,8 @@ fn ziplist_elements(cursor: &mut Cursor<'_>) -> Result<Vec<Bytes<'static>>, Stop
 }
 
 fn intset_elements(cursor: &mut Cursor<'_>) -> Result<Vec<Bytes<'static>>, Stop> {
-    let declared =
-        |block: &[u8]| Some(u32::from_le_bytes(*block.get(4..)?.first_chunk()?) as usize);
-    let numbers = IntSet::read(&cursor.block(declared)?).or(damaged("an intset is corrupt"))?;
+    let block = cursor.block(IntSet::declared_len)?;
+    let numbers = IntSet::read(&block).or(damaged("an intset is corrupt"))?;
     Ok(numbers.iter().map(|number| Bytes::Lent(Element::Integer(number).text())).collect())
 }
 

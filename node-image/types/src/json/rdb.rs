@@ -11,6 +11,7 @@ use std::iter::once;
 
 use super::Document;
 use super::cbor::Transcoder;
+use super::packed::escape_bytes;
 use super::parse::{Invalid, Stream};
 use super::print::{self, Parts};
 use super::value::{Json, Value};
@@ -145,9 +146,8 @@ fn refusal(invalid: Invalid) -> DecodeError {
 
 fn put_string(text: &mut Vec<u8>, input: &mut dyn Input) -> Result<(), DecodeError> {
     let string = input.text()?;
-    // An escape takes up to six bytes. The parser copies the text, and the document has it too.
-    let escapes = string.iter().filter(|byte| matches!(byte, 0..32 | b'"' | b'\\')).count();
-    input.charge(3 * 5 * escapes)?;
+    // The parser copies the text, and the document has it too.
+    input.charge(3 * escape_bytes(&string))?;
     text.push(b'"');
     print::put_escaped(text, &string);
     text.push(b'"');
