@@ -3,15 +3,22 @@
 //! Changes to libraries are replicated and logged verbatim, because they mean the same everywhere.
 //! `engine/scripting/functions.rs` stores the libraries.
 
+use std::cell::Cell;
+
 use holdfast_store::glob;
-use holdfast_store::rdb::{Problem, libraries_payload, payload_libraries};
+use holdfast_store::internal::{TOO_LARGE, payload_libraries_within};
+use holdfast_store::rdb::{Problem, libraries_payload};
 
 use super::client::write_help;
 use super::parse::integer_or;
 use super::scripting::{CALL, CALL_READ_ONLY, keys_and_arguments};
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
+use crate::engine::core::Core;
+use crate::engine::dispatch::reserve::SCRIPT_BYTES_PER_BYTE;
+use crate::engine::keyspace::memory::account::UNCHECKED_BYTES;
 use crate::engine::persistence::snapshot;
 use crate::engine::replication::features::Feature;
+use crate::engine::scripting::budget;
 use crate::engine::scripting::functions::{self, Existing, Library};
 use crate::engine::scripting::session::{self, Program};
 use crate::lua::shebang::ScriptFlags;
@@ -197,16 +204,34 @@ fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         }
         replace = true;
     }
-    let core = &mut *ctx.core;
-    let before = core.functions.lua_bytes() + core.functions.cached_bytes();
-    let name = core.functions.load(&core.config, source, replace, ctx.origin)?;
-    core.memory.recount(before, core.functions.lua_bytes() + core.functions.cached_bytes());
+    let origin = ctx.origin;
+    let name = add(ctx, |core, budget| {
+        core.functions.load_within(&core.config, source, replace, origin, budget)
+    })?;
     if uses_server_table(source) {
         ctx.effect_needs(Feature::Redis8);
     }
     ctx.effect_verbatim();
     ctx.reply.bulk_str(&name);
     Ok(Outcome::Done)
+}
+
+/// Changes the libraries, and counts their memory at once.
+fn change<R>(ctx: &mut Ctx<'_>, apply: impl FnOnce(&mut Ctx<'_>) -> R) -> R {
+    let held = |core: &Core| core.functions.lua_bytes() + core.functions.cached_bytes();
+    let before = held(ctx.core);
+    let result = apply(ctx);
+    let after = held(ctx.core);
+    ctx.core.memory.recount(before, after);
+    result
+}
+
+/// Loads libraries within a memory budget.
+fn add<R>(
+    ctx: &mut Ctx<'_>,
+    load: impl FnOnce(&mut Core, usize) -> Result<R, CommandError>,
+) -> Result<R, CommandError> {
+    change(ctx, |ctx| budget::loading(ctx, load))
 }
 
 fn unknown(what: &str, arg: &[u8]) -> CommandError {
@@ -224,7 +249,7 @@ fn too_many(args: &[&[u8]]) -> CommandError {
 fn delete(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     may_change(ctx)?;
     let name = args.get(2).copied().unwrap_or_default();
-    if !ctx.core.functions.delete(&String::from_utf8_lossy(name))? {
+    if !change(ctx, |ctx| ctx.core.functions.delete(&String::from_utf8_lossy(name)))? {
         return Err(CommandError::new("ERR Library not found"));
     }
     ctx.effect_verbatim();
@@ -242,17 +267,41 @@ fn flush(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         }
         _ => return Err(too_many(args)),
     }
-    ctx.core.functions = functions::Functions::default();
+    change(ctx, |ctx| ctx.core.functions = functions::Functions::default());
     ctx.effect_verbatim();
     ctx.reply.ok();
     Ok(Outcome::Done)
 }
 
 fn dump(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
-    let options = snapshot::writer_options(ctx.core);
-    let payload = libraries_payload(ctx.core.functions.sources(), options);
+    let (sources, options) = (ctx.core.functions.sources(), snapshot::writer_options(ctx.core));
+    // The payload's buffer doubles as it grows, and the reply copies it.
+    ctx.reservation().take(3 * sources.iter().map(|source| source.len()).sum::<usize>())?;
+    let payload = libraries_payload(sources, options);
     ctx.reply.bulk(&payload);
     Ok(Outcome::Done)
+}
+
+/// The sources in a payload, if there is memory to compile them. They can be 88 times its size.
+fn decode(ctx: &Ctx<'_>, payload: &[u8]) -> Result<Vec<Vec<u8>>, CommandError> {
+    let (mut reservation, wanted) = (ctx.reservation(), Cell::new(0));
+    let has_room = |bytes: usize| {
+        wanted.set(bytes);
+        reservation.has_room(bytes)
+    };
+    let sources = payload_libraries_within(payload, UNCHECKED_BYTES, &has_room);
+    let sources = sources.map_err(|problem| match problem {
+        TOO_LARGE => reservation.refusal(wanted.get()),
+        Problem::Version(_) | Problem::Checksum => CommandError::BAD_PAYLOAD,
+        Problem::Type { .. } => CommandError::new("ERR given type is not a function"),
+        Problem::Content(_) => CommandError::text(format!("ERR {problem}")),
+        _ => CommandError::new("ERR Failed loading library payload"),
+    })?;
+    let lengths = sources.iter().map(Vec::len);
+    let compiling = SCRIPT_BYTES_PER_BYTE * lengths.clone().max().unwrap_or(0);
+    // The libraries and the converted payload each copy the sources.
+    reservation.take(2 * lengths.sum::<usize>() + compiling)?;
+    Ok(sources)
 }
 
 fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
@@ -269,15 +318,10 @@ fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         }
         _ => return Err(too_many(args)),
     };
-    let payload = args.get(2).copied().unwrap_or_default();
-    let sources = payload_libraries(payload).map_err(|problem| match problem {
-        Problem::Version(_) | Problem::Checksum => CommandError::BAD_PAYLOAD,
-        Problem::Type { .. } => CommandError::new("ERR given type is not a function"),
-        Problem::Content(_) => CommandError::text(format!("ERR {problem}")),
-        _ => CommandError::new("ERR Failed loading library payload"),
+    let (sources, origin) = (decode(ctx, args.get(2).copied().unwrap_or_default())?, ctx.origin);
+    add(ctx, |core, budget| {
+        core.functions.put_within(&core.config, &sources, existing, origin, budget)
     })?;
-    let core = &mut *ctx.core;
-    core.functions.put(&core.config, &sources, existing, ctx.origin)?;
     if sources.iter().any(|one| uses_server_table(one)) {
         ctx.effect_needs(Feature::Redis8);
     }

@@ -4,7 +4,7 @@ use super::client::write_help;
 use super::parse::integer;
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Outcome};
 use crate::engine::runtime_catalog::scripts;
-use crate::engine::scripting::session;
+use crate::engine::scripting::{budget, session};
 use crate::lua::api::SHA1_DIGITS;
 
 const COMMON: Flags = Flags::NOSCRIPT
@@ -174,7 +174,7 @@ pub(super) fn keys_and_arguments<'a>(
 fn eval_text(ctx: &mut Ctx<'_>, read_only: bool, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let (keys, argv) = keys_and_arguments(args, integer(args[2])?)?;
     let body = args.get(1).copied().unwrap_or_default();
-    let program = ctx.core.scripts.evaluate(&ctx.core.config, body)?;
+    let program = budget::compiling(ctx, body, |core| core.scripts.evaluate(&core.config, body))?;
     session::run(ctx, &program, read_only, keys, argv)
 }
 
@@ -188,7 +188,7 @@ fn eval_known(ctx: &mut Ctx<'_>, read_only: bool, args: &[&[u8]]) -> Result<Outc
         Some(program) => program,
         None => {
             let text = scripts::text(ctx.core, sha).ok_or(NO_SCRIPT)?.to_vec();
-            ctx.core.scripts.evaluate(&ctx.core.config, &text)?
+            budget::compiling(ctx, &text, |core| core.scripts.evaluate(&core.config, &text))?
         }
     };
     session::run(ctx, &program, read_only, keys, argv)
@@ -213,7 +213,8 @@ fn evalsha_ro(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError
 fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let body = args.get(2).copied().unwrap_or_default();
     let held = |ctx: &Ctx<'_>| ctx.core.scripts.lua_bytes() + ctx.core.scripts.cached_bytes();
-    let (before, loaded) = (held(ctx), ctx.core.scripts.load(&ctx.core.config, body));
+    let before = held(ctx);
+    let loaded = budget::compiling(ctx, body, |core| core.scripts.load(&core.config, body));
     let after = held(ctx);
     ctx.core.memory.recount(before, after);
     loaded.iter().for_each(|sha| scripts::on_load(ctx.core, ctx.origin, sha, body));

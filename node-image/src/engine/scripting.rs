@@ -14,6 +14,7 @@
 //! so replicas and files need no script support. Replicas get the loaded scripts only to have them
 //! after a failover (`sharing.rs`).
 
+pub(crate) mod budget;
 pub mod functions;
 mod recent;
 pub mod session;
@@ -43,6 +44,8 @@ pub struct Script {
     pub flags: ScriptFlags,
     /// Its text.
     pub text: Box<[u8]>,
+    /// What compiling it has added to the Lua state.
+    compiled_bytes: usize,
     /// When it was last used.
     used: Cell<u64>,
     /// SCRIPT LOAD has named it.
@@ -52,6 +55,11 @@ pub struct Script {
 impl Script {
     fn bytes(&self) -> usize {
         self.text.len() + 2 * self.sha.len() + 64
+    }
+
+    /// Its size for eviction. Usual code compiles to less than four times its text, but not all.
+    fn weight(&self) -> usize {
+        self.bytes().max(self.compiled_bytes / 4)
     }
 }
 
@@ -211,14 +219,14 @@ impl Scripts {
     /// Evicts the least recently used EVAL scripts while they are too many or too large.
     fn make_room(&mut self, config: &Config) -> Result<(), CommandError> {
         let bytes_max = allowance(config.size(Name::Maxmemory), usize::MAX) / 2;
-        let mut bytes: usize = self.evaluated.iter().map(|script| script.bytes()).sum();
+        let mut bytes: usize = self.evaluated.iter().map(|script| script.weight()).sum();
         while self.evaluated.len() > if bytes > bytes_max { 1 } else { EVALUATED_MAX } {
             let all = self.evaluated.iter().enumerate();
             let Some((oldest, _)) = all.min_by_key(|(_, script)| script.used.get()) else { break };
             let oldest = self.evaluated.swap_remove(oldest);
             self.cache.remove(&oldest.sha);
             self.cached_bytes -= oldest.bytes();
-            bytes -= oldest.bytes();
+            bytes -= oldest.weight();
             self.recent.forget(&oldest);
             self.evicted += 1;
             if let Some(engine) = &self.engine {
@@ -238,6 +246,7 @@ impl Scripts {
     ) -> Result<Rc<Script>, CommandError> {
         let head = shebang::of_script(body)?;
         let engine = self.engine(config)?;
+        let before = engine.used_bytes();
         engine.keep(&sha, body.get(head.skip..).unwrap_or_default()).map_err(|text| {
             CommandError::text(format!("ERR Error compiling script (new function): {text}"))
         })?;
@@ -246,6 +255,7 @@ impl Scripts {
             sha,
             flags: head.flags,
             text: body.into(),
+            compiled_bytes: engine.used_bytes().saturating_sub(before),
             used,
             is_loaded: Cell::new(false),
         });

@@ -12,6 +12,9 @@ use super::host::{self, Host};
 use super::{debugger, reply, runtime};
 use crate::messages::reply::CommandError;
 
+/// A longer error or log line of a script is truncated.
+const MESSAGE_BYTES_MAX: usize = 256 << 10;
+
 /// An error that reaches the script as a table, as failed commands do.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", String::from_utf8_lossy(.text))]
@@ -60,12 +63,18 @@ pub fn error_text(error: &mlua::Error) -> String {
 pub fn value_text(error: &Value) -> String {
     match error {
         Value::Table(table) => match table.raw_get::<Value>("err") {
-            Ok(Value::String(text)) => text.to_string_lossy(),
+            Ok(Value::String(text)) => message(&text.as_bytes()),
             _ => "ERR unknown error".to_owned(),
         },
-        Value::String(text) => format!("ERR {}", text.to_string_lossy()),
+        Value::String(text) => format!("ERR {}", message(&text.as_bytes())),
         _ => "ERR unknown error".to_owned(),
     }
+}
+
+/// A script's bytes as the text of an error or a log line. They can triple here, and are then
+/// copied outside Lua's memory limit.
+pub(crate) fn message(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes.get(..MESSAGE_BYTES_MAX).unwrap_or(bytes)).into_owned()
 }
 
 /// The Lua table that represents an error.
@@ -290,11 +299,16 @@ fn log(lua: &Lua, args: MultiValue) -> mlua::Result<()> {
     if !(0..=3).contains(&level) {
         return Err(failure("Invalid debug level."));
     }
-    let mut argv = Vec::new();
+    let mut line = Vec::new();
     for arg in args.iter().skip(1) {
-        argv.extend(lua.coerce_string(arg.clone())?.map(|keyword| keyword.to_string_lossy()));
+        if let Some(part) = lua.coerce_string(arg.clone())? {
+            let left = MESSAGE_BYTES_MAX.saturating_sub(line.len());
+            line.extend(part.as_bytes().iter().take(left));
+            line.push(b' ');
+        }
     }
-    let text = argv.join(" ");
+    line.pop();
+    let text = message(&line);
     match level {
         0 => tracing::debug!("{text}"),
         1 | 2 => tracing::info!("{text}"),

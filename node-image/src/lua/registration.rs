@@ -27,6 +27,10 @@ pub struct Registered {
 /// many functions, and these bytes do not count towards Lua's memory limit.
 const REGISTERED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+/// The error for a library that exceeds that, or its budget.
+pub(crate) const TOO_MANY_FUNCTIONS: &str =
+    "the library exceeds the size limit for registered functions";
+
 /// The bytes charged for each function, in addition to its strings.
 const BYTES_PER_FUNCTION: usize = 256;
 
@@ -37,6 +41,7 @@ struct Registering {
     names: BTreeSet<String>,
     functions: Vec<Registered>,
     bytes: usize,
+    budget: usize,
 }
 
 /// The `redis` table that a library's source sees.
@@ -64,8 +69,13 @@ pub(super) fn server_table(lua: &Lua) -> mlua::Result<Table> {
 /// Functions can be registered from now on; their code goes into `kept`, under numbers from `next`
 /// on.
 pub fn begin(lua: &Lua, kept: &Table, next: u64) {
+    begin_within(lua, kept, next, usize::MAX);
+}
+
+/// The same, with at most `budget` bytes for their names and descriptions.
+pub(super) fn begin_within(lua: &Lua, kept: &Table, next: u64, budget: usize) {
     let (names, functions) = (BTreeSet::new(), Vec::new());
-    lua.set_app_data(Registering { kept: kept.clone(), next, names, functions, bytes: 0 });
+    lua.set_app_data(Registering { kept: kept.clone(), next, names, functions, bytes: 0, budget });
 }
 
 /// What was registered, and the next number that is free.
@@ -99,14 +109,16 @@ fn register_function(lua: &Lua, args: MultiValue) -> mlua::Result<()> {
     };
     let Some(mut registering) = lua.app_data_mut::<Registering>() else { return Ok(()) };
     let Described { name, code, description, flags } = described;
-    if !registering.names.insert(name.clone()) {
+    if registering.names.contains(&name) {
         return Err(failure("Function already exists in the library"));
     }
     let bytes = name.len() + description.as_ref().map_or(0, Vec::len) + BYTES_PER_FUNCTION;
     registering.bytes += bytes;
-    if registering.bytes > REGISTERED_BYTES_MAX {
-        return Err(failure("the library exceeds the size limit for registered functions"));
-    }
+    // The index of all functions has the name twice more.
+    let left = registering.budget.checked_sub(bytes + 2 * name.len());
+    let left = left.filter(|_| registering.bytes <= REGISTERED_BYTES_MAX);
+    registering.budget = left.ok_or_else(|| failure(TOO_MANY_FUNCTIONS))?;
+    registering.names.insert(name.clone());
     let kept = registering.next.to_string();
     registering.next += 1;
     registering.kept.raw_set(kept.as_str(), code)?;
@@ -134,7 +146,7 @@ fn by_name(lua: &Lua, options: &Table) -> mlua::Result<Described> {
         let (key, value) = option?;
         let Value::String(key) = key else { return Err(failure(UNKNOWN)) };
         let wrong = |wanted: &str| {
-            let key = key.to_string_lossy();
+            let key = api::message(&key.as_bytes());
             failure(&format!("{key} argument given to redis.register_function must be {wanted}"))
         };
         let key = key.as_bytes().to_ascii_lowercase();

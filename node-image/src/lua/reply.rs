@@ -318,7 +318,9 @@ fn whole(number: f64) -> i64 {
 }
 
 fn one_line(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).replace(['\r', '\n'], " ")
+    str::from_utf8(bytes)
+        .map_or_else(|_| super::api::message(bytes), str::to_owned)
+        .replace(['\r', '\n'], " ")
 }
 
 /// Writes arbitrary bytes as an error line. Line breaks become spaces, except at the ends.

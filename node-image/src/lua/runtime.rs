@@ -1,4 +1,4 @@
-//! One Lua state: its sandbox, its memory limit and its time checks.
+//! One Lua state: its sandbox and its time checks. `runtime/memory.rs` has its memory limit.
 //!
 //! The state has Lua's safe libraries, ours (`libraries/`), and `prelude.lua`, which gives scripts
 //! only read-only proxies. Access to the data is lent for one script at a time ([`super::host`]).
@@ -8,6 +8,8 @@
 //! every instruction, so that `pcall` cannot catch it. A script that exceeds its instruction limit
 //! ends the same way. Instructions are counted per coroutine, so the limit is accurate to one hook
 //! interval.
+
+mod memory;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -36,16 +38,8 @@ const SLOW_INSTRUCTIONS_PER_CHECK: u32 = 10;
 /// A longer gap between two clock checks marks the instructions as slow.
 const SLOW_AFTER: Duration = Duration::from_millis(100);
 
-/// An incremental collection runs after this many scripts, unless the state is small enough for
-/// Lua's own pace, which lets memory double between collections.
-const RUNS_PER_COLLECTION: u32 = 50;
-const SMALL_STATE_BYTES: usize = 4 * 1024 * 1024;
-
 /// How often the host is polled while a script runs.
 pub const LOOK_EVERY: Duration = Duration::from_millis(10);
-
-/// The size of an incremental collection. One step covers about 2 kB.
-const COLLECTION_STEPS: usize = 50;
 
 const NOT_REGISTERED: &str = "Error registering functions: ";
 
@@ -113,6 +107,10 @@ pub struct Engine {
     runs: Cell<u32>,
     /// The memory in use after the last full collection.
     kept_bytes: Cell<usize>,
+    /// What the libraries took when they were loaded.
+    loaded_bytes: Cell<usize>,
+    /// What the last [`Self::collect`] has left.
+    collected_bytes: Cell<usize>,
     /// Functions that were registered so far; the next one is kept under this number.
     registered: Cell<u64>,
 }
@@ -162,17 +160,11 @@ impl Engine {
             kept: lua.create_table()?,
             runs: Cell::new(0),
             kept_bytes: Cell::new(0),
+            loaded_bytes: Cell::new(0),
+            collected_bytes: Cell::new(0),
             registered: Cell::new(0),
             lua,
         })
-    }
-
-    /// Sets the memory that the state may hold.
-    pub(crate) fn limit_memory(&self, bytes: usize) {
-        self.lua.set_app_data(bulk::BytesMax(bytes));
-        if let Err(error) = self.lua.set_memory_limit(bytes) {
-            tracing::warn!("failed to set the memory limit of Lua: {error}");
-        }
     }
 
     /// The state itself.
@@ -185,11 +177,6 @@ impl Engine {
         let debugger = source.map(|source| Rc::new(Debugger::new(source, self.stand_in.clone())));
         self.watch.debugger.replace(debugger.clone());
         set_hook(&self.lua, &self.watch, INSTRUCTIONS_PER_CHECK).map(|()| debugger)
-    }
-
-    /// Bytes that the state holds.
-    pub fn used_bytes(&self) -> usize {
-        self.lua.used_memory()
     }
 
     /// Compiles source text and stores the function under a digest. Bytecode is rejected. The error
@@ -216,10 +203,20 @@ impl Engine {
         source: &[u8],
         limit: Duration,
     ) -> Result<Vec<Registered>, CommandError> {
+        self.load_library_within(source, limit, usize::MAX)
+    }
+
+    /// The same, with at most `budget` bytes for the functions' names and descriptions.
+    pub(crate) fn load_library_within(
+        &self,
+        source: &[u8],
+        limit: Duration,
+        budget: usize,
+    ) -> Result<Vec<Registered>, CommandError> {
         let error = |what: &str, text: &str| CommandError::text(format!("ERR {what}{text}"));
         let code = compile(&self.lua, source, "@user_function", self.stand_in.clone())
             .map_err(|text| error("Error compiling function: ", &text))?;
-        registration::begin(&self.lua, &self.kept, self.registered.get());
+        registration::begin_within(&self.lua, &self.kept, self.registered.get(), budget);
         let ended = self.register(&code, limit);
         let (registered, next) = registration::end(&self.lua);
         self.registered.set(next);
@@ -292,32 +289,6 @@ impl Engine {
             Ok((false, error)) => Ok(Ended::Failed(error)),
             Err(error) => Err(error),
         }
-    }
-
-    /// Collects the garbage of small scripts periodically, not only when memory has doubled.
-    fn collect_a_part(&self) -> mlua::Result<()> {
-        self.runs.set(self.runs.get().wrapping_add(1));
-        if self.runs.get().is_multiple_of(RUNS_PER_COLLECTION)
-            && self.lua.used_memory() > SMALL_STATE_BYTES
-        {
-            for _ in 0..COLLECTION_STEPS {
-                if self.lua.gc_step()? {
-                    break;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Collects a large script's garbage. Lua would wait until memory has doubled, and hit the
-    /// limit first, so the next script would have no memory.
-    fn give_back(&self) -> mlua::Result<()> {
-        let (held, limit) = (self.lua.used_memory(), bulk::bytes_max(&self.lua));
-        if held > limit / 4 && held > self.kept_bytes.get() + limit / 16 {
-            self.lua.gc_collect()?;
-            self.kept_bytes.set(self.lua.used_memory());
-        }
-        Ok(())
     }
 }
 
@@ -422,7 +393,7 @@ fn compile_for_lua(
     lua: &Lua,
     (source, name, env): (LuaString, LuaString, Table),
 ) -> mlua::Result<(Value, Value)> {
-    match compile(lua, &source.as_bytes(), &name.to_string_lossy(), env) {
+    match compile(lua, &source.as_bytes(), &api::message(&name.as_bytes()), env) {
         Ok(function) => Ok((Value::Function(function), Value::Nil)),
         Err(text) => Ok((Value::Nil, Value::String(lua.create_string(text)?))),
     }

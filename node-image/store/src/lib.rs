@@ -55,6 +55,6 @@ pub use value::{Encoding, Value, ValueType};
 pub mod internal {
     pub use crate::rdb::compressed::COMPRESSED_MAGIC;
     pub use crate::rdb::cursor::TOO_LARGE;
-    pub use crate::rdb::payload::restore_payload_within;
+    pub use crate::rdb::payload::{payload_libraries_within, restore_payload_within};
     pub use crate::rdb::writer::COMPRESS_UP_TO_BYTES;
 }

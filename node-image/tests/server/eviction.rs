@@ -6,6 +6,7 @@ mod container;
 mod large_keys;
 mod large_scripts;
 mod leftovers;
+mod libraries;
 mod payloads;
 mod replays;
 mod shapes;

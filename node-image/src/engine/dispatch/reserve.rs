@@ -29,7 +29,7 @@ const LOADED_ARGUMENT_BYTES: usize = 24;
 /// What the node keeps for a key or a channel that a client awaits, watches or subscribes to.
 const REGISTRATION_BYTES: usize = 512;
 /// What compiling a script takes, for each byte of it.
-const SCRIPT_BYTES_PER_BYTE: usize = 8;
+pub(crate) const SCRIPT_BYTES_PER_BYTE: usize = 8;
 
 /// What a document takes in an index, besides its values.
 const DOCUMENT_BYTES: usize = 512;

@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 use crate::config::Config;
 use crate::engine::dispatch::context::Origin;
 use crate::engine::scripting;
+use crate::engine::scripting::budget::KEPT_BYTES_MAX;
 use crate::lua::registration::Registered;
 use crate::lua::runtime::Engine;
 use crate::lua::shebang::ScriptFlags;
@@ -89,7 +90,7 @@ pub struct Functions {
     cached_bytes: usize,
     libraries: BTreeMap<String, Library>,
     /// Library and exact name of each function, by lowercase name, since calls ignore case.
-    names: BTreeMap<String, (String, String)>,
+    names: BTreeMap<String, (Rc<str>, String)>,
 }
 
 /// How long a library may take to register its functions.
@@ -153,7 +154,7 @@ impl Functions {
     /// Runs a full Lua garbage collection.
     pub fn collect_garbage(&self) {
         if let Some(engine) = &self.engine
-            && let Err(error) = engine.lua().gc_collect()
+            && let Err(error) = engine.collect()
         {
             tracing::warn!("Lua garbage collection for functions failed: {error}");
         }
@@ -162,13 +163,13 @@ impl Functions {
     fn named(&self, name: &[u8]) -> Option<(&String, &Function)> {
         let lower = std::str::from_utf8(name).ok()?.to_ascii_lowercase();
         let (library, name) = self.names.get(&lower)?;
-        Some((name, self.libraries.get(library)?.functions.get(name)?))
+        Some((name, self.libraries.get(&**library)?.functions.get(name)?))
     }
 
     /// The source of the library that has this function.
     pub(crate) fn source_of(&self, name: &[u8]) -> Option<&[u8]> {
         let (library, _) = self.names.get(&std::str::from_utf8(name).ok()?.to_ascii_lowercase())?;
-        Some(&self.libraries.get(library)?.source)
+        Some(&self.libraries.get(&**library)?.source)
     }
 
     /// Returns the flags of the function with this name.
@@ -196,11 +197,23 @@ impl Functions {
         replace: bool,
         origin: Origin,
     ) -> Result<String, CommandError> {
+        self.load_within(config, source, replace, origin, usize::MAX)
+    }
+
+    /// The same with a budget, as in [`Self::put_within`].
+    pub(crate) fn load_within(
+        &mut self,
+        config: &Config,
+        source: &[u8],
+        replace: bool,
+        origin: Origin,
+        budget: usize,
+    ) -> Result<String, CommandError> {
         let name = header::of_library(source)?.name;
         if !replace && self.libraries.contains_key(&name) {
             return Err(CommandError::text(format!("ERR Library '{name}' already exists")));
         }
-        self.put(config, &[source], Existing::Replace, origin)?;
+        self.put_within(config, &[source], Existing::Replace, origin, budget)?;
         Ok(name)
     }
 
@@ -218,9 +231,21 @@ impl Functions {
         existing: Existing,
         origin: Origin,
     ) -> Result<(), CommandError> {
+        self.put_within(config, sources, existing, origin, usize::MAX)
+    }
+
+    /// The same, if they take at most `budget` bytes in Lua, and as many outside it.
+    pub(crate) fn put_within<S: AsRef<[u8]>>(
+        &mut self,
+        config: &Config,
+        sources: &[S],
+        existing: Existing,
+        origin: Origin,
+        budget: usize,
+    ) -> Result<(), CommandError> {
         if existing == Existing::Flush {
             let mut fresh = Functions::default();
-            fresh.put(config, sources, Existing::Keep, origin)?;
+            fresh.put_within(config, sources, Existing::Keep, origin, budget)?;
             *self = fresh;
             return Ok(());
         }
@@ -229,17 +254,21 @@ impl Functions {
         }
         let engine = self.engine(config)?;
         let mut new = BTreeMap::new();
-        let result = run_all(&engine, sources, origin, &mut new)
+        let result = engine
+            .loading(budget, || run_all(&engine, sources, origin, budget, &mut new))
             .and_then(|()| self.check(&new, existing == Existing::Replace));
         if let Err(error) = result {
             forget(&engine, new.values())?;
+            self.collect_garbage();
             return Err(error);
         }
         // Remove all replaced libraries first: a function may move from one library to another.
         let gone: Vec<Library> = new.keys().filter_map(|name| self.remove(name)).collect();
         for (name, library) in new {
+            let shared = Rc::from(name.as_str());
             for function in library.functions.keys() {
-                self.names.insert(function.to_ascii_lowercase(), (name.clone(), function.clone()));
+                let entry = (Rc::clone(&shared), function.clone());
+                self.names.insert(function.to_ascii_lowercase(), entry);
             }
             self.cached_bytes += library.bytes(&name);
             self.libraries.insert(name, library);
@@ -252,6 +281,10 @@ impl Functions {
         let Some(library) = self.remove(name) else { return Ok(false) };
         if let Some(engine) = &self.engine {
             forget(engine, std::iter::once(&library))?;
+            // Its memory counts against `maxmemory`, and no function may run for a long time.
+            if engine.grown_bytes() > KEPT_BYTES_MAX {
+                self.collect_garbage();
+            }
         }
         Ok(true)
     }
@@ -275,7 +308,7 @@ impl Functions {
         for (library, Library { functions, .. }) in new {
             for name in functions.keys() {
                 let lower = name.to_ascii_lowercase();
-                let stays = self.names.get(&lower).is_some_and(|(of, _)| !new.contains_key(of));
+                let stays = self.names.get(&lower).is_some_and(|(of, _)| !new.contains_key(&**of));
                 if stays || owners.insert(lower, library).is_some_and(|of| of != library) {
                     let text = format!("ERR Function {name} already exists");
                     return Err(CommandError::text(text));
@@ -300,6 +333,7 @@ fn run_all<S: AsRef<[u8]>>(
     engine: &Engine,
     sources: &[S],
     origin: Origin,
+    mut budget: usize,
     new: &mut BTreeMap<String, Library>,
 ) -> Result<(), CommandError> {
     let began = Instant::now();
@@ -315,12 +349,13 @@ fn run_all<S: AsRef<[u8]>>(
             return Err(CommandError::text(format!("ERR Library '{}' already exists", head.name)));
         }
         let body = source.get(head.skip..).unwrap_or_default();
-        let registered = engine.load_library(body, limit)?;
+        let registered = engine.load_library_within(body, limit, budget)?;
         let functions =
             registered.into_iter().map(|Registered { name, description, flags, kept }| {
                 (name, Function { description, flags, kept })
             });
         let library = Library { source: Arc::from(source), functions: functions.collect() };
+        budget = budget.saturating_sub(library.bytes(&head.name) - source.len());
         new.insert(head.name, library);
     }
     Ok(())

@@ -13,6 +13,7 @@ use holdfast_wire::resp::{Protocol, ReplyBuf};
 use mlua::{Function, Value};
 
 use super::Running;
+use super::budget::{self, bytes_max};
 use crate::base::clock;
 use crate::config::Name;
 use crate::engine::clients::monitor::Source;
@@ -37,16 +38,6 @@ const REPLY_BYTES: usize = 128;
 
 /// Maximum size of a debugger command.
 const COMMAND_BYTES_MAX: usize = 64 << 10;
-
-/// What a script may take. Lua and the reply that it converts share the memory that is left.
-fn bytes_max(ctx: &Ctx<'_>) -> usize {
-    const BYTES_MIN: usize = 16 << 20;
-    let core = &*ctx.core;
-    let left = |limit: usize| (limit - limit / 16).saturating_sub(core.counted_bytes()) / 2;
-    let limit = core.memory.resident.limit().filter(|_| ctx.origin == Origin::Client);
-    let share = limit.map_or(usize::MAX, left).max(BYTES_MIN);
-    share.min(core.config.size(Name::HoldfastLuaMemoryLimit))
-}
 
 /// Stops building a reply that would not fit in Lua's memory.
 fn bound(ctx: &Ctx<'_>) -> Bound {
@@ -100,7 +91,7 @@ pub fn run(
     argv: &[&[u8]],
 ) -> Result<Outcome, CommandError> {
     check(ctx, program.flags, read_only)?;
-    let flags = program.flags;
+    let (flags, budget) = (program.flags, budget::for_run(ctx, program)?);
     traffic::on_script(ctx.core, flags.has(ScriptFlags::NO_CLUSTER));
     let rules = Rules {
         client: ctx.client,
@@ -135,15 +126,8 @@ pub fn run(
     let db = ctx.core.clients.get(id).map(|client| client.db);
     let mut session = Session { ctx, rules, resp3: false, began, debugger, heard: Vec::new() };
     let (function, check_at) = (&program.function, began + LOOK_EVERY);
-    let configured = session.ctx.core.config.size(Name::HoldfastLuaMemoryLimit);
-    let allowed = bytes_max(session.ctx).saturating_add(program.engine.lua().used_memory());
-    if allowed < configured {
-        program.engine.limit_memory(allowed);
-    }
-    let ended = program.engine.invoke(&mut session, function, arguments(keys, argv), check_at);
-    if allowed < configured {
-        program.engine.limit_memory(configured);
-    }
+    let invoke = || program.engine.invoke(&mut session, function, arguments(keys, argv), check_at);
+    let ended = program.engine.within(budget, invoke);
     if let Some(debugger) = session.debugger.take() {
         session.send(&debugger.last_answer());
         session.ctx.core.close_after_reply(id);
@@ -225,7 +209,7 @@ fn answer(
         failed = true;
         if !counted {
             core.shared.stats.error_replies.add(1);
-            let text = String::from_utf8_lossy(text);
+            let text = api::message(text);
             core.observed.error(text.strip_prefix('-').unwrap_or(&text));
         }
     };

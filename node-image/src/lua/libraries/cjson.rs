@@ -169,7 +169,7 @@ fn switch(lua: &Lua, args: &MultiValue, at: usize, name: &str) -> mlua::Result<b
         Some(Value::String(keyword)) if is_keyword(keyword, "off") => Ok(false),
         _ => {
             let keyword = bytes(lua, args, at, name)?;
-            let keyword = String::from_utf8_lossy(&keyword).into_owned();
+            let keyword = crate::lua::api::message(&keyword);
             Err(located(
                 lua,
                 &format!("bad argument #{at} to '{name}' (invalid option '{keyword}')"),

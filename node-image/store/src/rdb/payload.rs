@@ -51,7 +51,7 @@ pub fn saved_len(value: &Value, limits: &Limits) -> usize {
 /// `RESTORE` reports [`Problem::Version`] and [`Problem::Checksum`], which concern the footer, as
 /// `ERR DUMP payload version or checksum are wrong`, and other errors as `ERR Bad data format`.
 pub fn restore_payload(payload: &[u8], limits: &Limits) -> Result<Value, RdbError> {
-    restore_payload_within(payload, limits, usize::MAX, &|_| true)
+    restore(payload, limits, Cursor::new)
 }
 
 /// Like [`restore_payload`], but asks for room before each large allocation and about every `step`
@@ -62,7 +62,15 @@ pub fn restore_payload_within(
     step: usize,
     has_room: HasRoom<'_>,
 ) -> Result<Value, RdbError> {
-    let read = |(version, body)| whole(version, Cursor::within(body, step, has_room), limits);
+    restore(payload, limits, |body| Cursor::within(body, step, has_room))
+}
+
+fn restore<'a>(
+    payload: &'a [u8],
+    limits: &Limits,
+    cursor: impl FnOnce(&'a [u8]) -> Cursor<'a>,
+) -> Result<Value, RdbError> {
+    let read = |(version, body)| whole(version, cursor(body), limits);
     body(payload).and_then(read).map_err(|problem| RdbError { offset: 0, key: None, problem })
 }
 
@@ -93,7 +101,19 @@ pub fn libraries_payload<S: AsRef<[u8]>>(
 
 /// The sources of a payload's libraries, in its order; errors as with [`restore_payload`].
 pub fn payload_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, Problem> {
-    let mut cursor = Cursor::new(body(payload)?.1);
+    libraries(Cursor::new(body(payload)?.1))
+}
+
+/// Like [`payload_libraries`], but asks for room as [`restore_payload_within`] does.
+pub fn payload_libraries_within(
+    payload: &[u8],
+    step: usize,
+    has_room: HasRoom<'_>,
+) -> Result<Vec<Vec<u8>>, Problem> {
+    libraries(Cursor::within(body(payload)?.1, step, has_room))
+}
+
+fn libraries(mut cursor: Cursor<'_>) -> Result<Vec<Vec<u8>>, Problem> {
     let mut sources = Vec::new();
     while !cursor.is_at_end() {
         let source = match cursor.byte() {

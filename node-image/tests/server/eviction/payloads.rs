@@ -8,7 +8,7 @@ use super::account::{fill, repeat};
 use super::container::{assert_within_limit, limited_with};
 use crate::harness::{Client, Node, text};
 
-fn compressed(bytes: &[u8]) -> Vec<u8> {
+pub(super) fn compressed(bytes: &[u8]) -> Vec<u8> {
     let packed = lzf::Compressor::default().compress(bytes, bytes.len()).unwrap();
     let length = |bytes: &[u8]| [&[0x80][..], &(bytes.len() as u32).to_be_bytes()].concat();
     [vec![0xc3], length(&packed), length(bytes), packed].concat()

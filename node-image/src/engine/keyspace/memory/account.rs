@@ -66,6 +66,11 @@ pub(crate) fn hard_bytes(core: &Core) -> usize {
     Ceiling::of(core).map_or(usize::MAX, |it| it.hard)
 }
 
+/// What the resident set leaves below the hard mark now.
+pub(crate) fn room_bytes(core: &Core) -> usize {
+    Ceiling::of(core).map_or(usize::MAX, |it| it.hard.saturating_sub(resident_bytes()))
+}
+
 /// What the limit leaves above the hard mark.
 pub(crate) fn margin_bytes(core: &Core) -> usize {
     Ceiling::of(core).map_or(usize::MAX, |it| it.limit - it.hard)
