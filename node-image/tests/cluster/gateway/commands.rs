@@ -234,3 +234,13 @@ fn a_wrong_control_password_is_logged_and_the_gateway_stays_unready() {
     assert!(gateway.get("/readyz").starts_with("HTTP/1.1 503"));
     assert!(gateway.open().text("PING").starts_with("-CLUSTERDOWN"));
 }
+
+#[test]
+fn randomkey_returns_an_expired_key_while_writes_are_paused() {
+    let (_cluster, gateway) = three_shards(0, &[]);
+    let mut client = gateway.open();
+    run(&mut client, &[("SET key 1 PX 2000", "OK"), ("CLIENT PAUSE 60000 WRITE", "OK")]);
+    eventually("the key has expired", || client.text("GET key") == "(nil)");
+    (0..20).for_each(|_| run(&mut client, &[("RANDOMKEY", "key")]));
+    run(&mut client, &[("CLIENT UNPAUSE", "OK"), ("RANDOMKEY", "(nil)")]);
+}
