@@ -298,7 +298,9 @@ fn decode(ctx: &Ctx<'_>, payload: &[u8]) -> Result<Vec<Vec<u8>>, CommandError> {
         _ => CommandError::new("ERR Failed loading library payload"),
     })?;
     let lengths = sources.iter().map(Vec::len);
-    let compiling = SCRIPT_BYTES_PER_BYTE * lengths.clone().max().unwrap_or(0);
+    // This estimate is generous. A standby that refuses what its source has would never catch up.
+    let largest = lengths.clone().max().filter(|_| !ctx.is_replay());
+    let compiling = SCRIPT_BYTES_PER_BYTE * largest.unwrap_or(0);
     // The libraries and the converted payload each copy the sources.
     reservation.take(2 * lengths.sum::<usize>() + compiling)?;
     Ok(sources)

@@ -38,7 +38,8 @@ pub(super) fn for_run(ctx: &Ctx<'_>, program: &Program) -> Result<usize, Command
         return Ok(wanted);
     }
     let mut room = account::room_bytes(ctx.core);
-    if room < ROOM_BYTES_MIN || room / 2 < wanted && engine.may_have_garbage() {
+    let is_short = room / 2 < wanted.min(RUN_BYTES_MIN);
+    if room < ROOM_BYTES_MIN || is_short && engine.may_have_garbage() {
         ctx.core.functions.collect_garbage();
         if engine.grown_bytes() <= KEPT_BYTES_MAX {
             return Ok(wanted);

@@ -253,6 +253,10 @@ impl Functions {
             return Ok(());
         }
         let engine = self.engine(config)?;
+        // Garbage that is collected during the load would count as kept from then on.
+        if engine.grown_bytes() > 0 {
+            self.collect_garbage();
+        }
         let mut new = BTreeMap::new();
         let result = engine
             .loading(budget, || run_all(&engine, sources, origin, budget, &mut new))
@@ -282,7 +286,7 @@ impl Functions {
         if let Some(engine) = &self.engine {
             forget(engine, std::iter::once(&library))?;
             // Its memory counts against `maxmemory`, and no function may run for a long time.
-            if engine.grown_bytes() > KEPT_BYTES_MAX {
+            if engine.used_bytes() > KEPT_BYTES_MAX {
                 self.collect_garbage();
             }
         }

@@ -213,3 +213,91 @@ fn short_scripts_are_evicted_by_their_compiled_size() {
     let cached = number(&mut client, "number_of_cached_scripts");
     assert!((1..25).contains(&cached), "{cached}");
 }
+
+/// The first call of `f0` keeps 5 MB.
+fn keep_five_megabytes(client: &mut Client) {
+    let body = "for i=#t+1,50 do t[i]=string.rep('x',1e5)..i end return #t";
+    assert_eq!(
+        [load(client, &library(0, "local t={}", body)), client.ask("FCALL f0 0")],
+        ["l0", "50"]
+    );
+}
+
+/// Allocates `tenths` of a megabyte, which are garbage afterwards.
+fn garbage(tenths: usize) -> String {
+    format!("local t,s={{}},string.rep('y',1e5) for i=1,{tenths} do t[i]=s..i end")
+}
+
+#[test]
+fn a_function_gets_the_memory_that_has_just_been_freed() {
+    let node = limited_with("noeviction", &[]);
+    let mut client = node.client();
+    keep_five_megabytes(&mut client);
+    assert_eq!(load(&mut client, &library(1, "", &format!("{} return #t", garbage(140)))), "l1");
+    assert_eq!(client.ask("FCALL f0 0"), "50");
+    fill(&mut client, 30);
+    let delete = "for i=1,3000 do redis.call('DEL','other'..i) end return 1";
+    client.send_raw(&[encode(&["EVAL", delete, "0"]), encode(&["FCALL", "f1", "0"])].concat());
+    assert_eq!([(); 2].map(|()| text(&client.receive())), ["1", "140"]);
+}
+
+#[test]
+fn kept_memory_forces_no_collection_while_there_is_room() {
+    let node = limited_with("noeviction", &[]);
+    let mut client = node.client();
+    keep_five_megabytes(&mut client);
+    let make = format!("collectgarbage() {} return #t", garbage(10));
+    assert_eq!(load(&mut client, &library(1, "", &make)), "l1");
+    assert_eq!([client.ask("FCALL f0 0"), client.ask("FCALL f1 0")], ["50", "10"]);
+    let with_garbage = number(&mut client, "used_memory_vm_functions");
+    assert_eq!(client.ask("FCALL f0 0"), "50");
+    assert!(number(&mut client, "used_memory_vm_functions") + 100_000 > with_garbage);
+}
+
+/// Holds so many megabytes from the time it is loaded.
+fn with_table(number: usize, megabytes: usize) -> String {
+    let setup = format!("{} local t={{}} for i=1,{} do t[i]=s..i end", doubling(17), 8 * megabytes);
+    library(number, &setup, "return #t")
+}
+
+#[test]
+fn deleting_a_library_frees_what_it_took_as_it_loaded() {
+    let node = limited_with("noeviction", &[]);
+    let mut client = node.client();
+    assert_eq!(load(&mut client, &with_table(0, 6)), "l0");
+    assert_eq!(client.ask("FUNCTION DELETE l0"), "OK");
+    assert!(number(&mut client, "used_memory_vm_functions") < 1 << 20);
+}
+
+#[test]
+fn garbage_at_the_time_of_a_load_never_counts_as_kept() {
+    let node = limited_with("noeviction", &[]);
+    let mut client = node.client();
+    assert_eq!(load(&mut client, &with_table(0, 6)), "l0");
+    let body = format!("collectgarbage() {} return #t", garbage(10));
+    assert_eq!(load(&mut client, &library(1, "", &body)), "l1");
+    let churn = format!("{} for i=1,80 do local _=s..i end", doubling(17));
+    for number in 2..9 {
+        assert_eq!(client.ask("FCALL f1 0"), "10");
+        assert_eq!(load(&mut client, &library(number, &churn, "")), format!("l{number}"));
+    }
+    // With kept memory, a call would get half of the free memory, which is less than this.
+    assert_eq!(load(&mut client, &library(9, "", &format!("{} return #t", garbage(120)))), "l9");
+    fill(&mut client, 30);
+    assert_eq!(client.ask("FCALL f9 0"), "120");
+}
+
+#[test]
+fn the_backup_agent_restores_a_large_library_on_a_full_node() {
+    let node = limited_with("noeviction", &[]);
+    let mut agent = node.client();
+    assert_eq!(agent.ask("CONFIG SET holdfast-bootstrap yes"), "OK");
+    assert_eq!(agent.ask("HOLDFAST LOAD-BEGIN"), "OK");
+    assert_eq!(text(&agent.call(&["HOLDFAST", "LOAD", "SETRANGE a 39999999 x\r\n"])), "OK");
+    let source = library(0, &format!("--{}", "x".repeat(2_000_000)), "return 7");
+    let payload = libraries_payload([source], WriterOptions::default());
+    let request = encode(&[b"FUNCTION", &b"RESTORE"[..], &payload]);
+    agent.send_raw(&encode(&[b"HOLDFAST", &b"LOAD"[..], &request]));
+    assert_eq!(text(&agent.receive()), "OK");
+    assert_within_limit(&node, "after the load");
+}

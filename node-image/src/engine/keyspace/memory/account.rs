@@ -54,6 +54,13 @@ impl Ceiling {
     fn step(self) -> usize {
         ((self.limit - self.hard) / 8).max(UNCHECKED_BYTES)
     }
+
+    /// What the resident set leaves below the hard mark. Free pages are returned first, if they
+    /// are a notable part of that.
+    fn room(self, counted: usize) -> usize {
+        stays_below(self.hard, self.hard.saturating_sub(counted) / 4 * 3);
+        self.hard.saturating_sub(resident_bytes())
+    }
 }
 
 /// Call when the limit or `maxmemory` may have changed.
@@ -68,7 +75,8 @@ pub(crate) fn hard_bytes(core: &Core) -> usize {
 
 /// What the resident set leaves below the hard mark now.
 pub(crate) fn room_bytes(core: &Core) -> usize {
-    Ceiling::of(core).map_or(usize::MAX, |it| it.hard.saturating_sub(resident_bytes()))
+    let counted = core.counted_bytes() - core.store.buried_bytes();
+    Ceiling::of(core).map_or(usize::MAX, |it| it.room(counted))
 }
 
 /// What the limit leaves above the hard mark.
@@ -266,10 +274,8 @@ impl Reservation {
         if self.refusal != Refusal::AtHardMark {
             return usize::MAX;
         }
-        let below = |Ceiling { hard, .. }| {
-            // Free pages are worth returning once they are a notable part of the result.
-            stays_below(hard, hard.saturating_sub(self.counted) / 4 * 3);
-            hard.saturating_sub(self.counted.max(resident_bytes())).max(self.granted)
+        let below = |it: Ceiling| {
+            it.room(self.counted).min(it.hard.saturating_sub(self.counted)).max(self.granted)
         };
         self.ceiling.map_or(usize::MAX, below).min(host_bytes())
     }
