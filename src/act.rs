@@ -22,9 +22,9 @@ use ::kube::ResourceExt;
 use futures::stream::{self, StreamExt};
 
 use crate::api::{Carried, RedisClusterStatus};
-use crate::internal::observe::{Observation, taken_names};
-use crate::internal::plan::{BackupStep, Plan, Step};
-use crate::internal::report::{Outcome, Report};
+use crate::observe::{Observation, taken_names};
+use crate::plan::{BackupStep, Plan, Step};
+use crate::report::{Outcome, Report};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::lease::LeaseError;
@@ -32,9 +32,6 @@ use crate::runtime::link::LinkError;
 use crate::runtime::metrics::{ClusterLabels, EffectLabels};
 use effect::Effect;
 pub(crate) use kube::users::perform as perform_for_user;
-
-/// The released log target, which `--log-level` filters may name.
-const LOG: &str = "holdfast::act";
 
 /// Why an effect did not happen, or may not have happened.
 #[derive(Debug, thiserror::Error)]
@@ -291,7 +288,7 @@ pub async fn publish(
     count_losses(ctx, observation, done);
     for event in report.events {
         if let Err(e) = perform(ctx, observation, &Effect::Event(&event)).await {
-            tracing::warn!(target: LOG, error = %e, "Failed to publish an event.");
+            tracing::warn!(error = %e, "Failed to publish an event.");
         }
     }
     let stands = ctx
@@ -393,10 +390,10 @@ async fn perform(
     };
     match &result {
         Ok(()) if is_routine => {
-            tracing::debug!(target: LOG, namespace, cluster, "Done: {effect}.");
+            tracing::debug!(namespace, cluster, "Done: {effect}.");
         }
-        Ok(()) => tracing::info!(target: LOG, namespace, cluster, "Done: {effect}."),
-        Err(e) => tracing::warn!(target: LOG, namespace, cluster, error = %e, "An action failed."),
+        Ok(()) => tracing::info!(namespace, cluster, "Done: {effect}."),
+        Err(e) => tracing::warn!(namespace, cluster, error = %e, "An action failed."),
     }
     let labels = EffectLabels {
         effect: effect.name().to_owned(),

@@ -18,7 +18,6 @@ mod status;
 mod storage_status;
 mod user;
 
-pub use crate::compat::conditions;
 pub use backup::*;
 pub use consents::UsedConsent;
 pub use crd::{backup_crd, backup_crd_yaml, crd, crd_yaml};

@@ -25,17 +25,14 @@ use kube::Client;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::internal::resources::CertificatePolicy;
-use crate::internal::validate::{Defaults, FleetSettings};
+use crate::resources::CertificatePolicy;
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::{Caches, FirstLists, start};
 use crate::runtime::events::Events;
 use crate::runtime::lease;
 use crate::runtime::link::Links;
 use crate::runtime::metrics::{Metrics, http};
-
-#[doc(hidden)]
-pub use crate::compat::controller::*;
+use crate::validate::{Defaults, FleetSettings};
 
 /// The prefix of the operator's identity when it has no pod name.
 const CONTROLLER: &str = "holdfast";
@@ -99,60 +96,48 @@ pub fn identity(pod_name: Option<String>) -> String {
 ///
 /// # Errors
 /// When it cannot start. Once it runs, it retries after errors.
-pub async fn run_with_policy(
+pub async fn run(
     client: Client,
     options: Options,
     certificates: CertificatePolicy,
-    stopped: watch::Receiver<bool>,
+    fleet: FleetSettings,
+    mut stopped: watch::Receiver<bool>,
 ) -> Result<(), ControllerError> {
-    options.run_with_fleet(client, certificates, FleetSettings::default(), stopped).await
-}
-
-impl Options {
-    #[doc(hidden)]
-    pub async fn run_with_fleet(
-        self,
-        client: Client,
-        certificates: CertificatePolicy,
-        fleet: FleetSettings,
-        mut stopped: watch::Receiver<bool>,
-    ) -> Result<(), ControllerError> {
-        let metrics = Arc::new(Metrics::default());
-        let mut tasks = JoinSet::new();
-        tasks.spawn(allocator::trim_periodically());
-        if let Some(address) = self.http_address {
-            let listener = http::listen(address)
-                .await
-                .map_err(|source| ControllerError::Listen { address, source })?;
-            tasks.spawn(http::serve(listener, Arc::clone(&metrics)));
-        }
-        while !*stopped.borrow() {
-            let leadership = tokio::select! {
-                leadership = lease::acquire(&client, &self.lease) => Arc::new(leadership),
-                _ = stopped.wait_for(|stop| *stop) => break,
-            };
-            tracing::info!(
-                identity = self.lease.identity,
-                "Acquired the Lease; this operator is now the leader."
-            );
-            metrics.leader.set(1);
-            let term = run_as_leader(&client, &self, &certificates, &fleet, &metrics, &leadership);
-            let ended = tokio::select! {
-                why = leadership.keep() => Some(why),
-                () = term => None,
-                _ = stopped.wait_for(|stop| *stop) => None,
-            };
-            metrics.leader.set(0);
-            // The next leader exports the clusters' metrics from now on.
-            metrics.forget_all();
-            match ended {
-                Some(why) => tracing::warn!(error = %why, "This operator is no longer the leader."),
-                None => release_lease(&leadership).await,
-            }
-        }
-        tracing::info!("The operator has stopped.");
-        Ok(())
+    let metrics = Arc::new(Metrics::default());
+    let mut tasks = JoinSet::new();
+    tasks.spawn(allocator::trim_periodically());
+    if let Some(address) = options.http_address {
+        let listener = http::listen(address)
+            .await
+            .map_err(|source| ControllerError::Listen { address, source })?;
+        tasks.spawn(http::serve(listener, Arc::clone(&metrics)));
     }
+    while !*stopped.borrow() {
+        let leadership = tokio::select! {
+            leadership = lease::acquire(&client, &options.lease) => Arc::new(leadership),
+            _ = stopped.wait_for(|stop| *stop) => break,
+        };
+        tracing::info!(
+            identity = options.lease.identity,
+            "Acquired the Lease; this operator is now the leader."
+        );
+        metrics.leader.set(1);
+        let term = run_as_leader(&client, &options, &certificates, &fleet, &metrics, &leadership);
+        let ended = tokio::select! {
+            why = leadership.keep() => Some(why),
+            () = term => None,
+            _ = stopped.wait_for(|stop| *stop) => None,
+        };
+        metrics.leader.set(0);
+        // The next leader exports the clusters' metrics from now on.
+        metrics.forget_all();
+        match ended {
+            Some(why) => tracing::warn!(error = %why, "This operator is no longer the leader."),
+            None => release_lease(&leadership).await,
+        }
+    }
+    tracing::info!("The operator has stopped.");
+    Ok(())
 }
 
 async fn release_lease(leadership: &lease::Leadership) {

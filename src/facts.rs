@@ -22,7 +22,7 @@ use holdfast_wire::state::{CertificateState, NodeState};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{Carried, LastServed, SecretKey};
-use crate::internal::resources::Kind;
+use crate::resources::Kind;
 pub use backup::{AgentFact, BackupFacts};
 pub use gateway::GatewayPods;
 pub use indexing::IndexingHistory;
@@ -80,7 +80,7 @@ pub struct Observed {
     pub objects: Vec<ObjectFact>,
     /// A digest of each referenced or generated password, never the password itself. A password
     /// without an entry is missing.
-    pub passwords: BTreeMap<SecretKey, crate::internal::resources::PasswordDigest>,
+    pub passwords: BTreeMap<SecretKey, crate::resources::PasswordDigest>,
     /// The certificate that the object refers to.
     pub certificate: Option<CertificateFact>,
     /// SHA-256 of `ca.crt` in the TLS Secret, as nodes report it. Empty without one.

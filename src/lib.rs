@@ -6,53 +6,40 @@
 //! | Module | Job | Feature |
 //! |---|---|---|
 //! | [`api`] | the `RedisCluster` object: spec, status, schema and rules | |
-//! | `internal::conditions` | the types of conditions | |
-//! | `internal::validate` | stage 2: checks a spec and fills in defaults | |
-//! | `internal::resources` | renders the Kubernetes objects of a cluster | |
-//! | `internal::facts` | the observed state of a cluster, as plain data | |
-//! | `internal::plan` | stage 3: decides the next steps from the spec and the facts | |
-//! | `internal::report` | stage 5: computes status, conditions and events | |
+//! | `conditions` | the types of conditions | |
+//! | `validate` | stage 2: checks a spec and fills in defaults | |
+//! | `resources` | renders the Kubernetes objects of a cluster | |
+//! | `facts` | the observed state of a cluster, as plain data | |
+//! | `plan` | stage 3: decides the next steps from the spec and the facts | |
+//! | `report` | stage 5: computes status, conditions and events | |
 //! | `runtime` | watch caches, node connections, leader election, metrics, logging | `client` |
-//! | `internal::observe` | stage 1: collects the facts from Kubernetes and the nodes | `client` |
-//! | `internal::act` | stage 4: carries out the steps, and writes the report | `client` |
+//! | `observe` | stage 1: collects the facts from Kubernetes and the nodes | `client` |
+//! | `act` | stage 4: carries out the steps, and writes the report | `client` |
 //! | `controller` | calls the stages, and decides when to reconcile | `client` |
 //! | `plugin` | `kubectl holdfast` | `client` |
 //! | `local` | `holdfast local`: an embedded Kubernetes for trials and tests | `local` |
 //!
 //! The modules that need no feature are pure: they use no client, no clock and no async runtime.
 //!
-//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
-//! Holdfast's own crates. It can change in any release.
+//! Only the CRDs' types in [`api`] are meant for other programs. Everything else is public for
+//! Holdfast's own programs and tests, and can change in any release.
 
+#[cfg(feature = "client")]
+pub mod act;
 pub mod api;
+pub mod conditions;
 #[cfg(feature = "client")]
 pub mod controller;
+pub mod facts;
 #[cfg(feature = "local")]
 pub mod local;
 #[cfg(feature = "client")]
+pub mod observe;
+pub mod plan;
+#[cfg(feature = "client")]
 pub mod plugin;
+pub mod report;
+pub mod resources;
 #[cfg(feature = "client")]
 pub mod runtime;
-
-/// The stages of a reconcile. Their files are directly in `src`. Public only for the tests.
-#[doc(hidden)]
-#[path = ""]
-#[allow(missing_docs)]
-pub mod internal {
-    #[cfg(feature = "client")]
-    pub mod act;
-    pub mod conditions;
-    pub mod facts;
-    #[cfg(feature = "client")]
-    pub mod observe;
-    pub mod plan;
-    pub mod report;
-    pub mod resources;
-    pub mod validate;
-}
-
-mod compat;
-
-// The released paths, such as `holdfast::plan`.
-#[doc(hidden)]
-pub use compat::root::*;
+pub mod validate;

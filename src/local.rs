@@ -43,13 +43,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::controller::{self, ControllerError, Namespaces, Options};
-use crate::internal::resources::CertificatePolicy;
-use crate::internal::validate::{Defaults, FleetSettings};
+use crate::resources::CertificatePolicy;
 use crate::runtime::lease::LeaseSettings;
 use crate::runtime::terminal::Printer;
-
-#[doc(hidden)]
-pub use crate::compat::local::*;
+use crate::validate::{Defaults, FleetSettings};
 
 /// Passes the parent's PID to a child; see [`die_with_parent`].
 pub const PARENT_VARIABLE: &str = "HOLDFAST_LOCAL_PARENT";
@@ -110,43 +107,36 @@ fn at(path: &Path) -> impl FnOnce(io::Error) -> LocalError + '_ {
 }
 
 /// Starts everything, applies the manifests, shows progress, and runs until SIGINT or SIGTERM.
-pub async fn run(args: LocalArgs) -> Result<(), LocalError> {
-    args.run_with_fleet(FleetSettings::default()).await
-}
-
-impl LocalArgs {
-    #[doc(hidden)]
-    pub async fn run_with_fleet(self, fleet: FleetSettings) -> Result<(), LocalError> {
-        let folder = Folder::open(self.dir.as_deref())?;
-        log_to(&folder.path.join("operator.log"))?;
-        let mut interrupt = signal(SignalKind::interrupt()).map_err(at(&folder.path))?;
-        let mut terminate = signal(SignalKind::terminate()).map_err(at(&folder.path))?;
-        let kubernetes = Kubernetes::start(&folder, self.port, own_node_program()?).await?;
-        let (stop_operator, operator) = start_operator(&kubernetes, fleet).await?;
-        let outcome = match manifest::apply(&kubernetes.api, &self.manifests) {
-            Ok(names) => {
-                for name in names {
-                    eprintln!("{name} applied");
-                }
-                tokio::select! {
-                    () = show(&kubernetes) => Ok(()),
-                    _ = interrupt.recv() => Ok(()),
-                    _ = terminate.recv() => Ok(()),
-                }
+pub async fn run(args: LocalArgs, fleet: FleetSettings) -> Result<(), LocalError> {
+    let folder = Folder::open(args.dir.as_deref())?;
+    log_to(&folder.path.join("operator.log"))?;
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(at(&folder.path))?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(at(&folder.path))?;
+    let kubernetes = Kubernetes::start(&folder, args.port, own_node_program()?).await?;
+    let (stop_operator, operator) = start_operator(&kubernetes, fleet).await?;
+    let outcome = match manifest::apply(&kubernetes.api, &args.manifests) {
+        Ok(names) => {
+            for name in names {
+                eprintln!("{name} applied");
             }
-            Err(e) => Err(e),
-        };
-        eprintln!("\nStopping.");
-        // Stop the operator first, so that it does not treat the stopping nodes as failed.
-        stop_operator.send_replace(true);
-        let ended = operator.await;
-        kubernetes.stop(&folder).await;
-        folder.close();
-        outcome?;
-        match ended {
-            Ok(ended) => Ok(ended?),
-            Err(e) => Err(LocalError::Client(format!("the operator failed: {e}"))),
+            tokio::select! {
+                () = show(&kubernetes) => Ok(()),
+                _ = interrupt.recv() => Ok(()),
+                _ = terminate.recv() => Ok(()),
+            }
         }
+        Err(e) => Err(e),
+    };
+    eprintln!("\nStopping.");
+    // Stop the operator first, so that it does not treat the stopping nodes as failed.
+    stop_operator.send_replace(true);
+    let ended = operator.await;
+    kubernetes.stop(&folder).await;
+    folder.close();
+    outcome?;
+    match ended {
+        Ok(ended) => Ok(ended?),
+        Err(e) => Err(LocalError::Client(format!("the operator failed: {e}"))),
     }
 }
 
@@ -216,7 +206,7 @@ async fn start_operator(
         http_address: None,
     };
     let (stop, stopped) = watch::channel(false);
-    let operator = options.run_with_fleet(client, CertificatePolicy::default(), fleet, stopped);
+    let operator = controller::run(client, options, CertificatePolicy::default(), fleet, stopped);
     Ok((stop, tokio::spawn(operator)))
 }
 

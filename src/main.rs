@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use holdfast::controller::{self, Namespaces, Options};
-use holdfast::internal::resources::CertificatePolicy;
-use holdfast::internal::validate::{Defaults, FleetSettings};
+use holdfast::resources::CertificatePolicy;
 use holdfast::runtime::lease::LeaseSettings;
 use holdfast::runtime::logging::{self, LogFormat};
 use holdfast::runtime::terminal::exit_code;
+use holdfast::validate::{Defaults, FleetSettings};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
@@ -169,7 +169,7 @@ fn main() -> ExitCode {
         #[cfg(feature = "local")]
         Command::Local { args, fleet } => runtime(OPERATOR_THREADS + 1).and_then(|runtime| {
             fleet.check()?;
-            Ok(runtime.block_on(args.run_with_fleet(fleet))?)
+            Ok(runtime.block_on(holdfast::local::run(args, fleet))?)
         }),
         #[cfg(feature = "local")]
         Command::Node { args } => {
@@ -240,7 +240,7 @@ async fn run(args: RunArgs) -> Result<(), Box<dyn Error>> {
         }
         stop.send_replace(true);
     });
-    Ok(options.run_with_fleet(client, certificates, fleet, stopped).await?)
+    Ok(controller::run(client, options, certificates, fleet, stopped).await?)
 }
 
 /// The operator keeps a connection to each pod, and a container may start with room for 1,024.

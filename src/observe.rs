@@ -34,10 +34,10 @@ use std::sync::Arc;
 use ::kube::ResourceExt;
 
 use crate::api::{Carried, FINALIZER, RedisCluster, SecretKey, SecretPurpose};
-use crate::internal::facts::{NodeView, Observed, PodFact};
-use crate::internal::validate::StandbySettings;
+use crate::facts::{NodeView, Observed, PodFact};
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::{OperatorContext, now_ms};
+use crate::validate::StandbySettings;
 
 /// How long after a node stops responding a failover may be in progress.
 const FAILOVER_WINDOW_MS: u64 = 5000;

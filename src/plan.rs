@@ -83,8 +83,8 @@ use Concern::{Always, UnlessSwitching};
 use context::Context;
 
 use crate::api::{BootstrapStage, Carried, StandbyStatus};
-use crate::internal::facts::Observed;
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::Observed;
+use crate::validate::ValidatedCluster;
 
 /// What to do, and what to wait for.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -36,8 +36,8 @@ use kube::api::ListParams;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Api, Client, Config, ResourceExt};
 
+use crate::act::api_error_message;
 use crate::api::{LABEL_CLUSTER, RedisCluster};
-use crate::internal::act::api_error_message;
 use crate::runtime::proxy;
 use crate::runtime::terminal::exit_code;
 use figures::{Current, Scope};

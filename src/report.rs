@@ -48,16 +48,16 @@ use crate::api::{
     Binding, Endpoints, GatewayStatus, RedisCluster, RedisClusterStatus, ReplicaStatus, SecretKey,
     ShardStatus, SlotCounts, date,
 };
-use crate::internal::conditions::ConditionType;
-use crate::internal::facts::{GatewayFact, Observed};
-use crate::internal::plan::role::Role;
-use crate::internal::plan::topology::{Leader, Member, Topology};
-use crate::internal::plan::{Plan, Step, Target, carried_after, memory, slots_text};
-use crate::internal::resources::{
+use crate::conditions::ConditionType;
+use crate::facts::{GatewayFact, Observed};
+use crate::plan::role::Role;
+use crate::plan::topology::{Leader, Member, Topology};
+use crate::plan::{Plan, Step, Target, carried_after, memory, slots_text};
+use crate::resources::{
     CLIENT_PORT, Kind, SENTINEL_PORT, TLS_PORT, connection_name, gateway_name, replicas_name,
     revision, sentinel_name,
 };
-use crate::internal::validate::{InvalidSpec, ValidatedCluster, image};
+use crate::validate::{InvalidSpec, ValidatedCluster, image};
 use conditions::Facts;
 use incidents::IncidentLog;
 use standby::Standing;
@@ -264,7 +264,7 @@ pub fn report_invalid(
             (existing_shards(observed) as u16, pods.saturating_sub(1));
         let mut stands = ValidatedCluster { shards, replicas_per_shard, ..cluster.clone() };
         stands.durability.min_copies = standing.durability.min_copies;
-        let stands = crate::internal::plan::durability::for_nodes(&stands, observed).0;
+        let stands = crate::plan::durability::for_nodes(&stands, observed).0;
         let memory = memory::settings(&stands, observed);
         let history = IncidentLog::new(object, observed, &topology, plan);
         let facts = Facts::new(&memory, &history, observed, plan, outcome, &topology, true);
@@ -339,9 +339,8 @@ fn count_shards(
 /// Shards that exist, including those whose StatefulSet is being recreated.
 fn existing_shards(observed: &Observed) -> usize {
     let sets = observed.stateful_sets.iter().filter(|set| !set.deleting).map(|set| set.shard);
-    let is_kept = |pod: &&crate::internal::facts::PodFact| {
-        observed.carried.storage.replacing && !pod.deleting
-    };
+    let is_kept =
+        |pod: &&crate::facts::PodFact| observed.carried.storage.replacing && !pod.deleting;
     let recreated = observed.pods.iter().filter(is_kept).map(|pod| pod.shard);
     sets.chain(recreated).collect::<std::collections::BTreeSet<_>>().len()
 }
@@ -411,7 +410,7 @@ fn describe_revisions(
     status: &mut RedisClusterStatus,
 ) {
     let Ok(cluster_id) = status.cluster_id.parse() else { return };
-    let volumes = crate::internal::plan::storage::Change::new(cluster, observed);
+    let volumes = crate::plan::storage::Change::new(cluster, observed);
     status.target_revision = volumes.approval(&revision(cluster, cluster_id));
     let first = observed.pods.first().map_or_default(|pod| pod.revision.clone());
     if observed.pods.iter().all(|pod| pod.revision == first) {

@@ -26,7 +26,7 @@ mod stateful_set;
 mod users;
 
 pub use agent::{AGENT_PROGRAM, agent_name, agent_names, backup_directory};
-pub(crate) use agent::{agent_client_port, agent_name_with_nodes, agent_objects_keeping};
+pub(crate) use agent::{agent_client_port, agent_name_with_nodes, agent_objects};
 pub(crate) use agent::{standby_agent_name, standby_agent_objects};
 pub use arbiters::{arbiter_objects, arbiter_pod_name, arbiter_revision, arbiters_name};
 pub use certificate::CertificatePolicy;
@@ -61,7 +61,7 @@ use holdfast_wire::id::ClusterId;
 use serde_json::{Value, json};
 
 use crate::api::{DeletionPolicy, LABEL_CLUSTER, LABEL_SHARD, Metadata, SecretPurpose};
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 /// The version of these templates. A cluster records the version that its pods were created with. A
 /// change that would restart pods needs a new version alongside the old one.

@@ -18,15 +18,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use kube::Client;
 
-use crate::internal::validate::Defaults;
+use crate::validate::Defaults;
 use cache::{Caches, ClusterKey};
 use events::Events;
 use lease::Leadership;
 use link::Links;
 use metrics::Metrics;
-
-#[doc(hidden)]
-pub use crate::compat::runtime::*;
 
 /// The clients, caches and settings that all reconciles share.
 pub struct OperatorContext {

@@ -33,8 +33,8 @@ use crate::messages::shared::report::Report;
 use crate::net::listen::listen_at;
 
 pub use self::health::Health;
-pub(crate) use self::metrics::{MetricsText, render_metrics};
-pub use crate::compat::admin::*;
+pub(crate) use self::metrics::MetricsText;
+pub use self::metrics::render_metrics;
 
 /// Connections served at the same time; more are closed at once.
 const CONNECTIONS_MAX: usize = 64;
@@ -44,46 +44,48 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A snapshot of everything that the endpoints report.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct NodeFacts {
+pub struct NodeFacts {
+    /// What the probes report.
     pub health: Health,
-    pub uptime_s: u64,
-    pub used_bytes: u64,
-    pub max_bytes: u64,
-    pub clients: u64,
-    pub clients_blocked: u64,
-    pub clients_relayed: u64,
-    pub connections_accepted: u64,
-    pub connections_refused: u64,
-    pub commands: u64,
-    pub net_in_bytes: u64,
-    pub net_out_bytes: u64,
-    pub keys: u64,
-    pub hits: u64,
-    pub misses: u64,
-    pub expired: u64,
-    pub evicted: u64,
-    pub offset: u64,
-    pub replicas: u64,
-    pub slots_assigned: u64,
-    pub slots_pfail: u64,
-    pub slots_fail: u64,
-    pub known_nodes: u64,
-    pub cluster_size: u64,
-    pub current_epoch: u64,
-    pub config_epoch: u64,
-    pub packets_sent: u64,
-    pub packets_read: u64,
-    pub packets_refused: u64,
-    pub messages_lost: u64,
-    pub migrations_running: u64,
+    pub(crate) uptime_s: u64,
+    pub(crate) used_bytes: u64,
+    pub(crate) max_bytes: u64,
+    pub(crate) clients: u64,
+    pub(crate) clients_blocked: u64,
+    pub(crate) clients_relayed: u64,
+    pub(crate) connections_accepted: u64,
+    pub(crate) connections_refused: u64,
+    pub(crate) commands: u64,
+    pub(crate) net_in_bytes: u64,
+    pub(crate) net_out_bytes: u64,
+    pub(crate) keys: u64,
+    pub(crate) hits: u64,
+    pub(crate) misses: u64,
+    pub(crate) expired: u64,
+    pub(crate) evicted: u64,
+    pub(crate) offset: u64,
+    pub(crate) replicas: u64,
+    pub(crate) slots_assigned: u64,
+    pub(crate) slots_pfail: u64,
+    pub(crate) slots_fail: u64,
+    pub(crate) known_nodes: u64,
+    pub(crate) cluster_size: u64,
+    pub(crate) current_epoch: u64,
+    pub(crate) config_epoch: u64,
+    pub(crate) packets_sent: u64,
+    pub(crate) packets_read: u64,
+    pub(crate) packets_refused: u64,
+    pub(crate) messages_lost: u64,
+    pub(crate) migrations_running: u64,
     /// On a primary in durable mode: its in-sync copies, and how many it needs.
     pub copies: Option<(u32, u32)>,
-    pub commit_seconds: Durations,
+    pub(crate) commit_seconds: Durations,
+    /// The file system of the data directory, once it is measured.
     pub volume: Option<VolumeState>,
-    pub max_clients: u64,
-    pub resident_bytes: u64,
-    pub system_bytes: u64,
-    pub report: Arc<Report>,
+    pub(crate) max_clients: u64,
+    pub(crate) resident_bytes: u64,
+    pub(crate) system_bytes: u64,
+    pub(crate) report: Arc<Report>,
     /// The lag of a replica that has not caught up since its sync.
     first_lag_bytes: Option<u64>,
     search: SearchFacts,

@@ -12,9 +12,6 @@ pub mod start;
 use crate::commands::table;
 use crate::config::{Config, file};
 
-#[doc(hidden)]
-pub use crate::compat::cli::*;
-
 /// Reads the configuration from a command line: an optional file, then `--name value` pairs.
 pub fn read_config(args: &[String]) -> Result<Config, file::ConfigError> {
     file::read(args, &|name| table::get().for_rename(name))

@@ -67,6 +67,3 @@ pub use crate::engine::dispatch::spec::{Categories, Command, Flags, Group, KeySp
 
 pub use crate::engine::dispatch::context::{Block, Ctx, Execute, Origin, Outcome, TimeoutReply};
 pub use crate::messages::reply::{AnswerToken, CommandError};
-
-#[doc(hidden)]
-pub use crate::compat::commands::*;

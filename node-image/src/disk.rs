@@ -37,9 +37,6 @@ use batch_writer::Batch;
 
 pub(crate) use start::start_all;
 
-#[doc(hidden)]
-pub use crate::compat::disk::*;
-
 /// When appended bytes are made durable (`appendfsync`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fsync {

@@ -4,8 +4,8 @@
 //! (`holdfast-store`), the cluster protocol (`holdfast-cluster`) and the wire formats
 //! (`holdfast-wire`).
 //!
-//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
-//! Holdfast's own crates. It can change in any release.
+//! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
+//! in `holdfast::api` are meant for other programs.
 //!
 //! Its modules are layers. A layer imports only from those below it, which `tests/tidy` enforces.
 //!
@@ -33,7 +33,6 @@ pub mod base;
 pub mod cli;
 pub mod cluster_bus;
 pub mod commands;
-mod compat;
 pub mod config;
 pub mod disk;
 pub mod engine;
@@ -46,25 +45,6 @@ pub mod server;
 
 pub use cli::start::main_with_args;
 pub use config::allocator::Allocator;
-
-#[doc(hidden)]
-pub use crate::compat::root::*;
-
-#[doc(hidden)]
-pub mod internal {
-    use crate::engine::keyspace::memory::resident;
-    pub use crate::net::key_commands::build as key_commands;
-
-    pub const LIMIT_FILE_VARIABLE: &str = resident::LIMIT_FILE_VARIABLE;
-
-    pub fn container_limit() -> Option<usize> {
-        resident::container_limit()
-    }
-
-    pub fn purged_resident_bytes() -> usize {
-        resident::purged_resident_bytes()
-    }
-}
 
 /// The version of Redis whose dialect is spoken; clients choose features by it.
 pub const REDIS_VERSION: &str = "8.8.0";

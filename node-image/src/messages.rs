@@ -22,9 +22,6 @@ use holdfast_wire::resp::ReplyBuf;
 
 use reply::{AnswerToken, CommandError};
 
-#[doc(hidden)]
-pub use crate::compat::messages::*;
-
 /// Writes a deferred reply in the client's RESP version.
 pub type WriteReply = Box<dyn FnOnce(&mut ReplyBuf) + Send>;
 

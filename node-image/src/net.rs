@@ -6,7 +6,7 @@
 
 pub(crate) mod buffered;
 pub(crate) mod io_threads;
-pub(crate) mod key_commands;
+pub mod key_commands;
 pub mod listen;
 pub(crate) mod peer;
 pub(crate) mod relay;

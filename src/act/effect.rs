@@ -6,9 +6,9 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 
 use crate::api::{Carried, FINALIZER, RedisCluster, RedisClusterStatus};
-use crate::internal::plan::{Address, FailoverMode, SlotRepair, Step};
-use crate::internal::report::EventNote;
-use crate::internal::resources::EXTERNAL_PORT;
+use crate::plan::{Address, FailoverMode, SlotRepair, Step};
+use crate::report::EventNote;
+use crate::resources::EXTERNAL_PORT;
 
 /// What is performed, logged and counted as one.
 pub(super) enum Effect<'a> {

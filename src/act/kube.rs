@@ -21,13 +21,13 @@ use tokio::time::timeout;
 use super::effect::{finalizers, recorded};
 use super::{ActError, Effect};
 use crate::api::{FIELD_MANAGER, LABEL_ROLE, RedisCluster, RedisClusterStatus, SecretPurpose};
-use crate::internal::observe::{Observation, connection};
-use crate::internal::plan::{MetadataPatch, Resize, ResizeStage, Step};
-use crate::internal::resources::{Connection, Kind, Object, owners, ownership_patch, secret};
-use crate::internal::validate::validate;
+use crate::observe::{Observation, connection};
+use crate::plan::{MetadataPatch, Resize, ResizeStage, Step};
+use crate::resources::{Connection, Kind, Object, owners, ownership_patch, secret};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::entry::Cacheable;
 use crate::runtime::cache::{Cache, ClusterKey};
+use crate::validate::validate;
 use last_save::delete_pod;
 
 /// Longest wait for one answer of the API server.
@@ -129,7 +129,7 @@ pub(super) async fn write_status(
         "metadata": { "name": key.name, "uid": object.uid() },
         "status": status,
     });
-    if crate::internal::report::Fleet::needs_version(object, status) {
+    if crate::report::Fleet::needs_version(object, status) {
         // This reconcile may have written the object already. A start tolerates no edit at all.
         let cached = ctx.shelves.clusters.get(key, &key.name);
         let update = |it: &RedisCluster| it.status.as_ref()?.fleet_update.clone();

@@ -2,12 +2,9 @@
 
 use super::ActError;
 use super::effect::NodeCommand;
-use crate::internal::observe::{Observation, endpoint};
+use crate::observe::{Observation, endpoint};
 use crate::runtime::OperatorContext;
 use crate::runtime::link::LinkError;
-
-/// The released log target, which `--log-level` filters may name.
-const LOG: &str = "holdfast::act::nodes";
 
 pub(super) async fn send(
     ctx: &OperatorContext,
@@ -38,7 +35,7 @@ pub(super) async fn send(
     match ctx.links.send_to_process(&at, password, token, (&node_id, boot_id), &cmd).await {
         Ok(redis::Value::SimpleString(part)) if part.starts_with("IGNORED") => {
             let pod = &command.at.pod;
-            tracing::info!(target: LOG, pod, answer = part, "A node ignored a command.");
+            tracing::info!(pod, answer = part, "A node ignored a command.");
             Ok(())
         }
         Ok(_) => Ok(()),

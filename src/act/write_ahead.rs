@@ -17,12 +17,12 @@ use serde_json::json;
 
 use super::{Effect, PublishState, perform};
 use crate::api::{ANNOTATION_EVICT, Incidents, LastServed, RedisCluster, RedisClusterStatus};
-use crate::internal::facts::Observed;
-use crate::internal::observe::Observation;
-use crate::internal::plan::{Plan, Step, plan};
-use crate::internal::report::{RECENT_MAX, unrecorded_losses};
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::Observed;
+use crate::observe::Observation;
+use crate::plan::{Plan, Step, plan};
+use crate::report::{RECENT_MAX, unrecorded_losses};
 use crate::runtime::OperatorContext;
+use crate::validate::ValidatedCluster;
 
 /// Annotation of a cluster with the losses of a status that could not be written.
 const ANNOTATION: &str = "holdfast.dev/unreported-losses";

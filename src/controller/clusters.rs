@@ -26,19 +26,19 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::act::PublishState;
 use crate::api::RedisCluster;
+use crate::conditions::ConditionType;
 use crate::controller::fleet_update::SharedFleet;
 use crate::controller::reconcile::{ReconcileError, Reconciled, reconcile_once};
-use crate::internal::act::PublishState;
-use crate::internal::conditions::ConditionType;
-use crate::internal::observe::{ClusterHistory, is_urgent};
-use crate::internal::plan::Plan;
-use crate::internal::report::standby_needs_user;
-use crate::internal::resources::CertificatePolicy;
-use crate::internal::validate::{StandbySettings, fnv64};
+use crate::observe::{ClusterHistory, is_urgent};
+use crate::plan::Plan;
+use crate::report::standby_needs_user;
+use crate::resources::CertificatePolicy;
 use crate::runtime::cache::{ClusterKey, FirstLists};
 use crate::runtime::metrics::{ClusterLabels, ConditionLabels};
 use crate::runtime::{OperatorContext, now_ms};
+use crate::validate::{StandbySettings, fnv64};
 use turns::Turns;
 
 /// Time to the next reconcile while something has just changed.
@@ -313,7 +313,7 @@ fn forget(ctx: &OperatorContext, key: &ClusterKey) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::internal::plan::{Step, Waiting, WaitingFor};
+    use crate::plan::{Step, Waiting, WaitingFor};
 
     fn waiting(message: &str) -> Reconciled {
         let waiting = Waiting {

@@ -2,11 +2,11 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::internal::observe::Observation;
-use crate::internal::report::{Fleet, Report};
-use crate::internal::validate::{FleetSettings, ValidatedCluster};
+use crate::observe::Observation;
+use crate::report::{Fleet, Report};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::{ClusterKey, FirstLists};
+use crate::validate::{FleetSettings, ValidatedCluster};
 
 #[derive(Clone, Default)]
 pub(crate) struct SharedFleet(Arc<Mutex<Fleet>>);

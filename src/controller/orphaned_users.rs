@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::internal::act::perform_for_user;
-use crate::internal::plan::users::{Cause, unserved};
+use crate::act::perform_for_user;
+use crate::plan::users::{Cause, unserved};
 use crate::runtime::cache::{ClusterKey, FirstLists};
 use crate::runtime::{OperatorContext, now_ms};
 

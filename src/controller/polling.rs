@@ -5,12 +5,12 @@ use std::time::Duration;
 use holdfast_wire::backup_agent::State;
 
 use crate::api::{BootstrapStage, RedisClusterStatus, StandbyStage};
-use crate::internal::conditions::ConditionType;
-use crate::internal::observe::Observation;
-use crate::internal::plan::Plan;
-use crate::internal::plan::backup::has_agent;
-use crate::internal::resources::agent_name;
-use crate::internal::validate::ValidatedCluster;
+use crate::conditions::ConditionType;
+use crate::observe::Observation;
+use crate::plan::Plan;
+use crate::plan::backup::has_agent;
+use crate::resources::agent_name;
+use crate::validate::ValidatedCluster;
 
 pub(super) fn standby_poll(
     cluster: &ValidatedCluster,

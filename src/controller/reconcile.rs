@@ -4,17 +4,14 @@ use std::time::Duration;
 
 use super::fleet_update::SharedFleet;
 use super::polling::{agent_poll, standby_poll};
-use crate::internal::act::{ActError, PublishState, act, publish};
-use crate::internal::observe::{ClusterHistory, Observation, ObserveError, observe};
-use crate::internal::plan::{Plan, Step, plan, plan_for_invalid_spec};
-use crate::internal::report::{report, report_invalid};
-use crate::internal::resources::CertificatePolicy;
-use crate::internal::validate::validate_partially;
+use crate::act::{ActError, PublishState, act, publish};
+use crate::observe::{ClusterHistory, Observation, ObserveError, observe};
+use crate::plan::{Plan, Step, plan, plan_for_invalid_spec};
+use crate::report::{report, report_invalid};
+use crate::resources::CertificatePolicy;
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
-
-#[doc(hidden)]
-pub use crate::compat::reconcile::*;
+use crate::validate::validate_partially;
 
 /// Why a reconcile ended early. Completed steps stay, and the next reconcile continues from there.
 #[derive(Debug, thiserror::Error)]

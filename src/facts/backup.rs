@@ -53,9 +53,7 @@ impl BackupFacts {
     /// Why there is no state.
     pub(crate) fn silence(&self) -> String {
         match &self.obstacle {
-            Some(obstacle)
-                if obstacle.reason.contains(crate::internal::resources::AGENT_PROGRAM) =>
-            {
+            Some(obstacle) if obstacle.reason.contains(crate::resources::AGENT_PROGRAM) => {
                 "the node image has no backup agent; update it with kubectl holdfast restart"
                     .to_owned()
             }

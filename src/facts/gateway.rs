@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{ObjectFact, Observed};
 use crate::api::GatewayStatus;
-use crate::internal::resources::Kind;
+use crate::resources::Kind;
 
 /// What the Deployment's status does not show.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,8 +7,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use holdfast_wire::internal::{INDEX_STALL_MS, VECTOR_BACKLOG_MAX};
 use holdfast_wire::state::{BootState, NodeRole, NodeState, SearchState};
+use holdfast_wire::state::{INDEX_STALL_MS, VECTOR_BACKLOG_MAX};
 
 use super::Observed;
 

@@ -20,7 +20,6 @@ pub struct IrregularSlots {
 
 impl IrregularSlots {
     /// Takes in a new observation.
-    #[doc(hidden)]
     pub fn record(&mut self, observed: &Observed) {
         let mut now = irregular(observed);
         self.since_ms.retain_mut(|(_, slots)| {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_wire::id::NodeId;
-use holdfast_wire::internal::roster::{as_peer, digest};
+use holdfast_wire::roster::{as_peer, digest};
 use holdfast_wire::state::{BootState, NodeState, PeerState};
 
 /// The data nodes that answer, if each is connected to exactly the others and sees them as they

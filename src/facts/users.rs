@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use serde_json::Value;
 
 use crate::api::RedisUser;
-use crate::internal::resources::accounts::{Account, password_in};
+use crate::resources::accounts::{Account, password_in};
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq)]

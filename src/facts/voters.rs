@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{ObjectFact, Observed, PodFact};
-use crate::internal::resources::Kind;
+use crate::resources::Kind;
 
 /// How long every node must have been up before a replica is moved. Drains come in series.
 const SETTLED_MS: u64 = 20_000;

@@ -23,9 +23,6 @@ use tokio_rustls::TlsAcceptor;
 
 use super::api::Api;
 
-#[doc(hidden)]
-pub use crate::compat::http::*;
-
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
 /// The state shared by all requests.

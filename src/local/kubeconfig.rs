@@ -39,13 +39,12 @@ impl Credentials {
             generate_simple_self_signed(names).map_err(|e| fail("certificate", &e))?;
         let key =
             PrivateKeyDer::try_from(signing_key.serialize_der()).map_err(|e| fail("key", &e))?;
-        let config =
-            ServerConfig::builder_with_provider(Arc::new(holdfast_pki::internal::provider()))
-                .with_safe_default_protocol_versions()
-                .map_err(|e| fail("TLS", &e))?
-                .with_no_client_auth()
-                .with_single_cert(vec![cert.der().clone()], key)
-                .map_err(|e| fail("TLS", &e))?;
+        let config = ServerConfig::builder_with_provider(Arc::new(holdfast_pki::provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(|e| fail("TLS", &e))?
+            .with_no_client_auth()
+            .with_single_cert(vec![cert.der().clone()], key)
+            .map_err(|e| fail("TLS", &e))?;
         Ok(Self {
             tls: TlsAcceptor::from(Arc::new(config)),
             token: random_hex(24).map_err(|e| fail("token", &e))?,

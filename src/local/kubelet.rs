@@ -155,8 +155,7 @@ struct Addresses {
 }
 
 /// The ports that are probed to see whether an address is in use.
-const PROBED_PORTS: [u16; 2] =
-    [crate::internal::resources::CLIENT_PORT, crate::internal::resources::CONTROL_PORT];
+const PROBED_PORTS: [u16; 2] = [crate::resources::CLIENT_PORT, crate::resources::CONTROL_PORT];
 
 impl Addresses {
     /// The next free address of 127.10.0.0/16. The socket reserves it against other instances while

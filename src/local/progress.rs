@@ -9,10 +9,7 @@ use holdfast_api_store::{Target, TypeId};
 use serde_json::Value;
 
 use super::api::Api;
-use crate::internal::resources::{gateway_name, sentinel_name};
-
-#[doc(hidden)]
-pub use crate::compat::progress::*;
+use crate::resources::{gateway_name, sentinel_name};
 
 const BAR_WIDTH: i64 = 24;
 

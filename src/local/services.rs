@@ -140,8 +140,7 @@ fn reserve(service: &Value, given: &Addresses) -> Option<Forwarder> {
     let unused = all.filter(|address| given.values().all(|used| used != address));
     earlier.into_iter().chain(given.get(&key_of(service)).copied()).chain(unused).find_map(
         |address| {
-            let reservation =
-                UdpSocket::bind((address, crate::internal::resources::CLIENT_PORT)).ok()?;
+            let reservation = UdpSocket::bind((address, crate::resources::CLIENT_PORT)).ok()?;
             let (ports, tasks) = (BTreeMap::new(), JoinSet::new());
             Some(Forwarder { address, _reservation: reservation, ports, tasks })
         },

@@ -18,7 +18,7 @@ use super::api::Api;
 use super::claims::{bind, protect, uses_deleted_claim};
 use super::deployment;
 use crate::api::LABEL_TEMPLATE;
-use crate::internal::validate::fnv64;
+use crate::validate::fnv64;
 
 const CONTROLLER: &str = "kube-controller-manager";
 const PAUSE_MAX: Duration = Duration::from_secs(1);

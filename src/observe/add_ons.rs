@@ -12,8 +12,8 @@ use tokio::time::timeout;
 use super::kube::{BRIEF_DEADLINE, fact};
 use super::ownership::is_own;
 use crate::api::RedisCluster;
-use crate::internal::facts::ObjectFact;
-use crate::internal::resources::{Kind, nodes_name};
+use crate::facts::ObjectFact;
+use crate::resources::{Kind, nodes_name};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 

@@ -10,10 +10,10 @@ use super::Observation;
 use super::kube::pod_fact_in;
 use super::obstacles::{Obstacles, Suspect};
 use crate::api::{BootstrapStage, LABEL_REVISION};
-use crate::internal::facts::{AgentFact, BackupFacts, Obstacle, ObstacleKind, too_old};
-use crate::internal::resources::{Kind, agent_names, standby_agent_name};
-use crate::internal::validate::bootstrap_stage;
+use crate::facts::{AgentFact, BackupFacts, Obstacle, ObstacleKind, too_old};
+use crate::resources::{Kind, agent_names, standby_agent_name};
 use crate::runtime::{OperatorContext, agent};
+use crate::validate::bootstrap_stage;
 
 /// One lost request does not change the conditions.
 const STATE_AGE_MAX: Duration = Duration::from_secs(30);

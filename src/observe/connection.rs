@@ -15,8 +15,8 @@ use super::kube::{SECRET_DEADLINE, secret_fact, within};
 use super::references::{AGE_MAX, bare, sha256};
 use super::{ClusterHistory, ObserveError};
 use crate::api::RedisCluster;
-use crate::internal::facts::{ObjectFact, Observed};
-use crate::internal::resources::connection_name;
+use crate::facts::{ObjectFact, Observed};
+use crate::resources::connection_name;
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 

@@ -5,8 +5,8 @@ use super::kube::fact;
 use super::obstacles::Suspect;
 use super::ownership::is_own;
 use crate::api::RedisCluster;
-use crate::internal::facts::{GatewayPods, Observed};
-use crate::internal::resources::{Kind, gateway_name, is_gateway_pod};
+use crate::facts::{GatewayPods, Observed};
+use crate::resources::{Kind, gateway_name, is_gateway_pod};
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::{OperatorContext, now_ms};
 

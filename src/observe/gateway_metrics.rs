@@ -11,8 +11,8 @@ use kube::ResourceExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::internal::report::GatewayCount;
-use crate::internal::resources::{ADMIN_PORT, is_gateway_pod};
+use crate::report::GatewayCount;
+use crate::resources::{ADMIN_PORT, is_gateway_pod};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 

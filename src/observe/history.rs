@@ -23,10 +23,10 @@ use super::obstacles::Obstacles;
 use super::placement::PlacementCache;
 use super::references::SecretFacts;
 use crate::api::{LastServed, SecretPurpose};
-use crate::internal::facts::{
+use crate::facts::{
     Incarnation, IndexingHistory, IrregularSlots, NodeView, ObjectFact, Observed, PodFact,
 };
-use crate::internal::report::{ClosedClientLog, EventNote};
+use crate::report::{ClosedClientLog, EventNote};
 
 /// How long a boot id and a container id must be seen together before they are bound.
 const SETTLE: Duration = Duration::from_millis(1500);

@@ -21,20 +21,17 @@ use crate::api::{
     LABEL_SHARD, LABEL_TEMPLATE, LABEL_ZONE, RedisCluster,
 };
 use crate::api::{SecretPurpose, quantity};
-use crate::internal::facts::{
+use crate::facts::{
     ContainerFact, EndedContainer, MachineFact, MemoryResources, NodeView, ObjectFact, Observed,
     OomKill, PodFact, StatefulSetFact, VolumeFact,
 };
-use crate::internal::resources::{
+use crate::resources::{
     AGAINST_PRUNING, Kind, arbiter_pod_name, arbiters_name, claim_name, pod_name,
 };
-use crate::internal::validate::PasswordSource;
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::entry::{Cacheable, is_empty_data};
 use crate::runtime::cache::{Caches, ClusterKey};
-
-/// The released log target, which `--log-level` filters may name.
-const LOG: &str = "holdfast::observe::kube";
+use crate::validate::PasswordSource;
 
 /// Name of the node's container in its pod.
 pub(super) const CONTAINER: &str = "node";
@@ -269,9 +266,8 @@ pub(super) fn objects(
     facts.extend(own(Kind::Service, caches.services.of(key), cluster));
     facts.extend(own(Kind::NetworkPolicy, caches.network_policies.of(key), cluster));
     facts.extend(own(Kind::PodDisruptionBudget, caches.budgets.of(key), cluster));
-    let others =
-        [arbiters_name(&key.name), crate::internal::resources::standby_agent_name(&key.name)];
-    let names = crate::internal::resources::agent_names(&key.name).into_iter().chain(others);
+    let others = [arbiters_name(&key.name), crate::resources::standby_agent_name(&key.name)];
+    let names = crate::resources::agent_names(&key.name).into_iter().chain(others);
     let sets = names.filter_map(|name| caches.stateful_sets.get(key, &name));
     facts.extend(own(Kind::StatefulSet, sets.collect(), cluster));
     facts
@@ -367,7 +363,7 @@ pub(super) async fn kube_nodes(
             Ok(fact) => Some((name, fact)),
             Err(e) => {
                 tracing::warn!(
-                    target: LOG, machine = name, error = %e,
+                    machine = name, error = %e,
                     "Failed to read a Kubernetes node."
                 );
                 None

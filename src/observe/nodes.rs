@@ -13,20 +13,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use holdfast_wire::internal::ClosedClients;
 use holdfast_wire::state::NodeState;
 use redis::Value;
 use tokio::sync::Semaphore;
 
 use super::history::{ClusterHistory, LateAnswers};
-use crate::internal::facts::{NodeView, Observed, PodFact, Roster};
-use crate::internal::resources::CONTROL_PORT;
+use crate::facts::{NodeView, Observed, PodFact, Roster};
+use crate::resources::CONTROL_PORT;
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::link::{Endpoint, LinkError, Links};
-
-/// The released log target, which `--log-level` filters may name.
-const LOG: &str = "holdfast::observe::nodes";
 
 /// How long a node that was silent before is waited for.
 const SILENT_NODE_TIMEOUT: Duration = Duration::from_millis(150);
@@ -37,15 +33,7 @@ const PEERS_IN_FLIGHT_MAX: usize = 128 * 128;
 /// Up to this many pods, full replies cost less than the risk of a second round.
 const FULL_PODS_MAX: usize = 16;
 
-type Answer = Result<(NodeState, Extras), LinkError>;
-
-/// What a reply has beside the state.
-#[derive(Default, serde::Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(super) struct Extras {
-    closed_clients: ClosedClients,
-    peers_digest: Option<u64>,
-}
+type Answer = Result<NodeState, LinkError>;
 
 /// Where the control port of a pod is; `None` while the pod has no address.
 pub fn endpoint(cluster: &ClusterKey, pod: &PodFact) -> Option<Endpoint> {
@@ -87,8 +75,7 @@ pub(super) async fn ask_all(
             None if pod.ip.is_empty() => NodeView::NotAsked,
             // It has an address but was not queried. It may still be a member.
             None => NodeView::Silent { for_ms: history.silent(&pod.uid) },
-            Some(Ok((state, extras))) => {
-                history.closed_clients.note(&pod.uid, extras.closed_clients);
+            Some(Ok(state)) => {
                 let for_ms = history.answered(&pod.uid, &state);
                 NodeView::Answered { for_ms, state: Box::new(state) }
             }
@@ -96,7 +83,6 @@ pub(super) async fn ask_all(
                 let for_ms = history.silent(&pod.uid);
                 if for_ms == 0 {
                     tracing::info!(
-                        target: LOG,
                         namespace = key.namespace, cluster = key.name, pod = pod.name,
                         error = %why, "A node does not respond."
                     );
@@ -109,7 +95,7 @@ pub(super) async fn ask_all(
 
 fn roster(observed: &Observed, replied: &[(&PodFact, &mut Option<Answer>)]) -> Option<Roster> {
     let views = replied.iter().map(|(_, answer)| match answer {
-        Some(Ok((state, extras))) => Some((state, extras.peers_digest?)),
+        Some(Ok(state)) => Some((state, state.peers_digest?)),
         _ => None,
     });
     Roster::agreed(observed.carried.cluster_id.as_ref()?, &views.collect::<Option<Vec<_>>>()?)
@@ -129,7 +115,7 @@ async fn ask_pod(
         Some(late) => ask_silent(ctx, at, password, late).await,
         None => ask(&ctx.links, &at, password, is_brief).await,
     };
-    Some(answer.and_then(|(state, extras)| Ok((same_pod(pod, state)?, extras))))
+    Some(answer.and_then(|state| same_pod(pod, state)))
 }
 
 /// Runs one query for each pod, a limited number at a time. Each reply lists every node, so parsing
@@ -191,18 +177,10 @@ pub(super) async fn ask(links: &Links, at: &Endpoint, password: &str, is_brief: 
             return Err(LinkError::Broken { address, reason });
         }
     };
-    parse(&text).map_err(|e| LinkError::Broken {
+    serde_json::from_slice(&text).map_err(|e| LinkError::Broken {
         address,
         reason: format!("invalid HOLDFAST STATE reply: {e}"),
     })
-}
-
-/// A flattened struct would buffer the peers of every reply, so those with extras are read twice.
-fn parse(text: &[u8]) -> serde_json::Result<(NodeState, Extras)> {
-    let has = |name| str::from_utf8(text).is_ok_and(|text| text.contains(name));
-    let has_extras = has("closedClients") || has("peersDigest");
-    let extras = if has_extras { serde_json::from_slice(text)? } else { Extras::default() };
-    Ok((serde_json::from_slice(text)?, extras))
 }
 
 /// An address is never trusted: if another pod answers there, this one is silent.
@@ -223,18 +201,6 @@ mod tests {
     use tokio::sync::Barrier;
 
     use super::*;
-
-    #[test]
-    fn the_counts_of_closed_clients_arrive_beside_the_state() {
-        let (state, mut closed) =
-            (NodeState { keys: 7, ..NodeState::default() }, ClosedClients::default());
-        for refused in [0, 3] {
-            closed.refused = refused;
-            let text = serde_json::to_vec(&closed.beside(&state)).unwrap();
-            let (parsed, extras) = parse(&text).unwrap();
-            assert_eq!((&parsed, extras.closed_clients), (&state, closed));
-        }
-    }
 
     #[tokio::test]
     async fn only_the_pods_of_a_large_cluster_are_queried_in_groups() {

@@ -14,13 +14,10 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use k8s_openapi::api::events::v1::Event;
 
 use super::kube::{BRIEF_DEADLINE, within};
-use crate::internal::facts::{Observed, Obstacle, ObstacleKind, PodFact};
+use crate::facts::{Observed, Obstacle, ObstacleKind, PodFact};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::cache::entry::version_of;
-
-/// The released log target, which `--log-level` filters may name.
-const LOG: &str = "holdfast::observe::obstacles";
 
 /// Every pod is briefly missing, unscheduled or starting.
 const STUCK_AFTER: Duration = Duration::from_secs(8);
@@ -199,7 +196,6 @@ async fn newest_warning(ctx: &OperatorContext, key: &ClusterKey, uid: &str) -> O
         Ok(events) => events.items,
         Err(error) => {
             tracing::warn!(
-                target: LOG,
                 %error,
                 "Failed to read the events that explain why a pod does not start."
             );

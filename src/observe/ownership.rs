@@ -11,11 +11,9 @@ use futures::stream::{self, StreamExt};
 use super::kube::{SECRET_DEADLINE, within};
 use super::{Observation, ObserveError};
 use crate::api::{ANNOTATION_APPLIED, LABEL_CLUSTER, RedisCluster};
-use crate::internal::facts::Observed;
-use crate::internal::plan::{Plan, Step, TakenName};
-use crate::internal::resources::{
-    Kind, gateway_name, is_child_name, sentinel_name, standby_agent_name,
-};
+use crate::facts::Observed;
+use crate::plan::{Plan, Step, TakenName};
+use crate::resources::{Kind, gateway_name, is_child_name, sentinel_name, standby_agent_name};
 use crate::runtime::OperatorContext;
 
 const LOOKUPS_AT_ONCE: usize = 8;

@@ -15,14 +15,11 @@ use k8s_openapi::api::core::v1::{Node, NodeSelector, PersistentVolume, Pod};
 
 use super::kube::{BRIEF_DEADLINE, node_named, within};
 use crate::api::{Failback, LABEL_ZONE, RedisCluster, Scheduling, SpreadAttempt};
-use crate::internal::facts::{
+use crate::facts::{
     Domain, Host, HostHealth, Observed, Placement, PlacementHistory, PodFact, VolumeFact, Voters,
 };
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
-
-/// The released log target, which `--log-level` filters may name.
-const LOG: &str = "holdfast::observe::placement";
 
 /// A pod that is younger than this is expected not to respond.
 const STARTING_MS: i64 = 5000;
@@ -87,7 +84,7 @@ impl Reader<'_> {
         self.until.filter(|until| Instant::now() < *until)?;
         let result = within(BRIEF_DEADLINE, what, call).await;
         if let Err(error) = &result {
-            tracing::warn!(target: LOG, %error, "Failed to read placement facts.");
+            tracing::warn!(%error, "Failed to read placement facts.");
         }
         result.ok()
     }

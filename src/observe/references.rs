@@ -19,8 +19,8 @@ use self::certificate::{Bundle, BundleError};
 use super::kube::{SECRET_DEADLINE, secret_fact, within};
 use super::{ClusterHistory, ObserveError};
 use crate::api::{RedisCluster, RedisClusterSpec, SecretKey};
-use crate::internal::facts::{CertificateFact, ObjectFact, Observed, PodFact};
-use crate::internal::resources::{PasswordDigest, PasswordRecord, USERS_KEYS, users_name};
+use crate::facts::{CertificateFact, ObjectFact, Observed, PodFact};
+use crate::resources::{PasswordDigest, PasswordRecord, USERS_KEYS, users_name};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 

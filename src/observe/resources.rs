@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::kube::CONTAINER;
 use crate::api::{ANNOTATION_RESOURCES, quantity};
-use crate::internal::facts::{Amounts, PodResources};
+use crate::facts::{Amounts, PodResources};
 use crate::runtime::cache::entry::RESIZE_CONDITIONS;
 
 /// The facts by pod uid.

@@ -4,8 +4,8 @@ use ::kube::ResourceExt;
 use k8s_openapi::api::apps::v1::StatefulSet;
 
 use crate::api::{ANNOTATION_HIBERNATED, ANNOTATION_REPLACE, SecretKey};
-use crate::internal::facts::SetState;
-use crate::internal::resources::PASSWORD_VOLUME;
+use crate::facts::SetState;
+use crate::resources::PASSWORD_VOLUME;
 
 pub(super) fn of(set: &StatefulSet) -> SetState {
     let managers = set.managed_fields().iter().filter_map(|entry| serde_json::to_value(entry).ok());

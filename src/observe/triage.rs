@@ -13,10 +13,10 @@ use tokio::time::timeout;
 
 use super::{ClusterHistory, kube, nodes, references};
 use crate::api::{ANNOTATION_CUTOVER, BootstrapStage, SecretPurpose, StandbyStage};
-use crate::internal::facts::PodFact;
-use crate::internal::validate::{StandbySettings, bootstrap_stage};
+use crate::facts::PodFact;
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::{OperatorContext, now_ms};
+use crate::validate::{StandbySettings, bootstrap_stage};
 
 /// Generous, because a busy operator must not take every cluster for urgent.
 const TIMEOUT: Duration = Duration::from_millis(500);
@@ -101,7 +101,7 @@ async fn serves(
     // In a task of its own, because an abandoned request would close the connection.
     let links = Arc::clone(&ctx.links);
     let answer = tokio::spawn(async move { nodes::ask(&links, &at, &password, false).await });
-    let (state, _) = answer.await.ok()?.ok()?;
+    let state = answer.await.ok()?.ok()?;
     let must_reroute = may_reroute
         && state.mode.is_some_and(|mode| mode != ClientMode::Cluster)
         && state.peers.iter().any(|peer| peer.fail);

@@ -14,9 +14,9 @@ use super::Observation;
 use super::connection::digested;
 use super::kube::BRIEF_DEADLINE;
 use super::references::{AGE_MAX, sha256};
-use crate::internal::facts::{UserFacts, UserSecret};
-use crate::internal::plan::passwords::users_secret;
-use crate::internal::resources::accounts::{ANNOTATION_VERSION, Account};
+use crate::facts::{UserFacts, UserSecret};
+use crate::plan::passwords::users_secret;
+use crate::resources::accounts::{ANNOTATION_VERSION, Account};
 use crate::runtime::OperatorContext;
 
 const READS_AT_ONCE: usize = 8;

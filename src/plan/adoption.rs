@@ -16,7 +16,7 @@ use super::step::Step;
 use super::topology::Member;
 use super::waiting::WaitingFor;
 use super::{Context, Plan};
-use crate::internal::facts::PodFact;
+use crate::facts::PodFact;
 
 pub(super) fn adopt(context: &Context<'_>, plan: &mut Plan) {
     let foreign = &context.topology.foreign;

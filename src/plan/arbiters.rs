@@ -21,9 +21,9 @@ use super::durability::{is_indispensable, needs_voters};
 use super::topology::{self, Leader, Member, Topology};
 use super::{Context, Plan, Step, WaitingFor};
 use crate::api::QuorumLoss;
-use crate::internal::facts::{Observed, Obstacle, ObstacleKind, PodFact};
-use crate::internal::resources::{Object, arbiters_name, pod_name};
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::{Observed, Obstacle, ObstacleKind, PodFact};
+use crate::resources::{Object, arbiters_name, pod_name};
+use crate::validate::ValidatedCluster;
 pub(super) use pods::are_current;
 
 /// A node grants no lease in its first second.

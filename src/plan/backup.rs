@@ -18,11 +18,11 @@ use super::hibernation::{Stage, stage};
 use super::topology::Member;
 use super::{Context, Plan, Step, WaitingFor};
 use crate::api::{BootstrapStage, RedisBackup, RedisBackupStatus};
-use crate::internal::facts::Observed;
-use crate::internal::resources::{
-    Kind, Object, agent_client_port, agent_name_with_nodes, agent_names, agent_objects_keeping,
+use crate::facts::Observed;
+use crate::resources::{
+    Kind, Object, agent_client_port, agent_name_with_nodes, agent_names, agent_objects,
 };
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 pub(crate) use schedule::due;
 
 /// How long the agent outlives the nodes of a hibernating cluster. It uploads every 3 s, and the
@@ -69,7 +69,7 @@ pub(super) fn objects(context: &Context<'_>) -> Vec<Object> {
     let live =
         agent_name_with_nodes(cluster).and_then(|name| observed.object(Kind::StatefulSet, &name));
     let (origin, live) = (observed.backups.origin.as_deref(), live.map(|set| &set.live));
-    agent_objects_keeping(cluster, context.cluster_id, origin, live.unwrap_or(&Value::Null))
+    agent_objects(cluster, context.cluster_id, origin, live.unwrap_or(&Value::Null))
 }
 
 /// Whether the agent of `spec.backup` has a StatefulSet, or any agent has a pod.

@@ -20,7 +20,7 @@ use super::topology::{Member, Topology};
 use super::waiting::WaitingFor;
 use super::{Context, Plan, memory};
 use crate::api::{ANNOTATION_REBALANCE, RebalancePolicy};
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 /// Each slot counts as this much more than it holds, so that an empty cluster is balanced by slots.
 const SLOT_WEIGHT: u64 = 256;

@@ -9,9 +9,9 @@
 use super::topology::Topology;
 use super::{Plan, Step, WaitingFor, convergence};
 use crate::api::BootstrapStage::{self, Completed, Loading, Opening, Pending};
-use crate::internal::facts::Observed;
-use crate::internal::resources::{Kind, agent_name};
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::Observed;
+use crate::resources::{Kind, agent_name};
+use crate::validate::ValidatedCluster;
 
 /// The next stage, if it is due.
 pub(super) fn next(

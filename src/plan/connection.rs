@@ -7,11 +7,11 @@
 use holdfast_wire::state::NodeState;
 
 use super::{Context, Plan, Step, gateway};
-use crate::internal::facts::Observed;
-use crate::internal::resources::{
+use crate::facts::Observed;
+use crate::resources::{
     Connection, Kind, connection, connection_name, gateway_name, is_within, sentinel_name,
 };
-use crate::internal::validate::{PasswordSource, ValidatedCluster};
+use crate::validate::{PasswordSource, ValidatedCluster};
 
 pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
     let (cluster, observed) = (context.cluster, context.observed);

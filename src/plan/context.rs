@@ -13,11 +13,9 @@ use super::tls::Transition;
 use super::topology::{Member, Topology, shards_to_keep};
 use super::waiting::WaitingFor;
 use crate::api::Carried;
-use crate::internal::facts::{NodeView, Observed, PodFact, StatefulSetFact, VolumeFact};
-use crate::internal::resources::{
-    Object, TEMPLATE_VERSION, arbiter_objects, arbiter_revision, revision,
-};
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::{NodeView, Observed, PodFact, StatefulSetFact, VolumeFact};
+use crate::resources::{Object, TEMPLATE_VERSION, arbiter_objects, arbiter_revision, revision};
+use crate::validate::ValidatedCluster;
 
 pub(super) struct Context<'a> {
     pub(super) cluster: &'a ValidatedCluster,

@@ -9,9 +9,9 @@ use holdfast_wire::state::{BootState, PeerState};
 use super::topology::{Member, Topology};
 use super::waiting::ALLOWS_READY;
 use super::{Plan, ResizeStage, Step, Waiting};
-use crate::internal::facts::{Observed, building, describe_build};
-use crate::internal::resources::{Kind, pod_name};
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::{Observed, building, describe_build};
+use crate::resources::{Kind, pod_name};
+use crate::validate::ValidatedCluster;
 
 pub(crate) const DISK_REMEDY: &str = "raise spec.storage.size or delete keys";
 

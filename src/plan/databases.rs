@@ -14,8 +14,8 @@ use holdfast_wire::state::{ClientMode, NodeState};
 use super::WaitingFor;
 use super::mode::{first_pod, has_only_current_files};
 use super::tls::directive;
-use crate::internal::facts::Observed;
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::Observed;
+use crate::validate::ValidatedCluster;
 
 /// `spec.databases` to apply in this stage of the mode, and what a lower number waits for.
 pub(super) fn for_nodes(

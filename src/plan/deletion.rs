@@ -10,9 +10,9 @@ use super::step::Step;
 use super::storage::stateful_sets::orphans;
 use super::waiting::WaitingFor;
 use crate::api::DeletionPolicy;
-use crate::internal::facts::{ObjectFact, Observed};
-use crate::internal::resources::Kind;
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::{ObjectFact, Observed};
+use crate::resources::Kind;
+use crate::validate::ValidatedCluster;
 
 /// Pods on a powered-off Kubernetes node never terminate. After this timeout the claims are deleted
 /// anyway and the finalizer is removed. Kubernetes removes each volume once it is unused.

@@ -20,10 +20,10 @@ use super::storage::claims::has_data_on_disk;
 use super::tls::directive;
 use super::topology::{Member, Topology, newest_set};
 use super::{Context, Plan, Step, Waiting, WaitingFor};
-use crate::internal::facts::{Observed, PodFact};
-use crate::internal::resources::{revision, revision_in};
-use crate::internal::validate::DurabilityStage::{self, Disabling, Off, On};
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::{Observed, PodFact};
+use crate::resources::{revision, revision_in};
+use crate::validate::DurabilityStage::{self, Disabling, Off, On};
+use crate::validate::ValidatedCluster;
 
 type Wait = (WaitingFor, String);
 

@@ -18,8 +18,8 @@ use super::set_patch::{EditCause, RECLAIMED, SetChange};
 use super::waiting::WaitingFor;
 use super::{Context, Plan};
 use crate::api::FIELD_MANAGER;
-use crate::internal::facts::{PodFact, StatefulSetFact};
-use crate::internal::resources::Object;
+use crate::facts::{PodFact, StatefulSetFact};
+use crate::resources::Object;
 
 const RESTARTED_AT: &str = "f:kubectl.kubernetes.io/restartedAt";
 

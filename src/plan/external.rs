@@ -11,8 +11,8 @@ use super::step::Step;
 use super::waiting::WaitingFor;
 use super::{Context, Plan};
 use crate::api::{External, ExternalKind};
-use crate::internal::facts::PodFact;
-use crate::internal::resources::{EXTERNAL_PORT, Kind, external_name};
+use crate::facts::PodFact;
+use crate::resources::{EXTERNAL_PORT, Kind, external_name};
 
 pub(super) fn announce_addresses(context: &Context<'_>, plan: &mut Plan) {
     let external = &context.cluster.external;

@@ -23,7 +23,7 @@ use super::topology::{Member, ReportedNode, Topology};
 use super::waiting::WaitingFor;
 use super::{Context, Plan, orphaned_data};
 use crate::api::{DataLossPolicy, QuorumLoss};
-use crate::internal::resources::{pod_name, shard_name};
+use crate::resources::{pod_name, shard_name};
 use holdfast_wire::id::NodeId;
 use reassign::reassign_empty;
 

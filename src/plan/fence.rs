@@ -14,7 +14,7 @@ use super::topology::Member;
 use super::waiting::WaitingFor;
 use super::{Context, Plan, indexes};
 use crate::api::ANNOTATION_FENCED;
-use crate::internal::resources::parse_pod_name;
+use crate::resources::parse_pod_name;
 
 pub(super) fn fence(context: &Context<'_>, plan: &mut Plan) {
     for name in &context.cluster.fenced {

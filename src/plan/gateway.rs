@@ -16,9 +16,9 @@ use serde_json::Value;
 
 use super::{Context, Plan, Step, WaitingFor, objects};
 use crate::api::{BootstrapStage, Gateway};
-use crate::internal::facts::{GatewayFact, Observed, PodFact};
-use crate::internal::resources::{Object, gateway_deployment, gateway_name};
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::{GatewayFact, Observed, PodFact};
+use crate::resources::{Object, gateway_deployment, gateway_name};
+use crate::validate::ValidatedCluster;
 
 /// Creates, updates or deletes the Deployment.
 pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
@@ -79,7 +79,7 @@ pub(super) fn wait(context: &Context<'_>, plan: &mut Plan) {
     // An outdated pod may still get a newer image.
     let old = too_old(context).find(|pod| pod.revision == context.revision);
     if let (Some(pod), Some(feature)) = (old, features.into_iter().flatten().next()) {
-        let message = crate::internal::facts::too_old(&format!("spec.{feature}"));
+        let message = crate::facts::too_old(&format!("spec.{feature}"));
         return plan.wait(WaitingFor::NodeTooOld, &pod.name, message);
     }
     let Some(live) = observed.gateway() else { return };

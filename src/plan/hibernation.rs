@@ -28,9 +28,9 @@ use super::{
     replicas,
 };
 use crate::api::PersistenceMode;
-use crate::internal::facts::{Observed, StatefulSetFact};
-use crate::internal::resources::revision_in;
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::{Observed, StatefulSetFact};
+use crate::resources::revision_in;
+use crate::validate::ValidatedCluster;
 
 /// How far hibernation has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ pub(crate) fn written_mode(observed: &Observed) -> Option<PersistenceMode> {
 pub(crate) fn pod_that_must_save<'a>(
     patch: &super::SetPatch,
     observed: &'a Observed,
-) -> Option<&'a crate::internal::facts::PodFact> {
+) -> Option<&'a crate::facts::PodFact> {
     let saves = patch.change == SetChange::Scale(0)
         && written_mode(observed) == Some(PersistenceMode::Snapshot);
     let set = sets(observed).find(|set| saves && set.uid == patch.uid)?;

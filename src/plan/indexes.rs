@@ -8,7 +8,7 @@
 
 use super::Context;
 use super::topology::Member;
-use crate::internal::facts::{BACKLOG_TOLERATED, describe_build};
+use crate::facts::{BACKLOG_TOLERATED, describe_build};
 
 /// Why searches would be worse on this replica than on its primary, as a clause.
 pub(super) fn unfinished(context: &Context<'_>, replica: &Member<'_>) -> Option<String> {

@@ -12,8 +12,8 @@ use super::step::Step;
 use super::topology::{Member, ReportedNode, Topology};
 use super::waiting::WaitingFor;
 use super::{Context, Plan};
-use crate::internal::facts::NodeView;
-use crate::internal::resources::shard_name;
+use crate::facts::NodeView;
+use crate::resources::shard_name;
 
 /// If more pairs of nodes than this have not met, only a star around the first node and a ring are
 /// connected. Gossip does the rest.

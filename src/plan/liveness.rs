@@ -29,8 +29,8 @@ use holdfast_wire::state::NodeState;
 use super::presence::has_part;
 use super::step::Proof;
 use super::topology::{ReportedNode, Topology};
-use crate::internal::facts::{EndedContainer, NodeView, Observed, PodFact};
-use crate::internal::resources::GRACE_SECONDS;
+use crate::facts::{EndedContainer, NodeView, Observed, PodFact};
+use crate::resources::GRACE_SECONDS;
 
 /// Time for the kubelet and the kernel to kill a container after its grace period.
 const KILL_MS: u64 = 15_000;

@@ -19,7 +19,7 @@ use super::topology::Leader;
 use super::waiting::WaitingFor;
 use super::{Context, Plan};
 use crate::api::LostNodePolicy;
-use crate::internal::facts::{LostHost, PodFact, VolumeFact};
+use crate::facts::{LostHost, PodFact, VolumeFact};
 
 /// The schema's minimum, which also holds for an object that got past an older CRD.
 const GRACE_SECONDS_MIN: u32 = 10;

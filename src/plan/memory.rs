@@ -21,9 +21,9 @@ use super::resize;
 use crate::api::ANNOTATION_EVICT;
 use crate::api::directives::SHRINK;
 use crate::api::quantity::{self, in_mebibytes};
-use crate::internal::facts::{MemoryResources, Observed, PodFact};
-use crate::internal::resources::{backlog_in, max_memory_in, revision, revision_in};
-use crate::internal::validate::{AUTO_PERCENT, SAFE_PERCENT, ValidatedCluster, percent_of};
+use crate::facts::{MemoryResources, Observed, PodFact};
+use crate::resources::{backlog_in, max_memory_in, revision, revision_in};
+use crate::validate::{AUTO_PERCENT, SAFE_PERCENT, ValidatedCluster, percent_of};
 
 /// A full cache reports slightly more than its `maxmemory`, since some buffers are not counted.
 const SLACK_PERCENT: u64 = 102;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::{Context, Plan, Step};
 use crate::api::{ANNOTATION_EVICTABLE_VOLUMES, Metadata};
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 /// Annotations of a claim with the keys that came from the spec, so that they can be removed again.
 const MANAGED_LABELS: &str = "holdfast.dev/managed-labels";

@@ -17,8 +17,8 @@ use holdfast_wire::state::NodeState;
 use super::tls::directive;
 use super::topology::{Leader, Member, Topology, member};
 use super::{Waiting, WaitingFor};
-use crate::internal::facts::{Observed, PodFact};
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::{Observed, PodFact};
+use crate::validate::ValidatedCluster;
 
 /// The spec to apply now, and what a change of the mode or of the databases waits for.
 pub(crate) fn for_nodes<'a>(

@@ -15,9 +15,9 @@ use holdfast_wire::state::{BootState, CertificateState, NodeState, revision_of};
 
 use super::{Context, Plan, Step, WaitingFor, passwords};
 use crate::api::StandbyStage;
-use crate::internal::facts::{CertificateFact, NodeView};
-use crate::internal::resources::{PasswordRecord, revision_in, users_in};
-use crate::internal::validate::fnv64;
+use crate::facts::{CertificateFact, NodeView};
+use crate::resources::{PasswordRecord, revision_in, users_in};
+use crate::validate::fnv64;
 
 const ATTEMPTS_MAX: u32 = 5;
 

@@ -4,8 +4,8 @@
 //! an object, as a uid is of a deletion, and the act stage checks it.
 
 use super::{Plan, Step, WaitingFor};
-use crate::internal::facts::Observed;
-use crate::internal::resources::Kind;
+use crate::facts::Observed;
+use crate::resources::Kind;
 
 /// The name of an object that the cluster needs and may not create.
 #[derive(Clone, Debug, PartialEq, Eq)]

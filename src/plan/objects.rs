@@ -16,12 +16,12 @@ use super::step::Step;
 use super::storage::stateful_sets::{as_it_stands, recreate};
 use super::{Context, Plan, arbiters, connection, deletion, gateway};
 use crate::api::{DeletionPolicy, ExternalKind, RetentionPolicy, SecretPurpose};
-use crate::internal::facts::{CertificateFact, ObjectFact};
-use crate::internal::resources::{
+use crate::facts::{CertificateFact, ObjectFact};
+use crate::resources::{
     Kind, Object, agent_name_with_nodes, foundations, is_optional_service, is_within, lacks_tls,
     pod_of_external, standby_agent_objects, stateful_set, stateful_set_at,
 };
-use crate::internal::validate::{PasswordSource, ValidatedCluster};
+use crate::validate::{PasswordSource, ValidatedCluster};
 
 /// A finalizer is needed only where a policy asks for more than owner references do.
 pub(super) fn needs_finalizer(cluster: &ValidatedCluster) -> bool {

@@ -16,7 +16,7 @@ use super::step::{SlotRepair, Step, slots_text};
 use super::topology::Member;
 use super::waiting::WaitingFor;
 use super::{Context, Plan};
-use crate::internal::resources::pod_name;
+use crate::resources::pod_name;
 use diagnosis::{Diagnosis, Next, View};
 
 /// How long a slot must have been irregular before it is repaired.

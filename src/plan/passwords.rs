@@ -20,12 +20,12 @@ use holdfast_wire::state::NodeState;
 
 use super::{Context, Plan, Step, WaitingFor};
 use crate::api::SecretKey;
-use crate::internal::facts::{ObjectFact, Observed, PodFact};
-use crate::internal::resources::accounts::spec_users;
-use crate::internal::resources::{
+use crate::facts::{ObjectFact, Observed, PodFact};
+use crate::resources::accounts::spec_users;
+use crate::resources::{
     Kind, PasswordRecord, users_in, users_name, users_text, users_with, with_former_digests,
 };
-use crate::internal::validate::{PasswordSource, ValidatedCluster};
+use crate::validate::{PasswordSource, ValidatedCluster};
 
 /// The node's default `password-file-grace`.
 const GRACE_SECONDS: i64 = 300;

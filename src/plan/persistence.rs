@@ -4,9 +4,9 @@
 //! replaced, and the new pods get the new mode as arguments (`resources/persistence.rs`).
 
 use crate::api::PersistenceMode;
-use crate::internal::facts::Observed;
-use crate::internal::resources::{persistence::mode_in, revision};
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::Observed;
+use crate::resources::{persistence::mode_in, revision};
+use crate::validate::ValidatedCluster;
 
 /// The mode that the ConfigMap must keep for now, if that is not the desired one.
 pub(super) fn former_mode(

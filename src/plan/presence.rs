@@ -8,8 +8,8 @@ use holdfast_wire::state::{BootState, NodeState};
 use super::waiting::WaitingFor;
 use super::{Context, Plan, Step};
 use crate::api::Carried;
-use crate::internal::facts::{NodeView, PodFact, building, describe_build};
-use crate::internal::resources::pod_name;
+use crate::facts::{NodeView, PodFact, building, describe_build};
+use crate::resources::pod_name;
 
 /// After this much silence, polling several times a second no longer helps.
 const LONG_SILENCE_MS: u64 = 30_000;

@@ -17,8 +17,8 @@ use super::step::Step;
 use super::topology::{Member, Topology};
 use super::{Context, Plan, indexes};
 use crate::api::{ANNOTATION_SPREAD_ATTEMPT, Failback, SpreadAttempt, Spreading};
-use crate::internal::facts::{Domain, Host, HostHealth, Observed, PodFact, Voters};
-use crate::internal::validate::{ValidatedCluster, fnv64};
+use crate::facts::{Domain, Host, HostHealth, Observed, PodFact, Voters};
+use crate::validate::{ValidatedCluster, fnv64};
 
 /// The attempts in a series.
 const ATTEMPTS_MAX: usize = 3;

@@ -10,7 +10,7 @@ use super::storage::stateful_sets::former_pods;
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
 use super::{Context, Plan, indexes, slots, switchover};
-use crate::internal::resources::shard_name;
+use crate::resources::shard_name;
 
 pub(super) fn replicas(context: &Context<'_>, plan: &mut Plan) {
     let mut shards = context.kept_shards.clone();

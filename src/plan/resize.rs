@@ -23,9 +23,9 @@ use serde_json::json;
 use super::memory::{config_map, is_below};
 use super::{Context, MetadataPatch, Plan, Step};
 use crate::api::{ANNOTATION_RESOURCES, LABEL_REVISION, LABEL_TEMPLATE, quantity};
-use crate::internal::facts::{Amounts, Observed, PodFact, PodResources};
-use crate::internal::resources::{io_threads, max_memory_in, revision, revision_in};
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::{Amounts, Observed, PodFact, PodResources};
+use crate::resources::{io_threads, max_memory_in, revision, revision_in};
+use crate::validate::ValidatedCluster;
 
 /// The revision label of a pod from the beginning of a resize to its end.
 const RESIZING: &str = "resizing";

@@ -15,8 +15,8 @@ use super::topology::Member;
 use super::waiting::WaitingFor;
 use super::{Context, Plan};
 use crate::api::PersistenceMode;
-use crate::internal::facts::PodFact;
-use crate::internal::resources::Kind;
+use crate::facts::PodFact;
+use crate::resources::Kind;
 
 pub(super) fn restart_former_pods(context: &Context<'_>, plan: &mut Plan) {
     let foreign = context.topology.foreign.iter();

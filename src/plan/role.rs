@@ -19,8 +19,8 @@ use super::hibernation::{Stage, stage};
 use super::standby::{self, state_of, term_of, too_old, unrecorded_term, written_term};
 use super::topology::{Member, Topology};
 use crate::api::{PromotionStatus, StandbyStage, StandbyStatus, date, ms_of};
-use crate::internal::facts::Observed;
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::Observed;
+use crate::validate::ValidatedCluster;
 
 /// The agent renews the time of an idle source's positions more often than this.
 const HEARTBEAT_MS: i64 = 1000;

@@ -26,8 +26,8 @@ use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
 use super::{Context, Plan, databases, indexes, standby, switchover};
 use crate::api::{ANNOTATION_APPROVED, NoReplica};
-use crate::internal::facts::{CertificateFact, PodFact};
-use crate::internal::resources::shard_name;
+use crate::facts::{CertificateFact, PodFact};
+use crate::resources::shard_name;
 
 /// How long a newly started node gets to catch up.
 const CATCHING_UP_MS: u64 = 10_000;

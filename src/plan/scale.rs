@@ -14,7 +14,7 @@ use super::storage::stateful_sets::orphans;
 use super::waiting::WaitingFor;
 use super::{Context, Plan};
 use crate::api::RetentionPolicy;
-use crate::internal::facts::{PodFact, StatefulSetFact, VolumeFact};
+use crate::facts::{PodFact, StatefulSetFact, VolumeFact};
 
 pub(super) fn scale_in(context: &Context<'_>, plan: &mut Plan) {
     for set in &context.observed.stateful_sets {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::step::Step;
 use crate::api::{ANNOTATION_APPLIED, ANNOTATION_HIBERNATED, ANNOTATION_REPLACE};
-use crate::internal::facts::StatefulSetFact;
+use crate::facts::StatefulSetFact;
 
 /// The value of `holdfast.dev/applied` from [`SetChange::Reclaim`] until the next apply.
 pub(super) const RECLAIMED: &str = "edited";

@@ -160,7 +160,7 @@ fn holders<'t, 'a>(context: &'t Context<'a>) -> Vec<Holder<'t, 'a>> {
 fn explain_missing_leaders(context: &Context<'_>, plan: &mut Plan) {
     for shard in 0..context.cluster.shards {
         if matches!(context.topology.leader(shard), Leader::Nobody) {
-            let about = crate::internal::resources::shard_name(&context.cluster.name, shard);
+            let about = crate::resources::shard_name(&context.cluster.name, shard);
             let message = "the shard has no primary yet".to_owned();
             plan.wait(WaitingFor::PodRunning, &about, message);
         }
@@ -184,7 +184,7 @@ fn explain_empty_shards(context: &Context<'_>, holders: &[Holder<'_, '_>], plan:
             "the shard has no slots and spec.rebalance.policy is Manual; run kubectl holdfast \
              rebalance {name}"
         );
-        let about = crate::internal::resources::shard_name(name, holder.member.pod.shard);
+        let about = crate::resources::shard_name(name, holder.member.pod.shard);
         plan.wait(WaitingFor::Rebalance, &about, message);
     }
 }

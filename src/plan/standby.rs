@@ -15,9 +15,9 @@ use super::tls::directive;
 use super::topology::Topology;
 use super::{BackupStep, Context, Plan, Step, backup};
 use crate::api::{StandbyStage, StandbyStatus};
-use crate::internal::facts::{Observed, PodFact};
-use crate::internal::resources::{Kind, config_map_with_term, standby_agent_name};
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::{Observed, PodFact};
+use crate::resources::{Kind, config_map_with_term, standby_agent_name};
+use crate::validate::ValidatedCluster;
 
 /// Seals or promotes the primaries that the stage has yet to reach.
 pub(crate) fn role_steps(cluster: &ValidatedCluster, observed: &Observed) -> Vec<Step> {

@@ -11,7 +11,7 @@ use holdfast_wire::slot::SlotSet;
 use serde::Serialize;
 
 use crate::api::{Carried, SecretPurpose};
-use crate::internal::resources::{Connection, Kind, Object};
+use crate::resources::{Connection, Kind, Object};
 
 /// A node's address, and the node ID expected there.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -16,9 +16,9 @@ use super::Plan;
 use super::waiting::WaitingFor;
 use crate::api::quantity::{self, in_mebibytes, text_of};
 use crate::api::{PersistenceMode, StorageStatus};
-use crate::internal::facts::{Observed, PodFact, StatefulSetFact, VolumeFact};
-use crate::internal::resources::stateful_set;
-use crate::internal::validate::{ValidatedCluster, fnv64};
+use crate::facts::{Observed, PodFact, StatefulSetFact, VolumeFact};
+use crate::resources::stateful_set;
+use crate::validate::{ValidatedCluster, fnv64};
 
 /// A snapshot or a rewrite is complete before the previous file is deleted.
 const COPIES_ON_DISK: u64 = 2;

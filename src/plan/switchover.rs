@@ -9,7 +9,7 @@ use super::topology::Member;
 use super::waiting::WaitingFor;
 use super::{Context, Plan, backup, indexes, open_slots};
 use crate::api::{ANNOTATION_CHOSEN, ANNOTATION_FAILOVER};
-use crate::internal::resources::parse_pod_name;
+use crate::resources::parse_pod_name;
 
 pub(super) fn requested_switchover(context: &Context<'_>, plan: &mut Plan) {
     let Some(desired) = &context.cluster.wished_primary else { return };

@@ -5,8 +5,8 @@
 //! safe now, and all other fields as in the spec. The concerns and the report both read it.
 
 use super::{Waiting, WaitingFor, durability, memory, mode, passwords, tls};
-use crate::internal::facts::Observed;
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::Observed;
+use crate::validate::ValidatedCluster;
 
 pub(crate) struct Target {
     /// The target, but with the memory settings of the spec. The status names its revision.

@@ -17,9 +17,9 @@ use holdfast_wire::tls_stage::TlsStage;
 
 use super::{Context, Plan, WaitingFor, gateway};
 use crate::api::{ClientAuth, Tls};
-use crate::internal::facts::{CertificateFact, Observed, PodFact};
-use crate::internal::resources::{CLIENT_PORT, Kind, Object, TLS_PORT, directive_in};
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::{CertificateFact, Observed, PodFact};
+use crate::resources::{CLIENT_PORT, Kind, Object, TLS_PORT, directive_in};
+use crate::validate::ValidatedCluster;
 
 /// What a transition asks of the other parts of the plan.
 #[derive(Default)]

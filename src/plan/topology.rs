@@ -21,8 +21,8 @@ use holdfast_wire::slot::SlotSet;
 use holdfast_wire::state::{BootState, NodeRole, NodeState, PeerState};
 
 use super::step::Address;
-use crate::internal::facts::{Observed, Peers, PodFact};
-use crate::internal::resources::parse_pod_name;
+use crate::facts::{Observed, Peers, PodFact};
+use crate::resources::parse_pod_name;
 
 /// A node that answered.
 pub(crate) struct Member<'a> {
@@ -300,7 +300,7 @@ fn parse_id(text: &str) -> Option<NodeId> {
 }
 
 pub(super) fn member<'a>(pod: &'a PodFact, observed: &'a Observed) -> Option<Member<'a>> {
-    let crate::internal::facts::NodeView::Answered { state, for_ms } = &pod.view else {
+    let crate::facts::NodeView::Answered { state, for_ms } = &pod.view else {
         return None;
     };
     let id = parse_id(&state.node_id)?;

@@ -15,10 +15,10 @@ use serde_json::Value;
 
 use super::{Plan, Step, WaitingFor, connection, passwords};
 use crate::api::{RedisUser, RedisUserStatus};
-use crate::internal::facts::{Observed, UserFacts, UserSecret};
-use crate::internal::resources::accounts::{self, Account, spec_users};
-use crate::internal::resources::{Connection, Kind, is_within, users_in, users_name};
-use crate::internal::validate::{
+use crate::facts::{Observed, UserFacts, UserSecret};
+use crate::resources::accounts::{self, Account, spec_users};
+use crate::resources::{Connection, Kind, is_within, users_in, users_name};
+use crate::validate::{
     Cap, ValidatedCluster, fallbacks, fnv64, for_release, is_user_name, rotation_due_ms,
 };
 use nodes::Nodes;

@@ -12,7 +12,7 @@ use tokio::process::Command;
 
 use super::{Output, PluginError, Session, api_error};
 use crate::api::RedisCluster;
-use crate::internal::resources::{CLIENT_PORT, READ_PORT, is_gateway_pod};
+use crate::resources::{CLIENT_PORT, READ_PORT, is_gateway_pod};
 
 /// Opens a prompt or runs one command, on the named pod or else on a primary.
 pub(super) async fn open(

@@ -161,7 +161,7 @@ fn tls_connector(options: &ConnectOptions) -> Result<TlsConnector, OptionError> 
         Some(path) => certificates("--cacert", path)?,
         None => rustls_native_certs::load_native_certs().certs,
     });
-    let builder = holdfast_pki::internal::client(roots).map_err(OptionError::Tls)?;
+    let builder = holdfast_pki::client(roots).map_err(OptionError::Tls)?;
     let config = match (&options.cert, &options.key) {
         (Some(cert), Some(key)) => {
             let key = PrivateKeyDer::from_pem_file(key).map_err(OptionError::Key)?;

@@ -14,7 +14,7 @@ use tokio::process::{Child, ChildStdout, Command};
 use super::connection::{Connector, QueryError};
 use super::{PluginError, Session};
 use crate::api::SecretPurpose;
-use crate::internal::resources::CONTROL_PORT;
+use crate::resources::CONTROL_PORT;
 use crate::runtime::link::CONTROL_USER;
 
 /// Logs in with the control password, which is read from the cluster's internal Secret.

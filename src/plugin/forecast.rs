@@ -16,12 +16,10 @@ use super::table::bytes;
 use crate::api::{
     ANNOTATION_REBALANCE, RebalancePolicy, RedisCluster, RedisClusterSpec, quantity, violated_rules,
 };
-use crate::internal::plan::memory::exceeds;
-use crate::internal::plan::{are_too_uneven, balance, even_shares};
-use crate::internal::resources::gateway_deployment;
-use crate::internal::validate::{
-    Defaults, InvalidSpec, SAFE_PERCENT, ValidatedCluster, validate_partially,
-};
+use crate::plan::memory::exceeds;
+use crate::plan::{are_too_uneven, balance, even_shares};
+use crate::resources::gateway_deployment;
+use crate::validate::{Defaults, InvalidSpec, SAFE_PERCENT, ValidatedCluster, validate_partially};
 use update::Update;
 
 /// A migration between lightly loaded nodes takes time for its bytes, its keys and its slots; see
@@ -162,8 +160,8 @@ pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Foreca
 fn arbiters(cluster: &RedisCluster, spec: &RedisClusterSpec) -> u32 {
     let by_default = cluster.status.as_ref().is_some_and(|status| status.arbiters_by_default);
     let by_default = by_default || spec.durability.is_sync();
-    let are_of_use = crate::internal::plan::arbiters::are_useful(spec.shards.into())
-        && spec.replicas_per_shard > 0;
+    let are_of_use =
+        crate::plan::arbiters::are_useful(spec.shards.into()) && spec.replicas_per_shard > 0;
     if are_of_use && spec.arbiters.enabled.unwrap_or(by_default) { ARBITERS as u32 } else { 0 }
 }
 

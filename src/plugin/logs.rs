@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 
 use super::table::{Tone, paint};
 use super::{Output, PluginError, Session, api_error};
-use crate::internal::resources::{GATEWAY, is_gateway_pod};
+use crate::resources::{GATEWAY, is_gateway_pod};
 
 /// Which log lines to show.
 #[derive(Args, Clone)]

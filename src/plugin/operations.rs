@@ -15,9 +15,9 @@ use crate::api::{
     ANNOTATION_APPROVED, ANNOTATION_FAILOVER, ANNOTATION_FENCED, ANNOTATION_REBALANCE,
     ANNOTATION_RESTART, PrimaryUpdate, RedisCluster, RedisClusterStatus,
 };
-use crate::internal::resources::parse_pod_name;
-use crate::internal::validate::{chosen_primaries, fenced_pods};
+use crate::resources::parse_pod_name;
 use crate::runtime::terminal::Printer;
+use crate::validate::{chosen_primaries, fenced_pods};
 
 /// Time between two reads of the object.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);

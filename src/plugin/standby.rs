@@ -17,8 +17,8 @@ use super::operations::BLOCKED_FOR;
 use super::operations::{edit, follow};
 use super::{GlobalOptions, PluginError, Session, Wait, api_error};
 use crate::api::{PromotionStatus, RedisCluster, RedisClusterSpec, StandbyStage, StandbyStatus};
-use crate::internal::validate::StandbySettings;
 use crate::runtime::terminal::Printer;
+use crate::validate::StandbySettings;
 use checks::{is_current, standby_of};
 
 /// Short, because writers are waiting.

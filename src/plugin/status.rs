@@ -9,7 +9,7 @@ use kube::ResourceExt;
 use super::figures::{Current, has_figures};
 use super::table::{Cell, Tone, bar, bytes, cell, paint, plain, table};
 use crate::api::{Endpoints, Operation, RedisCluster, RedisClusterStatus, ShardStatus};
-use crate::internal::conditions::ConditionType;
+use crate::conditions::ConditionType;
 
 /// The tone of `status.phase`.
 fn of_phase(phase: &str) -> Tone {
@@ -167,7 +167,7 @@ pub(super) fn whole(current: &Current, verbose: bool, colours: bool) -> String {
 fn images(cluster: &RedisCluster, status: &RedisClusterStatus) -> String {
     let mut text = String::new();
     if !status.node_image.is_empty() && status.current_revision == status.target_revision {
-        let image = crate::internal::validate::image(&cluster.spec.image, &status.node_image);
+        let image = crate::validate::image(&cluster.spec.image, &status.node_image);
         let _ = writeln!(text, "Every pod runs {image}");
     }
     if let Some(update) = &status.fleet_update {

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::StreamExt;
-use holdfast_wire::internal::top::{KEYS_MAX, RankedKey, Report, SECONDS_MAX, Search};
 use holdfast_wire::resp::request::push_quoted;
+use holdfast_wire::top::{KEYS_MAX, RankedKey, Report, SECONDS_MAX, Search};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use redis::Value;

@@ -15,7 +15,7 @@ use super::{Outcome, date};
 use crate::api::{
     AutoscalingPause, LABEL_CLUSTER, LABEL_ROLE, RedisCluster, RedisClusterStatus, is_of_autoscaler,
 };
-use crate::internal::plan::{Step, WaitingFor};
+use crate::plan::{Step, WaitingFor};
 
 /// metrics-server's figures cover 15 s and are up to 15 s old. Freeing memory takes a while too.
 const SETTLE_SECONDS: u16 = 60;

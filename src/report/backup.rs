@@ -9,10 +9,10 @@ use super::conditions::{Facts, Judgement, no, yes};
 use super::events::{EventNote, note};
 use super::verdict::Verdict;
 use crate::api::{BackupPhase, BackupStatus, BootstrapStage, RecoveryWindow, ms_of, second_of};
-use crate::internal::facts::Observed;
-use crate::internal::plan::backup::{due, has_agent};
-use crate::internal::plan::{BackupStep, Step};
-use crate::internal::resources::backup_directory;
+use crate::facts::Observed;
+use crate::plan::backup::{due, has_agent};
+use crate::plan::{BackupStep, Step};
+use crate::resources::backup_directory;
 
 const WINDOWS_MAX: usize = 16;
 const LAG_MS_MAX: i64 = 30_000;

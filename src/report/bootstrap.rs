@@ -5,10 +5,10 @@ use holdfast_wire::backup_agent::State;
 use super::backup::{LASTING, failed};
 use super::conditions::{Facts, Judgement, no, yes};
 use crate::api::{BackupPhase, BootstrapStage, BootstrapStatus, RequestResult, TransferProgress};
-use crate::internal::facts::{Observed, too_old};
-use crate::internal::plan::Plan;
-use crate::internal::plan::bootstrap::{has_keys, what_delays_opening};
-use crate::internal::validate::{BackupSettings, ValidatedCluster};
+use crate::facts::{Observed, too_old};
+use crate::plan::Plan;
+use crate::plan::bootstrap::{has_keys, what_delays_opening};
+use crate::validate::{BackupSettings, ValidatedCluster};
 
 const EDIT_IGNORED: &str = "spec.bootstrap was edited after its data was loaded, which has no \
     effect: the cluster keeps its data. Undo the edit or remove spec.bootstrap. To load other \

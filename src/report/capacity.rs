@@ -4,10 +4,10 @@ use holdfast_wire::state::VolumeState;
 
 use super::conditions::{Facts, Judgement, no};
 use crate::api::quantity::in_mebibytes;
-use crate::internal::facts::ObstacleKind;
-use crate::internal::plan::convergence::{DISK_REMEDY, disk_fault};
-use crate::internal::plan::{Step, WaitingFor};
-use crate::internal::validate::SAFE_PERCENT;
+use crate::facts::ObstacleKind;
+use crate::plan::convergence::{DISK_REMEDY, disk_fault};
+use crate::plan::{Step, WaitingFor};
+use crate::validate::SAFE_PERCENT;
 
 /// A volume with a smaller share free is nearly full.
 const FREE_PERCENT_MIN: u64 = 15;

@@ -5,10 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_wire::internal::ClosedClients;
-
 use super::events::{EventNote, note};
-use crate::internal::facts::Observed;
+use crate::facts::Observed;
 
 /// For each limit, the event's reason and what follows the pod's name in its message.
 const LIMITS: [(&str, &str); 5] = [
@@ -57,20 +55,13 @@ pub(crate) struct GatewayCount {
 pub(crate) struct ClosedClientLog {
     /// `None` before the first observation.
     known: Option<BTreeMap<String, Option<Counts>>>,
-    /// What nodes have answered since.
-    answers: BTreeMap<String, ClosedClients>,
 }
 
 impl ClosedClientLog {
-    pub(crate) fn note(&mut self, pod_uid: &str, closed: ClosedClients) {
-        self.answers.insert(pod_uid.to_owned(), closed);
-    }
-
     /// At most one event for each limit, which names the pod with the largest rise.
     pub(crate) fn events(&mut self, seen: &Observed, gateways: &[GatewayCount]) -> Vec<EventNote> {
-        let answers = std::mem::take(&mut self.answers);
         let nodes = seen.pods.iter().map(|pod| {
-            let closed = answers.get(&pod.uid);
+            let closed = pod.view.state().map(|state| state.closed_clients);
             let counts = closed.map(|it| [it.evicted, it.output, it.input, it.refused, 0]);
             (&pod.uid, &pod.name, counts)
         });

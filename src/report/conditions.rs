@@ -11,15 +11,15 @@ use super::Outcome;
 use super::durability::write_failure;
 use super::incidents::IncidentLog;
 pub(super) use super::verdict::{Verdict, merge};
-use crate::internal::conditions::ConditionType;
-use crate::internal::facts::Observed;
-pub(super) use crate::internal::plan::NEEDS_A_PERSON;
-use crate::internal::plan::convergence::{difference, disk_fault};
-use crate::internal::plan::memory::Settings;
-use crate::internal::plan::topology::{Leader, Member, Topology};
-use crate::internal::plan::{Plan, Waiting, WaitingFor, gateway};
-use crate::internal::resources::configuration;
-use crate::internal::validate::ValidatedCluster;
+use crate::conditions::ConditionType;
+use crate::facts::Observed;
+pub(super) use crate::plan::NEEDS_A_PERSON;
+use crate::plan::convergence::{difference, disk_fault};
+use crate::plan::memory::Settings;
+use crate::plan::topology::{Leader, Member, Topology};
+use crate::plan::{Plan, Waiting, WaitingFor, gateway};
+use crate::resources::configuration;
+use crate::validate::ValidatedCluster;
 
 /// The inputs from which the conditions are computed.
 pub(super) struct Facts<'f, 'a> {
@@ -210,7 +210,7 @@ impl<'f, 'a> Facts<'f, 'a> {
             return no("NotFormed", "the cluster is being created");
         }
         for shard in 0..self.cluster.shards {
-            let name = crate::internal::resources::shard_name(&self.cluster.name, shard);
+            let name = crate::resources::shard_name(&self.cluster.name, shard);
             let leader = match self.topology.leader(shard) {
                 Leader::Member(leader) if leader.is_serving_primary() => leader,
                 Leader::Nobody => continue,

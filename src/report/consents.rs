@@ -10,7 +10,7 @@ use crate::api::{
     ANNOTATION_CUTOVER, ANNOTATION_EVICT, ANNOTATION_REIMPORT, RedisCluster, RedisClusterStatus,
     RequestResult,
 };
-use crate::internal::validate::cutover;
+use crate::validate::cutover;
 
 pub(super) fn write(object: &RedisCluster, facts: &Facts<'_, '_>, status: &mut RedisClusterStatus) {
     if let Some(standing) = &object.status {

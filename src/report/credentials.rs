@@ -4,10 +4,10 @@ use holdfast_wire::state::NodeState;
 
 use super::conditions::{Facts, Judgement};
 use crate::api::SecretKey;
-use crate::internal::plan::{Step, passwords};
-use crate::internal::resources::accounts::{spec_revision, spec_users};
-use crate::internal::resources::{Kind, users_in, users_text};
-use crate::internal::validate::PasswordSource;
+use crate::plan::{Step, passwords};
+use crate::resources::accounts::{spec_revision, spec_users};
+use crate::resources::{Kind, users_in, users_text};
+use crate::validate::PasswordSource;
 
 impl<'f> Facts<'f, '_> {
     pub(super) fn credentials_applied(&self) -> Judgement {

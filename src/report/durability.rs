@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use super::conditions::{Facts, Judgement, no};
 use super::date;
 use crate::api::{DurabilityMode, DurabilityStatus, OutageStatus};
-use crate::internal::plan::arbiters::Voting;
-use crate::internal::plan::convergence::lack_of_copies;
-use crate::internal::plan::durability::outage::{Outage, outages};
-use crate::internal::plan::topology::{Member, Topology};
-use crate::internal::resources::shard_name;
-use crate::internal::validate::DurabilityStage;
+use crate::plan::arbiters::Voting;
+use crate::plan::convergence::lack_of_copies;
+use crate::plan::durability::outage::{Outage, outages};
+use crate::plan::topology::{Member, Topology};
+use crate::resources::shard_name;
+use crate::validate::DurabilityStage;
 
 /// The reasons of `Durable` that raise a Warning event.
 pub(super) const WARNINGS: [&str; 4] =

@@ -5,9 +5,9 @@
 
 use super::Outcome;
 use crate::api::RedisClusterStatus;
-use crate::internal::conditions::ConditionType;
-use crate::internal::facts::Observed;
-use crate::internal::plan::{FailoverMode, ResizeStage, Step, slots_text};
+use crate::conditions::ConditionType;
+use crate::facts::Observed;
+use crate::plan::{FailoverMode, ResizeStage, Step, slots_text};
 
 /// One event.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -25,10 +25,10 @@ use crate::api::{
     ANNOTATION_SKIP_FLEET_UPDATES, FleetUpdateStatus, Image, RedisCluster, RedisClusterStatus,
     ms_of, second_of,
 };
-use crate::internal::conditions::ConditionType;
-use crate::internal::facts::{BackupFacts, Observed};
-use crate::internal::resources::agent_name;
-use crate::internal::validate::{FleetSettings, ValidatedCluster};
+use crate::conditions::ConditionType;
+use crate::facts::{BackupFacts, Observed};
+use crate::resources::agent_name;
+use crate::validate::{FleetSettings, ValidatedCluster};
 
 /// A cluster joins only updates that began this recently: two reconciles of an idle cluster. So one
 /// that hangs stops the others long before its timeout.

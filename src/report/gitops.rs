@@ -7,8 +7,8 @@ use k8s_openapi::jiff::Timestamp;
 
 use super::conditions::{Facts, Judgement, NEEDS_A_PERSON, Verdict, no};
 use crate::api::RedisClusterStatus;
-use crate::internal::conditions::ConditionType;
-use crate::internal::plan::{WaitingFor, gateway};
+use crate::conditions::ConditionType;
+use crate::plan::{WaitingFor, gateway};
 
 /// As for a Deployment. Until then, an autoscaler, a reboot or another controller may end a wait.
 const DEADLINE_MS: i64 = 600_000;

@@ -7,10 +7,10 @@ use holdfast_wire::state::{CertificateState, ClientMode};
 use super::conditions::Facts;
 use crate::api::directives::{NEWER, is_of_search};
 use crate::api::{CertificateStatus, ConfigStatus, User, UserStatus};
-use crate::internal::facts::CertificateFact;
-use crate::internal::plan::resize;
-use crate::internal::resources::accounts::spec_revision;
-use crate::internal::resources::users_text;
+use crate::facts::CertificateFact;
+use crate::plan::resize;
+use crate::resources::accounts::spec_revision;
+use crate::resources::users_text;
 
 /// The limit in the CRD schema.
 const REJECTED_MAX: usize = 64;

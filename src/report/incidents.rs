@@ -21,11 +21,11 @@ use crate::api::{
     ANNOTATION_ACKNOWLEDGED, Incident, Incidents, LastServed, PersistenceMode, RedisCluster,
     RedisClusterStatus,
 };
-use crate::internal::facts::Observed;
-use crate::internal::plan::FailoverMode::Takeover;
-use crate::internal::plan::hibernation::written_mode;
-use crate::internal::plan::topology::{Leader, Topology};
-use crate::internal::plan::{Plan, Step, slots_text};
+use crate::facts::Observed;
+use crate::plan::FailoverMode::Takeover;
+use crate::plan::hibernation::written_mode;
+use crate::plan::topology::{Leader, Topology};
+use crate::plan::{Plan, Step, slots_text};
 
 /// The limit in the CRD schema.
 pub(crate) const RECENT_MAX: usize = 8;

@@ -8,9 +8,9 @@
 use super::conditions::Facts;
 use super::is_much_the_same;
 use crate::api::{IndexingStatus, RedisClusterStatus};
-use crate::internal::conditions::ConditionType;
-use crate::internal::facts::{BACKLOG_TOLERATED, building, describe_build};
-use crate::internal::plan::topology::Member;
+use crate::conditions::ConditionType;
+use crate::facts::{BACKLOG_TOLERATED, building, describe_build};
+use crate::plan::topology::Member;
 
 const NODES_MAX: usize = 16;
 

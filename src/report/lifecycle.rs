@@ -2,9 +2,9 @@
 
 use super::conditions::{Facts, Judgement, NEEDS_A_PERSON, no};
 use super::events::{EventNote, note};
-use crate::internal::conditions::ConditionType;
-use crate::internal::plan::hibernation::{Stage, stage};
-use crate::internal::plan::{EditCause, SetChange, SetPatch};
+use crate::conditions::ConditionType;
+use crate::plan::hibernation::{Stage, stage};
+use crate::plan::{EditCause, SetChange, SetPatch};
 
 const DOWN: &str = "the cluster is hibernated; set spec.hibernate to false to start it";
 

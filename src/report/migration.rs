@@ -2,7 +2,7 @@
 
 use super::conditions::{Facts, Judgement, no};
 use crate::api::RebalancePolicy;
-use crate::internal::plan::{Step, WaitingFor, balance};
+use crate::plan::{Step, WaitingFor, balance};
 
 impl Facts<'_, '_> {
     /// Whether slots are migrating out of shards being removed (`away`), or among the others.

@@ -13,9 +13,9 @@ use super::conditions::{Facts, NEEDS_A_PERSON};
 use super::placement::STRANDED;
 use super::{Outcome, date};
 use crate::api::{Operation, RedisClusterStatus};
-use crate::internal::plan::convergence::disk_fault;
-use crate::internal::plan::topology::{Member, Topology};
-use crate::internal::plan::{WaitingFor, balance, even_shares};
+use crate::plan::convergence::disk_fault;
+use crate::plan::topology::{Member, Topology};
+use crate::plan::{WaitingFor, balance, even_shares};
 
 /// The current operation, or `None` if there is none. `revision` is the desired pod revision.
 pub(super) fn operation(

@@ -2,9 +2,9 @@
 
 use super::conditions::{Facts, NEEDS_A_PERSON};
 use crate::api::RedisClusterStatus;
-use crate::internal::conditions::ConditionType;
-use crate::internal::plan::topology::Leader;
-use crate::internal::plan::{FailoverMode, Step, WaitingFor};
+use crate::conditions::ConditionType;
+use crate::plan::topology::Leader;
+use crate::plan::{FailoverMode, Step, WaitingFor};
 
 /// How long a pod may be missing before the phase is Degraded, so updates and failovers are not.
 const HEALING_MS: i64 = 30_000;

@@ -5,10 +5,10 @@ use holdfast_wire::voters::ARBITERS;
 use super::conditions::{Facts, Judgement, no};
 use super::events::{EventNote, note};
 use crate::api::RedisClusterStatus;
-use crate::internal::conditions::ConditionType;
-use crate::internal::facts::{Domain, PodFact, Voters};
-use crate::internal::plan::arbiters::{Voting, are_enabled, data_pod_without_room};
-use crate::internal::plan::{Distribution, WaitingFor};
+use crate::conditions::ConditionType;
+use crate::facts::{Domain, PodFact, Voters};
+use crate::plan::arbiters::{Voting, are_enabled, data_pod_without_room};
+use crate::plan::{Distribution, WaitingFor};
 
 /// The waits for a pod whose Kubernetes node is lost.
 pub(super) const STRANDED: &[WaitingFor] = &[WaitingFor::LostNodeBlocked, WaitingFor::LostNode];

@@ -10,11 +10,11 @@ use super::backup::{LASTING, failed};
 use super::conditions::{Facts, Judgement, no, yes};
 use super::events::{EventNote, note};
 use crate::api::{RedisClusterStatus, StandbyStage, StandbyStatus, ms_of};
-use crate::internal::conditions::ConditionType;
-use crate::internal::facts::too_old;
-use crate::internal::plan::hibernation::{Stage, stage};
-use crate::internal::plan::role::Role;
-use crate::internal::plan::{Plan, standby};
+use crate::conditions::ConditionType;
+use crate::facts::too_old;
+use crate::plan::hibernation::{Stage, stage};
+use crate::plan::role::Role;
+use crate::plan::{Plan, standby};
 
 /// The reasons that need the user, apart from those that an import has too.
 const BLOCKED: [&str; 6] = [

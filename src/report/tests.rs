@@ -6,11 +6,11 @@ use serde_json::json;
 
 use super::*;
 use crate::api::Carried;
-use crate::internal::facts::{
+use crate::facts::{
     CertificateFact, ContainerFact, MemoryResources, NodeView, PodFact, StatefulSetFact,
 };
-use crate::internal::plan::{Waiting, WaitingFor};
-use crate::internal::validate::{Defaults, validate};
+use crate::plan::{Waiting, WaitingFor};
+use crate::validate::{Defaults, validate};
 
 const PRIMARY: &str = "00000000000000000000000000000000000000aa";
 const REPLICA: &str = "00000000000000000000000000000000000000bb";
@@ -139,7 +139,7 @@ fn at_rest() -> Fixture {
             volume_size: String::new(),
             volume_class: String::new(),
             created_at_ms: 0,
-            state: crate::internal::facts::SetState::default(),
+            state: crate::facts::SetState::default(),
             memory: MemoryResources::default(),
             deleting: false,
             has_owner: true,

@@ -3,10 +3,10 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::conditions::{Facts, Verdict};
-use crate::internal::conditions::ConditionType;
-use crate::internal::facts::{CertificateFact, PodFact};
-use crate::internal::plan::{WaitingFor, tls};
-use crate::internal::resources::revision;
+use crate::conditions::ConditionType;
+use crate::facts::{CertificateFact, PodFact};
+use crate::plan::{WaitingFor, tls};
+use crate::resources::revision;
 
 /// The reason while TLS is being turned on. It is no fault, and raises no warning.
 pub(super) const IN_TRANSITION: &str = "TransitionInProgress";

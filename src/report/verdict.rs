@@ -3,7 +3,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 
-use crate::internal::conditions::ConditionType;
+use crate::conditions::ConditionType;
 
 /// One condition's verdict.
 pub(super) struct Verdict {

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::object::hash;
 use super::{Connection, Kind, Object, users};
 use crate::api::RedisUser;
-use crate::internal::validate::fallbacks;
+use crate::validate::fallbacks;
 
 pub(super) const KEY: &str = "accounts.json";
 

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::api::quantity::{self, Amount};
 use crate::api::{AgentPod, BootstrapStage, LABEL_REVISION, RedisBackup, Resources, SecretPurpose};
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 use job::Mounts;
 
 pub(super) const APP_NAME: &str = "holdfast-agent";
@@ -70,7 +70,7 @@ pub(crate) fn agent_client_port(cluster: &ValidatedCluster) -> u16 {
 /// The desired objects. `origin` is the RedisBackup that `spec.bootstrap.recovery` names. There is
 /// no StatefulSet while that is not complete. The `live` StatefulSet keeps the template of an
 /// earlier release until that would change anyway. So an operator upgrade restarts no agent.
-pub(crate) fn agent_objects_keeping(
+pub(crate) fn agent_objects(
     cluster: &ValidatedCluster,
     cluster_id: ClusterId,
     origin: Option<&RedisBackup>,

@@ -16,7 +16,7 @@ use super::{
     selector_labels, with_extra,
 };
 use crate::api::{ANNOTATION_EVICTABLE_VOLUMES, LABEL_REVISION, PodTemplate};
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 pub(super) const APP_NAME: &str = "holdfast-arbiter";
 

@@ -5,7 +5,7 @@ mod policy;
 use serde_json::json;
 
 use super::{Kind, Object, common_labels, gateway_name, metadata, nodes_name, service};
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 pub use policy::CertificatePolicy;
 
 /// The names of the pods and the Services.
@@ -57,8 +57,8 @@ pub(super) fn certificate(cluster: &ValidatedCluster) -> Option<Object> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::internal::resources::revision;
-    use crate::internal::resources::tests::cluster;
+    use crate::resources::revision;
+    use crate::resources::tests::cluster;
 
     #[test]
     fn what_the_issuer_is_asked_for_reaches_the_certificate_and_restarts_no_pod() {

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::api::directives::{NEWER, SHRINK, is_of_search};
 use crate::api::{ClientAuth, Fsync, PersistenceMode, quantity};
-use crate::internal::validate::{DurabilityStage, ValidatedCluster};
+use crate::validate::{DurabilityStage, ValidatedCluster};
 
 /// Name of the ConfigMap.
 pub(super) fn name(cluster: &str) -> String {

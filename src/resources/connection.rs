@@ -13,7 +13,7 @@ use super::{
     gateway_name, metadata, nodes_name, pod_name, sentinel_name,
 };
 use crate::api::SecretKey;
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 /// The connection Secret without its confidential values, and where to find them.
 #[derive(Clone, Debug, PartialEq)]

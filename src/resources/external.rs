@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::{EXTERNAL_PORT, Object, common_labels, metadata, pod_name, selector_labels};
 use crate::api::ExternalKind;
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 /// The label that Kubernetes puts on a StatefulSet's pods.
 pub(super) const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";

@@ -14,7 +14,7 @@ use super::{
     metadata, network_policy, nodes_name, pod, selector_labels, service, with_extra,
 };
 use crate::api::{ANNOTATION_OPTIONS, Gateway, Spread, quantity};
-use crate::internal::validate::{PasswordSource, ValidatedCluster};
+use crate::validate::{PasswordSource, ValidatedCluster};
 
 pub(super) const APP_NAME: &str = "holdfast-gateway";
 

@@ -21,7 +21,7 @@ use super::{
     common_labels, metadata, read_port, selector_labels,
 };
 use crate::api::{ExternalKind, LABEL_CLUSTER};
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 /// The inbound ports of Linkerd's proxy and of Istio's ambient mode.
 const TUNNEL_PORTS: [u16; 2] = [4143, 15008];
@@ -142,7 +142,7 @@ fn rule(ports: &[u16], from: &Value) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::internal::resources::tests::cluster;
+    use crate::resources::tests::cluster;
 
     #[test]
     fn mesh_tunnels_admit_the_listed_clients_and_never_everybody() {

@@ -4,7 +4,7 @@ use kube::core::{ApiResource, GroupVersionKind};
 use serde_json::{Value, json};
 
 use crate::api::ANNOTATION_APPLIED;
-use crate::internal::validate::fnv64;
+use crate::validate::fnv64;
 
 /// The kinds that the operator renders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

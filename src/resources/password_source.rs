@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use crate::internal::validate::{PasswordSource, ValidatedCluster};
+use crate::validate::{PasswordSource, ValidatedCluster};
 
 /// The volume with the default user's Secret.
 pub(crate) const PASSWORD_VOLUME: &str = "default-user";

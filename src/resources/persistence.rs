@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::config_map::{KEY, directive_in};
 use super::object::hash;
 use crate::api::PersistenceMode;
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 /// The save points of the mode `snapshot`.
 pub(super) const SAVE_POINTS: &str = "3600 1 300 100 60 10000";

@@ -20,7 +20,7 @@ use super::{
 use crate::api::{
     ANNOTATION_OPTIONS, LABEL_REVISION, LABEL_ZONE, PullPolicy, SecretPurpose, Spreading,
 };
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 /// How long a deleted pod has to switch over and exit before the kubelet kills it, by default.
 pub const GRACE_SECONDS: u64 = 60;

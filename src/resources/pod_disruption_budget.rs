@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{Kind, Object, common_labels, metadata, selector_labels, shard_name, with_shard};
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 /// Allows one eviction if the shard has replicas, else none, because that would take it down. The
 /// spec's replica count is not enough: a shard being removed keeps its current number of `pods`.

@@ -7,7 +7,7 @@ use super::{
     Kind, Object, common_labels, gateway, metadata, network_policy, nodes_name, selector_labels,
 };
 use crate::api::{LABEL_CLUSTER, LABEL_SHARD};
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 /// `None` unless the spec asks for it.
 pub(super) fn pod_monitor(cluster: &ValidatedCluster) -> Option<Object> {

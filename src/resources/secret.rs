@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{Kind, Object, common_labels, metadata};
 use crate::api::{ANNOTATION_APPLIED, SecretPurpose};
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 /// The Secret of this purpose with this password. It is created once and never applied again.
 pub fn secret(cluster: &ValidatedCluster, purpose: SecretPurpose, password: &str) -> Object {

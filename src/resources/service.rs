@@ -11,7 +11,7 @@ use super::{
     gateway_name, metadata, read_port, selector_labels, with_extra,
 };
 use crate::api::LABEL_ROLE;
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 /// The name of the headless Service, which is the nodes' DNS subdomain. Other objects that apply to
 /// all nodes have the same name.
@@ -149,7 +149,7 @@ pub(super) fn of_family(cluster: &ValidatedCluster, name: String, mut manifest: 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::internal::resources::tests::cluster;
+    use crate::resources::tests::cluster;
 
     #[test]
     fn only_two_ip_families_ask_for_dual_stack() {

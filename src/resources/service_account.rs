@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{Kind, Object, common_labels, metadata};
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 /// Name of the account.
 pub(super) fn name(cluster: &str) -> String {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{
     Kind, Object, common_labels, metadata, pod, selector_labels, service, shard_name, with_shard,
 };
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 /// Name of the volume claim template; a claim is named `data-<pod>`.
 pub(super) const VOLUME: &str = "data";

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::api::{RedisCluster, SecretKey};
-use crate::internal::validate::{Defaults, validate};
+use crate::validate::{Defaults, validate};
 
 pub(crate) fn cluster(spec: Value) -> ValidatedCluster {
     let object: RedisCluster = serde_json::from_value(json!({

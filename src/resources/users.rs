@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::object::hash;
 use super::{Kind, Object, common_labels, metadata};
 use crate::api::SecretKey;
-use crate::internal::validate::{PasswordSource, ValidatedCluster};
+use crate::validate::{PasswordSource, ValidatedCluster};
 
 /// The SHA-256 of a password in 64 hexadecimal digits, as the node's ACL stores it. A password that
 /// ends in a line break has two, separated by a space: without the line break, then with it.

@@ -8,7 +8,7 @@ use ring::hmac;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-use crate::internal::resources::CONTROL_PORT;
+use crate::resources::CONTROL_PORT;
 
 /// Short, because the cluster's reconcile waits for it.
 const TIMEOUT: Duration = Duration::from_millis(500);

@@ -32,7 +32,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
 use crate::api::{LABEL_CLUSTER, RedisBackup, RedisCluster};
-use crate::internal::validate::InvalidSpec;
+use crate::validate::InvalidSpec;
 use entry::{Cacheable, Entry, version_of};
 
 /// The released log target, which `--log-level` filters may name.

@@ -14,7 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::api::{FIELD_MANAGER, RedisCluster};
-use crate::internal::report::EventNote;
+use crate::report::EventNote;
 use crate::runtime::sweeps::Sweeps;
 
 /// Shortest time between two writes of the same event.

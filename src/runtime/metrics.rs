@@ -17,7 +17,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
 use crate::api::FleetUpdateState;
-use crate::internal::conditions::ConditionType;
+use crate::conditions::ConditionType;
 
 /// Which cluster a value belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -220,7 +220,6 @@ impl Metrics {
         registry.register("fleet_update", help, self.fleet_update.clone());
     }
 
-    #[doc(hidden)]
     pub fn set_fleet_update(&self, cluster: &ClusterLabels, current: Option<FleetUpdateState>) {
         use FleetUpdateState::{Failed, Skipped, Starting, Updated, Updating, Waiting};
         for state in [Skipped, Waiting, Starting, Updating, Failed, Updated] {

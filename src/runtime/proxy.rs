@@ -24,7 +24,7 @@ use tower::{BoxError, Service, ServiceBuilder};
 /// When the configuration is unusable, or the proxy's scheme is not supported.
 pub fn client(mut config: Config) -> Result<Client, Error> {
     // kube uses the default provider. This fails only if there is one already.
-    let _ = holdfast_pki::internal::provider().install_default();
+    let _ = holdfast_pki::provider().install_default();
     let is_from_environment =
         |proxy: &Uri| variable("HTTPS_PROXY").parse().is_ok_and(|named: Uri| named == *proxy);
     let proxy = config.proxy_url.take().filter(|proxy| {

@@ -13,7 +13,6 @@ const ARCHIVE_LAG_MS_MAX: i64 = 7 * 60_000;
 
 /// `spec.standby`, with what the status has recorded about it.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct StandbySettings {
     /// `spec.standby`.
     pub spec: Option<Standby>,

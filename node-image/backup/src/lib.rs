@@ -10,8 +10,8 @@
 //! It keeps no state outside the store, and may be killed at any time. ADR 46, 47 and 52 give the
 //! reasons for the design, and `docs/reference/backup-format.md` describes the objects.
 //!
-//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
-//! Holdfast's own crates. It can change in any release.
+//! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
+//! in `holdfast::api` are meant for other programs.
 
 mod agent;
 mod archive;
@@ -38,7 +38,6 @@ mod target;
 pub use cli::main_with_args;
 
 /// Runs every parser of this crate on arbitrary bytes, for the fuzzer.
-#[doc(hidden)]
 pub fn parse_anything(bytes: &[u8]) {
     let keys = encryption::Keys::parse(&String::from_utf8_lossy(bytes)).unwrap_or_default();
     let _ = format::unpack("name", bytes.to_vec(), &keys);

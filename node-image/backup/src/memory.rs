@@ -15,7 +15,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use holdfast_node::engine::keyspace::memory::kernel_bytes;
-use holdfast_node::internal::{container_limit, purged_resident_bytes};
+use holdfast_node::engine::keyspace::memory::resident::{container_limit, purged_resident_bytes};
 
 use crate::error::{Reason, Result, lock};
 

@@ -58,7 +58,7 @@ impl Scratch {
                 registry: mio::Poll::new()?.registry().try_clone()?,
                 now_ms,
             };
-            Ok(Core::with_commands(parts, holdfast_node::commands::table::get()))
+            Ok(Core::new(parts, holdfast_node::commands::table::get()))
         };
         build()
             .map(|core| Self(Box::new(core)))

@@ -4,9 +4,6 @@ use std::net::IpAddr;
 
 use holdfast_wire::id::{BootId, ClusterId};
 
-#[doc(hidden)]
-pub use crate::compat::Door;
-
 /// Which of a node's names a redirection shows to clients (`cluster-preferred-endpoint-type`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum EndpointType {

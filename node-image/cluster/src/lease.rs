@@ -39,8 +39,8 @@
 mod revocation;
 
 use holdfast_wire::bus::lease::{self, Step};
+use holdfast_wire::bus::lease::{is_from_settled, mark_settled};
 use holdfast_wire::id::NodeId;
-use holdfast_wire::internal::{is_from_settled, mark_settled};
 use holdfast_wire::voters::{ARBITERS, VoterSet};
 use smallvec::SmallVec;
 

@@ -20,8 +20,8 @@
 //! - **Time.** `now` is milliseconds since the Unix epoch and never goes back. Read the wall clock
 //!   once at startup and add the monotonic clock to it.
 //!
-//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
-//! Holdfast's own crates. It can change in any release.
+//! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
+//! in `holdfast::api` are meant for other programs.
 
 mod claims;
 #[deny(clippy::indexing_slicing)]
@@ -29,7 +29,6 @@ mod client_ports;
 #[deny(clippy::indexing_slicing)]
 pub mod command;
 pub mod commit;
-mod compat;
 pub mod config;
 pub mod counters;
 mod durability_gate;
@@ -83,8 +82,6 @@ mod votes;
 mod witness;
 
 pub use command::{ClusterCommand, FailoverKind, Reply, SlotChange};
-#[doc(hidden)]
-pub use compat::*;
 pub use config::{ClientListener, Config, EndpointType, Ports, host_and_port};
 pub use counters::{Counters, PacketCounters};
 pub use event::{CommandFacts, Event, LinkId, Millis, ReplicationFacts, Ticket, Token};

@@ -48,26 +48,22 @@ pub(crate) struct Quiet {
 impl Node {
     /// Tells the node whether the data side can do without a lease. It takes effect with the next
     /// event. Returns true if it has changed.
-    #[doc(hidden)]
     pub fn set_idle(&mut self, is_idle: bool) -> bool {
         std::mem::replace(&mut self.quiet.is_idle, is_idle) != is_idle
     }
 
     /// True while the node sends only one round of probes a second.
-    #[doc(hidden)]
     pub fn is_quiet(&self) -> bool {
         self.quiet.round_at.is_some()
     }
 
     /// Until when a missing lease is no sign of trouble, because the node does not want one.
-    #[doc(hidden)]
     pub fn settled_until(&self) -> Millis {
         if self.is_settled() { self.now().plus(GAP_MS_MAX) } else { Millis(0) }
     }
 
     /// For a primary that goes without a lease on purpose: the latest time at which it had no
     /// successor. A majority has since confirmed its slots.
-    #[doc(hidden)]
     pub fn confirmed_at(&self) -> Option<Millis> {
         let own = self.may_vote(self.id()).then_some((self.id(), self.now()));
         let others = self.leases.known.iter().map(|(id, asked)| (*id, *asked));

@@ -17,9 +17,6 @@ use crate::lease::Lease;
 use crate::route::SlotMap;
 use crate::transit::Leaving;
 
-#[doc(hidden)]
-pub use crate::compat::HandOver;
-
 /// The actions that the caller must perform.
 #[derive(Debug, Default)]
 pub struct Ready {

@@ -32,7 +32,6 @@ const PING_EVERY_MS: u64 = 250;
 
 /// The data nodes of a cluster of one shard, as one of them sees them.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct ShardView {
     /// This node.
     pub my_id: NodeId,
@@ -56,7 +55,6 @@ pub struct ShardView {
 
 /// A data node.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Member {
     /// Its id.
     pub id: NodeId,

@@ -3,8 +3,8 @@
 //! The node reads its configuration with them, and the operator checks `spec.config` with them. So
 //! the operator cannot accept a value that the node would refuse.
 //!
-//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
-//! Holdfast's own crates. It can change in any release.
+//! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
+//! in `holdfast::api` are meant for other programs.
 
 mod directive;
 pub mod foreign;

@@ -57,7 +57,6 @@ const UNREAD_MS_MAX: u64 = 5000;
 
 /// How a client's connection must be closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Closing {
     /// Once its output is written.
     AfterOutput,

@@ -11,7 +11,6 @@ pub type Describe = Box<dyn Fn(&[&[u8]], &mut Vec<usize>) -> Result<Command, Str
 
 /// What running a command twice would do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Effect {
     /// Nothing that running it once does not.
     Read,

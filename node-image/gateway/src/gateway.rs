@@ -21,7 +21,6 @@ const DRAINS_MAX: usize = 32;
 
 /// Why a link must be closed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum LinkError {
     /// The node does not accept the gateway, or is about to exit.
     #[error("the node has ended the link: {0}")]
@@ -94,7 +93,6 @@ impl Gateway {
 
     /// When the last round of heartbeats was queued, while the gateway is quiet. It then has a link
     /// to every node.
-    #[doc(hidden)]
     pub fn quiet_round_ms(&self) -> Option<u64> {
         (self.cx.links.is_quiet() && self.may_go_quiet()).then_some(self.tick_ms)
     }

@@ -17,8 +17,8 @@
 //! - G4: A client's memory is bounded, and one that does not read delays no other.
 //! - G5: A subscriber gets each message once, and those of a slot in sequence, or it is closed.
 //!
-//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
-//! Holdfast's own crates. It can change in any release.
+//! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
+//! in `holdfast::api` are meant for other programs.
 
 #![deny(clippy::indexing_slicing)]
 

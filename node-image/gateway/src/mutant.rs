@@ -6,7 +6,6 @@ use crate::shared::Settings;
 
 /// A gateway with one of these breaks an invariant sooner or later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Mutant {
     /// Sends a write again although it may have run.
     RetriesSentWrite,
@@ -21,13 +20,10 @@ pub enum Mutant {
     /// Takes replies from the nodes for a client that does not read.
     GrantsEndlessCredit,
     /// Keeps a subscriber although the messages that it had not read are lost.
-    #[doc(hidden)]
     DropsUnreadOutput,
     /// Delivers the messages of a slot's new owner before the backlog on its former one.
-    #[doc(hidden)]
     OvertakesBacklog,
     /// Leaves the output of a slow client on a node that is about to exit.
-    #[doc(hidden)]
     AbandonsBacklog,
 }
 

@@ -8,7 +8,6 @@ use crate::scripts::Scripts;
 
 /// The settings of a gateway.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Settings {
     /// Random, and different for each process.
     pub gateway_id: u64,
@@ -23,13 +22,10 @@ pub struct Settings {
     /// The memory of all clients. They wait for it, and above it the largest one is closed.
     pub memory_bytes_max: usize,
     /// A transaction without WATCH is divided by slot, instead of being refused.
-    #[doc(hidden)]
     pub splits_transactions: bool,
     /// A client is closed instead of getting the error `UNKNOWN` or `CLUSTERDOWN`.
-    #[doc(hidden)]
     pub closes_on_failure: bool,
     /// It ticks only twice a second while all nodes are idle.
-    #[doc(hidden)]
     pub may_go_quiet: bool,
     /// A deliberate bug, for the simulator.
     #[cfg(feature = "mutants")]
@@ -56,7 +52,6 @@ impl Default for Settings {
 
 /// What a gateway has done since it started, and its present state.
 #[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
 pub struct Stats {
     /// Connections of clients.
     pub connections: u64,
@@ -75,7 +70,6 @@ pub struct Stats {
     /// Clients that were closed for their memory.
     pub evicted: u64,
     /// Subscribers that were closed because they may have missed a message.
-    #[doc(hidden)]
     pub gaps: u64,
     /// Clients now.
     pub clients: u64,

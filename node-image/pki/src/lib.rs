@@ -4,12 +4,11 @@
 //! Secret. The verdict on a chain comes from the rustls verifiers that real handshakes use; this
 //! crate adds the explanation. It does no I/O and takes the time as an argument.
 //!
-//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
-//! Holdfast's own crates. It can change in any release.
+//! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
+//! in `holdfast::api` are meant for other programs.
 
+mod crypto;
 mod defect;
-#[doc(hidden)]
-pub mod internal;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +23,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, Error};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+pub use crypto::{client, provider};
 pub use defect::Defect;
 pub use rustls::RootCertStore;
 pub use rustls::pki_types::UnixTime;
@@ -80,7 +80,7 @@ impl Chain {
 
     /// The chain with its private key, as rustls presents it.
     pub fn with_key(&self, key: PrivateKeyDer<'static>) -> Result<CertifiedKey, Defect> {
-        let signer = internal::provider().key_provider.load_private_key(key);
+        let signer = provider().key_provider.load_private_key(key);
         let all = std::iter::once(&self.leaf).chain(&self.intermediates).cloned().collect();
         let certified = CertifiedKey::new(all, signer.map_err(|_| Defect::UnsupportedKey)?);
         match certified.keys_match() {
@@ -120,7 +120,7 @@ impl Chain {
 
     /// Verifies the chain as a connecting node verifies a server, except for the hostname.
     pub fn verify_as_server(&self, roots: &RootCertStore, now: UnixTime) -> Result<(), Defect> {
-        let algorithms = internal::provider().signature_verification_algorithms.all;
+        let algorithms = provider().signature_verification_algorithms.all;
         let verdict = ParsedCertificate::try_from(&self.leaf).and_then(|leaf| {
             let intermediates = &self.intermediates;
             verify_server_cert_signed_by_trust_anchor(&leaf, roots, intermediates, now, algorithms)
@@ -134,7 +134,7 @@ impl Chain {
         roots: &Arc<RootCertStore>,
         now: UnixTime,
     ) -> Result<(), Defect> {
-        let provider = Arc::new(internal::provider());
+        let provider = Arc::new(provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), provider);
         let verifier = verifier.build().map_err(|error| malformed("the CA file", error))?;
         let verdict = verifier.verify_client_cert(&self.leaf, &self.intermediates, now);

@@ -102,7 +102,6 @@ impl Command {
 
 impl Catalog {
     /// Whether the key has a prefix of the index with this name or alias.
-    #[doc(hidden)]
     pub fn covers(&self, db: usize, index: &[u8], key: &[u8]) -> Result<bool, Error> {
         let settings = Settings { default_dialect: 1, ..Settings::default() };
         let prefixes = plan(self, db, &[b"ft.get", index, key], &settings)?.prefixes;

@@ -55,7 +55,6 @@ pub struct Definitions {
 
 /// What a request of a replication stream has done to the definitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Replayed {
     /// It is about something else.
     Unrelated,

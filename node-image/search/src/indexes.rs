@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use holdfast_store::store::Store;
 use holdfast_vectors::Worker;
-use holdfast_wire::internal::VECTOR_BACKLOG_MAX;
+use holdfast_wire::state::VECTOR_BACKLOG_MAX;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::catalog::{Arguments, Catalog, Key, Kind};
@@ -60,7 +60,6 @@ pub struct Indexes {
 
 /// The state of all indexes of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Summary {
     /// The number of indexes.
     pub indexes: usize,
@@ -151,14 +150,12 @@ impl Built {
 
 impl Indexes {
     /// Indexes that refuse a document unless `has_room` allows the bytes that it adds.
-    #[doc(hidden)]
     pub fn within(has_room: fn(usize) -> bool) -> Self {
         Self { room: Arc::new(Room::new(has_room)), ..Self::default() }
     }
 
     /// At least the bytes that the indexes add for these contents of a key, and no more than `fits`
     /// allows. The error is a part of them that it does not allow.
-    #[doc(hidden)]
     pub fn growth(
         &self,
         (db, key): (usize, &[u8]),
@@ -178,7 +175,6 @@ impl Indexes {
     }
 
     /// The most indexes that may cover one key.
-    #[doc(hidden)]
     #[inline]
     pub fn overlap(&self) -> usize {
         self.prefixes.overlap
@@ -207,7 +203,6 @@ impl Indexes {
     }
 
     /// Keys arrive that may be older than the indexes.
-    #[doc(hidden)]
     pub fn note_moved_keys(&mut self) {
         self.built.iter_mut().for_each(|built| built.has_only_later_keys = false);
     }
@@ -221,7 +216,6 @@ impl Indexes {
     }
 
     /// Indexes some of the documents that were refused, if so many bytes are clearly enough.
-    #[doc(hidden)]
     pub fn retry(&mut self, store: &Store, now_ms: i64, room_bytes: usize) {
         let share = room_bytes / self.built.len().max(1);
         for (at, built) in self.built.iter_mut().enumerate() {
@@ -234,7 +228,6 @@ impl Indexes {
 
     /// Empties the largest index, which a backfill then builds again. Returns the bytes that
     /// [`Indexes::take_dropped`] gains.
-    #[doc(hidden)]
     pub fn restart_largest(&mut self) -> usize {
         let all = self.built.iter().enumerate().filter(|(_, built)| !built.has_skipped);
         let Some((at, built)) = all.max_by_key(|(_, it)| it.index.heap_bytes()) else { return 0 };
@@ -261,7 +254,6 @@ impl Indexes {
     }
 
     /// The same for the indexes without a backfill.
-    #[doc(hidden)]
     pub fn has_urgent_backlog(&self) -> bool {
         self.backlogged().any(|it| it.is_whole(&self.backfills) && it.index.backlog() > 0)
     }
@@ -272,13 +264,11 @@ impl Indexes {
     }
 
     /// Suspends or resumes the backfills. A query that needs one waits.
-    #[doc(hidden)]
     pub fn set_paused(&mut self, is_paused: bool) {
         self.is_paused = is_paused;
     }
 
     /// See [`Indexes::set_paused`].
-    #[doc(hidden)]
     pub fn is_paused(&self) -> bool {
         self.is_paused
     }
@@ -319,7 +309,6 @@ impl Indexes {
     }
 
     /// Like [`Indexes::workers`].
-    #[doc(hidden)]
     pub fn graphs(&self) -> Vec<IndexGraph> {
         let mut graphs = Vec::new();
         for built @ Built { name, index, .. } in &self.built {

@@ -6,8 +6,8 @@
 //!              └─> a change of the catalog ──> each shard: indexes ── the store's change feed
 //! ```
 //!
-//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
-//! Holdfast's own crates. It can change in any release.
+//! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
+//! in `holdfast::api` are meant for other programs.
 
 #![deny(clippy::indexing_slicing)]
 
@@ -31,7 +31,6 @@ mod task;
 mod text;
 
 pub use catalog::Catalog;
-#[doc(hidden)]
 pub use cluster::harness;
 pub use cluster::{
     Call, Cluster, Job, Limits, MayAccess, Node, Request, Response, SharedCursors, Step,
@@ -42,10 +41,7 @@ pub use foreign::{Definitions, Replayed};
 pub use holdfast_vectors::Worker;
 pub use indexes::{Indexes, Summary};
 
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::catalog::{Exchanged, Section};
-    pub use crate::cluster::serve_cursor;
-    pub use crate::index::{Append, Contents};
-    pub use crate::indexes::IndexGraph;
-}
+pub use catalog::{Exchanged, Section};
+pub use cluster::serve_cursor;
+pub use index::{Append, Contents};
+pub use indexes::IndexGraph;

@@ -16,7 +16,7 @@ use prometheus_client::registry::Registry;
 use crate::admin::NodeFacts;
 
 /// Renders all metrics as OpenMetrics text.
-pub(crate) fn render_metrics(collector: impl Collector) -> Result<String, fmt::Error> {
+pub fn render_metrics(collector: impl Collector) -> Result<String, fmt::Error> {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(collector));
     let mut text = String::with_capacity(8 * 1024);

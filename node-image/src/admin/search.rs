@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 use std::fmt;
 
 use holdfast_search::Summary;
-use holdfast_wire::internal::{INDEX_STALL_MS, VECTOR_BACKLOG_MAX};
+use holdfast_wire::state::{INDEX_STALL_MS, VECTOR_BACKLOG_MAX};
 
 use super::after_sync::AfterSync;
 use super::health::Verdict;

@@ -219,7 +219,7 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
         registry,
         now_ms: unix_ms() as i64,
     };
-    let mut core = Core::with_commands(parts, table::get());
+    let mut core = Core::new(parts, table::get());
     acl::load_at_start(&mut core)?;
     persistence::boot::begin(&mut core);
     runtime_catalog::load_at_start(&mut core);

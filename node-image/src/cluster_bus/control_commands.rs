@@ -4,8 +4,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use holdfast_cluster::Event;
-use holdfast_wire::internal::roster::brief_reply;
 use holdfast_wire::resp::ReplyBuf;
+use holdfast_wire::roster;
 use holdfast_wire::state::ClientMode;
 use mio::Token;
 
@@ -45,12 +45,11 @@ impl Bus {
                 self.reply(asker, Ok(Box::new(|out: &mut ReplyBuf| out.simple("PONG"))));
             }
             ControlCommand::State => {
-                let reply = json(serde_json::to_vec(&self.closed_clients().beside(&self.state())));
+                let reply = json(serde_json::to_vec(&self.state()));
                 self.reply(asker, reply);
             }
             ControlCommand::BriefState => {
-                let text =
-                    serde_json::to_vec(&brief_reply(&mut self.state(), self.closed_clients()));
+                let text = serde_json::to_vec(&roster::brief(self.state()));
                 self.reply(asker, json(text));
             }
             ControlCommand::Traffic => {

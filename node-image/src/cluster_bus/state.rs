@@ -8,8 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use holdfast_cluster::PacketCounters;
 use holdfast_search::Summary;
-use holdfast_wire::internal::ClosedClients;
-use holdfast_wire::state::{BootState, NodeState, SearchState};
+use holdfast_wire::state::{BootState, ClosedClients, NodeState, SearchState};
 
 use super::event_loop::{self, Bus};
 use crate::base::proc_file::kernel_bytes;
@@ -89,16 +88,13 @@ impl Bus {
         state.slot_sizes = Some(resharding::sizes(shared));
         state.search = Some(search_state(&shared.search.summary.load()));
         state.standby = Some((**shared.standby.load()).clone());
+        state.closed_clients = ClosedClients {
+            evicted: shared.stats.evicted_clients.get(),
+            output: shared.stats.output_buffer_disconnections.get(),
+            input: shared.stats.query_buffer_disconnections.get(),
+            refused: shared.stats.rejected_connections.get(),
+        };
         state
-    }
-
-    pub(super) fn closed_clients(&self) -> ClosedClients {
-        let (shared, mut closed) = (&self.shared, ClosedClients::default());
-        closed.evicted = shared.stats.evicted_clients.get();
-        closed.output = shared.stats.output_buffer_disconnections.get();
-        closed.input = shared.stats.query_buffer_disconnections.get();
-        closed.refused = shared.stats.rejected_connections.get();
-        closed
     }
 }
 

@@ -13,9 +13,6 @@ use crate::engine::dispatch;
 use crate::engine::durability::dependencies;
 use crate::engine::replication::wait;
 
-#[doc(hidden)]
-pub use crate::compat::commands_client::*;
-
 const COMMON: Flags = Flags::NOSCRIPT.and(Flags::LOADING).and(Flags::STALE);
 const ADMIN: Flags = COMMON.and(Flags::ADMIN);
 

@@ -6,8 +6,8 @@
 use std::cell::Cell;
 
 use holdfast_store::glob;
-use holdfast_store::internal::{TOO_LARGE, payload_libraries_within};
 use holdfast_store::rdb::{Problem, libraries_payload};
+use holdfast_store::rdb::{TOO_LARGE, payload_libraries_within};
 
 use super::client::write_help;
 use super::parse::integer_or;

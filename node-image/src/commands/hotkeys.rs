@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use holdfast_store::number::parse_i64;
-use holdfast_wire::internal::top::KEYS_MAX;
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
+use holdfast_wire::top::KEYS_MAX;
 
 use super::parse::is_keyword;
 use super::{Command, CommandError, Ctx, Flags, Group};

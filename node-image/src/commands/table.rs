@@ -5,9 +5,6 @@ use std::sync::LazyLock;
 use super::Command;
 use crate::engine::dispatch::command_table::CommandTable;
 
-#[doc(hidden)]
-pub use crate::compat::commands_table::*;
-
 const FAMILIES: &[&[Command]] = &[
     super::acl::COMMANDS,
     super::bitmap::COMMANDS,

@@ -14,9 +14,6 @@ use crate::engine::core::Core;
 use crate::engine::dispatch::{self, Call, backpressure, keys, large_unit};
 use crate::engine::standalone::traffic;
 
-#[doc(hidden)]
-pub use crate::compat::commands_transaction::*;
-
 const COMMON: Flags =
     Flags::NOSCRIPT.and(Flags::LOADING).and(Flags::STALE).and(Flags::FAST).and(Flags::ALLOW_BUSY);
 

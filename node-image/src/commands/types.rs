@@ -217,7 +217,7 @@ impl types::Keyspace for Keyspace<'_> {
         let limit = if memory.limit > 0 && kept.saturating_add(bytes) > memory.limit {
             "'maxmemory'"
         } else if has_room_for(bytes)
-            && host_has(bytes.saturating_add(holdfast_types::internal::promised_bytes()))
+            && host_has(bytes.saturating_add(holdfast_types::promised_bytes()))
         {
             return Ok(());
         } else {

@@ -54,7 +54,6 @@ pub struct Allocator;
 impl Allocator {
     /// Lets a purge return every free page. On a host with transparent huge pages, mimalloc would
     /// return only whole ones of 2 MiB, which eviction and compaction seldom free.
-    #[doc(hidden)]
     #[allow(unsafe_code)]
     pub fn configure() {
         // SAFETY: it takes no pointer, and stores the option atomically.
@@ -184,8 +183,7 @@ pub(crate) fn give_back() {
 /// The resident set once filters and sketches have filled. Pages of the program's file are left
 /// out: the kernel can drop them.
 pub(crate) fn resident_bytes() -> usize {
-    kernel_bytes("/proc/self/status", "RssAnon:") as usize
-        + holdfast_types::internal::promised_bytes()
+    kernel_bytes("/proc/self/status", "RssAnon:") as usize + holdfast_types::promised_bytes()
 }
 
 /// Whether the resident set can grow by so many bytes, if need be by returning free pages.

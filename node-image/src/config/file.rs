@@ -19,9 +19,6 @@ use super::table::{self, Name};
 use super::{Config, Directive, TABLE, as_text};
 use crate::base::durable;
 
-#[doc(hidden)]
-pub use crate::compat::config_file::*;
-
 /// How deep files may include each other.
 const INCLUDES_MAX: usize = 16;
 

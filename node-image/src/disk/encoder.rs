@@ -20,9 +20,6 @@ use crate::messages::disk::{FromDisk, SnapshotEntry};
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore};
 
-#[doc(hidden)]
-pub use crate::compat::disk_encoder::*;
-
 /// A file is synced each time it has grown by this much, so that the last sync is short.
 const SYNC_EVERY_BYTES: usize = 8 << 20;
 

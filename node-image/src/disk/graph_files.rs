@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use holdfast_search::internal::IndexGraph;
+use holdfast_search::IndexGraph;
 
 use crate::base::durable;
 use crate::config::Config;

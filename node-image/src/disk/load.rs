@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 
 use holdfast_store::aof::batch::START;
 use holdfast_store::aof::{Manifest, Step, read_command};
-use holdfast_store::internal::COMPRESSED_MAGIC;
+use holdfast_store::rdb::COMPRESSED_MAGIC;
 use holdfast_store::rdb::{AUX_SKIPPED, Item, Reader};
 use holdfast_store::{Limits, Usage, Value};
 

@@ -10,9 +10,6 @@ use std::path::PathBuf;
 use super::path_in_dir;
 use crate::config::{Config, Name};
 
-#[doc(hidden)]
-pub use crate::compat::disk_lock::*;
-
 /// Another process has the lock.
 #[derive(Debug, thiserror::Error)]
 #[error(

@@ -21,9 +21,6 @@ use crate::base::log_index::LogIndex;
 use crate::messages::disk::{FromDisk, LogChunk};
 use crate::messages::{Outbox, ToCore};
 
-#[doc(hidden)]
-pub use crate::compat::disk_log_reader::*;
-
 const CHUNK_BYTES: usize = 256 << 10;
 const READ_BYTES: usize = 256 << 10;
 /// An empty chunk follows each time that this much has been scanned in vain.
@@ -41,17 +38,7 @@ pub struct LogReader {
 
 impl LogReader {
     /// Starts reading after offset `from`. Answered by [`FromDisk::LogPiece`].
-    pub fn start(
-        run: u64,
-        names: AofNames,
-        from: u64,
-        core: Outbox<ToCore>,
-    ) -> std::io::Result<Self> {
-        Self::start_with(run, names, Arc::default(), from, core)
-    }
-
-    /// The same, with the index of the disk thread.
-    pub(crate) fn start_with(
+    pub(crate) fn start(
         run: u64,
         names: AofNames,
         index: Arc<LogIndex>,

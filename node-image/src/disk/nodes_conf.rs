@@ -96,17 +96,8 @@ pub(crate) fn repair(nodes_conf: &Path) -> io::Result<()> {
     }
 }
 
-/// Starts the thread.
-pub fn start(
-    nodes_conf: PathBuf,
-    mailbox: Receiver<ToNodesConf>,
-    bus: Outbox<ToBus>,
-) -> io::Result<()> {
-    start_with(nodes_conf, mailbox, bus, Arc::default())
-}
-
-/// The same, with the status that its faults are reported to.
-pub(super) fn start_with(
+/// Starts the thread, which reports its faults to `status`.
+pub(super) fn start(
     nodes_conf: PathBuf,
     mailbox: Receiver<ToNodesConf>,
     bus: Outbox<ToBus>,
@@ -329,7 +320,7 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let (conf_writer, inbox) = mailbox(None);
             let (bus, answers) = mailbox(None);
-            start(dir.path().join("nodes.conf"), inbox, bus).unwrap();
+            start(dir.path().join("nodes.conf"), inbox, bus, Arc::default()).unwrap();
             Self { dir, conf_writer, answers }
         }
 

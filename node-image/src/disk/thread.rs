@@ -54,7 +54,7 @@ pub struct Setup {
     /// Mailbox of the bus.
     pub bus: Outbox<ToBus>,
     /// Mailbox of the nodes.conf writer. It has no receiver outside cluster mode.
-    pub keeper: Outbox<ToNodesConf>,
+    pub conf_writer: Outbox<ToNodesConf>,
     /// This thread's own mailbox.
     pub own: Outbox<ToDisk>,
     /// Mailbox of the background thread.
@@ -64,12 +64,7 @@ pub struct Setup {
 }
 
 /// Runs until [`ToDisk::Stop`] comes. `setup.own` must be the sending end of `mailbox`.
-pub fn run(setup: Setup, mailbox: &Receiver<ToDisk>) {
-    run_with(setup, Arc::default(), mailbox);
-}
-
-/// The same, and it notes in `index` where it appends.
-pub(super) fn run_with(setup: Setup, index: Arc<LogIndex>, mailbox: &Receiver<ToDisk>) {
+pub(super) fn run(setup: Setup, index: Arc<LogIndex>, mailbox: &Receiver<ToDisk>) {
     let mut disk = Disk::new(setup, index);
     loop {
         let mut message = disk.setup.own.await_own(mailbox, disk.timeout());
@@ -77,7 +72,7 @@ pub(super) fn run_with(setup: Setup, index: Arc<LogIndex>, mailbox: &Receiver<To
         while let Some(next) = message {
             if let ToDisk::Stop { answer } = next {
                 let (done, settled) = channel();
-                disk.setup.keeper.send(ToNodesConf::Settle { done });
+                disk.setup.conf_writer.send(ToNodesConf::Settle { done });
                 let result = disk.stop();
                 disk.await_background();
                 // Even on a timeout, the next startup finds the newest text in the journal.
@@ -357,7 +352,7 @@ impl Disk {
         let text = error.to_string();
         tracing::error!("{text}");
         self.failed = Some(text.clone());
-        self.setup.keeper.send(ToNodesConf::DiskFailed);
+        self.setup.conf_writer.send(ToNodesConf::DiskFailed);
         self.report(FromDisk::SyncFailed(text));
     }
 

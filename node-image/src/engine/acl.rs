@@ -19,10 +19,10 @@ mod databases;
 mod denial;
 #[deny(clippy::indexing_slicing)]
 mod file;
-mod internal;
 mod log;
 pub mod mounted;
 mod password_list;
+mod reach;
 mod rule;
 #[deny(clippy::indexing_slicing)]
 mod selector;
@@ -39,7 +39,6 @@ use crate::engine::dispatch::spec::Command;
 use crate::engine::gateway::permissions;
 use crate::messages::reply::CommandError;
 
-pub use crate::compat::acl::*;
 pub use denial::refusal_at_exec;
 pub(crate) use denial::{explain, refusal_for};
 pub(crate) use file::from_rules;

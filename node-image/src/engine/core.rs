@@ -208,7 +208,7 @@ pub struct Parts {
 
 impl Core {
     /// A core with an empty store and no clients.
-    pub fn with_commands(parts: Parts, commands: &'static CommandTable) -> Self {
+    pub fn new(parts: Parts, commands: &'static CommandTable) -> Self {
         let mut core = Self::unconfigured(parts, commands, Clients::default());
         core.apply_config();
         core

@@ -33,7 +33,7 @@ pub mod write_lease;
 
 use std::time::{Duration, Instant};
 
-use holdfast_wire::internal::CHECK_PERMISSIONS;
+use holdfast_wire::gateway::CHECK_PERMISSIONS;
 use holdfast_wire::resp::{Mark, ReplyBuf};
 
 use crate::base::clock;

@@ -29,7 +29,7 @@ use held_output::hold;
 use rewrite::{Rewrite, may_rewrite, outgrown, start_rewrite};
 use snapshot::{Purpose, Snapshots};
 
-pub use boot::{BootError as LoadError, await_adoption, load};
+pub use boot::{await_adoption, load};
 pub(crate) use faults::on_file_written;
 pub use faults::refuse_write;
 pub(crate) use held_output::{on_synced, on_written};

@@ -17,7 +17,7 @@ mod spreading;
 pub(crate) mod users;
 
 use holdfast_search::Catalog;
-use holdfast_search::internal::Section;
+use holdfast_search::Section;
 
 use crate::base::clock::unix_us;
 use crate::config::Name;

@@ -23,7 +23,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Instant;
 
-use holdfast_search::internal::{Append, Contents};
+use holdfast_search::{Append, Contents};
 use holdfast_search::{Indexes, Limits, SharedCursors};
 
 use crate::config::Name;

@@ -124,7 +124,6 @@ pub enum Asker {
 
 /// A command of the control port about a standby, with its term.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum StandbyRequest {
     /// `HOLDFAST SEAL`: every node of the demoted cluster refuses writes.
     Seal(String),

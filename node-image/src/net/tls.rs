@@ -301,7 +301,7 @@ impl Contexts {
     fn load(settings: Settings) -> Result<Self, TlsError> {
         // Taken before the files are read, so that the next check sees a concurrent change.
         let stamps = settings.stamps();
-        let provider = Arc::new(holdfast_pki::internal::provider());
+        let provider = Arc::new(holdfast_pki::provider());
         let ca_file = crate::config::file::read_secret(&settings.authorities);
         let ca_digest = ca_file.map_or_default(|pem| secrets::hash(pem.as_bytes()));
         let roots = Arc::new(authorities(&settings)?);

@@ -25,9 +25,6 @@ mod sparse;
 
 use dense::DENSE_BYTES;
 
-#[doc(hidden)]
-pub use NotHyperLogLog as NotOne;
-
 /// Number of registers.
 pub const REGISTERS: usize = 1 << INDEX_BITS;
 

@@ -1,13 +1,12 @@
 //! The keyspace, data types, expiry, eviction, and the RDB and AOF codecs. No I/O and no clock.
 //!
-//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
-//! Holdfast's own crates. It can change in any release.
+//! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
+//! in `holdfast::api` are meant for other programs.
 
 pub mod access;
 #[deny(clippy::indexing_slicing)]
 pub mod aof;
 pub mod bits;
-mod compat;
 pub mod crc64;
 mod entry;
 mod exact_buf;
@@ -39,8 +38,6 @@ mod table;
 pub mod value;
 
 pub use access::{Tracking, Usage};
-#[doc(hidden)]
-pub use compat::*;
 use holdfast_types::unshared;
 pub use holdfast_types::{glob, random};
 pub use limits::{HashSeed, Limits};
@@ -50,11 +47,3 @@ pub use store::{
 };
 pub use string::StringValue;
 pub use value::{Encoding, Value, ValueType};
-
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::rdb::compressed::COMPRESSED_MAGIC;
-    pub use crate::rdb::cursor::TOO_LARGE;
-    pub use crate::rdb::payload::{payload_libraries_within, restore_payload_within};
-    pub use crate::rdb::writer::COMPRESS_UP_TO_BYTES;
-}

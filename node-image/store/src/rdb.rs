@@ -33,13 +33,15 @@ pub(crate) mod writer;
 
 use thiserror::Error;
 
+pub use compressed::COMPRESSED_MAGIC;
+pub use cursor::TOO_LARGE;
 pub use modules::ModuleAux;
 pub use payload::{
-    dump_payload, libraries_payload, payload_libraries, restore_payload, saved_len, seal_payload,
-    with_right_sum,
+    dump_payload, libraries_payload, payload_libraries, payload_libraries_within, restore_payload,
+    restore_payload_within, saved_len, seal_payload, with_right_sum,
 };
 pub use reader::{Item, Reader};
-pub use writer::{PIECE_BYTES, Rest, Writer, WriterOptions};
+pub use writer::{COMPRESS_UP_TO_BYTES, PIECE_BYTES, Rest, Writer, WriterOptions};
 
 /// The version that we write unless the data needs a newer one.
 pub const VERSION_WRITTEN: u16 = 10;

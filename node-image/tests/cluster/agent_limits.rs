@@ -2,8 +2,8 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use holdfast_node::acl::mounted::peer_password;
 use holdfast_node::config::Config;
+use holdfast_node::config::secrets::peer_password;
 use holdfast_testkit::{Connection, field};
 use holdfast_wire::resp::request::encode;
 use tempfile::TempDir;

@@ -1,7 +1,7 @@
 //! Nodes form a cluster, report its topology, and redirect clients to the slot's owner.
 
 use holdfast_testkit::eventually;
-use holdfast_wire::internal::roster::{as_peer, digest};
+use holdfast_wire::roster::{as_peer, digest};
 
 use crate::client::{Connection, text};
 use crate::nodes::{Cluster, Server, redis_cli, until};

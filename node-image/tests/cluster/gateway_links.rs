@@ -79,7 +79,7 @@ fn a_link_uses_tls_as_the_bus_does_and_a_certificate_names_a_user() {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(ca).unwrap()).unwrap();
     let chain = vec![CertificateDer::from_pem_file(cert).unwrap()];
-    let config = holdfast_pki::internal::client(roots).unwrap();
+    let config = holdfast_pki::client(roots).unwrap();
     let config = config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(key).unwrap());
     let name = "localhost".try_into().unwrap();
     let mut session = rustls::ClientConnection::new(Arc::new(config.unwrap()), name).unwrap();

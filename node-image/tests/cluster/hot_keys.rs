@@ -1,7 +1,7 @@
 //! HOTKEYS, and `HOLDFAST TOP` on the control port.
 
 use holdfast_testkit::{Connection, eventually, field};
-use holdfast_wire::internal::top::Report;
+use holdfast_wire::top::Report;
 
 use super::gateway::Gateway;
 use super::nodes::{Cluster, Server};

@@ -2,8 +2,8 @@
 
 use std::time::UNIX_EPOCH;
 
-use holdfast_node::acl::mounted::peer_password;
 use holdfast_node::config::Config;
+use holdfast_node::config::secrets::peer_password;
 use holdfast_testkit::cluster::Builder;
 
 use crate::nodes::{PASSWORD, Server, until};

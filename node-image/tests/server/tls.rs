@@ -82,7 +82,7 @@ impl Secured {
     fn connect(&self, certificate: Option<&str>) -> Tls {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(self.authority.path("ca.crt")).unwrap()).unwrap();
-        let provider = Arc::new(holdfast_pki::internal::provider());
+        let provider = Arc::new(holdfast_pki::provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()

@@ -16,7 +16,6 @@ pub(crate) type Execute = fn(&mut dyn Keyspace, &mut ReplyBuf, &[&[u8]]) -> Resu
 
 /// The text of an error reply, its code first.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Error(pub Cow<'static, str>);
 
 impl Error {
@@ -83,7 +82,6 @@ pub enum KeyArgs {
 
 /// One command of a type.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Command {
     /// In lower case.
     pub name: &'static str,

@@ -149,12 +149,10 @@ pub trait Input {
     fn text(&mut self) -> Result<Vec<u8>, DecodeError>;
     /// Some bytes of a string that may be long, and how many are left of it. `left` is that number
     /// from the previous call, or 0 at the start of the string.
-    #[doc(hidden)]
     fn part(&mut self, _left: u64) -> Result<(Vec<u8>, u64), DecodeError> {
         Ok((self.text()?, 0))
     }
     /// Accounts for memory that a value takes beyond its fields. Fails if there is not that much.
-    #[doc(hidden)]
     fn charge(&mut self, _bytes: usize) -> Result<(), DecodeError> {
         Ok(())
     }

@@ -17,7 +17,6 @@ const RESERVE_BYTES_MAX: usize = 256 << 20;
 
 /// One database.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Memory {
     /// The keys.
     pub keys: BTreeMap<Vec<u8>, Box<dyn Object>>,
@@ -171,7 +170,6 @@ pub fn recreated(object: &dyn Object) -> Option<Box<dyn Object>> {
 
 /// A primary and its replica; see the module. Each command costs as much as all the data.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Pair {
     /// Gets the commands.
     pub primary: Memory,

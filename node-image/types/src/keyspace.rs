@@ -31,7 +31,6 @@ pub trait Keyspace {
     fn find(&mut self, term: &[u8]) -> Result<Vec<Vec<u8>>, Error>;
 
     /// The same, but it may give up with `None` if there are more than `max`.
-    #[doc(hidden)]
     fn find_at_most(&mut self, term: &[u8], max: usize) -> Result<Option<Vec<Vec<u8>>>, Error> {
         Ok(Some(self.find(term)?).filter(|keys| keys.len() <= max))
     }
@@ -53,14 +52,12 @@ pub trait Keyspace {
 
     /// How many bytes the command may still allocate while it runs, whether or not it keeps them.
     /// A replica has no limit. Only a command with a large need asks.
-    #[doc(hidden)]
     fn spare_bytes(&self) -> usize {
         usize::MAX
     }
 
     /// What a write calls now and then while it replaces many small blocks. The allocator may put
     /// them on other pages than those that they leave, so this returns free pages near the limit.
-    #[doc(hidden)]
     fn purge_hook(&self) -> fn() {
         || {}
     }

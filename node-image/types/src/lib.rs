@@ -4,8 +4,8 @@
 //! and the node runs its commands through [`Keyspace`], so neither names a type. The crate also has
 //! the few primitives that these types share with the store's own.
 //!
-//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
-//! Holdfast's own crates. It can change in any release.
+//! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
+//! in `holdfast::api` are meant for other programs.
 
 #![deny(clippy::indexing_slicing)]
 
@@ -17,7 +17,6 @@ mod cuckoo;
 mod double;
 mod format;
 pub mod glob;
-#[doc(hidden)]
 pub mod harness;
 pub mod heap;
 pub mod integer;
@@ -40,10 +39,7 @@ pub use keyspace::Keyspace;
 pub use object::{DataType, Emit, Module, Object};
 pub use time_series::{GroupMember, Links, RuleDefinition, reduce_groups};
 
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::pages::promised_bytes;
-}
+pub use pages::promised_bytes;
 
 /// Every type.
 pub static TYPES: [&DataType; 10] = [

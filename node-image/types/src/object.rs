@@ -12,7 +12,6 @@ use crate::keyspace::Keyspace;
 
 /// A Redis module, as `MODULE LIST` reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Module {
     /// The name that clients look for.
     pub name: &'static str,
@@ -37,7 +36,6 @@ pub type Emit<'a> = dyn FnMut(&[&[u8]]) + 'a;
 
 /// The description of a type.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct DataType {
     /// The reply of TYPE.
     pub name: &'static str,

@@ -4,7 +4,6 @@ use crate::kernels::from_half;
 
 /// The type of each dimension in the bytes that clients send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Element {
     /// IEEE 754 single precision.
     Float32,

@@ -4,8 +4,8 @@
 //! nearest ones, and is a plain value. A [`VectorIndex`] leaves the work on its graph to a
 //! [`Worker`], which another thread can run.
 //!
-//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
-//! Holdfast's own crates. It can change in any release.
+//! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
+//! in `holdfast::api` are meant for other programs.
 
 mod cpu;
 mod element;
@@ -23,8 +23,5 @@ pub use graph::{Found, Graph, GraphError, NodeId, Restoring, SavedNode};
 pub use index::{Handle, Reader, VectorIndex, Worker};
 pub use space::{Metric, Space, Storage, Vector, VectorError};
 
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::cpu::prefetch;
-    pub use crate::index::GraphProgress;
-}
+pub use cpu::prefetch;
+pub use index::GraphProgress;

@@ -36,7 +36,6 @@ const STEPS: f64 = 127.0;
 
 /// How distance is measured. The formulas are those of Redis.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Metric {
     /// The squared Euclidean distance.
     L2,
@@ -48,7 +47,6 @@ pub enum Metric {
 
 /// Why bytes or numbers are not a vector of a [`Space`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum VectorError {
     /// The wrong number of bytes.
     #[error("the vector has {found} bytes, but must have {expected}")]

@@ -45,7 +45,6 @@ pub struct Settings {
 /// What a standby follows. With both, the archive fills the gaps in the source's streams.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[non_exhaustive]
 pub struct StandbyJob {
     /// A live cluster.
     pub source: Option<ImportJob>,

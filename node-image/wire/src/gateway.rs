@@ -23,7 +23,7 @@
 //!   ID is used once.
 
 mod frame;
-pub(crate) mod mark;
+mod mark;
 
 use std::net::SocketAddr;
 
@@ -32,6 +32,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::NodeId;
 
 pub use frame::{Frame, FrameError};
+pub use mark::Mark;
 
 /// The first bytes of a link. Those of a bus packet are `RCmb`.
 pub const MAGIC: [u8; 4] = *b"HFgw";
@@ -48,10 +49,19 @@ pub const WINDOW_BYTES: u32 = 256 * 1024;
 /// Each side sends some frame at least this often, unless both have sent `Frame::Idle`.
 pub const HEARTBEAT_MS: u64 = 200;
 
+/// A request that only streams have. Its arguments are commands, each after its number of
+/// arguments. It runs none, and answers `+OK` or the first `NOPERM`.
+pub const CHECK_PERMISSIONS: &[u8] = b"_permissions";
+
+/// Takes the first command from the arguments of [`CHECK_PERMISSIONS`]. `None` if it is malformed.
+pub fn take_command<'a>(args: &mut &'a [&'a [u8]]) -> Option<&'a [&'a [u8]]> {
+    let count: usize = str::from_utf8(args.split_off_first()?).ok()?.parse().ok()?;
+    args.split_off(..count).filter(|command| !command.is_empty())
+}
+
 /// How a gateway introduces itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Hello {
     /// Identifies the process. A node closes that gateway's earlier link first, so that no request
     /// of it can run after those of the new one.
@@ -63,7 +73,6 @@ pub struct Hello {
 /// What a node serves.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct View {
     /// The node's ID.
     pub node_id: String,
@@ -78,17 +87,14 @@ pub struct View {
     pub is_durable: bool,
     /// Whether its process has been the origin of a message. `None` from release 0.3.0, which also
     /// sends no `Mark`.
-    #[doc(hidden)]
     pub has_published: Option<bool>,
     /// Above this size of the link's unanswered requests, streams should wait for their replies.
-    #[doc(hidden)]
     pub pipelined_bytes_max: Option<usize>,
 }
 
 /// Another node with data, to which the gateway should have a link.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Peer {
     /// The node's ID.
     pub node_id: String,
@@ -101,7 +107,6 @@ pub struct Peer {
 /// The client of a new stream. It has not authenticated, unless a [`Frame::Session`] follows.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Opening {
     /// The ID that CLIENT ID, LIST, KILL and UNBLOCK use on every node. At least 2^32.
     pub client_id: u64,
@@ -121,17 +126,14 @@ pub struct Opening {
     /// a failover interrupts nothing.
     pub is_listener: bool,
     /// The listener gets a `Mark` where one is due.
-    #[doc(hidden)]
     pub has_marks: bool,
     /// That many requests of the listener repeat subscriptions that the client has already. If the
     /// node publishes anything before they have run, the stream ends with [`End::Lost`].
-    #[doc(hidden)]
     pub resubscriptions: u8,
 }
 
 /// The state of a client's connection, as the connection commands have set it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Session {
     /// It may run any command that its user may.
     pub is_authenticated: bool,
@@ -147,7 +149,6 @@ pub struct Session {
 
 /// Why a node has ended a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum End {
     /// No request without a reply has run. The message is the error that the first would have got.
     Retry,

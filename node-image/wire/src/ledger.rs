@@ -242,7 +242,6 @@ impl Ledger {
     /// The handoff before those stays without its `from`: a follower would otherwise take an older
     /// position for one in that tenure, and apply the deletions of a slot that left and came back.
     #[must_use]
-    #[doc(hidden)]
     pub fn with_handoff(&self, handoff: Handoff) -> Self {
         let mut ledger = self.of(&handoff.slots);
         let mut newer_moves = vec![0; usize::from(SLOTS)];

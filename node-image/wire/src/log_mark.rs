@@ -25,7 +25,6 @@ pub struct LogMark {
 /// A mark as the stream carries it: one JSON object with the fields of both structs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct StreamMark {
     /// What applies up to the next mark.
     #[serde(flatten)]
@@ -78,7 +77,6 @@ pub struct Position {
 /// The reply to `HOLDFAST POSITION` as a node sends it: one JSON object with the fields of both.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct PositionReply {
     /// What every release reports.
     #[serde(flatten)]

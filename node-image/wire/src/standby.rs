@@ -29,7 +29,6 @@ pub fn parse_token(term: &str) -> Option<(&str, i64)> {
 /// What `HOLDFAST STATE` says about the slots of a node's shard, as that node has them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[non_exhaustive]
 pub struct StandbyState {
     /// The term that keeps clients from writing. `None` if they can write.
     pub term: Option<String>,
@@ -51,7 +50,6 @@ pub struct StandbyState {
 /// What the agent of a standby reports, besides the step and the failure in `State::load`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[non_exhaustive]
 pub struct FollowerState {
     /// The bytes of replication streams that this process has applied.
     pub streamed_bytes: u64,

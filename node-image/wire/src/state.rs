@@ -12,6 +12,13 @@ use crate::tls_stage::TlsStage;
 use crate::trust::TrustState;
 use crate::voters::VotingState;
 
+/// How many vectors writers may add to the queue of one index's graphs. A queue of this length adds
+/// little to a query.
+pub const VECTOR_BACKLOG_MAX: usize = 2048;
+
+/// An index build has stalled after this long without progress. Writes can outpace one for ever.
+pub const INDEX_STALL_MS: u64 = 300_000;
+
 /// The revision of a file that the operator renders and nodes reload: the NAME in its `# revision
 /// NAME` line, or empty if it has none.
 pub fn revision_of(text: &str) -> &str {
@@ -163,6 +170,11 @@ pub struct NodeState {
     /// Its part of a standby; absent from nodes that cannot be one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub standby: Option<crate::standby::StandbyState>,
+    /// The clients that it has closed or refused.
+    pub closed_clients: ClosedClients,
+    /// Only in the reply of `HOLDFAST STATE BRIEF`, where it stands for `peers`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peers_digest: Option<u64>,
     /// All nodes that this node knows, except itself, arbiters and nodes in handshake.
     pub peers: Vec<PeerState>,
 }
@@ -182,9 +194,22 @@ impl NodeState {
     }
 }
 
+/// The clients that a node has closed or refused since its start, or since `CONFIG RESETSTAT`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ClosedClients {
+    /// Closed at `maxmemory-clients`, or near the memory limit.
+    pub evicted: u64,
+    /// Closed for their pending output. This includes replicas.
+    pub output: u64,
+    /// Closed at `client-query-buffer-limit`.
+    pub input: u64,
+    /// Refused at `maxclients`, or for lack of memory.
+    pub refused: u64,
+}
+
 /// What a node could not write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DiskFaultKind {
     /// A snapshot. The previous one is intact.
     Snapshot,
@@ -222,7 +247,6 @@ pub struct VolumeState {
 /// The search indexes of one node, in sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[non_exhaustive]
 pub struct SearchState {
     /// The number of indexes.
     pub indexes: u64,

@@ -12,7 +12,6 @@ pub const TERM_GAP_MS_MAX: i64 = 5000;
 /// The record of one process.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[non_exhaustive]
 pub struct Report {
     /// When the record began. `None` if the node is not in standalone mode, or is still starting.
     pub since_ms: Option<i64>,
@@ -32,7 +31,6 @@ pub struct Report {
 /// Requests that would not work through the gateway of a sharded cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Finding {
     /// In upper case. For a transaction, the first command that did not fit into it.
     pub command: String,
@@ -54,7 +52,6 @@ impl Finding {
 /// Why a request would not work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub enum Cause {
     /// Its keys are in several slots, and the gateway does not split it.
     CrossSlot,

@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::{ActError, Deleted, apply, delete, put, within};
 use crate::api::{LABEL_SCHEDULED, RedisBackup};
-use crate::internal::observe::Observation;
-use crate::internal::plan::BackupStep;
+use crate::observe::Observation;
+use crate::plan::BackupStep;
 use crate::runtime::{OperatorContext, agent};
 
 pub(super) async fn perform(

@@ -4,10 +4,10 @@
 
 use super::{ActError, Deleted, delete};
 use crate::api::PersistenceMode;
-use crate::internal::observe::Observation;
-use crate::internal::plan::SetPatch;
-use crate::internal::plan::hibernation::pod_that_must_save;
-use crate::internal::resources::persistence::mode_in;
+use crate::observe::Observation;
+use crate::plan::SetPatch;
+use crate::plan::hibernation::pod_that_must_save;
+use crate::resources::persistence::mode_in;
 use crate::runtime::OperatorContext;
 
 /// The least time that a hibernating primary gets for its last snapshot.

@@ -8,9 +8,9 @@ use serde_json::json;
 
 use super::{ActError, api_error, apply, merging, put, read_sources, within};
 use crate::api::{FIELD_MANAGER, RedisUser};
-use crate::internal::observe::{connection, users};
-use crate::internal::plan::UserStep;
-use crate::internal::resources::users_name;
+use crate::observe::{connection, users};
+use crate::plan::UserStep;
+use crate::resources::users_name;
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 

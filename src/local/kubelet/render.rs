@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use holdfast_api_store::defaults::unbase64;
 use holdfast_api_store::object::{self, items, text};
 use holdfast_api_store::{ApiStore, Target, TypeId};
-use holdfast_node::internal::LIMIT_FILE_VARIABLE;
+use holdfast_node::engine::keyspace::memory::resident::LIMIT_FILE_VARIABLE;
 use serde_json::Value;
 
 use super::{Settings, memory};
@@ -71,7 +71,7 @@ pub(super) fn command(
     let first = program.next().cloned().unwrap_or_default();
     let mut arguments: Vec<String> =
         program.map(|part| part.to_string_lossy().into_owned()).collect();
-    let is_agent = container["command"][0] == crate::internal::resources::AGENT_PROGRAM;
+    let is_agent = container["command"][0] == crate::resources::AGENT_PROGRAM;
     if is_agent {
         arguments.pop();
         arguments.push("backup".to_owned());
@@ -96,7 +96,7 @@ pub(super) fn command(
 
 /// The file that replaces DNS, for a gateway.
 fn hosts_file(settings: &Settings, pod: &Value, container: &Value) -> Option<PathBuf> {
-    let is_gateway = container["args"][0] == crate::internal::resources::GATEWAY;
+    let is_gateway = container["args"][0] == crate::resources::GATEWAY;
     is_gateway.then(|| pod_folder(settings, pod).join("hosts"))
 }
 

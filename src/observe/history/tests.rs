@@ -3,7 +3,7 @@
 use super::*;
 use std::ops::SubAssign;
 
-use crate::internal::facts::{ContainerFact, EndedContainer};
+use crate::facts::{ContainerFact, EndedContainer};
 use holdfast_wire::state::PeerState;
 
 const A: &str = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";

@@ -8,8 +8,8 @@ use k8s_openapi::api::core::v1::{
 use kube::ResourceExt;
 
 use crate::api::Scheduling;
-use crate::internal::facts::HostHealth;
-use crate::internal::resources::HOSTNAME_LABEL;
+use crate::facts::HostHealth;
+use crate::resources::HOSTNAME_LABEL;
 
 /// The only key that `matchFields` allows.
 pub(super) const NAME_FIELD: &str = "metadata.name";

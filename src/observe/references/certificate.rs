@@ -12,8 +12,8 @@ use holdfast_pki::{Chain, Defect, RootCertStore, UnixTime, roots_from_pem};
 use k8s_openapi::ByteString;
 
 use crate::api::{RedisClusterSpec, Tls};
-use crate::internal::facts::{CertificateFact, Observed};
-use crate::internal::resources::{nodes_name, pod_name};
+use crate::facts::{CertificateFact, Observed};
+use crate::resources::{nodes_name, pod_name};
 use crate::runtime::cache::ClusterKey;
 
 /// Tolerance for a certificate that was just issued by a host whose clock is ahead.

@@ -4,12 +4,10 @@ use holdfast_wire::voters::ARBITERS;
 
 use super::is_stale;
 use crate::api::{Failback, Spreading};
-use crate::internal::facts::{Domain, NodeView, PodFact, Voters};
-use crate::internal::plan::rollout::{
-    cannot_start, delete, what_cannot_be_mounted, what_is_not_whole,
-};
-use crate::internal::plan::{Context, Plan, Step, WaitingFor};
-use crate::internal::resources::{arbiter_pod_name, arbiters_name};
+use crate::facts::{Domain, NodeView, PodFact, Voters};
+use crate::plan::rollout::{cannot_start, delete, what_cannot_be_mounted, what_is_not_whole};
+use crate::plan::{Context, Plan, Step, WaitingFor};
+use crate::resources::{arbiter_pod_name, arbiters_name};
 
 /// A terminating pod that is silent for this long is on a lost Kubernetes node.
 const STRANDED_MS: u64 = 30_000;
@@ -18,7 +16,7 @@ const STRANDED_MS: u64 = 30_000;
 const MOVE_AFTER_MS: i64 = 60_000;
 
 /// Whether the arbiters, if there are any, all run the desired revision and respond.
-pub(in crate::internal::plan) fn are_current(context: &Context<'_>) -> bool {
+pub(in crate::plan) fn are_current(context: &Context<'_>) -> bool {
     let pods = &context.observed.arbiters;
     pods.is_empty() && context.observed.arbiter_set().is_none()
         || has_current_template(context)

@@ -4,9 +4,9 @@
 //! when the agent reports its result.
 
 use crate::api::{BackupPhase, RedisBackup, RedisBackupStatus, StoreLocation};
-use crate::internal::facts::too_old;
-use crate::internal::plan::Context;
-use crate::internal::resources::backup_directory;
+use crate::facts::too_old;
+use crate::plan::Context;
+use crate::resources::backup_directory;
 
 /// Whether the backup is in the store and the directory that the cluster uses now.
 pub(super) fn is_in_store(context: &Context<'_>, status: &RedisBackupStatus) -> bool {

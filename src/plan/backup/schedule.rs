@@ -4,8 +4,8 @@ use kube::ResourceExt;
 
 use super::{BackupStep, uid};
 use crate::api::{BackupPhase, LABEL_SCHEDULED, RedisBackup, ms_of, second_of};
-use crate::internal::plan::Context;
-use crate::internal::validate::{ValidatedCluster, fnv64};
+use crate::plan::Context;
+use crate::validate::{ValidatedCluster, fnv64};
 
 /// How many failed RedisBackups of the schedule are kept.
 const FAILED_KEPT: usize = 3;

@@ -8,8 +8,8 @@ use crate::api::{
     ANNOTATION_VERIFY, BackupPhase, RedisBackup, RedisBackupStatus, RequestResult,
     TransferProgress, second_of,
 };
-use crate::internal::plan::Context;
-use crate::internal::resources::backup_directory;
+use crate::plan::Context;
+use crate::resources::backup_directory;
 
 /// What the agent has yet to do for a backup.
 pub(super) fn task(backup: &RedisBackup) -> Option<Task> {

@@ -16,11 +16,11 @@ use holdfast_wire::state::DiskFaultKind;
 use holdfast_wire::voters::ARBITERS;
 
 use crate::api::{ANNOTATION_ACCEPT_LOSS, DurabilityMode};
-use crate::internal::plan::arbiters::Voting;
-use crate::internal::plan::topology::{Member, Topology, newest_set};
-use crate::internal::plan::{Context, Plan, Step, WaitingFor};
-use crate::internal::resources::{pod_name, shard_name};
-use crate::internal::validate::{ValidatedCluster, fnv64};
+use crate::plan::arbiters::Voting;
+use crate::plan::topology::{Member, Topology, newest_set};
+use crate::plan::{Context, Plan, Step, WaitingFor};
+use crate::resources::{pod_name, shard_name};
+use crate::validate::{ValidatedCluster, fnv64};
 
 /// A durable shard that stays without a primary unless a node returns or a user intervenes.
 pub(crate) struct Outage<'t, 'a> {
@@ -81,10 +81,7 @@ impl Outage<'_, '_> {
 /// Whether only a member of the in-sync set may become this shard's primary. While `Sync` is in
 /// force there is a set, even if the remaining copies do not know it. While it is being switched,
 /// a copy with the mode on assumes that it has missed the first set, and refuses a failover.
-pub(in crate::internal::plan) fn is_guarded(
-    cluster: &ValidatedCluster,
-    members: &[&Member<'_>],
-) -> bool {
+pub(in crate::plan) fn is_guarded(cluster: &ValidatedCluster, members: &[&Member<'_>]) -> bool {
     let has_copy = |one: &&Member<'_>| {
         !one.state.has_orphaned_data() && (one.state.keys > 0 || one.state.has_copy == Some(true))
     };
@@ -185,7 +182,7 @@ fn outage<'t, 'a>(
 }
 
 /// Reports the outages, and ends the one whose loss a user has accepted.
-pub(in crate::internal::plan) fn resolve(context: &Context<'_>, plan: &mut Plan) {
+pub(in crate::plan) fn resolve(context: &Context<'_>, plan: &mut Plan) {
     let (cluster, settings) = (context.cluster, &context.cluster.durability);
     let outages = outages(cluster, &context.topology, &context.voting);
     for outage in &outages {

@@ -4,9 +4,9 @@
 //! `durability/outage.rs` reports a shard that cannot elect.
 
 use super::{ELECTION_MS, FailedPrimary, FailureKind, has_a_copy, has_majority};
-use crate::internal::plan::durability::outage::is_guarded;
-use crate::internal::plan::topology::{Member, newest_set};
-use crate::internal::plan::{Context, FailoverMode, Plan, Step, WaitingFor};
+use crate::plan::durability::outage::is_guarded;
+use crate::plan::topology::{Member, newest_set};
+use crate::plan::{Context, FailoverMode, Plan, Step, WaitingFor};
 
 fn nodes<'t, 'a>(context: &'t Context<'a>, down: &FailedPrimary<'_, '_>) -> Vec<&'t Member<'a>> {
     let is_near =

@@ -3,9 +3,9 @@
 use holdfast_wire::slot::SlotSet;
 
 use super::{FailedPrimary, FailureKind};
-use crate::internal::plan::step::{FailoverMode, Proof, Step};
-use crate::internal::plan::topology::{Member, Topology};
-use crate::internal::plan::{Context, Plan, WaitingFor, orphaned_data};
+use crate::plan::step::{FailoverMode, Proof, Step};
+use crate::plan::topology::{Member, Topology};
+use crate::plan::{Context, Plan, WaitingFor, orphaned_data};
 
 /// Frees the dead owner's slots on every node that lists it, to be assigned as at formation. A new
 /// replica cannot replace it: a node that joined after its death knows its ID but not its slots,

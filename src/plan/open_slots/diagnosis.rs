@@ -15,9 +15,9 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{Slot, SlotSet};
 use holdfast_wire::state::{NodeRole, OpenSlots, SlotMark};
 
-use crate::internal::facts::misattributed;
-use crate::internal::plan::step::SlotRepair;
-use crate::internal::plan::topology::{Member, Topology};
+use crate::facts::misattributed;
+use crate::plan::step::SlotRepair;
+use crate::plan::topology::{Member, Topology};
 
 /// What one node reports about slots.
 pub(super) struct View<'t, 'a> {

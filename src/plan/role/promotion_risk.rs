@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::{Role, incomplete_slots_of};
 use crate::api::StandbyStatus;
 use crate::api::quantity::in_mebibytes;
-use crate::internal::plan::memory::{exceeds, standing_max_memory};
-use crate::internal::plan::topology::Member;
+use crate::plan::memory::{exceeds, standing_max_memory};
+use crate::plan::topology::Member;
 
 /// The shards that a message names.
 const NAMED_MAX: usize = 8;

@@ -11,14 +11,14 @@
 use super::set_of;
 use super::stateful_sets::first_without_claim;
 use crate::api::PersistenceMode;
-use crate::internal::facts::{Observed, PodFact, VolumeFact};
-use crate::internal::plan::resize;
-use crate::internal::plan::rollout::{cannot_start, delete, has_never_caught_up};
-use crate::internal::plan::scale::never_ran;
-use crate::internal::plan::topology::{Leader, Member};
-use crate::internal::plan::{Context, Plan, Step, WaitingFor};
-use crate::internal::resources::revision;
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::{Observed, PodFact, VolumeFact};
+use crate::plan::resize;
+use crate::plan::rollout::{cannot_start, delete, has_never_caught_up};
+use crate::plan::scale::never_ran;
+use crate::plan::topology::{Leader, Member};
+use crate::plan::{Context, Plan, Step, WaitingFor};
+use crate::resources::revision;
+use crate::validate::ValidatedCluster;
 
 /// How long the claim of a new pod may be missing from the cache.
 const NEW_POD_MS: i64 = 5000;
@@ -29,7 +29,7 @@ pub(super) fn is_blank(observed: &Observed, claim: &VolumeFact) -> bool {
 }
 
 /// Whether the rollout should replace the pod now or later, for its revision or for its claim.
-pub(in crate::internal::plan) fn is_due(context: &Context<'_>, pod: &PodFact) -> bool {
+pub(in crate::plan) fn is_due(context: &Context<'_>, pod: &PodFact) -> bool {
     !waits_for_lower_ordinal(context, pod)
         && (pod.revision != context.revision
             || has_lost_claim(context, pod)
@@ -37,14 +37,14 @@ pub(in crate::internal::plan) fn is_due(context: &Context<'_>, pod: &PodFact) ->
 }
 
 /// Whether the pod's claim is deleted already, so that the pod must be replaced before any other.
-pub(in crate::internal::plan) fn has_lost_claim(context: &Context<'_>, pod: &PodFact) -> bool {
+pub(in crate::plan) fn has_lost_claim(context: &Context<'_>, pod: &PodFact) -> bool {
     context.storage.remaining > 0
         && !pod.has_empty_dir
         && context.observed.claim_of(pod).is_none_or(|claim| claim.deleting)
 }
 
 /// The next step in the replacement of a pod that holds no last copy.
-pub(in crate::internal::plan) fn replace(context: &Context<'_>, pod: &PodFact) -> Step {
+pub(in crate::plan) fn replace(context: &Context<'_>, pod: &PodFact) -> Step {
     match claim_to_delete(context, pod) {
         Some(claim) => delete_claim(claim),
         None if has_lost_claim(context, pod) => delete(pod, "its volume is being replaced"),
@@ -56,7 +56,7 @@ pub(in crate::internal::plan) fn replace(context: &Context<'_>, pod: &PodFact) -
 }
 
 /// Why the replica's claim must stay for now: it may be the shard's only copy on disk.
-pub(in crate::internal::plan) fn why_claim_stays(
+pub(in crate::plan) fn why_claim_stays(
     context: &Context<'_>,
     replica: &PodFact,
     primary: &Member<'_>,
@@ -75,23 +75,20 @@ pub(in crate::internal::plan) fn why_claim_stays(
 
 /// Whether the primary's files would outlive its pod. A primary that has yet to get its first
 /// volume passes: the shard is no worse off than before, and a wrong volume must be correctable.
-pub(in crate::internal::plan) fn has_data_on_disk(
-    context: &Context<'_>,
-    primary: &Member<'_>,
-) -> bool {
+pub(in crate::plan) fn has_data_on_disk(context: &Context<'_>, primary: &Member<'_>) -> bool {
     let claim = context.observed.claim_of(primary.pod);
     primary.pod.has_empty_dir || primary.is_durable() && claim.is_some_and(|claim| !claim.deleting)
 }
 
 /// Why a primary without a replica may not restart, although `update.noReplica` is `Proceed`.
-pub(in crate::internal::plan) fn needs_replica(
+pub(in crate::plan) fn needs_replica(
     context: &Context<'_>,
     primary: &Member<'_>,
 ) -> Option<String> {
     let change = &context.storage;
     let what = if change.remaining > 0 && change.lacks_new_volume(context.observed, primary.pod) {
         "a new volume is filled from another copy"
-    } else if crate::internal::plan::persistence::is_being_enabled(context.cluster) {
+    } else if crate::plan::persistence::is_being_enabled(context.cluster) {
         "the keys are not on disk yet and a restart would lose them"
     } else {
         return None;
@@ -108,7 +105,7 @@ pub(in crate::internal::plan) fn needs_replica(
 
 /// Replaces what cannot wait for a healthy cluster, because it is why the cluster is not healthy.
 /// This lets a corrected StorageClass or size heal without manual steps.
-pub(in crate::internal::plan) fn repair(context: &Context<'_>, plan: &mut Plan) {
+pub(in crate::plan) fn repair(context: &Context<'_>, plan: &mut Plan) {
     let observed = context.observed;
     if !context.storage.status.replacing {
         return;

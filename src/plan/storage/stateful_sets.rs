@@ -11,16 +11,12 @@
 use super::set_of;
 use crate::api::quantity::{self, Amount};
 use crate::api::{Retention, Storage};
-use crate::internal::facts::{CertificateFact, Observed, PodFact};
-use crate::internal::plan::{Context, Plan, Step, WaitingFor};
-use crate::internal::validate::ValidatedCluster;
+use crate::facts::{CertificateFact, Observed, PodFact};
+use crate::plan::{Context, Plan, Step, WaitingFor};
+use crate::validate::ValidatedCluster;
 
 /// Returns true if the shard's StatefulSet must be deleted before it can be applied.
-pub(in crate::internal::plan) fn recreate(
-    context: &Context<'_>,
-    shard: u16,
-    plan: &mut Plan,
-) -> bool {
+pub(in crate::plan) fn recreate(context: &Context<'_>, shard: u16, plan: &mut Plan) -> bool {
     let (change, observed) = (&context.storage, context.observed);
     let Some(set) = context.stateful_set(shard).filter(|set| !set.deleting) else { return false };
     let stays = if keeps_empty_dir(context, shard) {
@@ -48,10 +44,7 @@ pub(in crate::internal::plan) fn recreate(
 
 /// The spec to render the shard's StatefulSet from, if its claim template is not the desired one.
 /// Kubernetes refuses any change of an existing template.
-pub(in crate::internal::plan) fn as_it_stands(
-    context: &Context<'_>,
-    shard: u16,
-) -> Option<ValidatedCluster> {
+pub(in crate::plan) fn as_it_stands(context: &Context<'_>, shard: u16) -> Option<ValidatedCluster> {
     let storage = match context.stateful_set(shard) {
         None if keeps_empty_dir(context, shard) => None,
         None => return None,
@@ -67,12 +60,12 @@ pub(in crate::internal::plan) fn as_it_stands(
 }
 
 /// The running pods whose StatefulSet is gone.
-pub(in crate::internal::plan) fn orphans(observed: &Observed) -> impl Iterator<Item = &PodFact> {
+pub(in crate::plan) fn orphans(observed: &Observed) -> impl Iterator<Item = &PodFact> {
     observed.pods.iter().filter(|pod| !pod.deleting && set_of(observed, pod.shard).is_none())
 }
 
 /// The number of pods that a shard had before its StatefulSet was deleted to be recreated.
-pub(in crate::internal::plan) fn former_pods(context: &Context<'_>, shard: u16) -> Option<u16> {
+pub(in crate::plan) fn former_pods(context: &Context<'_>, shard: u16) -> Option<u16> {
     if !context.storage.status.replacing || set_of(context.observed, shard).is_some() {
         return None;
     }

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_wire::state::revision_of;
 
-use crate::internal::facts::{Observed, PodFact};
-use crate::internal::resources::accounts::Account;
-use crate::internal::validate::fnv64;
+use crate::facts::{Observed, PodFact};
+use crate::resources::accounts::Account;
+use crate::validate::fnv64;
 
 pub(super) struct Nodes<'a> {
     /// A pod that may have an earlier file. One that is down can return with it.

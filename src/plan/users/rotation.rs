@@ -5,9 +5,9 @@
 //! ```
 
 use crate::api::RedisUser;
-use crate::internal::facts::{Observed, UserFacts, UserSecret};
-use crate::internal::plan::passwords::EXPIRY_STEP_MS;
-use crate::internal::resources::accounts::{Account, Password, password_in};
+use crate::facts::{Observed, UserFacts, UserSecret};
+use crate::plan::passwords::EXPIRY_STEP_MS;
+use crate::resources::accounts::{Account, Password, password_in};
 
 const OVERLAP_SECONDS: u32 = 3600;
 

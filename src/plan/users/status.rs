@@ -7,9 +7,9 @@ use kube::ResourceExt;
 use super::UserStep;
 use super::rotation::PREVIOUS_MAX;
 use crate::api::{Binding, RedisUser, RedisUserStatus};
-use crate::internal::facts::UserFacts;
-use crate::internal::resources::accounts::Account;
-use crate::internal::validate::RuleFault;
+use crate::facts::UserFacts;
+use crate::resources::accounts::Account;
+use crate::validate::RuleFault;
 
 /// The message of the condition `Ready`.
 #[derive(Debug, thiserror::Error)]

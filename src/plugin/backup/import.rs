@@ -4,7 +4,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use super::{Outcome, follow, progress_line, refuse};
 use crate::api::{ANNOTATION_CUTOVER, ANNOTATION_REIMPORT, BootstrapStage, BootstrapStatus};
-use crate::internal::conditions::ConditionType;
+use crate::conditions::ConditionType;
 use crate::plugin::operations::annotate;
 use crate::plugin::{PluginError, Session, Wait};
 

@@ -2,7 +2,7 @@
 
 use super::{Outcome, follow, refuse};
 use crate::api::{ANNOTATION_DELETE_BACKUP, ANNOTATION_KEEP, BackupPhase, RedisBackup};
-use crate::internal::conditions::ConditionType;
+use crate::conditions::ConditionType;
 use crate::plugin::{PluginError, Session, Wait, api_error};
 
 pub(super) async fn keep(

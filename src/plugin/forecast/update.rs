@@ -2,9 +2,9 @@
 
 use super::{partially_validated, replaces_volumes};
 use crate::api::RedisCluster;
-use crate::internal::plan::resize::obstacle;
-use crate::internal::resources::revision;
-use crate::internal::validate::ValidatedCluster;
+use crate::plan::resize::obstacle;
+use crate::resources::revision;
+use crate::validate::ValidatedCluster;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Update {

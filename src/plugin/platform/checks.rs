@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use super::objects::{PODS, PodSize};
 use super::scratch::{Incarnations, Scratch, incarnations};
 use super::{Finding, Outcome, failure};
-use crate::internal::resources::pod_name;
 use crate::plugin::PluginError;
 use crate::plugin::operations::{FIRST_STATUS_TIMEOUT, edit};
+use crate::resources::pod_name;
 
 const KEYS: usize = 300;
 

@@ -14,8 +14,8 @@ use super::checks::error_of;
 use super::scratch::{Scratch, obstacle};
 use super::{Finding, Outcome, failure};
 use crate::api::RedisCluster;
-use crate::internal::resources::{CLIENT_PORT, CONTROL_PORT};
 use crate::plugin::{PluginError, api_error};
+use crate::resources::{CLIENT_PORT, CONTROL_PORT};
 
 /// The scratch cluster admits the pods that have its name in this label.
 pub(super) const LABEL_CLIENT: &str = "holdfast.dev/check-client";

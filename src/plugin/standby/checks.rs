@@ -4,9 +4,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
 
 use crate::api::{Mode, RedisCluster, StandbyStatus, ms_of};
-use crate::internal::conditions::ConditionType;
-use crate::internal::report::standby_needs_user;
-use crate::internal::validate::StandbySettings;
+use crate::conditions::ConditionType;
+use crate::report::standby_needs_user;
+use crate::validate::StandbySettings;
 
 /// The writers would wait this long for a standby of a live source.
 const LAG_SECONDS_MAX: i64 = 5;

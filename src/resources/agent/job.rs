@@ -8,7 +8,7 @@ use crate::api::{
     AgentPod, BackupPhase, BootstrapStage, Import, Recovery, RedisBackup, SecretKey, Standby,
     StoreLocation, ms_of,
 };
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 /// The entry of `encryptionSecret`.
 const KEY_ENTRY: &str = "age.key";

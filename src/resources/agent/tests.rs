@@ -1,13 +1,13 @@
 //! Tests of the agent's pod.
 
 use super::*;
-use crate::internal::resources::tests::cluster;
-use crate::internal::validate::{Defaults, validate};
+use crate::resources::tests::cluster;
+use crate::validate::{Defaults, validate};
 
 fn template(cluster: &ValidatedCluster, live_revision: &str) -> Value {
     let metadata = json!({"labels": {LABEL_REVISION: live_revision}});
     let live = json!({"spec": {"template": {"metadata": metadata}}});
-    let set = agent_objects_keeping(cluster, cluster.new_cluster_id, None, &live).pop().unwrap();
+    let set = agent_objects(cluster, cluster.new_cluster_id, None, &live).pop().unwrap();
     set.manifest["spec"]["template"].clone()
 }
 

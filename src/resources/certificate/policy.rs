@@ -5,11 +5,10 @@
 
 use super::service_names;
 use crate::api::IssuerRef;
-use crate::internal::validate::{InvalidSpec, ValidatedCluster};
+use crate::validate::{InvalidSpec, ValidatedCluster};
 
 /// What a RedisCluster may request. The default allows everything.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CertificatePolicy {
     /// The issuers besides a namespace's own `Issuer`s: a ClusterIssuer's name, `KIND.GROUP/NAME`
     /// for an issuer of another group, or `*` for all.
@@ -93,7 +92,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::internal::resources::tests::cluster;
+    use crate::resources::tests::cluster;
 
     #[test]
     fn only_the_listed_issuers_and_names_are_allowed() {

@@ -1,11 +1,9 @@
 //! Tests of the gateway's and Sentinel's objects.
 
 use super::*;
-use crate::internal::resources::object::hash;
-use crate::internal::resources::tests::cluster;
-use crate::internal::resources::{
-    arbiter_revision, configuration, connection, is_child_name, revision,
-};
+use crate::resources::object::hash;
+use crate::resources::tests::cluster;
+use crate::resources::{arbiter_revision, configuration, connection, is_child_name, revision};
 
 fn with(mut spec: Value, more: &Value) -> ValidatedCluster {
     spec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -18,8 +16,7 @@ fn template(more: &Value) -> Value {
 }
 
 fn object(cluster: &ValidatedCluster, kind: Kind, name: &str) -> Value {
-    let all =
-        crate::internal::resources::foundations(cluster, cluster.new_cluster_id, &BTreeMap::new());
+    let all = crate::resources::foundations(cluster, cluster.new_cluster_id, &BTreeMap::new());
     assert!(all.iter().all(|one| is_child_name("cache", one.kind, &one.name)));
     all.into_iter().find(|one| one.kind == kind && one.name == name).unwrap().manifest
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::super::stateful_set;
 use super::without_privileges;
 use crate::api::{Sidecar, UserIds};
-use crate::internal::validate::ValidatedCluster;
+use crate::validate::ValidatedCluster;
 
 /// The user of the node's process, as in its image.
 const USER: i64 = 65532;
@@ -123,7 +123,7 @@ fn merge(base: &mut Value, over: &Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::internal::resources::tests::cluster;
+    use crate::resources::tests::cluster;
 
     fn pod(template: Value) -> Value {
         super::super::spec(&cluster(json!({"shards": 1, "podTemplate": template})), None)

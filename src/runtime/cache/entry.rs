@@ -25,7 +25,7 @@ use crate::api::{
     ANNOTATION_EVICTABLE_VOLUMES, ANNOTATION_OPTIONS, ANNOTATION_REFRESH, ANNOTATION_RESOURCES,
     RedisCluster, is_of_autoscaler,
 };
-use crate::internal::resources::PASSWORD_VOLUME;
+use crate::resources::PASSWORD_VOLUME;
 
 /// The conditions that a pod has while its resize is not finished.
 pub(crate) const RESIZE_CONDITIONS: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];

@@ -8,7 +8,7 @@ use kube::api::DynamicObject;
 use serde_json::json;
 
 use crate::api::RedisCluster;
-use crate::internal::validate::InvalidSpec;
+use crate::validate::InvalidSpec;
 
 /// Why an object is unreadable even without its spec.
 #[derive(Debug, thiserror::Error)]

@@ -8,7 +8,7 @@ use tokio::sync::watch::Receiver;
 
 use super::{Cache, ClusterKey};
 use crate::api::RedisUser;
-use crate::internal::facts::UserSecret;
+use crate::facts::UserSecret;
 
 /// By cluster and the RedisUser's uid, with the time of the read.
 type Secrets = BTreeMap<ClusterKey, BTreeMap<String, (UserSecret, Instant)>>;

@@ -2,14 +2,10 @@
 
 use super::object_name;
 use crate::api::AgentPod;
-use crate::internal::validate::metadata::{OWN_LABELS, check_maps};
-use crate::internal::validate::{Faults, resources};
+use crate::validate::metadata::{OWN_LABELS, check_maps};
+use crate::validate::{Faults, resources};
 
-pub(in crate::internal::validate) fn check(
-    path: &str,
-    pod: Option<&AgentPod>,
-    faults: &mut Faults,
-) {
+pub(in crate::validate) fn check(path: &str, pod: Option<&AgentPod>, faults: &mut Faults) {
     let Some(pod) = pod else { return };
     // The operator's values replace these, and release 0.2.0 accepted them.
     let mut labels = pod.labels.clone().unwrap_or_default();

@@ -8,8 +8,8 @@ use proptest::sample::select;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::internal::resources::configuration;
-use crate::internal::validate::{Defaults, ValidatedCluster, validate};
+use crate::resources::configuration;
+use crate::validate::{Defaults, ValidatedCluster, validate};
 
 fn validated(config: &Value) -> Result<ValidatedCluster, String> {
     let object = json!({

@@ -88,7 +88,7 @@ impl Node {
             registry,
             now_ms: 1,
         };
-        let mut core = Core::with_commands(parts, holdfast_node::commands::table::get());
+        let mut core = Core::new(parts, holdfast_node::commands::table::get());
         core.shared.set_boot(holdfast_wire::state::BootState::Ready);
         let mut user = (*core.acl.default_user().as_ref()).clone();
         for rule in REFUSED.split(|byte| *byte == b' ').filter(|rule| !rule.is_empty()) {

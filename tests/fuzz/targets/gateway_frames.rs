@@ -3,7 +3,7 @@
 #![no_main]
 
 use holdfast_wire::gateway::{Frame, PAYLOAD_BYTES_MAX};
-use holdfast_wire::internal::take_command;
+use holdfast_wire::gateway::take_command;
 use libfuzzer_sys::fuzz_target;
 
 fn check(mut bytes: &[u8]) {

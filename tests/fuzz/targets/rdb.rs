@@ -1,7 +1,7 @@
 //! Snapshots: however they are cut into pieces they are read alike, and no length takes memory.
 #![no_main]
 
-use holdfast_store::internal::COMPRESSED_MAGIC;
+use holdfast_store::rdb::COMPRESSED_MAGIC;
 use holdfast_store::rdb::{Item, Reader, dump_payload, restore_payload};
 use holdfast_store::{HashSeed, Limits, Value};
 use libfuzzer_sys::fuzz_target;

@@ -4,7 +4,7 @@
 #![no_main]
 
 use holdfast::api::RedisUserPolicy;
-use holdfast::internal::validate::Cap;
+use holdfast::validate::Cap;
 use holdfast_node::commands::table;
 use holdfast_node::engine::acl::{User, joined_selectors};
 use libfuzzer_sys::fuzz_target;

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use holdfast::internal::resources::max_memory_in;
 use holdfast::local::api::Api;
+use holdfast::resources::max_memory_in;
 use holdfast_api_store::patch::Patch;
 use holdfast_api_store::{Context, Target, TypeId};
 use k8s_openapi::api::core::v1::Secret;

@@ -11,16 +11,15 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use holdfast::internal::resources::{BUS_PORT, CLIENT_PORT, CONTROL_PORT};
 use holdfast::local::api::Api;
 use holdfast::local::kubeconfig::Credentials;
 use holdfast::local::{bootstrap, http};
+use holdfast::resources::{BUS_PORT, CLIENT_PORT, CONTROL_PORT};
 use holdfast_api_store::object::{self, text};
 use holdfast_api_store::patch::Patch;
 use holdfast_api_store::selector::Selector;
 use holdfast_api_store::{Context, Target, TypeId};
-use holdfast_wire::internal::ClosedClients;
-use holdfast_wire::internal::roster::{as_peer, brief_reply};
+use holdfast_wire::roster::{self, as_peer};
 use holdfast_wire::slot::SLOTS;
 use holdfast_wire::state::{BootState, ClientMode, NodeRole, NodeState, PeerState, revision_of};
 use holdfast_wire::voters::{self, VotingState};
@@ -280,9 +279,7 @@ fn obey(nodes: &mut [Node], own: usize, args: &[&str]) -> String {
         ["AUTH", ..] | ["HOLDFAST", "FENCE", _] => {}
         ["HOLDFAST", "STATE"] => return bulk(&serde_json::to_string(&view(nodes, own)).unwrap()),
         ["HOLDFAST", "STATE", "BRIEF"] if !is_old => {
-            return bulk(
-                &json!(brief_reply(&mut view(nodes, own), ClosedClients::default())).to_string(),
-            );
+            return bulk(&json!(roster::brief(view(nodes, own))).to_string());
         }
         ["CLUSTER", "MYID"] => return bulk(&node.node_id),
         ["CLUSTER", "SET-CONFIG-EPOCH", epoch] => node.config_epoch = epoch.parse().unwrap(),

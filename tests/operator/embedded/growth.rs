@@ -5,14 +5,14 @@
 use std::time::Duration;
 
 use holdfast::api::RedisCluster;
-use holdfast::internal::facts::{
+use holdfast::facts::{
     MemoryResources, NodeView, ObjectFact, Observed, PodFact, Roster, SetState, StatefulSetFact,
 };
-use holdfast::internal::plan::{Step, plan};
-use holdfast::internal::report::{Outcome, report};
-use holdfast::internal::resources::{Kind, Object};
-use holdfast::internal::validate::{Defaults, validate};
-use holdfast_wire::internal::roster::{as_peer, digest};
+use holdfast::plan::{Step, plan};
+use holdfast::report::{Outcome, report};
+use holdfast::resources::{Kind, Object};
+use holdfast::validate::{Defaults, validate};
+use holdfast_wire::roster::{as_peer, digest};
 use holdfast_wire::slot::SLOTS;
 use holdfast_wire::state::{BootState, NodeRole, NodeState};
 use rustix::time::{ClockId, clock_gettime};

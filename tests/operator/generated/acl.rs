@@ -1,7 +1,7 @@
 //! The operator's view of ACL rules agrees with the node's parser and its table of commands.
 
 use holdfast::api::RedisUserPolicy;
-use holdfast::internal::validate::Cap;
+use holdfast::validate::Cap;
 use holdfast_node::commands::table;
 use holdfast_node::engine::acl::commands::full_name;
 use holdfast_node::engine::acl::{User, joined_selectors};

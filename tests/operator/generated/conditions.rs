@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast::internal::conditions::ConditionType;
+use holdfast::conditions::ConditionType;
 
 use crate::files::{path, read};
 

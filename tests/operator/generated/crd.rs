@@ -1,7 +1,7 @@
 //! `crds/redisclusters.yaml` matches the types, and the samples are valid.
 
 use holdfast::api::{RULES, RedisCluster, crd, crd_yaml};
-use holdfast::internal::validate::{Defaults, validate};
+use holdfast::validate::{Defaults, validate};
 
 use crate::files::{assert_fresh, path};
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use holdfast::api::{RedisCluster, RedisUser, RedisUserPolicy, crd};
-use holdfast::internal::validate::{Cap, Defaults, validate};
+use holdfast::validate::{Cap, Defaults, validate};
 use holdfast_api_store::schema;
 use serde_json::Value;
 

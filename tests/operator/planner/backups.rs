@@ -1,9 +1,9 @@
 //! Tests of what the operator asks of the backup agent, and of what it reports about the answers.
 
 use holdfast::api::{BootstrapStage, Carried};
-use holdfast::internal::facts::{Obstacle, ObstacleKind};
-use holdfast::internal::plan::{Plan, Step, plan, plan_for_invalid_spec};
-use holdfast::internal::report::{Outcome, report};
+use holdfast::facts::{Obstacle, ObstacleKind};
+use holdfast::plan::{Plan, Step, plan, plan_for_invalid_spec};
+use holdfast::report::{Outcome, report};
 use holdfast_wire::backup_agent::{Failure, State};
 use serde_json::{Value, json};
 

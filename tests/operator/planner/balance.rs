@@ -1,7 +1,7 @@
 //! Tests of `rebalance.policy: Memory`, and of the room that a scale-in needs.
 
-use holdfast::internal::facts::NodeView;
-use holdfast::internal::plan::{Plan, Step, WaitingFor, plan};
+use holdfast::facts::NodeView;
+use holdfast::plan::{Plan, Step, WaitingFor, plan};
 use holdfast_wire::slot::SLOTS;
 use serde_json::{Value, json};
 

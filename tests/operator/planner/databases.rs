@@ -1,8 +1,8 @@
 //! `spec.databases` in cluster mode. `model/mode.rs` checks that no key becomes unreachable.
 
-use holdfast::internal::facts::NodeView;
-use holdfast::internal::plan::{Plan, WaitingFor};
-use holdfast::internal::report::{Outcome, report};
+use holdfast::facts::NodeView;
+use holdfast::plan::{Plan, WaitingFor};
+use holdfast::report::{Outcome, report};
 use holdfast_wire::slot::SLOTS;
 use holdfast_wire::state::ClientMode;
 use serde_json::{Value, json};
@@ -102,7 +102,7 @@ fn a_lower_number_waits_for_a_pod_that_cannot_report_its_keys() {
     world.spec["databases"] = json!(2);
     let mut observed = world.observe();
     observed.pods.pop();
-    let plan = holdfast::internal::plan::plan(&world.cluster(), &observed);
+    let plan = holdfast::plan::plan(&world.cluster(), &observed);
     assert!(plan.waiting_on.iter().any(|one| one.message.contains("every pod runs")));
     plan.steps.iter().for_each(|step| drop(world.carry_out(step)));
     assert_eq!(world.written_databases(), Some(8));
@@ -114,7 +114,7 @@ fn older_nodes_hold_back_the_change_of_mode_and_are_reported_in_cluster_mode() {
         let mut observed = world.observe();
         let NodeView::Answered { state, .. } = &mut observed.pods[1].view else { panic!() };
         (state.cluster_databases, state.highest_database) = (None, 0);
-        let plan = holdfast::internal::plan::plan(&world.cluster(), &observed);
+        let plan = holdfast::plan::plan(&world.cluster(), &observed);
         let outcome = Outcome::default();
         (report(&world.object(), &world.cluster(), &observed, &plan, &outcome).status, plan)
     };

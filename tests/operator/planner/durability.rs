@@ -1,10 +1,10 @@
 //! Durable mode. `model/durability.rs` checks that no step overrides an in-sync set.
 
 use holdfast::api::{ANNOTATION_ACCEPT_LOSS, DurabilityMode, DurabilityStatus};
-use holdfast::internal::facts::NodeView;
-use holdfast::internal::plan::{FailoverMode, Plan, Step, plan};
-use holdfast::internal::report::{Outcome, report};
-use holdfast::internal::resources::Kind;
+use holdfast::facts::NodeView;
+use holdfast::plan::{FailoverMode, Plan, Step, plan};
+use holdfast::report::{Outcome, report};
+use holdfast::resources::Kind;
 use holdfast_wire::slot::{SLOTS, SlotSet};
 use serde_json::{Value, json};
 

@@ -4,9 +4,9 @@ use holdfast::api::FleetUpdateState::{
     self, Failed, Skipped, Starting, Updated, Updating, Waiting,
 };
 use holdfast::api::{ANNOTATION_SKIP_FLEET_UPDATES as SKIP, RedisCluster, RedisClusterStatus};
-use holdfast::internal::facts::Observed;
-use holdfast::internal::report::{Fleet, Report};
-use holdfast::internal::validate::{Defaults, FleetSettings, validate_partially};
+use holdfast::facts::Observed;
+use holdfast::report::{Fleet, Report};
+use holdfast::validate::{Defaults, FleetSettings, validate_partially};
 use kube::ResourceExt;
 use serde_json::{Value, json};
 

@@ -1,10 +1,10 @@
 //! The gateway and Sentinel. `model/gateway.rs` checks in every tick that the nodes are reachable.
 
 use holdfast::api::RedisClusterStatus;
-use holdfast::internal::facts::NodeView;
-use holdfast::internal::plan::{Plan, TakenName, plan};
-use holdfast::internal::report::{Outcome, report};
-use holdfast::internal::resources::Kind;
+use holdfast::facts::NodeView;
+use holdfast::plan::{Plan, TakenName, plan};
+use holdfast::report::{Outcome, report};
+use holdfast::resources::Kind;
 use holdfast_wire::tls_stage::TlsStage;
 use serde_json::{Value, json};
 

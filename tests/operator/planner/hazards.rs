@@ -1,10 +1,10 @@
 //! How the plan and the status handle data losses, full volumes, stuck pods and foreign objects.
 
 use holdfast::api::{LastServed, RedisClusterStatus};
-use holdfast::internal::facts::*;
-use holdfast::internal::plan::{Plan, Step, TakenName, plan};
-use holdfast::internal::report::{EventNote, Outcome, report};
-use holdfast::internal::resources::{AGAINST_PRUNING, Kind, max_memory_in};
+use holdfast::facts::*;
+use holdfast::plan::{Plan, Step, TakenName, plan};
+use holdfast::report::{EventNote, Outcome, report};
+use holdfast::resources::{AGAINST_PRUNING, Kind, max_memory_in};
 use holdfast_wire::state::{MigrationState, NodeState, VolumeState};
 use serde_json::{Value, json};
 

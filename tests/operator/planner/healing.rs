@@ -1,8 +1,8 @@
 //! Spreading primaries by moving replicas, and replacing the pods of a lost Kubernetes node.
 
 use holdfast::api::{ANNOTATION_FENCED, ANNOTATION_SPREAD_ATTEMPT, RedisClusterStatus};
-use holdfast::internal::plan::{Step, plan};
-use holdfast::internal::report::{Outcome, report};
+use holdfast::plan::{Step, plan};
+use holdfast::report::{Outcome, report};
 use holdfast_wire::slot::SLOTS;
 use serde_json::{Value, json};
 

@@ -1,8 +1,8 @@
 //! What a HorizontalPodAutoscaler, kstatus and the Argo CD health check make of the status.
 
 use holdfast::api::{RedisCluster, RedisClusterStatus, crd};
-use holdfast::internal::plan::{Plan, plan};
-use holdfast::internal::report::{Outcome, report, report_invalid};
+use holdfast::plan::{Plan, plan};
+use holdfast::report::{Outcome, report, report_invalid};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 use mlua::{Lua, LuaOptions, StdLib};
 use serde_json::{Value, json};
@@ -132,9 +132,7 @@ fn a_configuration_that_the_nodes_lack_is_still_in_progress() {
     let Watched { mut world, mut object } = Watched::new(json!({"shards": 1}));
     let (cluster, mut observed) = (world.cluster(), world.observe());
     for (fault, expected) in [("", "InProgress Progressing"), ("no", "Failed Degraded")] {
-        let holdfast::internal::facts::NodeView::Answered { state, .. } =
-            &mut observed.pods[0].view
-        else {
+        let holdfast::facts::NodeView::Answered { state, .. } = &mut observed.pods[0].view else {
             panic!()
         };
         (state.config_revision, state.config_fault) = ("old".into(), fault.into());

@@ -30,9 +30,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use holdfast::api::{Carried, RedisCluster};
-use holdfast::internal::facts::{ContainerFact, EndedContainer, Incarnation, NodeView, PodFact};
-use holdfast::internal::resources::pod_name;
-use holdfast::internal::validate::{Defaults, InvalidSpec, ValidatedCluster, validate_partially};
+use holdfast::facts::{ContainerFact, EndedContainer, Incarnation, NodeView, PodFact};
+use holdfast::resources::pod_name;
+use holdfast::validate::{Defaults, InvalidSpec, ValidatedCluster, validate_partially};
 use holdfast_wire::id::NodeId;
 use serde_json::{Value, json};
 
@@ -54,7 +54,7 @@ pub(crate) struct Set {
     /// Size of its volumes; empty without.
     pub(crate) volume_size: String,
     pub(crate) volume_class: String,
-    pub(crate) state: holdfast::internal::facts::SetState,
+    pub(crate) state: holdfast::facts::SetState,
     pub(crate) deleting: bool,
     pub(crate) has_owner: bool,
 }
@@ -91,9 +91,9 @@ pub(crate) struct Memory {
     pub(crate) silent_since_ms: BTreeMap<String, i64>,
     pub(crate) answering_since_ms: BTreeMap<String, (String, i64)>,
     pub(crate) departed: BTreeMap<String, PodFact>,
-    pub(crate) irregular_slots: holdfast::internal::facts::IrregularSlots,
-    pub(crate) indexing: holdfast::internal::facts::IndexingHistory,
-    pub(crate) placement: holdfast::internal::facts::PlacementHistory,
+    pub(crate) irregular_slots: holdfast::facts::IrregularSlots,
+    pub(crate) indexing: holdfast::facts::IndexingHistory,
+    pub(crate) placement: holdfast::facts::PlacementHistory,
 }
 
 /// The world.
@@ -119,7 +119,7 @@ pub(crate) struct World {
     pub(crate) patched: BTreeMap<String, holdfast::api::Metadata>,
     pub(crate) is_openshift: bool,
     pub(crate) claims: claims::Claims,
-    pub(crate) objects: BTreeMap<(holdfast::internal::resources::Kind, String), Value>,
+    pub(crate) objects: BTreeMap<(holdfast::resources::Kind, String), Value>,
     /// Annotations of the object.
     pub(crate) annotations: BTreeMap<String, String>,
     /// User-managed Secrets, each with a key `password`: name and digest.

@@ -9,10 +9,10 @@
 //! 4. An admitted spec converges, or the status names the field or the user action that it waits
 //!    for.
 
-use holdfast::internal::plan::{Plan, WaitingFor};
-use holdfast::internal::resources::{Kind, is_within};
-use holdfast::internal::validate::PasswordSource;
 use holdfast::local::bootstrap::{empty_store, seed_objects};
+use holdfast::plan::{Plan, WaitingFor};
+use holdfast::resources::{Kind, is_within};
+use holdfast::validate::PasswordSource;
 use holdfast_api_store::{ApiStore, Context, DeleteOptions, Target, TypeId};
 use holdfast_edits::{Field, beginnings, fields};
 use holdfast_wire::slot::SLOTS;

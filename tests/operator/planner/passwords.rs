@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use holdfast::internal::plan::{Plan, Step, WaitingFor, plan};
-use holdfast::internal::report::{Outcome, report};
+use holdfast::plan::{Plan, Step, WaitingFor, plan};
+use holdfast::report::{Outcome, report};
 use holdfast_wire::passwords::EMPTY_DIGEST;
 use serde_json::{Value, json};
 

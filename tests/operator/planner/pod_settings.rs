@@ -1,7 +1,7 @@
 //! Tests of the pod and object settings that the planner acts on.
 
-use holdfast::internal::facts::{NodeView, Observed};
-use holdfast::internal::plan::{Plan, Proof, Step, plan};
+use holdfast::facts::{NodeView, Observed};
+use holdfast::plan::{Plan, Proof, Step, plan};
 use serde_json::{Value, json};
 
 use crate::model::World;

@@ -1,7 +1,7 @@
 //! What an operator without history accepts as a proof of death.
 
-use holdfast::internal::facts::NodeView;
-use holdfast::internal::plan::{Step, plan};
+use holdfast::facts::NodeView;
+use holdfast::plan::{Step, plan};
 use serde_json::json;
 
 use crate::durability::created;

@@ -3,7 +3,7 @@
 //! The model records violated invariants (`model/effects.rs`): slots assigned twice, a last copy
 //! deleted, a takeover from a live primary, or a shard deleted before it was empty.
 
-use holdfast::internal::plan::{Plan, Step, WaitingFor};
+use holdfast::plan::{Plan, Step, WaitingFor};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -250,8 +250,8 @@ proptest! {
             let observed = world.observe();
             let cluster = world.cluster();
             let (one, two) = (
-                holdfast::internal::plan::plan(&cluster, &observed),
-                holdfast::internal::plan::plan(&cluster, &observed.clone()),
+                holdfast::plan::plan(&cluster, &observed),
+                holdfast::plan::plan(&cluster, &observed.clone()),
             );
             prop_assert_eq!(format!("{one:?}"), format!("{two:?}"));
         }

@@ -1,8 +1,8 @@
 //! After any manual change to a slot, and any fault meanwhile, the slot's owner ends up with its
 //! key.
 
-use holdfast::internal::facts::IrregularSlots;
-use holdfast::internal::plan::Step;
+use holdfast::facts::IrregularSlots;
+use holdfast::plan::Step;
 use holdfast_wire::slot::{SLOTS, Slot};
 use serde_json::json;
 

@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use holdfast::api::RedisClusterStatus;
-use holdfast::internal::facts::{NodeView, Observed};
-use holdfast::internal::plan::{Plan, plan};
-use holdfast::internal::report::{Outcome, report};
-use holdfast::internal::resources::max_memory_in;
+use holdfast::facts::{NodeView, Observed};
+use holdfast::plan::{Plan, plan};
+use holdfast::report::{Outcome, report};
+use holdfast::resources::max_memory_in;
 use holdfast_wire::slot::SLOTS;
 use serde_json::{Value, json};
 

@@ -1,9 +1,9 @@
 //! A roster in place of the nodes' lists of peers changes no plan and no status.
 
-use holdfast::internal::facts::{NodeView, Observed, Roster};
-use holdfast::internal::plan::plan;
-use holdfast::internal::report::{Outcome, report};
-use holdfast_wire::internal::roster::digest_of_view;
+use holdfast::facts::{NodeView, Observed, Roster};
+use holdfast::plan::plan;
+use holdfast::report::{Outcome, report};
+use holdfast_wire::roster::digest_of_view;
 
 use crate::model::World;
 

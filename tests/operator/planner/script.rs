@@ -6,9 +6,9 @@
 use std::fmt::Write as _;
 
 use holdfast::api::{RebalancePolicy, RedisClusterStatus};
-use holdfast::internal::plan::{Plan, WaitingFor, plan};
-use holdfast::internal::report::{Outcome, report};
-use holdfast::internal::resources::{Kind, max_memory_in};
+use holdfast::plan::{Plan, WaitingFor, plan};
+use holdfast::report::{Outcome, report};
+use holdfast::resources::{Kind, max_memory_in};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 
@@ -39,7 +39,7 @@ fn perform(world: &mut World, command: &str) -> String {
         "spec" => world.spec = serde_norway::from_str(rest).unwrap(),
         "plan" => return say(&plan_of(world)),
         "rescue" => {
-            return say(&holdfast::internal::plan::plan_for_invalid_spec(
+            return say(&holdfast::plan::plan_for_invalid_spec(
                 &world.sifted().0,
                 &world.observe(),
             ));
@@ -141,7 +141,7 @@ fn perform(world: &mut World, command: &str) -> String {
             let target = || {
                 let cluster = world.cluster();
                 let recorded = world.carried.cluster_id.as_deref().unwrap();
-                holdfast::internal::resources::revision(&cluster, recorded.parse().unwrap())
+                holdfast::resources::revision(&cluster, recorded.parse().unwrap())
             };
             let value = if value == "target" { target() } else { value.to_owned() };
             world.annotations.insert(format!("holdfast.dev/{name}"), value);

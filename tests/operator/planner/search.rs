@@ -1,9 +1,9 @@
 //! Search indexes: the limits of the waits for them, their status, and their memory.
 
 use holdfast::api::RedisClusterStatus;
-use holdfast::internal::plan::{Step, WaitingFor, plan};
-use holdfast::internal::report::{Outcome, report};
-use holdfast::internal::resources::configuration;
+use holdfast::plan::{Step, WaitingFor, plan};
+use holdfast::report::{Outcome, report};
+use holdfast::resources::configuration;
 use serde_json::{Value, json};
 
 use crate::model::World;

@@ -1,9 +1,9 @@
 //! Arbiters and standalone mode. `model/arbiters.rs` and `model/mode.rs` check the invariants.
 
-use holdfast::internal::facts::NodeView;
-use holdfast::internal::plan::{Plan, Step, WaitingFor, plan_for_invalid_spec};
-use holdfast::internal::report::{Outcome, report};
-use holdfast::internal::resources::Kind;
+use holdfast::facts::NodeView;
+use holdfast::plan::{Plan, Step, WaitingFor, plan_for_invalid_spec};
+use holdfast::report::{Outcome, report};
+use holdfast::resources::Kind;
 use holdfast_wire::slot::SLOTS;
 use holdfast_wire::state::ClientMode;
 use holdfast_wire::voters::Voters;
@@ -139,7 +139,7 @@ fn disabled_arbiters_stay_while_only_a_new_data_node_responds() {
     let mut observed = world.observe();
     let NodeView::Answered { state, .. } = &mut observed.pods[1].view else { panic!("silent") };
     state.voting.as_mut().unwrap().voters = Voters::default();
-    let plan = holdfast::internal::plan::plan(&world.cluster(), &observed);
+    let plan = holdfast::plan::plan(&world.cluster(), &observed);
     assert!(!deletes_arbiters(&plan), "{}", say(&plan));
 }
 
@@ -242,12 +242,10 @@ fn a_change_to_cluster_mode_that_the_nodes_refuse_can_be_reverted() {
     world.spec["mode"] = json!("Standalone");
     let mut observed = world.observe();
     for pod in &mut observed.pods {
-        let holdfast::internal::facts::NodeView::Answered { state, .. } = &mut pod.view else {
-            panic!()
-        };
+        let holdfast::facts::NodeView::Answered { state, .. } = &mut pod.view else { panic!() };
         (state.mode, state.config_fault) = (Some(ClientMode::Standalone), "a rule".into());
     }
-    let plan = holdfast::internal::plan::plan(&world.cluster(), &observed);
+    let plan = holdfast::plan::plan(&world.cluster(), &observed);
     plan.steps.iter().for_each(|step| drop(world.carry_out(step)));
     assert_eq!(world.written_mode(), Some(ClientMode::Standalone));
 }
@@ -348,7 +346,7 @@ fn arbiters_that_cannot_start_hold_back_only_a_spec_that_asks_for_them() {
         assert_eq!(condition(&mut world, "QuorumSize"), "False ArbitersBlocked");
         let mut observed = world.observe();
         observed.obstacles.extend(observed.arbiter_obstacle.clone());
-        let steps = holdfast::internal::plan::plan(&world.cluster(), &observed).steps;
+        let steps = holdfast::plan::plan(&world.cluster(), &observed).steps;
         let makes_room = |step| matches!(step, Step::DeleteObject { kind: Kind::StatefulSet, .. });
         assert_eq!(steps.into_iter().any(makes_room), ready == "True");
     }

@@ -1,9 +1,9 @@
 //! A cluster that is stuck either gets out by itself, or says that it is stalled.
 
-use holdfast::internal::facts::NodeView;
-use holdfast::internal::plan::Plan;
-use holdfast::internal::report::{Outcome, report};
-use holdfast::internal::resources::Kind;
+use holdfast::facts::NodeView;
+use holdfast::plan::Plan;
+use holdfast::report::{Outcome, report};
+use holdfast::resources::Kind;
 use holdfast_wire::state::ClientMode;
 use serde_json::json;
 

@@ -1,9 +1,9 @@
 //! Tests of a standby's stages, of what keeps it read-only, and of what its status claims.
 
 use holdfast::api::{Carried, StandbyStatus};
-use holdfast::internal::plan::{Plan, Step, plan, plan_for_invalid_spec};
-use holdfast::internal::report::{Outcome, report, report_invalid};
-use holdfast::internal::resources::Kind;
+use holdfast::plan::{Plan, Step, plan, plan_for_invalid_spec};
+use holdfast::report::{Outcome, report, report_invalid};
+use holdfast::resources::Kind;
 use holdfast_wire::standby::token;
 use serde_json::{Value, json};
 

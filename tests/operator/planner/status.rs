@@ -1,9 +1,9 @@
 //! Tests of the status over the course of an operation.
 
 use holdfast::api::{Operation, RedisClusterStatus};
-use holdfast::internal::facts::NodeView;
-use holdfast::internal::plan::{Step, plan};
-use holdfast::internal::report::{Outcome, report};
+use holdfast::facts::NodeView;
+use holdfast::plan::{Step, plan};
+use holdfast::report::{Outcome, report};
 use serde_json::{Value, json};
 
 use crate::model::World;

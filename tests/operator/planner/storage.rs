@@ -1,9 +1,9 @@
 //! Edits of `spec.storage` and `spec.persistence.mode`, with a check after every reconcile.
 
 use holdfast::api::{ANNOTATION_APPROVED, StorageStatus};
-use holdfast::internal::plan::{Plan, Step, WaitingFor};
-use holdfast::internal::report::{Outcome, report};
-use holdfast::internal::resources::Kind;
+use holdfast::plan::{Plan, Step, WaitingFor};
+use holdfast::report::{Outcome, report};
+use holdfast::resources::Kind;
 use holdfast_wire::slot::SLOTS;
 use serde_json::{Value, json};
 

@@ -1,9 +1,9 @@
 //! TLS between nodes is turned on and off. `model/tls.rs` checks the invariants in every tick.
 
-use holdfast::internal::facts::CertificateFact;
-use holdfast::internal::plan::{Plan, WaitingFor};
-use holdfast::internal::report::{Outcome, report};
-use holdfast::internal::resources::Kind;
+use holdfast::facts::CertificateFact;
+use holdfast::plan::{Plan, WaitingFor};
+use holdfast::report::{Outcome, report};
+use holdfast::resources::Kind;
 use holdfast_wire::slot::SLOTS;
 use holdfast_wire::state::CertificateState;
 use holdfast_wire::tls_stage::TlsStage;

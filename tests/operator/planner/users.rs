@@ -1,8 +1,8 @@
 //! RedisUsers. The model reports each password that a node would refuse too early.
 
-use holdfast::internal::facts::UserSecret;
-use holdfast::internal::plan::Step;
-use holdfast::internal::resources::Kind;
+use holdfast::facts::UserSecret;
+use holdfast::plan::Step;
+use holdfast::resources::Kind;
 use serde_json::{Value, json};
 
 use crate::model::World;

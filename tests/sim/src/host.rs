@@ -18,9 +18,6 @@ use crate::acked_writes::Lists;
 use crate::durable::server::Server;
 use crate::network::ConnId;
 
-#[doc(hidden)]
-pub use TransitRecord as Word;
-
 /// A frame that waits for the disk.
 #[derive(Debug, Clone)]
 pub struct Held {

@@ -8,7 +8,6 @@
 pub mod acked_writes;
 pub mod checks;
 pub mod cloned_volume;
-mod compat;
 pub mod coverage;
 mod delivery;
 mod durable;
@@ -29,8 +28,6 @@ pub mod small_cluster;
 pub mod voter_checks;
 pub mod world;
 
-#[doc(hidden)]
-pub use compat::*;
 pub use coverage::Coverage;
 pub use durable::{simulate_durable, simulate_rollback};
 pub use gateway::{GATEWAY_MUTANTS, simulate_gateway};

@@ -43,7 +43,7 @@ impl Platform {
         };
         let (authority, mut roots) = (Authority::generate(), RootCertStore::empty());
         roots.add(CertificateDer::from_pem_file(&authority.file).unwrap()).unwrap();
-        let tls = holdfast_pki::internal::client(roots).unwrap().with_no_client_auth();
+        let tls = holdfast_pki::client(roots).unwrap().with_no_client_auth();
         let domain = format!("{}.svc.cluster.local", world.namespace);
         let names = [NAME.into(), format!("{NAME}.{domain}"), format!("*.{NAME}-nodes.{domain}")];
         let keys = [("AWS_ACCESS_KEY_ID", "holdfast"), ("AWS_SECRET_ACCESS_KEY", "soak-store-key")];

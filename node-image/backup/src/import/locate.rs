@@ -48,7 +48,7 @@ fn tls_config(job: &ImportJob) -> std::result::Result<ClientConfig, Box<dyn std:
             roots.add_parsable_certificates(webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec());
         }
     }
-    let builder = holdfast_pki::internal::client(roots)?;
+    let builder = holdfast_pki::client(roots)?;
     let Some((chain, key)) = read("tls.crt").zip(read("tls.key")) else {
         return Ok(builder.with_no_client_auth());
     };

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::sync::mpsc::{Receiver, sync_channel};
 
 use flate2::read::MultiGzDecoder;
-use holdfast_store::internal::COMPRESSED_MAGIC;
+use holdfast_store::rdb::COMPRESSED_MAGIC;
 use holdfast_store::rdb::Item;
 use holdfast_wire::slot::SlotSet;
 

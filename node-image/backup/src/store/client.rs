@@ -88,7 +88,7 @@ pub(super) fn build(
         return Ok(Arc::new(directory.with_fsync(true).with_automatic_cleanup(true)));
     }
     // It fails only if a provider is installed already.
-    let _ = holdfast_pki::internal::provider().install_default();
+    let _ = holdfast_pki::provider().install_default();
     let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
     let retry_timeout = Duration::from_secs(45);
     let retry = RetryConfig { max_retries: 5, retry_timeout, ..RetryConfig::default() };

@@ -3,7 +3,7 @@
 //! An interruption leaves a part of the key. So this is only for a copy that nobody can read or
 //! open before it is complete.
 
-use holdfast_node::internal::key_commands;
+use holdfast_node::net::key_commands;
 use holdfast_store::value::Value;
 
 use super::{BATCH_BYTES, Target, shown};
@@ -35,7 +35,7 @@ impl Target {
             if self.queued_bytes() < BATCH_BYTES { Ok(()) } else { self.flush() }
         };
         let (at_ms, mut result) = (expiry_ms.map(|at_ms| at_ms.max(1) as u64), Ok(()));
-        let is_sent = key_commands(key, value, at_ms, &limits(), &mut |args| {
+        let is_sent = key_commands::build(key, value, at_ms, &limits(), &mut |args| {
             if result.is_ok() {
                 result = send(args);
             }

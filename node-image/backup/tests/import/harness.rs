@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use holdfast_node::config::secrets::hex;
-use holdfast_node::internal::LIMIT_FILE_VARIABLE;
+use holdfast_node::engine::keyspace::memory::resident::LIMIT_FILE_VARIABLE;
 use holdfast_testkit::cluster::Builder;
 use holdfast_testkit::content::{self, Content};
 use holdfast_testkit::{Process, Server, TIMEOUT, eventually, free_port, poll, programs};

@@ -15,7 +15,7 @@
 use std::collections::VecDeque;
 
 use holdfast_wire::gateway::Frame;
-use holdfast_wire::internal::Mark;
+use holdfast_wire::gateway::Mark;
 
 use super::Client;
 use crate::links::Link;

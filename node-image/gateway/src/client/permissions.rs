@@ -2,7 +2,7 @@
 //!
 //! Each node sees only its part, so the others would run although one is denied.
 
-use holdfast_wire::internal::CHECK_PERMISSIONS;
+use holdfast_wire::gateway::CHECK_PERMISSIONS;
 use holdfast_wire::resp::request::encode;
 use holdfast_wire::slot::Slot;
 

@@ -13,7 +13,6 @@ impl Gateway {
     /// The most to read now from a client that has input. If it is 0, that ends with a change of
     /// the client. `has_ended` says that the client has closed its side.
     #[inline]
-    #[doc(hidden)]
     pub fn input_room(&mut self, client: usize, has_ended: bool) -> usize {
         if !self.cx.budget.is_tight() {
             return usize::MAX;
@@ -25,13 +24,11 @@ impl Gateway {
     }
 
     /// Sets what a client's connection buffers outside of this value, as TLS does.
-    #[doc(hidden)]
     pub fn set_socket_bytes(&mut self, client: usize, bytes: usize) {
         self.update(client, |client, _| client.set_socket_bytes(bytes));
     }
 
     /// Sets the fixed cost of all connections, which is then not available for buffers.
-    #[doc(hidden)]
     pub fn set_connection_bytes(&mut self, bytes: usize) {
         self.cx.budget.bytes_max = self.cx.settings.memory_bytes_max.saturating_sub(bytes);
     }

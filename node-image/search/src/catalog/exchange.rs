@@ -17,7 +17,6 @@ use super::Catalog;
 
 /// What a node has answered to a digest and some entries.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Exchanged {
     /// With those entries, its catalog has that digest.
     Equal,
@@ -32,7 +31,6 @@ pub enum Exchanged {
 impl Catalog {
     /// Makes a round, and returns false if it must be repeated. `partners` is a replica's primary,
     /// or else all primaries, sorted. They probably have `former` already.
-    #[doc(hidden)]
     pub fn exchange(
         &mut self,
         former: &Self,

@@ -26,7 +26,6 @@ const FRESH_DELETIONS_MAX: Bound = (100_000, 4 << 20);
 
 /// A kind of entry. The numbers follow those of the definitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Section {
     /// By name, the rules of an ACL user, or nothing if it was deleted.
     Users = 4,
@@ -54,20 +53,17 @@ fn is_deleted(entry: &Entry) -> bool {
 
 impl Catalog {
     /// The value of an entry, unless it is absent or removed.
-    #[doc(hidden)]
     pub fn value(&self, section: Section, name: &[u8]) -> Option<&[u8]> {
         self.entries.get(&section.key(name))?.value()
     }
 
     /// The names and values of a section.
-    #[doc(hidden)]
     pub fn values(&self, section: Section) -> impl Iterator<Item = (&[u8], &[u8])> {
         self.section(section).filter_map(|(key, entry)| Some((&*key.name, entry.value()?)))
     }
 
     /// The change that sets or removes these entries. With `now_us` 0, it replaces only the entries
     /// that this copy has, and loses against a client's change elsewhere.
-    #[doc(hidden)]
     pub fn edit<'a>(
         &self,
         section: Section,
@@ -87,7 +83,6 @@ impl Catalog {
     }
 
     /// Whether a user was deleted and created again between this copy's entry and a later one.
-    #[doc(hidden)]
     pub fn is_recreated_in(&self, later: &Self, name: &[u8]) -> bool {
         let key = Section::Users.key(name);
         let both = self.entries.get(&key).zip(later.entries.get(&key));
@@ -95,7 +90,6 @@ impl Catalog {
     }
 
     /// [`Catalog::merge`] for runtime catalogs. They forget by number, and never by age.
-    #[doc(hidden)]
     pub fn merge_bounded(&mut self, other: &Self) -> Self {
         let news = self.merge_unbounded(other);
         if !news.is_empty() {
@@ -105,7 +99,6 @@ impl Catalog {
     }
 
     /// The same without [`Catalog::trim`], which visits every entry.
-    #[doc(hidden)]
     pub fn merge_unbounded(&mut self, other: &Self) -> Self {
         let news = other.missing_from(self);
         news.entries.iter().for_each(|(key, entry)| self.set(key, Some(entry)));
@@ -113,14 +106,12 @@ impl Catalog {
     }
 
     /// Forgets the oldest scripts and deletions that exceed the bounds.
-    #[doc(hidden)]
     pub fn trim(&mut self) {
         self.keep_newest(Section::Scripts, |_| true, [SCRIPTS_MAX; 2]);
         self.keep_newest(Section::Users, is_deleted, [FRESH_DELETIONS_MAX, DELETED_USERS_MAX]);
     }
 
     /// Keeps at most so many deletions of users, and so many bytes each of them and of scripts.
-    #[doc(hidden)]
     pub fn shrink(&mut self, deletions: usize, bytes: usize) {
         self.keep_newest(Section::Scripts, |_| true, [(SCRIPTS_MAX.0, bytes); 2]);
         self.keep_newest(Section::Users, is_deleted, [(deletions, bytes); 2]);

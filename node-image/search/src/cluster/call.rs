@@ -153,7 +153,6 @@ impl Call {
     }
 
     /// To the client of a gateway, the whole cluster is one node.
-    #[doc(hidden)]
     pub fn hide_shards(&mut self) {
         self.sees_shards = false;
     }

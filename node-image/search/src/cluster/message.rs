@@ -137,7 +137,6 @@ impl Request {
     }
 
     /// Whether a shard builds rows for it.
-    #[doc(hidden)]
     pub fn is_read(&self) -> bool {
         matches!(self.ask, Ask::Read { .. } | Ask::Count { .. } | Ask::Run { writes: false, .. })
     }
@@ -257,25 +256,21 @@ impl Response {
 
     /// Whether the node could not decode the request. A node of release 0.3.0 has only this text to
     /// refuse a newer kind of request, so the text is part of the protocol.
-    #[doc(hidden)]
     pub fn rejects_encoding(&self) -> bool {
         matches!(&self.0, Answer::Unavailable(reason) if *reason == MALFORMED.0)
     }
 
     /// Whether the coordinator will ask again, once it has its turn at more memory.
-    #[doc(hidden)]
     pub fn needs_room(&self) -> bool {
         self.0 == Answer::Failed(crate::run::NEEDS_ROOM)
     }
 
     /// Whether it answers for some slots.
-    #[doc(hidden)]
     pub fn is_part(&self) -> bool {
         matches!(self.0, Answer::Part(_))
     }
 
     /// Whether it says nothing about keys or definitions.
-    #[doc(hidden)]
     pub fn is_advisory(&self) -> bool {
         matches!(self.0, Answer::Missing(_))
     }
@@ -294,7 +289,6 @@ impl Response {
     }
 
     /// What its encoding takes beyond [`Response::heap_bytes`], for the names that rows share.
-    #[doc(hidden)]
     pub fn name_bytes(&self) -> usize {
         let Answer::Part(part) = &self.0 else { return 0 };
         part.rows.iter().map(|rows| name_bytes(&rows.rows)).sum()
@@ -334,7 +328,6 @@ impl Response {
     }
 
     /// The same, and reports the memory of each row, which can be many times its encoding.
-    #[doc(hidden)]
     pub fn decode_with(
         bytes: &[u8],
         on_row: &mut dyn FnMut(usize) -> Result<(), Error>,

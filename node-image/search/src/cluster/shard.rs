@@ -36,7 +36,6 @@ pub struct Node<'a> {
 
 /// The outcome of a step.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Step {
     /// There is more to do.
     Working,
@@ -120,7 +119,6 @@ impl Job {
     }
 
     /// Takes no definitions from the coordinator, which then waits until the catalogs are equal.
-    #[doc(hidden)]
     pub fn ignore_news(&mut self) {
         if let State::New(request) = &mut self.state {
             request.news = Catalog::default();

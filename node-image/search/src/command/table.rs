@@ -12,7 +12,6 @@ use super::{Action, Request, aggregate, cursor, hybrid, spelling, statistics};
 
 /// What the node's command table needs to know of a command.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct CommandInfo {
     /// In lower case.
     pub name: &'static str,

@@ -10,7 +10,7 @@
 //! a write finds its place by binary search, and a query decodes nothing but positions.
 
 use holdfast_store::heap;
-use holdfast_vectors::internal::prefetch;
+use holdfast_vectors::prefetch;
 
 use super::Id;
 use crate::query::Scope;

@@ -14,7 +14,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use holdfast_store::heap;
-use holdfast_vectors::internal::prefetch;
+use holdfast_vectors::prefetch;
 
 use super::slab::Slab;
 use super::{Id, TextPostings};

@@ -31,7 +31,6 @@ const STEP_BYTES: usize = 2 << 20;
 
 /// What a key is about to hold.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub enum Contents<'a> {
     /// The arguments of a command, in which each field of a hash precedes its value.
     Fields(&'a [&'a [u8]]),

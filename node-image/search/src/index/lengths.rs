@@ -1,7 +1,7 @@
 //! A lower bound of each document's length, close together so that a query reads many quickly.
 
 use holdfast_store::heap;
-use holdfast_vectors::internal::prefetch;
+use holdfast_vectors::prefetch;
 
 use super::Id;
 

@@ -12,7 +12,7 @@
 use std::ops::Range;
 
 use holdfast_store::heap;
-use holdfast_vectors::internal::prefetch;
+use holdfast_vectors::prefetch;
 use roaring::RoaringBitmap;
 
 const PAGE_LEN: usize = 256;

@@ -4,7 +4,7 @@
 //! An entry is checked against the dictionary, so nothing invalidates it.
 
 use holdfast_store::heap;
-use holdfast_vectors::internal::prefetch;
+use holdfast_vectors::prefetch;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::{Dictionary, TextPostings};

@@ -3,7 +3,7 @@
 //! Invariant: `Many` has at least two blocks, none of them empty.
 
 use holdfast_types::heap;
-use holdfast_vectors::internal::prefetch;
+use holdfast_vectors::prefetch;
 
 use super::Id;
 use super::block::{BLOCK_LEN, Block, NewPosting, Posting, count_below};

@@ -15,7 +15,6 @@ impl Indexes {
     }
 
     /// Describes a JSON.ARRAPPEND that is about to run, if the indexes can take it by itself.
-    #[doc(hidden)]
     pub fn expect_append<'a>(
         &self,
         store: &Store,
@@ -31,7 +30,6 @@ impl Indexes {
     }
 
     /// Like [`Indexes::follow`]. Nothing but `append` may have changed its key.
-    #[doc(hidden)]
     pub fn follow_append(&mut self, store: &mut Store, now_ms: i64, append: Option<&Append<'_>>) {
         let (mut replaced, mut keys) = (BTreeSet::new(), Vec::new());
         for change in store.take_changes() {

@@ -112,12 +112,11 @@ impl MetricsText<'_> {
 }
 
 #[cfg(test)]
-#[allow(deprecated, reason = "they cover the released adapter too")]
 mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::admin::{Facts, metrics_text};
+    use crate::admin::{NodeFacts, render_metrics};
 
     #[test]
     fn commands_and_info_fields_have_the_names_and_labels_of_redis_exporter() {
@@ -127,7 +126,7 @@ mod tests {
                     aof_last_write_status:ok\r\nmaster_host:a\"} b\r\nmaster_port:1\r\n\
                     master_last_io_seconds_ago:4\r\n";
         let report = Arc::new(Report { commands, info: info.to_owned(), ..Report::default() });
-        let text = metrics_text(Facts { report, ..Facts::default() }).unwrap();
+        let text = render_metrics(NodeFacts { report, ..NodeFacts::default() }).unwrap();
         for line in [
             "redis_commands_total{cmd=\"config|get\"} 3",
             "redis_commands_duration_seconds_total{cmd=\"config|get\"} 0.0015",

@@ -4,8 +4,8 @@ use holdfast_cluster::command::parse::slot_ranges;
 use holdfast_cluster::command::{ParseError, parse as parse_cluster};
 use holdfast_cluster::{ClusterCommand, SlotChange, host_and_port};
 use holdfast_wire::id::{BootId, ClusterId, NodeId};
-use holdfast_wire::internal::top::SECONDS_MAX;
 use holdfast_wire::slot::SlotSet;
+use holdfast_wire::top::SECONDS_MAX;
 
 use crate::messages::bus::StandbyRequest;
 use crate::messages::migration;

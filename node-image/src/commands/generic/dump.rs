@@ -3,9 +3,9 @@
 use std::cell::Cell;
 
 use holdfast_store::Value;
-use holdfast_store::internal::{TOO_LARGE, restore_payload_within};
 use holdfast_store::number::{IntText, parse_i64};
 use holdfast_store::rdb::{Problem, RdbError, dump_payload, with_right_sum};
+use holdfast_store::rdb::{TOO_LARGE, restore_payload_within};
 
 use crate::commands::parse::{integer, is_keyword};
 use crate::commands::{CommandError, Ctx, types};

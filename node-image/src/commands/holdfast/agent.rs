@@ -71,7 +71,7 @@ pub(super) fn dump(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         let (value, mut reservation) = (stored.value(), ctx.reservation());
         if let Value::String(text) = value.as_ref() {
             // A string of up to this size is also in the compressor's buffer.
-            reservation.defer(text.len().min(holdfast_store::internal::COMPRESS_UP_TO_BYTES))?;
+            reservation.defer(text.len().min(holdfast_store::rdb::COMPRESS_UP_TO_BYTES))?;
         }
         reservation.check_payload(&value, &ctx.core.store.limits(), 1)?;
     }

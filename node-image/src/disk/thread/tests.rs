@@ -13,7 +13,7 @@ fn disk_in(dir: &std::path::Path) -> (Disk, Receiver<ToCore>) {
         fence: dir.join("fence-token"),
         core,
         bus: mailbox(None).0,
-        keeper: mailbox(None).0,
+        conf_writer: mailbox(None).0,
         own: mailbox(None).0,
         // Without that thread a background fsync runs when its result is needed.
         background: mailbox(None).0,

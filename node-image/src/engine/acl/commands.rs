@@ -149,7 +149,7 @@ impl CommandSet {
             return Err(RuleError::UnknownCommand);
         }
         for command in table.in_category(category) {
-            if !allow || super::internal::is_granted_by(category, command) {
+            if !allow || super::reach::is_granted_by(category, command) {
                 self.set_with_subcommands(command, allow);
             }
         }

@@ -9,7 +9,7 @@ use holdfast_store::glob;
 
 use super::commands::CommandSet;
 use super::databases::Databases;
-use super::internal::{Reach, reach};
+use super::reach::{Reach, reach};
 use super::rule::RuleError;
 use crate::engine::dispatch::command_table::CommandTable;
 use crate::engine::dispatch::keys;

@@ -31,7 +31,7 @@ pub(crate) fn with_disk(to_disk: Outbox<ToDisk>) -> Core {
         registry: poll.registry().try_clone().unwrap(),
         now_ms: NOW_MS,
     };
-    let mut core = Core::with_commands(parts, crate::commands::table::get());
+    let mut core = Core::new(parts, crate::commands::table::get());
     core.serve_while_busy = crate::server::busy_script::serve_others;
     core
 }

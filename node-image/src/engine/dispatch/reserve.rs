@@ -2,7 +2,7 @@
 
 mod removals;
 
-use holdfast_search::internal::Contents;
+use holdfast_search::Contents;
 use holdfast_store::Value;
 
 use super::context::{Ctx, Origin};

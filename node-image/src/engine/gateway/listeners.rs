@@ -3,8 +3,8 @@
 //! A node keeps no message for a subscriber that is not there. So subscriptions that began
 //! elsewhere continue here only if this process has published nothing before they are in force.
 
+use holdfast_wire::gateway::Mark;
 use holdfast_wire::gateway::{End, Opening};
-use holdfast_wire::internal::Mark;
 
 use super::ending;
 use crate::engine::clients::{Client, ClientId};

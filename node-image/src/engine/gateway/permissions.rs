@@ -1,7 +1,7 @@
 //! Lets a gateway check a user's permissions for a whole request, before it divides that.
 
 use holdfast_wire::gateway::Frame;
-use holdfast_wire::internal::take_command;
+use holdfast_wire::gateway::take_command;
 
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
@@ -20,7 +20,7 @@ pub(crate) fn report(core: &mut Core, id: ClientId) {
     }
 }
 
-/// Answers [`holdfast_wire::internal::CHECK_PERMISSIONS`], given its arguments.
+/// Answers [`holdfast_wire::gateway::CHECK_PERMISSIONS`], given its arguments.
 #[cold]
 pub(crate) fn check(core: &mut Core, id: ClientId, args: &[&[u8]]) -> Result<(), CommandError> {
     let mut rest = args;

@@ -19,8 +19,6 @@ use holdfast_wire::slot::key_slot;
 use crate::engine::clients::pubsub::Publisher;
 use crate::engine::core::Core;
 
-pub use crate::compat::notify::*;
-
 /// The family of an event, as a letter of `notify-keyspace-events` selects it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u16)]

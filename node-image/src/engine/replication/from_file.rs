@@ -55,7 +55,7 @@ pub(super) fn begin(core: &mut Core, client: ClientId, from: u64, is_reported: b
     let feed = &mut core.replication.feed;
     feed.file_runs += 1;
     let run = feed.file_runs;
-    let reader = match LogReader::start_with(run, names, index, from, core.to_core.clone()) {
+    let reader = match LogReader::start(run, names, index, from, core.to_core.clone()) {
         Ok(reader) => reader,
         Err(error) => {
             tracing::warn!("failed to start a thread: {error}");

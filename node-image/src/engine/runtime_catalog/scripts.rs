@@ -1,7 +1,7 @@
 //! The scripts of SCRIPT LOAD. A node compiles one of another node only when a client calls it.
 
 use holdfast_search::Catalog;
-use holdfast_search::internal::Section;
+use holdfast_search::Section;
 
 use super::{ENTRY_BYTES_MAX, is_on, record, withdraw};
 use crate::base::clock::unix_us;

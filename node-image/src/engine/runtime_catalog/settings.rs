@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use holdfast_directives::why_owned;
 use holdfast_search::Catalog;
-use holdfast_search::internal::Section;
+use holdfast_search::Section;
 
 use super::{is_on, merge, record, withdraw};
 use crate::base::clock::unix_us;

@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use holdfast_search::Catalog;
-use holdfast_search::internal::Exchanged;
+use holdfast_search::Exchanged;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::request::encode;
 

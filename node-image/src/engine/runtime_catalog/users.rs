@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use holdfast_search::Catalog;
-use holdfast_search::internal::Section;
+use holdfast_search::Section;
 
 use super::{ENTRY_BYTES_MAX, RuntimeCatalog, is_on, record, spreading, withdraw};
 use crate::config::secrets::hash;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use holdfast_search::internal::IndexGraph;
+use holdfast_search::IndexGraph;
 
 use crate::config::Name;
 use crate::config::allocator::stays_below;

@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use holdfast_search::internal::serve_cursor;
+use holdfast_search::serve_cursor;
 use holdfast_search::{Call, Job, Node, Request, Response, Step, too_large};
 use holdfast_types::Error;
 use holdfast_wire::resp::{Protocol, ReplyBuf};

@@ -10,8 +10,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread::{Builder, Thread};
 use std::time::{Duration, Instant};
 
+use holdfast_search::IndexGraph;
 use holdfast_search::Indexes;
-use holdfast_search::internal::IndexGraph;
 
 use super::graph_cache::VECTORS_MIN;
 use crate::config::Config;

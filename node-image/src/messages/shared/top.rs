@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
-use holdfast_wire::internal::top::Report;
+use holdfast_wire::top::Report;
 
 pub(crate) struct Request {
     pub(crate) duration: Duration,

@@ -130,7 +130,7 @@ fn protocols_that_are_not_spoken_are_not_agreed_on() {
 #[test]
 fn whose_order_of_suites_counts_is_as_the_directive_says() {
     let files = TlsFiles::new("a.b");
-    let mut provider = holdfast_pki::internal::provider();
+    let mut provider = holdfast_pki::provider();
     let first_of_node = provider.cipher_suites.first().unwrap().suite();
     // Those of one protocol only, or its version would decide.
     provider.cipher_suites.retain(|suite| suite.tls13().is_some());

@@ -37,7 +37,6 @@ pub(super) mod tag {
 
 /// A module's auxiliary data: the value of an [`Item::Aux`] with the key [`AUX_MODULE`].
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub struct ModuleAux<'a> {
     /// The name of the module type.
     pub name: [u8; 9],

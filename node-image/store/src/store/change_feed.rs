@@ -12,7 +12,6 @@ use super::{KeyView, Store};
 
 /// A change of the keyspace. Apply the changes of one [`Store::take_changes`] in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Change {
     /// Anything may differ: the feed has begun, or a full sync has replaced the keys.
     All,
@@ -105,7 +104,6 @@ impl Store {
     }
 
     /// Whether [`Store::take_changes`] will name this key.
-    #[doc(hidden)]
     pub fn has_pending_change(&self, db: usize, key: &[u8]) -> bool {
         let pending = self.feed.0.as_ref().zip(self.dbs.get(db));
         pending.is_some_and(|(pending, db)| pending.keys.contains(&(db.id, key.into())))

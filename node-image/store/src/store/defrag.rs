@@ -102,13 +102,11 @@ fn copy_of(entry: &Entry) -> Option<Entry> {
 
 impl Defrag {
     /// A run that also rebuilds the values of up to this size, while no snapshot shares them.
-    #[doc(hidden)]
     pub fn rebuilding(bytes_max: usize) -> Self {
         Self { rebuilt_bytes_max: bytes_max, ..Self::default() }
     }
 
     /// Skips the remaining keys. The run still releases its plugs in steps.
-    #[doc(hidden)]
     pub fn cancel(&mut self) {
         (self.db, self.is_counted) = (usize::MAX, true);
     }

@@ -96,7 +96,6 @@ impl Store {
     }
 
     /// No key or field expires before this time. It visits every slot.
-    #[doc(hidden)]
     pub fn next_expiry_ms(&self) -> i64 {
         let dbs = self.dbs.iter().filter(|db| db.expiring > 0 || db.census.hashes > 0);
         let tables = dbs.flat_map(|db| (0..db.slots.len()).filter_map(|slot| db.table(slot)));
@@ -147,7 +146,6 @@ impl Store {
 
     /// Sets the slots in which what has expired is only hidden, whatever the rule. Nothing may be
     /// written to them: a replica would still have the expired key.
-    #[doc(hidden)]
     pub fn suspend_expiry(&mut self, slots: SlotSet) {
         self.unexpiring = slots;
     }

@@ -55,7 +55,6 @@ impl Store {
     }
 
     /// What a write to a large shared string has yet to copy; `None` for any other key.
-    #[doc(hidden)]
     pub fn bytes_to_copy(&self, db: usize, key: &[u8]) -> Option<usize> {
         let shared = self.shared_text(db, key)?;
         let running = self.copies.running.iter().find(|it| Arc::ptr_eq(&it.shared, &shared));
@@ -63,7 +62,6 @@ impl Store {
     }
 
     /// Whether [`Store::retained_by_copy`] is worth asking.
-    #[doc(hidden)]
     pub fn has_snapshots(&self) -> bool {
         self.snapshots.is_running()
     }

@@ -88,7 +88,6 @@ impl Store {
     }
 
     /// The same, unless there are more than `max`.
-    #[doc(hidden)]
     pub fn few_keys_with_term(&self, db: usize, term: &[u8], max: usize) -> Option<Vec<Vec<u8>>> {
         let start = posting(term, b"");
         let slots = self.dbs.get(db).into_iter().flat_map(|db| &db.terms.by_slot);

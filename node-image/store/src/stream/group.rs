@@ -265,7 +265,6 @@ impl Groups {
     }
 
     /// Their memory, with the consumers and the pending entries.
-    #[doc(hidden)]
     pub fn bytes(&self) -> usize {
         self.bytes.0 + heap::tree::<Box<[u8]>, Box<Group>>(self.groups.len())
     }

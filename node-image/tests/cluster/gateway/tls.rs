@@ -30,7 +30,7 @@ fn a_clients_certificate_names_its_user_on_every_shard() {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(&ca).unwrap()).unwrap();
     let chain = vec![CertificateDer::from_pem_file(&cert).unwrap()];
-    let config = holdfast_pki::internal::client(roots).unwrap();
+    let config = holdfast_pki::client(roots).unwrap();
     let config = config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(&key).unwrap());
     let session = ClientConnection::new(Arc::new(config.unwrap()), "localhost".try_into().unwrap());
     let socket = TcpStream::connect(("127.0.0.1", port)).unwrap();

@@ -18,7 +18,6 @@ pub struct Node<'a>(Json<'a>);
 
 /// What a [`Node`] is.
 #[derive(Debug, Clone, Copy, PartialEq)]
-#[non_exhaustive]
 pub enum Content<'a> {
     /// `null`.
     Null,

@@ -7,7 +7,6 @@ use crate::space::{Space, Vector};
 
 /// A node as it was saved.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct SavedNode {
     /// Unique in its graph.
     pub key: u64,
@@ -26,7 +25,6 @@ impl SavedNode {
 
 /// Why saved nodes are not a graph.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum GraphError {
     /// With the key.
     #[error("two nodes of the graph have the ID {0}")]

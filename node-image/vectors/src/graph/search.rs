@@ -19,7 +19,6 @@ const RANGE_EF: usize = 64;
 
 /// The result of a walk.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub struct Found {
     /// With exact distances, the nearest first, and ties by key.
     pub nodes: Vec<(NodeId, f64)>,

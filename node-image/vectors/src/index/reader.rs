@@ -54,7 +54,6 @@ impl<'a> Reader<'a> {
     }
 
     /// Like [`Self::scan`], but it may leave out what the graph has had from its start.
-    #[doc(hidden)]
     pub fn scan_unlinked(
         &self,
         from: Handle,

@@ -4,7 +4,6 @@ use super::{Element, Layout, Metric, STEPS, Space, Vector, VectorError};
 
 /// How a vector set stores its vectors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Storage {
     /// Little-endian floats.
     Float32,

@@ -144,7 +144,6 @@ pub type CommitPoint = ((u64, u64), u64);
 /// What the sender of a packet knows about the shard's log. Nodes of 0.2.0 omit and ignore it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[non_exhaustive]
 pub struct LogExtent {
     /// The newest commit point that it has heard of.
     pub committed: CommitPoint,

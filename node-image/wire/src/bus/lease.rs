@@ -109,6 +109,19 @@ pub fn decode(frame: &[u8]) -> Result<Lease, DecodeError> {
     })
 }
 
+/// The low byte of a lease packet's flags.
+const LEASE_FLAGS_AT: usize = 11;
+
+/// Records in a lease packet whether its sender is settled: without clients and without trouble.
+pub fn mark_settled(frame: &mut [u8], is_settled: bool) {
+    frame.get_mut(LEASE_FLAGS_AT).into_iter().for_each(|flags| *flags |= u8::from(is_settled));
+}
+
+/// Reads the flag of [`mark_settled`].
+pub fn is_from_settled(frame: &[u8]) -> bool {
+    frame.get(LEASE_FLAGS_AT).is_some_and(|flags| flags & 1 != 0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::frame_len;

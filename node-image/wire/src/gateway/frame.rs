@@ -16,7 +16,6 @@ const HEADER_BYTES: usize = 13;
 
 /// One message on a link. The number in front is the ID of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Frame<'a> {
     /// From either side: it is alive.
     Heartbeat,
@@ -70,25 +69,20 @@ pub enum Frame<'a> {
     Unknown,
 
     /// From the gateway: add a `Mark::Fence` with this number to a listener.
-    #[doc(hidden)]
     Fence(u64, u64),
     /// From the node: every stream is ending, and output that gets no credit soon will be lost.
     /// The node may then be silent while it saves its data.
-    #[doc(hidden)]
     Leaving,
     /// From the node: the stream's user may use only some keys.
-    #[doc(hidden)]
     Restricted(u64),
     /// A heartbeat that also says that its sender is idle, until its next [`Frame::Heartbeat`].
     /// While both sides are, the gateway sends two a second, and the node only answers each.
-    #[doc(hidden)]
     Idle,
 }
 
 /// A link carries something that is no frame, and must be closed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("malformed frame of kind {kind} on a gateway link")]
-#[non_exhaustive]
 pub struct FrameError {
     kind: u8,
 }

@@ -4,7 +4,6 @@
 
 /// A position in the output of a listener that has asked for [marks](super::Opening::has_marks).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Mark {
     /// Since the last message, the node has gained slots, with this config epoch. Their former
     /// owner may have older messages than the next one.

@@ -9,7 +9,6 @@ use super::request::ProtocolError;
 use super::value::{Parser, Value};
 
 /// A stream, and the bytes that were read from it but not yet consumed.
-#[non_exhaustive]
 pub struct Client<S> {
     stream: S,
     parser: Parser,
@@ -85,7 +84,6 @@ impl<S: Read> Client<S> {
     }
 
     /// Makes room for a bulk string. A buffer that doubles would leave a block of each size.
-    #[doc(hidden)]
     pub fn reserve(&mut self, bytes: usize) {
         // The length comes from the network.
         let _ = self.buffer.try_reserve_exact(bytes.saturating_add(self.read_bytes));

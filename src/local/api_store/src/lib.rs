@@ -18,8 +18,8 @@
 //! most validation of built-in kinds, and merging of lists that [`lists`] does not name. It is not
 //! meant for production.
 //!
-//! Any module `internal`, and any `#[doc(hidden)]` member that 0.3.0 did not have, is for
-//! Holdfast's own crates. It can change in any release.
+//! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
+//! in `holdfast::api` are meant for other programs.
 
 pub mod apply;
 pub mod defaults;

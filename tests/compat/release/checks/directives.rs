@@ -1,6 +1,6 @@
 //! Every directive keeps its names, its default and the values that it accepted.
 
-use holdfast_node::config::{Directive, Kind, TABLE, When, file};
+use holdfast_node::config::{Directive, Kind, TABLE, When};
 
 use crate::fixtures::{Surface, assert_each, assert_kept, recording};
 
@@ -31,7 +31,7 @@ fn directives_accept_the_values_that_they_did() {
     let path = folder.path().join("node.conf");
     let is_accepted = |line: &str| {
         std::fs::write(&path, line).unwrap();
-        let read = file::from_args(&[path.display().to_string()]);
+        let read = holdfast_node::cli::read_config(&[path.display().to_string()]);
         read.inspect_err(|error| println!("{line}: {error}")).is_ok()
     };
     let mut lines = Surface::new();

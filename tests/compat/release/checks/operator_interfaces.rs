@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use holdfast::api::conditions::ConditionType;
-use holdfast::metrics::{ClusterLabels, ConditionLabels, EffectLabels, Metrics, http};
+use holdfast::conditions::ConditionType;
+use holdfast::runtime::metrics::{ClusterLabels, ConditionLabels, EffectLabels, Metrics, http};
 
 use crate::fixtures::{
     Surface, assert_each, assert_kept, entries, in_repository, metrics, name, read, recording,
@@ -56,7 +56,7 @@ fn metrics_and_routes_are_kept() {
 #[test]
 fn condition_types_keep_their_names_and_polarity() {
     let fact = |kind: &ConditionType| {
-        format!("{} is good when {}", kind.as_str(), kind.is_good_when_true())
+        format!("{} is good when {}", kind.as_str(), kind.healthy_status() != Some(false))
     };
     assert_kept("conditions.txt", &ConditionType::ALL.iter().map(fact).collect());
 }

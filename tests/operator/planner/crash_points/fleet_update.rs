@@ -1,8 +1,8 @@
 //! The scenario of a fleet update.
 
 use holdfast::api::{FleetUpdateState, RedisCluster};
-use holdfast::internal::report::Fleet;
-use holdfast::internal::validate::FleetSettings;
+use holdfast::report::Fleet;
+use holdfast::validate::FleetSettings;
 use serde_json::json;
 
 use super::scenarios::Scenario;
@@ -39,7 +39,7 @@ pub(super) fn is_done(world: &World) -> bool {
         let observed = world.clone().observe();
         let all = format!("{:?}", (&world.objects, &world.pods, &world.gateway.pods));
         assert!(all.contains("holdfast/node:fleet") && !all.contains("holdfast/node:1"));
-        let is_new = |it: &&holdfast::internal::facts::PodFact| {
+        let is_new = |it: &&holdfast::facts::PodFact| {
             it.ready && format!("{:?}", world.objects).contains(&it.revision)
         };
         assert_eq!(observed.arbiters.iter().filter(is_new).count(), 3);

@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use holdfast::api::{BootstrapStage, Carried, RedisClusterStatus};
-use holdfast::internal::facts::{NodeView, Observed};
-use holdfast::internal::plan::{Step, plan};
-use holdfast::internal::report::{Outcome, report};
-use holdfast::internal::resources::agent_name;
+use holdfast::facts::{NodeView, Observed};
+use holdfast::plan::{Step, plan};
+use holdfast::report::{Outcome, report};
+use holdfast::resources::agent_name;
 
 use super::fleet_update;
 use super::scenarios::Scenario;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use holdfast::api::{
     BootstrapStage, LABEL_REVISION, LABEL_SCHEDULED, RedisBackup, RedisClusterStatus,
 };
-use holdfast::internal::facts::{AgentFact, BackupFacts};
-use holdfast::internal::plan::BackupStep;
-use holdfast::internal::resources::{Kind, agent_name};
+use holdfast::facts::{AgentFact, BackupFacts};
+use holdfast::plan::BackupStep;
+use holdfast::resources::{Kind, agent_name};
 use holdfast_wire::backup_agent::{Failure, Instructions, Progress, REVISION, State, StoredBackup};
 use serde_json::{Value, json};
 

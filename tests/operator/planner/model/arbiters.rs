@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast::internal::facts::{ContainerFact, NodeView, Obstacle, ObstacleKind, PodFact};
-use holdfast::internal::plan::Address;
-use holdfast::internal::resources::{Kind, arbiter_pod_name};
+use holdfast::facts::{ContainerFact, NodeView, Obstacle, ObstacleKind, PodFact};
+use holdfast::plan::Address;
+use holdfast::resources::{Kind, arbiter_pod_name};
 use holdfast_wire::durability::DurabilityState;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::state::{BootState, NodeState, PeerState};

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast::api::DurabilityStatus;
-use holdfast::internal::plan::{FailoverMode, Step};
+use holdfast::plan::{FailoverMode, Step};
 use holdfast_wire::durability::DurabilityState;
 use holdfast_wire::id::NodeId;
 

@@ -3,8 +3,8 @@
 use std::rc::Rc;
 
 use holdfast::api::SecretPurpose;
-use holdfast::internal::plan::{Address, FailoverMode, Proof, Step};
-use holdfast::internal::resources::{Kind, Object, owners, ownership_patch, secret};
+use holdfast::plan::{Address, FailoverMode, Proof, Step};
+use holdfast::resources::{Kind, Object, owners, ownership_patch, secret};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 use serde_json::{Value, json};
@@ -191,7 +191,7 @@ impl World {
             template: Rc::default(),
             volume_size: size.clone(),
             volume_class: class_in(spec).to_owned(),
-            state: holdfast::internal::facts::SetState::default(),
+            state: holdfast::facts::SetState::default(),
             deleting: false,
             has_owner: false,
         });
@@ -210,7 +210,7 @@ impl World {
         labels["holdfast.dev/revision"].as_str().unwrap().clone_into(&mut set.revision);
     }
 
-    pub(super) fn patch_metadata(&mut self, patch: &holdfast::internal::plan::MetadataPatch) {
+    pub(super) fn patch_metadata(&mut self, patch: &holdfast::plan::MetadataPatch) {
         let live = self.patched.entry(patch.uid.clone()).or_default();
         for (live, changes) in
             [(&mut live.labels, &patch.labels), (&mut live.annotations, &patch.annotations)]

@@ -1,7 +1,7 @@
 //! The gateway's Deployment and pods. One pod a tick is replaced, and then drains for a while.
 
-use holdfast::internal::facts::GatewayPods;
-use holdfast::internal::resources::Kind;
+use holdfast::facts::GatewayPods;
+use holdfast::resources::Kind;
 use holdfast_wire::tls_stage::TlsStage;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use holdfast::internal::plan::{SetChange, SetPatch};
+use holdfast::plan::{SetChange, SetPatch};
 use serde_json::{Value, json};
 
 use super::World;

@@ -1,6 +1,6 @@
 //! The modelled nodes' mode. One node a tick follows the ConfigMap, so that they differ.
 
-use holdfast::internal::resources::Kind;
+use holdfast::resources::Kind;
 use holdfast_wire::state::ClientMode::{self, Cluster, Standalone, Transition};
 
 use super::World;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use holdfast::api::{SecretKey, SecretPurpose};
-use holdfast::internal::resources::{Kind, PasswordRecord};
+use holdfast::resources::{Kind, PasswordRecord};
 use holdfast_wire::state::{NodeState, revision_of};
 use serde_json::Value;
 

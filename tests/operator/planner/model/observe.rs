@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use holdfast::api::{ANNOTATION_EVICTABLE_VOLUMES, ANNOTATION_OPTIONS, SecretKey, quantity};
-use holdfast::internal::facts::*;
-use holdfast::internal::resources::{AGAINST_PRUNING, Kind};
+use holdfast::facts::*;
+use holdfast::resources::{AGAINST_PRUNING, Kind};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::state::{
     BootState, CertificateState, MigrationState, NodeRole, NodeState, OpenSlots, PeerState,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast::internal::facts::{Host, HostHealth, Observed, Placement};
+use holdfast::facts::{Host, HostHealth, Observed, Placement};
 
 use super::World;
 

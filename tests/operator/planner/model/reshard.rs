@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast::internal::plan::SlotRepair;
+use holdfast::plan::SlotRepair;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{Slot, SlotSet};
 use holdfast_wire::state::{OpenSlots, SlotMark};

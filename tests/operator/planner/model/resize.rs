@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use holdfast::api::{LABEL_REVISION, quantity};
-use holdfast::internal::facts::{Observed, PodResources};
-use holdfast::internal::plan::{Resize, ResizeStage};
+use holdfast::facts::{Observed, PodResources};
+use holdfast::plan::{Resize, ResizeStage};
 use serde_json::{Value, json};
 
 use super::{Node, Pod, TICK_MS, World};

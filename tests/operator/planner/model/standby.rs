@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use holdfast::api::{LABEL_REVISION, StandbyStage};
-use holdfast::internal::facts::AgentFact;
-use holdfast::internal::plan::{BackupStep, Step};
-use holdfast::internal::resources::Kind;
+use holdfast::facts::AgentFact;
+use holdfast::plan::{BackupStep, Step};
+use holdfast::resources::Kind;
 use holdfast_wire::backup_agent::{Failure, REVISION, State};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::standby::{FollowerState, StandbyState, parse_token};

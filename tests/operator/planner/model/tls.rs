@@ -1,6 +1,6 @@
 //! The modelled nodes' TLS stage. One node a tick follows the ConfigMap, so that they differ.
 
-use holdfast::internal::resources::Kind;
+use holdfast::resources::Kind;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::tls_stage::TlsStage;
 

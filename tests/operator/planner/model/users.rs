@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast::api::RedisUser;
-use holdfast::internal::facts::{UserFacts, UserSecret};
-use holdfast::internal::plan::UserStep;
-use holdfast::internal::resources::accounts::Account;
+use holdfast::facts::{UserFacts, UserSecret};
+use holdfast::plan::UserStep;
+use holdfast::resources::accounts::Account;
 use serde_json::{Value, json};
 
 use super::World;

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
+use holdfast_wire::gateway::Mark;
 use holdfast_wire::gateway::{CHUNK_BYTES_MAX, End, Frame, Opening, WINDOW_BYTES};
-use holdfast_wire::internal::Mark;
 use holdfast_wire::resp::request::{Limits, Parser, Step};
 use holdfast_wire::resp::value::Value;
 use holdfast_wire::resp::{Protocol, ReplyBuf};

@@ -7,8 +7,8 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 use crate::sources::tracked;
 
-/// Files that may name every layer: the entry points and the aliases of released paths.
-const ROOTS: [&str; 4] = ["lib", "main", "bin", "compat"];
+/// Files that may name every layer: the entry points.
+const ROOTS: [&str; 3] = ["lib", "main", "bin"];
 
 /// Fails if a file under `folder` is in none of `layers`, or imports from an earlier one.
 ///
@@ -65,12 +65,8 @@ fn collect(stream: TokenStream, depth: usize, names: &mut Vec<String>) {
             reached = if is(at, "crate") { 0 } else { reached.saturating_sub(1) };
             at += 3;
         }
-        // The operator's stages are layers, although they share one module.
-        if at > start && is(at, "internal") && is(at + 1, ":") {
-            at += 3;
-        }
         match &tokens[at] {
-            token if at > start && reached == 0 && !is_alias_export(&tokens, start) => {
+            token if at > start && reached == 0 => {
                 names.extend(first_segments(token));
             }
             TokenTree::Group(group) if group.to_string().replace(' ', "") == "[cfg(test)]" => {
@@ -84,13 +80,6 @@ fn collect(stream: TokenStream, depth: usize, names: &mut Vec<String>) {
         }
         at += 1;
     }
-}
-
-/// Whether the path at `start` is `pub use crate::compat`, which keeps a released path alive.
-fn is_alias_export(tokens: &[TokenTree], start: usize) -> bool {
-    let around = start.checked_sub(2).and_then(|from| tokens.get(from..start + 4));
-    around.unwrap_or_default().iter().map(TokenTree::to_string).collect::<String>()
-        == "pubusecrate::compat"
 }
 
 fn ends_item(token: &TokenTree) -> bool {
@@ -114,7 +103,6 @@ fn every_form_of_an_upward_import_is_found() {
     let check = |text| faults(text, &["low", "file"], &["high", "low", "base"]);
     for text in [
         "use crate::high::Thing;",
-        "use crate::internal::high::Thing;",
         "use crate::{base::A, high::{B, C}};",
         "use super::super::high;",
         "fn f() { crate::high::g(); }",
@@ -123,14 +111,12 @@ fn every_form_of_an_upward_import_is_found() {
     ] {
         assert_eq!(check(text), ["imports crate::high"], "{text}");
     }
-    assert_eq!(check("use crate::compat::Old;"), ["imports crate::compat"]);
     assert_eq!(faults("", &["stray"], &["low"]), ["is in no layer"]);
     for text in [
         "use crate::{base::A, low::B, VERSION}; pub(crate) use super::sibling;",
         "/// [`crate::high`]\nconst TEXT: &str = \"crate::high\";",
         "mod inner { use super::super::high; }",
         "#[cfg(test)] mod tests { use crate::high::A; }",
-        "pub use crate::compat::low::*;",
     ] {
         assert_eq!(check(text), [""; 0], "{text}");
     }

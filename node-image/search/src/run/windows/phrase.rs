@@ -1,6 +1,6 @@
 //! Finds a phrase in one window, from the positions in the postings.
 
-use holdfast_vectors::internal::prefetch;
+use holdfast_vectors::prefetch;
 
 use super::pass::{Matches, POSTINGS_PER_WORK, Pass, Within};
 use super::plan::Leaf;

@@ -48,10 +48,10 @@ const LIMIT_BYTES_MAX: usize = 1 << 60;
 
 /// The environment variable that names a further file with a limit, for a process that has no
 /// control group of its own.
-pub(crate) const LIMIT_FILE_VARIABLE: &str = "HOLDFAST_MEMORY_LIMIT_FILE";
+pub const LIMIT_FILE_VARIABLE: &str = "HOLDFAST_MEMORY_LIMIT_FILE";
 
 /// The lowest memory limit of this process's control group, of those above it, and of that file.
-pub(crate) fn container_limit() -> Option<usize> {
+pub fn container_limit() -> Option<usize> {
     let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let group_of = |controller: &str| {
         groups.lines().find_map(|line| {
@@ -219,7 +219,7 @@ pub(crate) fn cron(core: &mut Core) {
 }
 
 /// The resident set once free pages have been returned, for the backup agent.
-pub(crate) fn purged_resident_bytes() -> usize {
+pub fn purged_resident_bytes() -> usize {
     allocator::give_back_now();
     kernel_bytes("/proc/self/status", "RssAnon:") as usize
 }

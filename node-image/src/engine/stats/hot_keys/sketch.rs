@@ -11,7 +11,7 @@
 //!   that is about 1/8192 of the total.
 //! - No sum is too high, and it is exact if the key has never lost its counter.
 
-use holdfast_wire::internal::top::RankedKey;
+use holdfast_wire::top::RankedKey;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const BUCKETS: usize = 2048;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use holdfast_store::store::Store;
-use holdfast_wire::internal::top::{KEYS_MAX, Report, Search};
+use holdfast_wire::top::{KEYS_MAX, Report, Search};
 
 use super::Cost;
 use super::sketch::{Key, Ranking, Sketch};

@@ -1,8 +1,8 @@
 //! Tests of what newer servers and modules write. The bytes are assembled from the layouts.
 
 use super::*;
-use crate::internal::{TOO_LARGE, restore_payload_within};
 use crate::listpack::Builder;
+use crate::rdb::{TOO_LARGE, restore_payload_within};
 
 fn block(elements: &[&str]) -> Vec<u8> {
     let mut builder = Builder::default();

@@ -28,7 +28,6 @@ pub struct GraphProgress {
 
 impl Worker {
     /// All zero if the index is gone.
-    #[doc(hidden)]
     pub fn progress(&self) -> GraphProgress {
         self.0.upgrade().map_or_else(GraphProgress::default, |shared| {
             let (queue, Linked { graph, .. }) = (shared.queue(), &*shared.linked());
@@ -43,7 +42,6 @@ impl Worker {
     }
 
     /// With `may_copy`, steps go on meanwhile, and copy up to [`GraphProgress::bytes`].
-    #[doc(hidden)]
     pub fn save(&self, out: &mut dyn Write, may_copy: bool) -> io::Result<()> {
         let shared = self.0.upgrade().ok_or_else(gone)?;
         shared.queue().is_frozen = !may_copy;
@@ -55,7 +53,6 @@ impl Worker {
     }
 
     /// Call it once a save is durable, with the progress from before that save.
-    #[doc(hidden)]
     pub fn note_saved(&self, saved: GraphProgress) {
         if let Some(shared) = self.0.upgrade() {
             let mut queue = shared.queue();
@@ -64,7 +61,6 @@ impl Worker {
     }
 
     /// Gives a new graph the saved links of its queued vectors, and returns how many have some.
-    #[doc(hidden)]
     pub fn restore(&self, input: &mut dyn Read) -> io::Result<usize> {
         let Some(shared) = self.0.upgrade() else { return Ok(0) };
         let (_turn, mut queue) = (shared.turn(), shared.queue());

@@ -3,9 +3,6 @@
 //! Every node lists every other, so the full replies of a cluster are quadratic in size. Usually
 //! they only repeat what each node says about itself. Equal digests prove that.
 
-use serde::Serialize;
-
-use super::ClosedClients;
 use crate::state::{BootState, NodeState, PeerState};
 
 /// How a node appears to a peer that is connected to it and up to date.
@@ -50,16 +47,7 @@ pub fn digest_of_view(state: &NodeState) -> u64 {
     digest(state.peers.iter().chain([&as_peer(state)]))
 }
 
-/// The whole reply. It takes the peers out of the state.
-pub fn brief_reply(state: &mut NodeState, closed: ClosedClients) -> impl Serialize {
-    #[derive(Serialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Reply<T> {
-        #[serde(flatten)]
-        rest: T,
-        peers_digest: u64,
-    }
-    let peers_digest = digest_of_view(state);
-    state.peers.clear();
-    Reply { rest: closed.beside(state), peers_digest }
+/// Replaces the peers with their digest.
+pub fn brief(state: NodeState) -> NodeState {
+    NodeState { peers_digest: Some(digest_of_view(&state)), peers: Vec::new(), ..state }
 }
