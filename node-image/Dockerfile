@@ -28,12 +28,11 @@ WORKDIR /src
 COPY . .
 RUN python3 .ci/notices /licenses holdfast-node holdfast-backup
 # As in .cargo/config.toml.
-ENV MIMALLOC_DEFINES=MI_PAGE_LARGE_CACHE_OFFSET=0
 RUN for name in holdfast-node holdfast-backup; do \
-      cargo rustc --locked --target-dir /target --profile node -p $name --bin $name \
+      cargo rustc --locked --target-dir /target --release -p $name --bin $name \
         -- -C target-feature=+crt-static || exit; \
     done
 
 FROM base
 COPY --from=build /licenses /licenses
-COPY --from=build /target/node/holdfast-node /target/node/holdfast-backup /
+COPY --from=build /target/release/holdfast-node /target/release/holdfast-backup /

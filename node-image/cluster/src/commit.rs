@@ -48,7 +48,7 @@ impl CommitRules {
     }
 
     fn is(&self, mutant: Mutant) -> bool {
-        cfg!(feature = "mutants") && self.mutant == Some(mutant)
+        Mutant::ARE_COMPILED && self.mutant == Some(mutant)
     }
 }
 

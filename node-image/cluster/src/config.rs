@@ -134,7 +134,6 @@ pub struct Config {
     /// From this many shards, the rules of `large.rs` apply. Only the simulator changes it.
     pub large_shards: usize,
     /// A deliberate bug, used to validate the simulator's checkers.
-    #[cfg(feature = "mutants")]
     pub mutant: Option<crate::mutant::Mutant>,
 }
 
@@ -169,7 +168,6 @@ impl Default for Config {
             retains_unmoved_keys: false,
             repl_ping_period_ms: 10_000,
             large_shards: holdfast_wire::voters::LARGE_SHARDS.into(),
-            #[cfg(feature = "mutants")]
             mutant: None,
         }
     }

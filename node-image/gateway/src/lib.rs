@@ -39,7 +39,6 @@ mod split;
 pub use client::Closing;
 pub use command::{Command, Describe, Effect};
 pub use gateway::{Gateway, LinkError};
-#[cfg(feature = "mutants")]
 pub use mutant::Mutant;
 pub use shared::{Settings, Stats};
 pub use split::splits_transaction;

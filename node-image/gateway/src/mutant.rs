@@ -1,6 +1,6 @@
 //! Deliberate bugs. `tests/sim` must detect each one, which validates its checkers.
 //!
-//! Without the `mutants` feature they are compiled out.
+//! They are compiled in only with debug assertions or the `mutants` feature.
 
 use crate::shared::Settings;
 
@@ -27,17 +27,13 @@ pub enum Mutant {
     AbandonsBacklog,
 }
 
-impl Settings {
-    /// True if this gateway has that bug.
-    #[cfg(feature = "mutants")]
-    pub(crate) fn is(&self, mutant: Mutant) -> bool {
-        self.mutant == Some(mutant)
-    }
+impl Mutant {
+    /// False in a build that ships, which therefore has none of these bugs in its code.
+    pub const ARE_COMPILED: bool = cfg!(any(debug_assertions, feature = "mutants"));
+}
 
-    /// Always false without the `mutants` feature.
-    #[cfg(not(feature = "mutants"))]
-    #[expect(clippy::unused_self, reason = "it has the signature of the method above")]
-    pub(crate) fn is(&self, _: Mutant) -> bool {
-        false
+impl Settings {
+    pub(crate) fn is(&self, mutant: Mutant) -> bool {
+        Mutant::ARE_COMPILED && self.mutant == Some(mutant)
     }
 }

@@ -28,7 +28,6 @@ pub struct Settings {
     /// It ticks only twice a second while all nodes are idle.
     pub may_go_quiet: bool,
     /// A deliberate bug, for the simulator.
-    #[cfg(feature = "mutants")]
     pub mutant: Option<crate::Mutant>,
 }
 
@@ -44,7 +43,6 @@ impl Default for Settings {
             splits_transactions: false,
             closes_on_failure: false,
             may_go_quiet: false,
-            #[cfg(feature = "mutants")]
             mutant: None,
         }
     }

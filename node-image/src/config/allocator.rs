@@ -5,7 +5,7 @@
 //! short (`engine/keyspace/memory/resident.rs`).
 
 use std::alloc::{GlobalAlloc, Layout};
-use std::ffi::{c_int, c_long, c_void};
+use std::ffi::c_long;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock};
 use std::thread::Thread;
@@ -16,6 +16,7 @@ use libmimalloc_sys::{
     mi_option_purge_delay, mi_option_set, mi_thread_init,
 };
 use mimalloc::MiMalloc;
+use rustix::mm::{Advice, madvise};
 
 use crate::base::proc_file::kernel_bytes;
 use crate::config::table::Name;
@@ -34,17 +35,9 @@ const EVERY: Duration = Duration::from_secs(10);
 const LARGE_BLOCK_BYTES: std::ops::RangeInclusive<usize> = 16 << 10..=512 << 10;
 /// A larger block that grows is moved in steps of this size.
 const MOVE_STEP_BYTES: usize = 2 << 20;
-/// Linux's value on every architecture that Rust supports.
-const MADV_DONTNEED: c_int = 4;
 
 static GIVER: OnceLock<Thread> = OnceLock::new();
 static RELEASES_ON_FREE: AtomicBool = AtomicBool::new(false);
-
-#[allow(unsafe_code)]
-unsafe extern "C" {
-    fn madvise(address: *mut c_void, bytes: usize, advice: c_int) -> c_int;
-    safe fn getpagesize() -> c_int;
-}
 
 /// mimalloc. While memory is short, a large block is returned to the kernel as it is freed, so
 /// that the few values that survive an eviction do not keep megabytes resident each.
@@ -103,12 +96,12 @@ unsafe impl GlobalAlloc for Allocator {
 /// The caller must own the bytes, and not read them again.
 #[allow(unsafe_code)]
 unsafe fn release(start: *mut u8, bytes: usize) {
-    let page = getpagesize() as usize;
+    let page = rustix::param::page_size();
     let skipped = start.addr().next_multiple_of(page) - start.addr();
     let bytes = bytes.saturating_sub(skipped) / page * page;
     if bytes > 0 {
         // SAFETY: the pages lie inside the range, and stay mapped. A failure leaves them resident.
-        unsafe { madvise(start.add(skipped).cast(), bytes, MADV_DONTNEED) };
+        let _ = unsafe { madvise(start.add(skipped).cast(), bytes, Advice::LinuxDontNeed) };
     }
 }
 
@@ -194,4 +187,21 @@ pub(crate) fn stays_below(mark: usize, more: usize) -> bool {
         fits()
     };
     more <= mark && (fits() || fits_after_purge())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// With the copy of mimalloc that `build.rs` does not compile, most pages begin with a gap.
+    #[test]
+    #[allow(unsafe_code)]
+    fn blocks_of_8_kib_fill_their_pages() {
+        let layout = Layout::new::<[u8; 8192]>();
+        // SAFETY: the layout is not empty.
+        let blocks = [(); 256].map(|()| unsafe { Allocator.alloc(layout) });
+        assert!(blocks.iter().all(|block| block.addr() % 4096 == 0));
+        // SAFETY: each block has this layout, and is freed once.
+        blocks.into_iter().for_each(|block| unsafe { Allocator.dealloc(block, layout) });
+    }
 }

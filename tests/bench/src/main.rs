@@ -1,7 +1,7 @@
 //! Gives a Holdfast node and a peer the same load in turn, and prints the cost per request.
 //!
 //! ```sh
-//! cargo build --profile node -p holdfast-node
+//! cargo build --release -p holdfast-node
 //! cargo run --release -p holdfast-bench -- --peer valkey-server [--only get] [--json out.json]
 //! ```
 //!
@@ -41,7 +41,7 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 #[command(about = "Compare a Holdfast node with Redis or Valkey under the same load")]
 struct Args {
     /// Path of the Holdfast node binary.
-    #[arg(long, default_value = "target/node/holdfast-node")]
+    #[arg(long, default_value = "target/release/holdfast-node")]
     ours: PathBuf,
     /// The server to compare with: redis-server or valkey-server.
     #[arg(long, default_value = "redis-server")]

@@ -189,6 +189,10 @@ fn find_mutants<M: Copy + Debug + Eq + Sync>(
     jobs: usize,
 ) -> bool {
     let seeds: Vec<u64> = (first..first + count).collect();
+    if !Mutant::ARE_COMPILED {
+        eprintln!("--mutants: this build has none; build it with `--features mutants`");
+        return false;
+    }
     let wanted = |mutant: &M| name.is_empty() || format!("{mutant:?}") == name;
     let all: Vec<M> = scenarios.iter().flat_map(|one| one.mutants).copied().collect();
     let mutants: Vec<M> = all.iter().copied().filter(wanted).collect();

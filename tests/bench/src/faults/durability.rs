@@ -45,7 +45,7 @@ pub struct Args {
     #[arg(long, value_enum, value_delimiter = ',', default_value = "sync,async,valkey")]
     subject: Vec<Subject>,
     /// Path of the Holdfast node binary.
-    #[arg(long, default_value = "target/node/holdfast-node")]
+    #[arg(long, default_value = "target/release/holdfast-node")]
     ours: PathBuf,
     /// Path of Valkey 9.
     #[arg(long, default_value = "valkey-server")]

@@ -1,7 +1,7 @@
 //! Kills, stops and partitions primaries of real clusters under load, and reports the cost.
 //!
 //! ```sh
-//! cargo build --profile node -p holdfast-node
+//! cargo build --release -p holdfast-node
 //! cargo run --release -p holdfast-bench --bin holdfast-faults -- --peer redis-server
 //! ```
 //!
@@ -48,7 +48,7 @@ struct Args {
     #[command(subcommand)]
     mode: Option<Mode>,
     /// Path of the Holdfast node binary.
-    #[arg(long, default_value = "target/node/holdfast-node")]
+    #[arg(long, default_value = "target/release/holdfast-node")]
     ours: PathBuf,
     /// A server to compare with: redis-server or valkey-server. Repeatable.
     #[arg(long)]

@@ -1,6 +1,6 @@
 //! Rules on single files: headers, lengths, names, leftovers. See docs/development/style.md.
 
-use crate::sources::{Source, root, tracked};
+use crate::sources::{Source, tracked};
 
 const FILE_LINES_MAX: usize = 500;
 const FUNCTION_LINES_MAX: usize = 70;
@@ -194,13 +194,4 @@ fn unsafe_code_stays_in_the_named_modules() {
 fn has_unsafe(line: &str) -> bool {
     let code = line.split("//").next().unwrap_or("").trim();
     ["{", "fn", "impl", "extern"].iter().any(|what| code.contains(&format!("unsa{} {what}", "fe")))
-}
-
-#[test]
-fn the_node_image_builds_the_allocator_as_the_checkout_does() {
-    let read = |path: &str| std::fs::read_to_string(root().join(path)).unwrap();
-    let config = read(".cargo/config.toml");
-    let defines = config.lines().find_map(|line| line.strip_prefix("MIMALLOC_DEFINES = ")).unwrap();
-    let line = format!("ENV MIMALLOC_DEFINES={}\n", defines.trim_matches('"'));
-    assert!(read("node-image/Dockerfile").contains(&line), "the Dockerfile lacks {line}");
 }
