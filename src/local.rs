@@ -267,7 +267,7 @@ impl Kubernetes {
         let listener = TcpListener::bind(desired).await.map_err(at(listening))?;
         let address = listener.local_addr().map_err(at(listening))?;
         let file = folder.path.join("kubeconfig");
-        let content = serde_norway::to_string(&credentials.kubeconfig(address))
+        let content = serde_saphyr::to_string(&credentials.kubeconfig(address))
             .map_err(|e| LocalError::Credentials(e.to_string()))?;
         kubeconfig::write_private(&file, content.as_bytes()).map_err(at(&file))?;
 

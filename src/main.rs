@@ -150,7 +150,7 @@ enum FlagError {
 #[derive(Debug, thiserror::Error)]
 enum StartError {
     #[error("failed to render the CRD: {0}")]
-    Crd(serde_norway::Error),
+    Crd(serde_saphyr::SerializeError),
     #[error("failed to start the runtime: {0}")]
     Runtime(std::io::Error),
     #[error("failed to load the Kubernetes client configuration: {0}")]

@@ -11,7 +11,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use holdfast_api_store::defaults::base64;
+use base64::prelude::*;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 use serde_json::{Value, json};
 use tokio_rustls::TlsAcceptor;
@@ -58,7 +58,7 @@ impl Credentials {
             "apiVersion": "v1", "kind": "Config", "current-context": "holdfast-local",
             "clusters": [{"name": "holdfast-local", "cluster": {
                 "server": format!("https://{address}"),
-                "certificate-authority-data": base64(self.certificate_pem.as_bytes())}}],
+                "certificate-authority-data": BASE64_STANDARD.encode(&self.certificate_pem)}}],
             "users": [{"name": "holdfast-local", "user": {"token": self.token}}],
             "contexts": [{"name": "holdfast-local", "context": {
                 "cluster": "holdfast-local", "user": "holdfast-local",

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use holdfast_api_store::defaults::unbase64;
+use holdfast_api_store::defaults::secret_value;
 use holdfast_api_store::object::{self, integer, items, text};
 use holdfast_api_store::{Target, TypeId};
 use serde_json::Value;
@@ -161,7 +161,7 @@ fn login(api: &Api, cluster: &serde_json::Value) -> Option<String> {
     }
     let secret = Target::new(&TypeId::new("", "secrets"), object::namespace(cluster), &name);
     let secret = api.read(|store| store.get(&secret)).ok()?;
-    let password = String::from_utf8(unbase64(text(&secret, &["data", "password"]))?).ok()?;
+    let password = String::from_utf8(secret_value(text(&secret, &["data", "password"]))?).ok()?;
     Some(format!(" -a {password} --no-auth-warning"))
 }
 

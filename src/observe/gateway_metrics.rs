@@ -2,14 +2,16 @@
 //!
 //! A gateway has no control port. A pod that does not answer is no error: nothing depends on it.
 
-use std::io;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use http_body_util::{BodyExt, Limited};
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tower::BoxError;
 
 use crate::report::GatewayCount;
 use crate::resources::{ADMIN_PORT, is_gateway_pod};
@@ -17,7 +19,7 @@ use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 
 const METRIC: &str = "holdfast_gateway_evicted_clients_total ";
-const REPLY_BYTES_MAX: u64 = 64 << 10;
+const REPLY_BYTES_MAX: usize = 64 << 10;
 /// Short, because the cluster's reconcile waits for it.
 const TIMEOUT: Duration = Duration::from_millis(300);
 const INTERVAL_MIN: Duration = Duration::from_secs(10);
@@ -54,11 +56,9 @@ async fn evicted(pod: &Pod) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(METRIC)?.parse().ok())
 }
 
-async fn get_metrics(ip: &str) -> io::Result<String> {
-    let (mut stream, mut text) = (TcpStream::connect((ip, ADMIN_PORT)).await?, String::new());
-    let host = stream.peer_addr()?;
-    let request = format!("GET /metrics HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    stream.take(REPLY_BYTES_MAX).read_to_string(&mut text).await?;
-    Ok(text)
+async fn get_metrics(ip: &str) -> Result<String, BoxError> {
+    let uri = format!("http://{}/metrics", SocketAddr::new(ip.parse()?, ADMIN_PORT)).parse()?;
+    let client = Client::builder(TokioExecutor::new()).build_http::<String>();
+    let body = Limited::new(client.get(uri).await?.into_body(), REPLY_BYTES_MAX);
+    Ok(String::from_utf8(body.collect().await?.to_bytes().into())?)
 }

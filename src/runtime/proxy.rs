@@ -1,7 +1,8 @@
 //! Connects to the API server through a proxy, by kubectl's rules.
 //!
-//! kube reads `proxy-url` and `HTTPS_PROXY`, but its own proxy support compares `NO_PROXY` with the
-//! proxy's address instead of the server's, and rejects lists that kubectl accepts.
+//! kube reads `proxy-url` and `HTTPS_PROXY`, but its own proxy support differs from kubectl's. It
+//! rejects a `NO_PROXY` with an empty entry, and matches neither subdomains of a bare name nor IPv6
+//! addresses. It sends no SOCKS login, and verifies an HTTPS proxy against the cluster's CA.
 
 use std::net::IpAddr;
 

@@ -211,7 +211,7 @@ mod tests {
     use super::*;
 
     fn checked(fields: &str) -> (BackupSettings, Vec<String>) {
-        let spec = serde_norway::from_str(&format!("{{shards: 1, {fields}}}")).unwrap();
+        let spec = serde_saphyr::from_str(&format!("{{shards: 1, {fields}}}")).unwrap();
         let mut faults = Faults::default();
         let settings = check(&RedisCluster::new("a", spec), &mut faults);
         (settings, faults.0.into_iter().map(|fault| fault.path).collect())

@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     fn checked(fields: &str) -> (StandbySettings, Vec<String>) {
-        let spec = serde_norway::from_str(&format!("{{shards: 1, standby: {fields}}}")).unwrap();
+        let spec = serde_saphyr::from_str(&format!("{{shards: 1, standby: {fields}}}")).unwrap();
         let object = RedisCluster::new("a", spec);
         let mut faults = Faults::of_rules(&object);
         let settings = check(&object, &mut faults);

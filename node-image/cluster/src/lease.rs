@@ -260,7 +260,7 @@ impl Node {
     /// Until when `needed` replies from other voters are all valid.
     fn holds_until(&self, answers: &SortedMap<NodeId, Millis>, needed: usize) -> Millis {
         let of_voters = answers.iter().filter(|(id, _)| self.slots.has_slots(**id));
-        let mut sent: SmallVec<[Millis; 16]> = of_voters.map(|(_, sent)| *sent).collect();
+        let mut sent: SmallVec<Millis, 16> = of_voters.map(|(_, sent)| *sent).collect();
         let Some(older) = sent.len().checked_sub(needed).filter(|_| needed > 0) else {
             return Millis(0);
         };

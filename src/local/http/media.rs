@@ -132,7 +132,7 @@ fn json(body: &[u8]) -> Result<Value, Failure> {
 }
 
 fn yaml(body: &[u8]) -> Result<Value, Failure> {
-    serde_norway::from_slice(body)
+    serde_saphyr::from_slice(body)
         .map_err(|e| Failure::BadRequest(format!("error converting YAML to JSON: {e}")))
 }
 

@@ -11,7 +11,7 @@ use std::net::Ipv4Addr;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use holdfast_api_store::defaults::unbase64;
+use holdfast_api_store::defaults::secret_value;
 use holdfast_api_store::object::{self, items, text};
 use holdfast_api_store::{ApiStore, Target, TypeId};
 use holdfast_node::engine::keyspace::memory::resident::LIMIT_FILE_VARIABLE;
@@ -326,7 +326,7 @@ fn secret_files(
     };
     let file = |name: &str, value: &str| MountedFile {
         path: folder.join(name),
-        content: unbase64(value).unwrap_or_default(),
+        content: secret_value(value).unwrap_or_default(),
         secret: true,
     };
     let data = entries(&found, "data");

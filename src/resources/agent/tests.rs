@@ -82,7 +82,7 @@ fn the_egress_policies_of_the_manual_let_the_agent_reach_a_store() {
     let page = std::fs::read_to_string(page).unwrap().replace("```", "---");
     let policies = page.split("---").filter(|text| text.contains("policyTypes: [Egress]"));
     let allows = |text: &str| {
-        let policy: Value = serde_norway::from_str(text.trim_start_matches("yaml")).unwrap();
+        let policy: Value = serde_saphyr::from_str(text.trim_start_matches("yaml")).unwrap();
         let selector = policy["spec"]["podSelector"]["matchLabels"].as_object().unwrap();
         selector.iter().all(|(key, value)| labels[key] == *value)
             && policy["spec"]["egress"].to_string().contains("\"port\":443")

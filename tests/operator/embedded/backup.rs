@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use holdfast::local::api::Api;
-use holdfast_api_store::defaults::unbase64;
+use holdfast_api_store::defaults::secret_value;
 use holdfast_api_store::object::text;
 use holdfast_api_store::{Target, TypeId};
 use holdfast_testkit::content::{self, Content, assert_same};
@@ -27,7 +27,7 @@ fn connect(api: &Api, name: &str) -> Connection {
     let secret = get(api, &TypeId::new("", "secrets"), &format!("{name}-default-user"));
     let socket = TcpStream::connect((text(&pod, &["status", "podIP"]), 6379)).unwrap();
     let mut node = Connection::over(socket, TIMEOUT).unwrap();
-    node.request(&[b"AUTH".to_vec(), unbase64(text(&secret, &["data", "password"])).unwrap()])
+    node.request(&[b"AUTH".to_vec(), secret_value(text(&secret, &["data", "password"])).unwrap()])
         .unwrap();
     node
 }

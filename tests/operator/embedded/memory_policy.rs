@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use holdfast::local::api::Api;
 use holdfast_api_store::TypeId;
-use holdfast_api_store::defaults::unbase64;
+use holdfast_api_store::defaults::secret_value;
 use holdfast_api_store::object::text;
 use holdfast_wire::slot::key_slot;
 use redis::Connection;
@@ -32,7 +32,7 @@ pub(crate) fn connect(api: &Api) -> Vec<Connection> {
 pub(crate) fn secret(api: &Api, name: &str, key: &str) -> Vec<u8> {
     let secrets = all(api, &TypeId::new("", "secrets"));
     let secret = secrets.iter().find(|one| one["metadata"]["name"] == name);
-    unbase64(text(secret.unwrap(), &["data", key])).unwrap()
+    secret_value(text(secret.unwrap(), &["data", key])).unwrap()
 }
 
 /// The number of keys that each node serves. Every key must be served by exactly one.

@@ -46,7 +46,7 @@ async fn the_api_server_is_reached_through_https_proxy_unless_it_is_exempt() {
     set_spec(&kubernetes.api, "cache", json!({"shards": 1}));
     assert_eq!(all(&kubernetes.api, &clusters())[0]["status"]["observedGeneration"], -1);
     let text = std::fs::read_to_string(&kubernetes.kubeconfig).unwrap();
-    let mut config: Value = serde_norway::from_str(&text).unwrap();
+    let mut config: Value = serde_saphyr::from_str(&text).unwrap();
     let cluster = &mut config["clusters"][0]["cluster"];
     let (proxy, requests) = proxy(cluster["server"].as_str().unwrap().replace("https://", ""));
     // Only the proxy knows this name.

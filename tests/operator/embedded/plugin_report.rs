@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::sync::Arc;
 
-use holdfast_api_store::defaults::unbase64;
+use holdfast_api_store::defaults::secret_value;
 use holdfast_api_store::object::text;
 use holdfast_api_store::patch::Patch;
 use holdfast_api_store::{Context, Target, TypeId};
@@ -71,7 +71,7 @@ async fn a_report_has_the_diagnosis_and_no_canary() {
         let target = Target::new(&TypeId::new("", "secrets"), "default", name);
         let secret = api.read(|store| store.get(&target)).unwrap();
         let encoded = secret["data"].as_object().unwrap().values().next().unwrap();
-        String::from_utf8(unbase64(encoded.as_str().unwrap()).unwrap()).unwrap()
+        String::from_utf8(secret_value(encoded.as_str().unwrap()).unwrap()).unwrap()
     });
     let node = redis::Client::open((node_ips(api).remove(0), 6379)).unwrap();
     let mut node = node.get_connection().unwrap();

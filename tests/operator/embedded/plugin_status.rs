@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use holdfast_api_store::defaults::unbase64;
+use holdfast_api_store::defaults::secret_value;
 use holdfast_api_store::object::text;
 use holdfast_api_store::{Context, DeleteOptions, Target, TypeId};
 use serde_json::{Value, json};
@@ -62,7 +62,7 @@ async fn status_shows_current_figures_and_marks_stale_ones() {
     let stored = all(api, &clusters()).remove(0);
     let primary = stored["status"]["shardStatus"][0]["primary"].as_str().unwrap();
     let pod = get("pods", primary);
-    let password = unbase64(text(&get("secrets", "cache-default-user"), &["data", "password"]));
+    let password = secret_value(text(&get("secrets", "cache-default-user"), &["data", "password"]));
     let node = redis::Client::open((text(&pod, &["status", "podIP"]), 6379)).unwrap();
     let mut node = node.get_connection().unwrap();
     redis::cmd("AUTH").arg(password.unwrap()).exec(&mut node).unwrap();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use holdfast::local::api::Api;
 use holdfast::local::manifest;
-use holdfast_api_store::defaults::unbase64;
+use holdfast_api_store::defaults::secret_value;
 use holdfast_api_store::object::{items, text};
 use holdfast_api_store::patch::Patch;
 use holdfast_api_store::{Context, Target, TypeId};
@@ -23,7 +23,7 @@ const KEYS: [&str; 3] = ["b", "c", "a"];
 /// Sends `COMMAND KEY ARGUMENTS` for each key to its primary.
 fn ask(api: &Api, name: &str, command: &str, arguments: &str) -> [String; 3] {
     let secret = get(api, &TypeId::new("", "secrets"), &format!("{name}-default-user"));
-    let password = unbase64(text(&secret, &["data", "password"])).unwrap();
+    let password = secret_value(text(&secret, &["data", "password"])).unwrap();
     let send = |address: &str, key: &str| {
         let mut node = Connection::over(TcpStream::connect(address).unwrap(), TIMEOUT).unwrap();
         node.request(&[b"AUTH".to_vec(), password.clone()]).unwrap();

@@ -48,7 +48,7 @@ fn comments() -> Vec<(Vec<String>, String)> {
 
 #[test]
 fn the_values_reference_is_fresh() {
-    let values: Value = serde_norway::from_str(&read("values.yaml")).unwrap();
+    let values: Value = serde_saphyr::from_str(&read("values.yaml")).unwrap();
     let rows = comments().into_iter().map(|(path, comment)| {
         let default = path.iter().fold(&values, |value, key| &value[key]);
         let default = default.to_string().replace("\":", "\": ").replace(",\"", ", \"");
@@ -94,7 +94,7 @@ fn schema_paths(schema: &Value, at: &str, into: &mut BTreeSet<String>) {
 
 #[test]
 fn every_value_has_a_default_and_a_schema() {
-    let values: Value = serde_norway::from_str(&read("values.yaml")).unwrap();
+    let values: Value = serde_saphyr::from_str(&read("values.yaml")).unwrap();
     let schema: Value = serde_json::from_str(&read("values.schema.json")).unwrap();
     let (mut reported, mut checked) = (BTreeSet::new(), BTreeSet::new());
     paths(&values, &schema, "", &mut reported);

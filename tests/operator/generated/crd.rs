@@ -33,7 +33,7 @@ fn a_quantity_is_any_number_or_string_and_nothing_else() {
         let others = format!("[{{name: a, image: a, resources: {resources}}}]");
         let template = format!("{{sidecars: {others}, initContainers: {others}}}");
         let text = format!("{{shards: 1, resources: {resources}, podTemplate: {template}}}");
-        serde_norway::from_str(&text).unwrap()
+        serde_saphyr::from_str(&text).unwrap()
     };
     let errors = |amount| holdfast_api_store::schema::validate(schema, &spec(amount), "spec").len();
     assert_eq!(["0.5", "0", "2", "500m"].map(errors), [0; 4]);
@@ -93,7 +93,7 @@ fn every_sample_is_valid_and_has_no_unknown_field() {
         let path = entry.unwrap().path();
         let text = std::fs::read_to_string(&path).unwrap();
         for document in text.split("\n---\n") {
-            let value: serde_json::Value = serde_norway::from_str(document).unwrap();
+            let value: serde_json::Value = serde_saphyr::from_str(document).unwrap();
             if value["kind"] == "RedisUser" {
                 crate::manual::check(document).unwrap();
                 continue;
@@ -122,7 +122,7 @@ fn bytes_may_be_written_as_a_quantity_or_as_a_number_of_any_size() {
              resources: {{limits: {{memory: {large}}}}}, update: {{maxLagBytes: {small}}}, \
              rebalance: {{bandwidthPerSecond: {large}}}}}}}"
         );
-        let cluster = validate(&serde_norway::from_str(&text).unwrap(), &defaults()).unwrap();
+        let cluster = validate(&serde_saphyr::from_str(&text).unwrap(), &defaults()).unwrap();
         let read = [
             cluster.max_memory_bytes,
             cluster.memory_limit_bytes(),

@@ -42,7 +42,7 @@ fn manifests(page: &str) -> Vec<String> {
 /// Applies the checks of the API server, and then those of the operator.
 pub fn check(manifest: &str) -> Result<(), String> {
     static CRD: LazyLock<Value> = LazyLock::new(|| serde_json::to_value(crd()).unwrap());
-    let mut value: Value = serde_norway::from_str(manifest).map_err(|error| error.to_string())?;
+    let mut value: Value = serde_saphyr::from_str(manifest).map_err(|error| error.to_string())?;
     let of_user =
         (value["kind"] == "RedisUser").then(|| serde_json::json!(RedisUser::definition()));
     let root =

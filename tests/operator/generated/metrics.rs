@@ -107,14 +107,14 @@ fn of_operator() -> Families {
 }
 
 /// The metrics of a replica in a cluster, plus those that only a durable primary has.
-#[allow(deprecated, reason = "the only public way to render them")]
 fn of_node() -> Families {
-    use holdfast_node::admin::{Facts, metrics_text};
-    let mut facts = Facts { volume: Some(VolumeState::default()), ..Facts::default() };
+    use holdfast_node::admin::{NodeFacts, render_metrics};
+    let mut facts = NodeFacts::default();
+    facts.volume = Some(VolumeState::default());
     facts.health.cluster_enabled = true;
     facts.health.role = NodeRole::Replica;
     facts.copies = Some((2, 1));
-    families(&metrics_text(facts).unwrap())
+    families(&render_metrics(facts).unwrap())
 }
 
 /// The metrics of a gateway process that has no nodes.
@@ -150,7 +150,7 @@ fn metrics_table(families: &Families) -> String {
 }
 
 fn alerts_table() -> String {
-    let file: Value = serde_norway::from_str(&read("charts/holdfast/files/alerts.yaml")).unwrap();
+    let file: Value = serde_saphyr::from_str(&read("charts/holdfast/files/alerts.yaml")).unwrap();
     let groups = file["groups"].as_array().unwrap();
     let rules = groups.iter().flat_map(|group| group["rules"].as_array().unwrap());
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();

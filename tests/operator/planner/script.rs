@@ -36,7 +36,7 @@ pub(crate) fn run(text: &str) -> String {
 fn perform(world: &mut World, command: &str) -> String {
     let (verb, rest) = command.split_once(' ').unwrap_or((command, ""));
     match verb {
-        "spec" => world.spec = serde_norway::from_str(rest).unwrap(),
+        "spec" => world.spec = serde_saphyr::from_str(rest).unwrap(),
         "plan" => return say(&plan_of(world)),
         "rescue" => {
             return say(&holdfast::plan::plan_for_invalid_spec(
@@ -77,7 +77,7 @@ fn perform(world: &mut World, command: &str) -> String {
         "lose-kube-node" => world.lose_kube_node(rest),
         "recreate" => {
             world.recreate();
-            world.spec = serde_norway::from_str(rest).unwrap();
+            world.spec = serde_saphyr::from_str(rest).unwrap();
         }
         // Recreates the object before Kubernetes has garbage collected the Secrets.
         "recreate-at-once" => {
@@ -90,7 +90,7 @@ fn perform(world: &mut World, command: &str) -> String {
         "collect-garbage" => world.objects.retain(|_, live| live["is_left_behind"] != true),
         "orphan" => {
             world.replace_object();
-            world.spec = serde_norway::from_str(rest).unwrap();
+            world.spec = serde_saphyr::from_str(rest).unwrap();
         }
         "restore" => world.restore(rest == "with-statefulsets"),
         "edit-statefulset" => world.edit_set(rest),

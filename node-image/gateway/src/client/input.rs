@@ -64,7 +64,7 @@ impl Client {
         match self.parser.next(bytes, 0, &limits) {
             Ok(Step::Request { end }) => {
                 let args = self.parser.args().iter().filter_map(|arg| bytes.get(arg.clone()));
-                let args: SmallVec<[&[u8]; 8]> = args.collect();
+                let args: SmallVec<&[u8], 8> = args.collect();
                 let end = start + end as u64;
                 let is_taken = self.take(cx, &args, Body::Input(start..end), end);
                 if is_taken && self.exclusive.is_some() {

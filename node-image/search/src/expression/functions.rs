@@ -136,7 +136,7 @@ fn format_time(arguments: &[Value]) -> Option<Result<Value, Error>> {
     let format = text_or(arguments, 1, "%FT%TZ").filter(|it| it.len() <= TIME_FORMAT_BYTES_MAX)?;
     let formatted = timestamp(arguments.first()?).and_then(|time| {
         let config = Config::new().custom(PosixCustom::new()).lenient(true);
-        let time = BrokenDownTime::from(&time.to_zoned(TimeZone::UTC));
+        let time = BrokenDownTime::from(&time.to_zoned_datetime(TimeZone::UTC));
         time.to_string_with_config(&config, format).ok()
     });
     Some(Ok(formatted.map_or(Null, Value::text)))

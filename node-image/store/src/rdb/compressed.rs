@@ -9,9 +9,7 @@
 //! block is decompressed at a time, because it can grow 255-fold. The snapshot inside has no CRC:
 //! it is complete only once the frame's checksums have matched.
 
-use std::hash::Hasher;
-
-use twox_hash::XxHash32;
+use xxhash_rust::xxh32::{Xxh32, xxh32};
 
 use super::Problem;
 use super::cursor::{Cursor, Stop, damaged};
@@ -35,7 +33,7 @@ const OTHER_CODEC: Problem = Problem::Content(
     "a compression other than LZ4; save the file again with `rdbcompression` set to lz4 or yes",
 );
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Frame {
     input: Vec<u8>,
     at: usize,
@@ -44,8 +42,14 @@ pub(super) struct Frame {
     header: Option<(u8, usize)>,
     /// The latest output.
     window: Vec<u8>,
-    checksum: XxHash32,
+    checksum: Xxh32,
     is_ended: bool,
+}
+
+impl std::fmt::Debug for Frame {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("Frame").field("offset", &self.offset).finish_non_exhaustive()
+    }
 }
 
 impl Frame {
@@ -72,7 +76,7 @@ impl Frame {
             None => self.header = Some(header(&mut cursor)?),
             Some((flags, bytes_max)) => {
                 if let Some(content) = block(&mut cursor, flags, bytes_max, &self.window)? {
-                    self.checksum.write(&content);
+                    self.checksum.update(&content);
                     out.extend_from_slice(&content);
                     if self.window.len() > 2 * WINDOW_BYTES {
                         self.window.drain(..self.window.len() - WINDOW_BYTES);
@@ -82,7 +86,7 @@ impl Frame {
                     }
                 } else {
                     if flags & CONTENT_CHECKSUM != 0 {
-                        verify(&mut cursor, self.checksum.finish_32())?;
+                        verify(&mut cursor, self.checksum.digest())?;
                     }
                     self.is_ended = true;
                 }
@@ -101,7 +105,7 @@ fn header(cursor: &mut Cursor<'_>) -> Result<(u8, usize), Stop> {
     let magic = u32::from_le_bytes(cursor.array()?);
     let [flags, size] = cursor.clone().array()?;
     let descriptor = cursor.take(if flags & CONTENT_SIZE == 0 { 2 } else { 10 })?;
-    let is_intact = cursor.byte()? == (XxHash32::oneshot(0, descriptor) >> 8) as u8;
+    let is_intact = cursor.byte()? == (xxh32(descriptor, 0) >> 8) as u8;
     // Version 1 without a dictionary, and blocks of 64 KiB to 4 MiB.
     if magic != 0x184d_2204 || !is_intact || flags & 0xc3 != 0x40 || size & 0xcf != 0x40 {
         return damaged(CORRUPT);
@@ -122,7 +126,7 @@ fn block(
     }
     let block = cursor.take((length & !UNCOMPRESSED).into())?;
     if flags & BLOCK_CHECKSUMS != 0 {
-        verify(cursor, XxHash32::oneshot(0, block))?;
+        verify(cursor, xxh32(block, 0))?;
     }
     if length & UNCOMPRESSED != 0 {
         return Ok(Some(block.to_vec()));

@@ -3,6 +3,7 @@
 //! Only the defaults that clients and controllers here read back are filled in. Custom types take
 //! theirs from the schema.
 
+use base64::prelude::*;
 use serde_json::{Value, json};
 
 use crate::object::{at, set, text};
@@ -111,51 +112,14 @@ fn service(object: &mut Value) {
 fn secret(object: &mut Value) {
     let Some(Value::Object(plain)) = crate::object::remove(object, &["stringData"]) else { return };
     for (key, value) in plain {
-        let encoded = base64(value.as_str().unwrap_or("").as_bytes());
+        let encoded = BASE64_STANDARD.encode(value.as_str().unwrap_or(""));
         set(object, &["data", &key], encoded.into());
     }
 }
 
-/// Standard base64 with padding, as Secrets carry their values.
-pub fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut out = String::new();
-    for chunk in bytes.chunks(3) {
-        let block = chunk
-            .iter()
-            .enumerate()
-            .fold(0u32, |sum, (at, byte)| sum | u32::from(*byte) << (16 - 8 * at));
-        for at in 0..4 {
-            let digit = DIGITS.get((block >> (18 - 6 * at) & 63) as usize).copied();
-            out.push(if at <= chunk.len() { digit.map_or('=', char::from) } else { '=' });
-        }
-    }
-    out
-}
-
-/// The inverse of [`base64`]; None for anything that is not base64.
-pub fn unbase64(text: &str) -> Option<Vec<u8>> {
-    let mut out = Vec::new();
-    let (mut block, mut bits) = (0u32, 0);
-    for c in text.bytes().filter(|c| !c.is_ascii_whitespace()) {
-        let digit = match c {
-            b'A'..=b'Z' => c - b'A',
-            b'a'..=b'z' => c - b'a' + 26,
-            b'0'..=b'9' => c - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            b'=' => break,
-            _ => return None,
-        };
-        block = block << 6 | u32::from(digit);
-        bits += 6;
-        if bits >= 8 {
-            bits -= 8;
-            out.push((block >> bits) as u8);
-            block &= (1 << bits) - 1;
-        }
-    }
-    Some(out)
+/// Decodes a value in a Secret's `data`. Kubernetes allows line breaks, as `base64` writes them.
+pub fn secret_value(text: &str) -> Option<Vec<u8>> {
+    BASE64_STANDARD.decode(text.replace(char::is_whitespace, "")).ok()
 }
 
 #[cfg(test)]
@@ -163,12 +127,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn base64_is_read_as_it_was_written() {
-        for (plain, coded) in [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v")] {
-            assert_eq!(base64(plain.as_bytes()), coded);
-            assert_eq!(unbase64(coded).unwrap(), plain.as_bytes());
-        }
-        assert_eq!(unbase64("a b*"), None);
+    fn a_value_of_a_secret_may_be_wrapped() {
+        assert_eq!(
+            secret_value(
+                "Zm9v
+Zg==
+"
+            )
+            .unwrap(),
+            b"foof"
+        );
+        assert_eq!(secret_value("a b*"), None);
     }
 
     #[test]

@@ -9,10 +9,10 @@
 
 mod messages;
 
+use base64::prelude::*;
 use prost::encoding::{WireType, decode_key, decode_varint};
 use serde_json::{Map, Value};
 
-use crate::defaults::base64;
 use crate::{Failure, object};
 use messages::{ENVELOPE_RAW, ENVELOPE_TYPE, KINDS, Message, TYPE_META, Type};
 
@@ -118,7 +118,7 @@ fn message(fields: Message, mut rest: &[u8], path: &str) -> Result<Map<String, V
 fn value(kind: &Type, raw: Raw<'_>, path: &str) -> Result<Value, Failure> {
     Ok(match kind {
         Type::Text => raw.text()?.into(),
-        Type::Bytes => base64(raw.bytes()?).into(),
+        Type::Bytes => BASE64_STANDARD.encode(raw.bytes()?).into(),
         Type::Number => raw.number()?.into(),
         Type::Bool => (raw.number()? != 0).into(),
         Type::Ignored => Value::Null,

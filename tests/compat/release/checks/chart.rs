@@ -18,8 +18,8 @@ fn every_value_keeps_its_default_and_accepts_what_it_did() {
     let mut schema = read_yaml(&in_chart("values.schema.json"));
     strip_prose(&mut schema);
     if let Some(folder) = recording() {
-        write(&folder.join("chart/values.yaml"), &serde_norway::to_string(&values).unwrap());
-        write(&folder.join("chart/schema.yaml"), &serde_norway::to_string(&schema).unwrap());
+        write(&folder.join("chart/values.yaml"), &serde_saphyr::to_string(&values).unwrap());
+        write(&folder.join("chart/schema.yaml"), &serde_saphyr::to_string(&schema).unwrap());
     }
     for release in releases() {
         let fixture = release.join("chart");

@@ -25,7 +25,7 @@ fn the_crds_accept_and_show_what_they_did() {
 fn check(file: &str, mut today: Value) {
     strip_prose(&mut today);
     if let Some(folder) = recording() {
-        write(&folder.join(file), &serde_norway::to_string(&today).unwrap());
+        write(&folder.join(file), &serde_saphyr::to_string(&today).unwrap());
     }
     let (spec, schemas) = split(today);
     for fixture in recorded(file) {

@@ -61,7 +61,7 @@ pub fn read(file: &Path) -> String {
 
 /// Reads YAML or JSON.
 pub fn read_yaml(file: &Path) -> Value {
-    serde_norway::from_str(&read(file)).unwrap()
+    serde_saphyr::from_str(&read(file)).unwrap()
 }
 
 pub fn write(file: &Path, text: &str) {

@@ -4,10 +4,8 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use holdfast::api::{RedisCluster, crd};
-use holdfast::internal::resources::{
-    arbiter_revision, configuration, gateway_deployment, stateful_set,
-};
-use holdfast::internal::validate::{Defaults, ValidatedCluster, validate};
+use holdfast::resources::{arbiter_revision, configuration, gateway_deployment, stateful_set};
+use holdfast::validate::{Defaults, ValidatedCluster, validate};
 use holdfast_api_store::schema;
 use serde_json::{Value, json};
 
@@ -50,12 +48,12 @@ fn admit(file: &Path) -> ValidatedCluster {
 /// The StatefulSet's spec: the pod template with its revision hash, and the immutable fields.
 fn rendered(cluster: &ValidatedCluster) -> String {
     let set = stateful_set(cluster, cluster.new_cluster_id, 0, cluster.replicas_per_shard + 1);
-    serde_norway::to_string(&set.manifest["spec"]).unwrap()
+    serde_saphyr::to_string(&set.manifest["spec"]).unwrap()
 }
 
 /// The spec of the gateway's Deployment. A changed template would close every connection to it.
 fn rendered_gateway(cluster: &ValidatedCluster) -> Option<String> {
-    gateway_deployment(cluster).map(|it| serde_norway::to_string(&it.manifest["spec"]).unwrap())
+    gateway_deployment(cluster).map(|it| serde_saphyr::to_string(&it.manifest["spec"]).unwrap())
 }
 
 /// The revision that the arbiters of each manifest in a folder would have.

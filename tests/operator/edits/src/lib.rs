@@ -56,8 +56,8 @@ pub fn beginnings() -> [Value; 2] {
 ///
 /// # Errors
 /// When the definition in the repository cannot be read.
-pub fn fields() -> Result<Vec<Field>, serde_norway::Error> {
-    let crd: Value = serde_norway::from_str(include_str!("../../../../crds/redisclusters.yaml"))?;
+pub fn fields() -> Result<Vec<Field>, serde_saphyr::Error> {
+    let crd: Value = serde_saphyr::from_str(include_str!("../../../../crds/redisclusters.yaml"))?;
     let spec = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
     let mut fields = Vec::new();
     descend(spec, &[], &[], &mut fields);

@@ -48,7 +48,7 @@ fn former_release() -> (String, BTreeSet<String>) {
         Err(_) => (in_repository("charts/holdfast"), "crds/redisclusters.yaml".to_owned()),
     };
     let crd = std::fs::read_to_string(in_repository(&crd)).expect("the release is recorded");
-    let crd: Value = serde_norway::from_str(&crd).unwrap();
+    let crd: Value = serde_saphyr::from_str(&crd).unwrap();
     let schema = &crd.get("spec").unwrap_or(&crd)["versions"][0]["schema"]["openAPIV3Schema"];
     let fields = schema["properties"]["spec"]["properties"].as_object().unwrap();
     (chart, fields.keys().cloned().collect())

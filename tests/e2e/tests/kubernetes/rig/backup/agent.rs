@@ -50,7 +50,7 @@ fn the_agent_of_a_lost_kubernetes_node_is_replaced() {
     let operator = operators.kubectl(&["get", "pod", &leader, field]);
     let busy = format!("{operator} {}", world.pods("cache")[0].node);
     busy.split_whitespace().for_each(|kube_node| drop(world.kubectl(&["cordon", kube_node])));
-    let destination: serde_json::Value = serde_norway::from_str(&store).unwrap();
+    let destination: serde_json::Value = serde_saphyr::from_str(&store).unwrap();
     world.edit("cache", json!({"backup": {"destination": destination, "continuous": true}}));
     world.wait_for_condition("cache", "ContinuousArchiving", "True");
     busy.split_whitespace().for_each(|kube_node| drop(world.kubectl(&["uncordon", kube_node])));

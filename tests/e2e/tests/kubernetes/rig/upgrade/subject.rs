@@ -84,7 +84,7 @@ impl<'a> Subject<'a> {
 
     /// The samples so far get into its snapshot, and later ones into its stream.
     pub(super) fn start_archive(&self, store: &str) {
-        let store: Value = serde_norway::from_str(store).unwrap();
+        let store: Value = serde_saphyr::from_str(store).unwrap();
         self.world.edit(self.name(), json!({"backup": {"destination": store, "continuous": true}}));
         self.world.wait_for_condition(self.name(), "ContinuousArchiving", "True");
     }
