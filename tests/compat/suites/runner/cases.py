@@ -4,8 +4,8 @@ import json
 import re
 import shutil
 import xml.etree.ElementTree as ET
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
@@ -30,8 +30,6 @@ class Run:
     chosen: str = ""
     # If `port` is a gateway's, the port of a node behind it.
     shard_port: int | None = None
-    # The reason for each Python test that must not run.
-    skipped: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -45,8 +43,7 @@ def run_pytest(
     run: Run, home: Path, tree: Path, arguments: Sequence[str], variables: Sequence[str] = ()
 ) -> list[Case]:
     report = run.out / "report.xml"
-    skipped = json.dumps(run.skipped)
-    environment = ["env", f"CHOSEN_TESTS={run.chosen}", f"SKIPPED_TESTS={skipped}", *variables]
+    environment = ["env", f"CHOSEN_TESTS={run.chosen}", *variables]
     options = ["-p", "chosen", "--timeout=120", "--tb=short", f"--junitxml={report}"]
     execute(run, [*environment, *pytest(home), *options, *arguments], tree, report)
     cases: dict[str, Case] = {}

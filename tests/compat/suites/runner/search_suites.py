@@ -20,6 +20,7 @@ EMBEDDING_MODEL = "sentence-transformers/all-mpnet-base-v2"
 def redis_py(run: Run, home: Path) -> list[Case]:
     url = f"redis://127.0.0.1:{run.port}/0"
     options = [f"--redis-url={url}", f"--redis-mod-url={url}", f"--protocol={run.protocol}"]
+    options += ["-p", "hybrid_timeout"]
     if run.protocol == 3:
         # These choose their own protocols, and fail if the option overrides the default.
         options += ["-m", "not fixed_client"]
