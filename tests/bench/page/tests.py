@@ -6,13 +6,14 @@ cd tests/bench && python3 -m unittest page.tests
 import contextlib
 import io
 import math
+import sys
 import tempfile
 import unittest
 from dataclasses import replace
 from pathlib import Path
 from unittest import mock
 
-from . import faults, kubernetes, size, verdict
+from . import faults, kubernetes, noise, size, verdict
 from .build import Build
 from .headline import headline
 from .publish import README, fill
@@ -106,14 +107,14 @@ class Stored(unittest.TestCase):
 class Verdicts(unittest.TestCase):
     def outcome(self, value: float, target: float, name: str = "a", **options: float) -> str:
         """Judges against a baseline of 2 with a noise of a quarter. Returns the lines' labels."""
-        judge = Verdict({"a": (2, 1.25)}, bool(options.get("is_higher_better")))
+        judge = Verdict({"a": (2, 1), "c": (2, 1)}, bool(options.get("is_higher_better")), {"a": 1.25})
         judge.judge(name, value, target, options.get("slack", 0))
         with contextlib.redirect_stdout(io.StringIO()) as out:
             status = judge.report()
         self.assertEqual(status, REGRESSED * ("REGRESSED" in out.getvalue()))
         return " ".join(line.split(":")[0] for line in out.getvalue().splitlines())
 
-    def test_a_missed_target_within_the_noise_is_printed_and_passes(self) -> None:
+    def test_a_missed_target_within_the_noise_is_printed_and_is_no_regression(self) -> None:
         self.assertEqual(self.outcome(2.5, target=1), "MISSED")
         self.assertEqual(self.outcome(1.6, target=3, is_higher_better=True), "MISSED")
 
@@ -125,9 +126,9 @@ class Verdicts(unittest.TestCase):
         self.assertEqual(self.outcome(0.1, target=1), "")
         self.assertEqual(self.outcome(9, target=3, is_higher_better=True), "")
 
-    def test_a_remeasured_baseline_has_the_published_noise(self) -> None:
+    def test_a_remeasured_baseline_has_the_noise_and_no_rounding(self) -> None:
         for name, value, status in (("a", 5, 0), ("a", 5.01, REGRESSED), ("b", 1.01, REGRESSED)):
-            judge = Verdict({"a": (2, 1.25)})
+            judge = Verdict({"a": (2, 1.1)}, noises={"a": 1.25})
             judge.remeasure(name, 4)
             judge.judge(name, value, target=1)
             with contextlib.redirect_stdout(io.StringIO()):
@@ -141,7 +142,19 @@ class Verdicts(unittest.TestCase):
         self.assertEqual(self.outcome(1, target=1, name="b"), "")
         self.assertEqual(self.outcome(1.01, target=1, name="b"), "MISSED REGRESSED")
 
+    def test_without_a_measured_noise_a_worse_figure_is_not_judged(self) -> None:
+        self.assertEqual(self.outcome(2, target=3, name="c"), "")
+        self.assertEqual(self.outcome(2.1, target=3, name="c"), "NOT JUDGED")
+        self.assertEqual(self.outcome(3.1, target=3, name="c"), "MISSED NOT JUDGED")
+
+    def test_what_the_page_has_rounded_away_is_no_regression(self) -> None:
+        for value, count in ((15.05 / 19.95, 0), (0.76, 1)):
+            judge = Verdict(verdict.gateway(Page(TABLES)), noises={"SET": 1})
+            judge.judge("SET", value, target=1)
+            self.assertEqual(len(judge.regressed), count)
+
     def test_a_figure_that_is_no_number_fails(self) -> None:
+        self.assertEqual(self.outcome(math.nan, target=1, name="c"), "MISSED REGRESSED")
         self.assertEqual(self.outcome(math.nan, target=1), "MISSED REGRESSED")
 
     def test_the_published_page_has_every_baseline(self) -> None:
@@ -153,6 +166,39 @@ class Verdicts(unittest.TestCase):
         self.assertEqual([one for one, _ in verdict.vectors(page).values()], [0.5, 0.25, 1.5])
         self.assertEqual([one for one, _ in verdict.gateway(page).values()], [34, 0.75])
         self.assertEqual(verdict.search(page)["CPU time of a tag over 1,000 / 100"][0], 1.5)
+
+
+class Noise(unittest.TestCase):
+    def setUp(self) -> None:
+        self.home = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.enterContext(mock.patch.object(noise, "RUNS", 3))
+
+    def benchmark(self, *values: float) -> list[str]:
+        """Each run judges the next value as `a`, and an unpublished `b`."""
+        script = f"""
+import os, sys
+from page.verdict import Verdict
+home, judge = sys.argv[1], Verdict({{"a": (2, 1)}}, noises={{"a": 1}})
+run = len(os.listdir(home))
+os.mkdir(f"{{home}}/{{run}}")
+judge.judge("a", {values}[run], 9)
+judge.judge("b", 1, 9)
+sys.stdout = None
+sys.exit(judge.report())
+"""
+        return [sys.executable, "-B", "-c", script, tempfile.mkdtemp(dir=self.home)]
+
+    def test_it_is_the_squared_spread_of_the_runs_and_replaces_only_their_figures(self) -> None:
+        table = self.home / "noise.txt"
+        table.write_text("# comment\n9 old a\n1.5 old other, figure\n")
+        noise.store(noise.measure(self.benchmark(2.2, 2, 2.1)), "new", table)
+        self.assertEqual(noise.rows(table), {"a": (1.21, "new"), "other, figure": (1.5, "old")})
+        self.assertEqual(noise.recorded(table)["a"], 1.21)
+
+    def test_a_failed_run_or_a_missing_figure_gives_no_noise(self) -> None:
+        self.assertRaisesRegex(Failure, "status 1", noise.measure, ["false"])
+        self.assertRaisesRegex(Failure, "no published figures", noise.measure, ["true"])
+        self.assertRaisesRegex(Failure, "positive value", noise.measure, self.benchmark(2, 0, 2))
 
 
 class Markers(unittest.TestCase):

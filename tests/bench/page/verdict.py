@@ -1,18 +1,19 @@
 """Judges a benchmark's figures against the published ones.
 
-"Regressions" in docs/development/benchmarks.md gives the evidence for each noise.
+"Regressions" in docs/development/benchmarks.md has the rules.
 """
 
+import math
 import re
 from dataclasses import dataclass, field
+from decimal import Decimal
 
-from .costs import ELEMENTS, MEAN, SHAPES, TYPES
+from .costs import ELEMENTS, SHAPES, TYPES
+from .noise import REGRESSED, note, recorded
 from .published import Page
 
 MISSED = "MISSED:"
-# The exit status after a regression. Python's own failures have 1 and 2.
-REGRESSED = 3
-# By the name of a figure: its published value, and the factor by which noise can make it worse.
+# By the name of a figure: its published value, and the factor that the page's rounding can hide.
 Baselines = dict[str, tuple[float, float]]
 
 
@@ -20,23 +21,34 @@ Baselines = dict[str, tuple[float, float]]
 class Verdict:
     baselines: Baselines
     is_higher_better: bool = False
+    noises: dict[str, float] = field(default_factory=recorded)
     missed: list[str] = field(default_factory=list)
+    unjudged: list[str] = field(default_factory=list)
     regressed: list[str] = field(default_factory=list)
 
     def remeasure(self, name: str, baseline: float) -> None:
-        """Replaces a published figure by that of the same build in this run. The noise stays."""
+        """Replaces a published figure by that of the same build in this run."""
         if name in self.baselines:
-            self.baselines[name] = baseline, self.baselines[name][1]
+            self.baselines[name] = baseline, 1
 
     def judge(self, name: str, value: float, target: float, slack: float = 0) -> None:
         """The target stands in for a missing baseline. `slack` is noise in the figure's unit."""
         sign = -1 if self.is_higher_better else 1
-        baseline, noise = self.baselines.get(name, (target, 1))
-        bound = baseline * noise**sign + sign * slack
+        baseline, rounding = self.baselines.get(name, (target, 1))
+        bound = baseline * (rounding * self.noises.get(name, 1)) ** sign + sign * slack
+        if name in self.baselines:
+            note(name, value / baseline)
         # Negated, so that NaN fails.
         if not sign * value <= sign * target:
             self.missed.append(f"{MISSED} {name} is {value:.3f}, and its target {target}")
-        if not sign * value <= sign * bound:
+        if sign * value <= sign * bound:
+            return
+        if name in self.baselines and name not in self.noises and math.isfinite(value):
+            self.unjudged.append(
+                f"NOT JUDGED: {name} is {value:.3f}. The baseline is {baseline:.3f},"
+                " and the noise is unknown: measure it with `.ci/bench --noise PART`."
+            )
+        else:
             self.regressed.append(
                 f"REGRESSED: {name} is {value:.3f}. The baseline is {baseline:.3f},"
                 f" and noise explains {bound:.3f}."
@@ -44,21 +56,25 @@ class Verdict:
 
     def report(self) -> int:
         """Prints each missed target and each regression. Returns the exit status."""
-        for line in self.missed + self.regressed:
+        for line in self.missed + self.unjudged + self.regressed:
             print(line)
         return REGRESSED if self.regressed else 0
 
 
-def numbers(cell: str) -> list[float]:
-    return [float(one.replace(",", "")) for one in re.findall(r"\d[\d,]*(?:\.\d+)?", cell)]
+def numbers(cell: str) -> list[Decimal]:
+    return [Decimal(one.replace(",", "")) for one in re.findall(r"\d[\d,]*(?:\.\d+)?", cell)]
+
+
+def published(above: Decimal, below: Decimal | None = None) -> tuple[float, float]:
+    """A number of the page, or the ratio of two. Each can be off by half of its last digit."""
+    printed = [above] if below is None else [above, below]
+    errors = (Decimal("0.5").scaleb(one.as_tuple().exponent) / one for one in printed)
+    return float(above / (below or 1)), float(math.prod(1 / (1 - error) for error in errors))
 
 
 def shapes(page: Page) -> Baselines:
     return {
-        f"{shape}, {row['Workload']}": (
-            float(row[column].split("**")[1]),
-            1.08 if row["Workload"] == MEAN else 1.3,
-        )
+        f"{shape}, {row['Workload']}": published(Decimal(row[column].split("**")[1]))
         for row in page.rows("shapes")
         for shape, column in SHAPES.items()
     }
@@ -70,27 +86,24 @@ def collections(page: Page) -> Baselines:
         for type_name, title in TYPES.items():
             for kind, column in ELEMENTS.items():
                 ours, theirs = numbers(page.row("collections", title + end)[column])
-                found[f"{size} {type_name} with {kind} elements"] = ours / theirs, 1.05
+                found[f"{size} {type_name} with {kind} elements"] = published(ours, theirs)
     return found
 
 
 def gateway(page: Page) -> Baselines:
     *loads, memory = page.rows("gateway")
-    found = {"Resident MB with 10,000 idle clients": (numbers(memory["Gateway"])[1], 1.15)}
+    found = {"Resident MB with 10,000 idle clients": published(numbers(memory["Gateway"])[1])}
     for row in loads:
         name = next(iter(row.values()))
-        ratio = numbers(row["Gateway"])[0] / numbers(row["nutcracker"])[0]
-        found[name] = ratio, 1.6 if "pipeline" in name else 1.35
+        found[name] = published(numbers(row["Gateway"])[0], numbers(row["nutcracker"])[0])
     return found
 
 
 def types(page: Page) -> Baselines:
-    noises = {"CPU time": 1.25, "log bytes": 1.05, "Memory": 1.05, "per sample": 1.75}
     return {
-        row["Figure"]: (float(row["Measured"]), noise)
+        row["Figure"]: published(Decimal(row["Measured"]))
         for row in page.rows("types")
-        for part, noise in noises.items()
-        if part in row["Figure"]
+        if not row["Figure"].startswith("False positives")
     }
 
 
@@ -99,7 +112,7 @@ def search(page: Page) -> Baselines:
     for row in page.rows("search"):
         if match := re.fullmatch(r"(CPU time .*), over (\S+) / (\S+) documents", row["Figure"]):
             small, large = numbers(row["Measured"])
-            found[f"{match[1]} over {match[3]} / {match[2]}"] = large / small, 1.4
+            found[f"{match[1]} over {match[3]} / {match[2]}"] = published(large, small)
     return found
 
 
@@ -107,7 +120,7 @@ def vectors(page: Page) -> Baselines:
     rows = [[numbers(cell)[0] for cell in list(row.values())[1:]] for row in page.rows("vectors")]
     (rate, *rates), (build, *builds), (size, *sizes) = zip(*rows)
     return {
-        "Query time / the best peer's": (max(rates) / rate, 1.25),
-        "Build time / the best peer's": (build / min(builds), 1.25),
-        "Memory / the best peer's": (size / min(sizes), 1.05),
+        "Query time / the best peer's": published(max(rates), rate),
+        "Build time / the best peer's": published(build, min(builds)),
+        "Memory / the best peer's": published(size, min(sizes)),
     }
