@@ -17,6 +17,20 @@ retag_images() {
   done
 }
 
+# These programs are linked dynamically, so their images include the libraries.
+quick_image() { # NAME PROGRAM [FILE=PATH...]
+  local libraries program=$ROOT/target/debug/$2
+  mapfile -t libraries < <(tests/rig/libraries "$program")
+  tests/rig/image "holdfast/$1:ci" "$OUT/$1.tar" --entrypoint "/$2" "$program=/$2" "${@:3}" "${libraries[@]}"
+}
+
+# $OUT/operator.tar and $OUT/node.tar, of the tests' build.
+make_quick_images() {
+  need tests
+  quick_image operator holdfast
+  quick_image node holdfast-node "$ROOT/target/debug/holdfast-backup=/holdfast-backup"
+}
+
 RIG_EXEC=(tests/rig/exec)
 in_rig() { HOLDFAST_E2E_CONTEXT=holdfast-rig "${RIG_EXEC[@]}" "$@"; }
 

@@ -1,4 +1,4 @@
-"""The parts of .ci/full, and the committed record of their latest results."""
+"""The parts of .ci/full and .ci/bench, and the committed record of their latest results."""
 
 import re
 import subprocess
@@ -9,10 +9,9 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 PART_SECONDS_MAX = 30 * 60
 RESULTS = ".ci/results.txt"
-CANDIDATE = ".ci/candidate.txt"
-HEADER = "# The latest run of each part: commit, result, seconds without builds. Only .ci/full writes this.\n"
-# What a result depends on. Only .ci/run checks the manual.
-CODE = ["--", ".", ":!docs", ":!*.md", f":!{RESULTS}", f":!{CANDIDATE}"]
+HEADER = "# The latest run of each part: commit, result, seconds without builds. Only the runner writes this.\n"
+# From the best to the worst. `unjudged` means that a figure is worse than its baseline, and its noise unknown.
+VERDICTS = ("passed", "unjudged", "missed", "FAILED")
 
 
 @dataclass(frozen=True)
@@ -20,6 +19,13 @@ class Part:
     name: str
     estimate_s: int
     needs: str
+    # core, full or bench.
+    group: str
+    paths: tuple[str, ...]
+
+    @property
+    def pathspec(self) -> list[str]:
+        return ["--", *self.paths, ":!*README.md"]
 
     @property
     def seconds_max(self) -> int:
@@ -30,12 +36,12 @@ class Part:
 @dataclass(frozen=True)
 class Result:
     commit: str
-    passed: bool
+    verdict: str
     seconds: int
 
     @property
-    def verdict(self) -> str:
-        return "passed" if self.passed else "FAILED"
+    def has_failed(self) -> bool:
+        return self.verdict == "FAILED"
 
 
 def rows(file: Path, pattern: str, remedy: str) -> list[tuple[str, ...]]:
@@ -50,8 +56,17 @@ def rows(file: Path, pattern: str, remedy: str) -> list[tuple[str, ...]]:
 
 
 def read_parts() -> list[Part]:
-    table = rows(ROOT / ".ci/parts.txt", r"(\w.*?) +(\d+) +(rig|-)", "give a name, minutes, and rig or -")
-    return [Part(name, int(minutes) * 60, needs) for name, minutes, needs in table]
+    pattern = r"(?:(@\S+) =|(\w.*?) +(\d+) +(rig|-) +(core|full|bench)) +(.+)"
+    table = rows(ROOT / ".ci/parts.txt", pattern, "give a name, minutes, rig or -, a set, and paths")
+    lists: dict[str, list[str]] = {}
+    parts = []
+    for list_name, name, minutes, needs, group, words in table:
+        paths = [path for word in words.split() for path in lists.get(word, [word])]
+        if list_name:
+            lists[list_name] = paths
+        else:
+            parts.append(Part(name, int(minutes) * 60, needs, group, (*lists["@all"], *paths)))
+    return parts
 
 
 class Record:
@@ -59,51 +74,39 @@ class Record:
         self.root, self.parts = root, parts
         self.results = self._read()
 
-    def present_commit(self) -> str:
-        """HEAD, marked if the checkout has other code."""
-        is_dirty = self._git("status", "--porcelain", *CODE)
+    def present_commit(self, part: Part) -> str:
+        """HEAD, marked if the checkout differs from it in the part's paths."""
+        is_dirty = self._git("status", "--porcelain", "--untracked-files=all", *part.pathspec)
         return f"{self._git('rev-parse', '--short=8', 'HEAD')}{'-dirty' if is_dirty else ''}"
 
-    def has_changed_since(self, unix_s: float) -> bool:
-        """Whether code was written after that time, even if the edit has been undone."""
-        files = [self.root / name for name in (self._git("ls-files", "-z", *CODE) or "").split("\0") if name]
+    def has_changed_since(self, part: Part, unix_s: float) -> bool:
+        """Whether one of its files was written after that time, even if the edit has been undone."""
+        names = (self._git("ls-files", "-z", *part.pathspec) or "").split("\0")
+        files = [self.root / name for name in names if name]
         return any(not file.exists() or file.lstat().st_mtime > unix_s for file in files)
 
     def commits_behind(self, part: Part) -> int | None:
-        """The changes of the code since the part ran. None if this clone lacks what it ran on."""
+        """The commits to its paths since the part ran. None if this clone lacks what it ran on."""
         if not (result := self.results.get(part.name)):
             return None
         commit = result.commit.removesuffix("-dirty")
-        count = self._git("rev-list", "--count", f"{commit}...HEAD", *CODE)
+        count = self._git("rev-list", "--count", f"{commit}...HEAD", *part.pathspec)
         if count is None:
             return None
-        is_dirty = result.commit != commit or self.present_commit().endswith("-dirty")
+        is_dirty = result.commit != commit or self.present_commit(part).endswith("-dirty")
         return int(count) + is_dirty
-
-    def candidate(self) -> str | None:
-        """The commit that is to be released, once every part has passed on it or a later one."""
-        named = rows(self.root / CANDIDATE, r"([0-9a-f]{7,40})", "give only the hash of a commit")
-        return named[-1][0] if named else None
-
-    def has_passed_since(self, part: Part, commit: str) -> bool:
-        """On committed code of this branch, which lacks no change of the code in that commit."""
-        result = self.results.get(part.name)
-        if not result or not result.passed or result.commit.endswith("-dirty"):
-            return False
-        pairs = (commit, result.commit), (result.commit, "HEAD")
-        return all(self._git("rev-list", "--count", a, f"^{b}", *CODE) == "0" for a, b in pairs)
 
     def expected_s(self, part: Part) -> int:
         """A failed run may have ended early."""
         result = self.results.get(part.name)
-        return result.seconds if result and result.passed else part.estimate_s
+        return result.seconds if result and not result.has_failed else part.estimate_s
 
     def outdated(self) -> list[Part]:
-        """The parts without a pass on this code: unknown ones, failed ones, then the oldest."""
+        """The parts that are due: unknown ones, failed ones, then those most commits behind."""
         behind = {part: self.commits_behind(part) for part in self.parts}
         unknown = [part for part, count in behind.items() if count is None]
         known = {part: count for part, count in behind.items() if count is not None}
-        failed = [part for part in known if not self.results[part.name].passed]
+        failed = [part for part in known if self.results[part.name].has_failed]
         old = [part for part, count in known.items() if count and part not in failed]
         return unknown + failed + sorted(old, key=lambda part: -known[part])
 
@@ -115,10 +118,11 @@ class Record:
         (self.root / RESULTS).write_text(HEADER + "".join(lines))
 
     def _read(self) -> dict[str, Result]:
-        table = rows(self.root / RESULTS, r"(\w.*?) +(\S+) +(passed|FAILED) +(\d+)", "delete that line")
-        # A merge can leave two rows of a part. A failure is read last, so that no pass hides it.
-        table.sort(key=lambda row: row[2] != "passed")
-        return {name: Result(commit, verdict == "passed", int(s)) for name, commit, verdict, s in table}
+        pattern = rf"(\w.*?) +(\S+) +({'|'.join(VERDICTS)}) +(\d+)"
+        table = rows(self.root / RESULTS, pattern, "delete that line")
+        # A merge can leave two rows of a part. The worse is read last, so that no pass hides it.
+        table.sort(key=lambda row: VERDICTS.index(row[2]))
+        return {name: Result(commit, verdict, int(s)) for name, commit, verdict, s in table}
 
     def _git(self, *args: str) -> str | None:
         done = subprocess.run(["git", *args], cwd=self.root, capture_output=True, text=True)

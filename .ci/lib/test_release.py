@@ -1,24 +1,12 @@
-"""Tests of .ci/notices, of .dockerignore, and of .ci/package with a stand-in for cargo."""
+"""Tests of .ci/notices and of .dockerignore."""
 
 import json
-import os
 import subprocess
 import tempfile
 import unittest
 from pathlib import Path
 
 from parts import ROOT
-
-CARGO = """
-[ "$1" = publish ] || exit 0
-cd "$(dirname "$0")"
-if [ "$5" = "$REFUSED" ]; then echo "status 403 Forbidden"
-elif grep -qx "$5" published; then echo "error: crate $5@1.0.0 already exists on the index"
-elif [ $(($(wc -l <published) - $(wc -l <waits))) -ge 5 ]; then echo "status 429 Too Many Requests"
-else echo "$5" >>published; exit 0
-fi
-exit 101
-"""
 
 
 class Release(unittest.TestCase):
@@ -47,21 +35,3 @@ class Release(unittest.TestCase):
         patterns = [f"--exclude=/{line}" for line in lines if not line.startswith(("#", "!"))]
         command = ["git", "ls-files", "--cached", "--ignored", *patterns, "src", "node-image", "tests"]
         self.assertEqual(subprocess.check_output(command, cwd=ROOT, text=True), "")
-
-    def test_publishing_waits_for_the_rate_limit_and_resumes_in_the_order_of_dependencies(self):
-        for name, script in {"cargo": CARGO, "sleep": 'echo >>"$(dirname "$0")/waits"'}.items():
-            (self.home / name).write_text(f"#!/bin/sh\n{script}")
-            (self.home / name).chmod(0o755)
-        (self.home / "published").touch()
-        (self.home / "waits").touch()
-        for refused, status in ("holdfast-node", 1), ("", 0):
-            variables = os.environ | {"PATH": f"{self.home}:/usr/bin:/bin", "REFUSED": refused}
-            done = subprocess.run([ROOT / ".ci/package", "--publish"], env=variables, capture_output=True)
-            self.assertEqual(done.returncode, status, done.stderr)
-        published = (self.home / "published").read_text().split()
-        metadata = subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"], cwd=ROOT)
-        shipped = [it for it in json.loads(metadata)["packages"] if it["publish"] != []]
-        self.assertCountEqual(published, [it["name"] for it in shipped])
-        for crate in shipped:
-            needed = {it["name"] for it in crate["dependencies"] if "path" in it and it["req"] != "*"}
-            self.assertLessEqual(needed, set(published[: published.index(crate["name"])]), crate["name"])

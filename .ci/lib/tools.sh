@@ -8,6 +8,7 @@ DEBIAN_TOOLS=(redis-server:redis-server redis-cli:redis-tools buildah:buildah tc
 TOOLS=$CACHE/tools
 PYTHON_VERSION=$(<.python-version)
 VENV=$TOOLS/venv-$PYTHON_VERSION
+LINTERS=$TOOLS/linters-$PYTHON_VERSION
 export HOLDFAST_PYTHON=$VENV/bin/python HOLDFAST_CHECKOV=$VENV/bin/checkov
 PATH=$PATH:$TOOLS/conda/bin:$TOOLS/prometheus/usr/bin
 PATH=${KUBE_CACHE:-$HOME/.cache/holdfast-kubernetes}/bin:$PATH
@@ -16,6 +17,8 @@ PATH=${KUBE_CACHE:-$HOME/.cache/holdfast-kubernetes}/bin:$PATH
 make_linters() {
   command -v actionlint ||
     micromamba create -q -y -p "$TOOLS/conda" --override-channels -c conda-forge actionlint
+  [ -x "$LINTERS/bin/python" ] || "python$PYTHON_VERSION" -m venv "$LINTERS"
+  "$LINTERS/bin/python" -m pip install -q --upgrade ruff mypy
 }
 
 make_clients() {

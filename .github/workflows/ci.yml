@@ -26,7 +26,7 @@ env:
 jobs:
   lint:
     runs-on: ubuntu-24.04
-    timeout-minutes: 105
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v6
         with: {persist-credentials: false}
@@ -35,15 +35,17 @@ jobs:
         with: {cache-on-failure: true}
       - run: mkdir -p target # or the scripts would build outside that cache
       - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/setup-python@v6 # reads .python-version
+      - uses: actions/setup-go@v6
+        with: {go-version: "1.27", cache: false}
       - run: .ci/run format clippy
-        timeout-minutes: 45
-      - run: .ci/package
         timeout-minutes: 45
 
   test:
     strategy:
       fail-fast: false
       matrix:
+        # Nothing else runs the tests on arm64.
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 90

@@ -1,4 +1,4 @@
-# Every part of .ci/full, each in a job of its own. See docs/development/releasing.md.
+# Every part of .ci/full and .ci/bench, each in a job of its own. See docs/development/releasing.md.
 name: Full
 
 on:
@@ -27,7 +27,8 @@ jobs:
         with: {persist-credentials: false}
       - id: list
         run: |
-          parts=$(.ci/full --list | jq -Rnc '[inputs | split("\t") | {name: .[0], rig: (.[1] == "rig")}]')
+          parts=$(for command in full bench; do ".ci/$command" --list | sed "s/^/$command\t/"; done |
+            jq -Rnc '[inputs | split("\t") | {command: .[0], name: .[1], rig: (.[2] == "rig")}]')
           echo "parts=$parts" >>"$GITHUB_OUTPUT"
       - if: vars.RIG_RUNNER == ''
         run: echo "::warning::The parts that need tests/rig are skipped. Set the variable RIG_RUNNER to a runner's label."
@@ -41,5 +42,6 @@ jobs:
         include: ${{ fromJSON(needs.list.outputs.parts) }}
     uses: ./.github/workflows/part.yml
     with:
+      command: ${{ matrix.command }}
       name: ${{ matrix.name }}
       rig: ${{ matrix.rig }}

@@ -1,9 +1,10 @@
-# One part of .ci/full. It is a workflow because the condition of a job cannot read its own matrix.
+# One part of .ci/full or .ci/bench. It is a workflow because the condition of a job cannot read its own matrix.
 name: Part
 
 on:
   workflow_call:
     inputs:
+      command: {type: string, required: true}
       name: {type: string, required: true}
       rig: {type: boolean, required: true}
 
@@ -23,9 +24,10 @@ jobs:
       image: ${{ !inputs.rig && 'rust:bookworm' || '' }}
       # Without an init process, nothing would reap the orphans of killed servers.
       options: --privileged --init
-    # 95 minutes for the longest part, up to 75 CPU-minutes of builds, and the installation of the tools.
+    # 137 minutes for the longest part, up to 75 CPU-minutes of builds, and the installation of the tools.
     timeout-minutes: 240
     env:
+      COMMAND: ${{ inputs.command }}
       PART: ${{ inputs.name }}
     steps:
       - uses: actions/checkout@v6
@@ -49,7 +51,7 @@ jobs:
           printf '#!/bin/sh\nexec %q --sysroot=/ "$@"\n' "$RUNNER_TEMP/gcc/bin/x86_64-conda-linux-gnu-cc" >"$RUNNER_TEMP/languages/bin/cc"
           chmod +x "$RUNNER_TEMP/languages/bin/cc"
           echo "JAVA_HOME=$RUNNER_TEMP/languages/lib/jvm" >>"$GITHUB_ENV"
-      - run: .ci/full "$PART"
+      - run: .ci/"$COMMAND" "$PART"
         timeout-minutes: 225
       - name: Pack the logs
         id: logs

@@ -22,7 +22,7 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    # Three profiles, about 40 CPU-minutes, on a runner that may have 2 CPUs.
+    # Two profiles with link-time optimization, on a runner that may have 2 CPUs.
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v6
