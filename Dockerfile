@@ -1,9 +1,9 @@
 # The operator image: one static binary on an empty base.
 #
 # From source, in the root of the repository:
-#   docker build -t holdfast/operator:0.4.0 .
+#   docker build -t holdfast/operator:0.5.0 .
 # From a static binary named `holdfast` in FOLDER, without a network:
-#   docker build -t holdfast/operator:0.4.0 --target prebuilt -f Dockerfile FOLDER
+#   docker build -t holdfast/operator:0.5.0 --target prebuilt -f Dockerfile FOLDER
 
 # Any image of Debian or Ubuntu with cargo, a C compiler, the static C library and Python 3.11 or later.
 ARG BUILDER=rust:1.100.1-bookworm

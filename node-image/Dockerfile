@@ -1,9 +1,9 @@
 # The node image: the node and the backup agent, as static binaries on an empty base.
 #
 # From source, in the root of the repository:
-#   docker build -t holdfast/node:0.4.0 -f node-image/Dockerfile .
+#   docker build -t holdfast/node:0.5.0 -f node-image/Dockerfile .
 # From static binaries named `holdfast-node` and `holdfast-backup` in FOLDER, without a network:
-#   docker build -t holdfast/node:0.4.0 --target prebuilt -f node-image/Dockerfile FOLDER
+#   docker build -t holdfast/node:0.5.0 --target prebuilt -f node-image/Dockerfile FOLDER
 
 # Any image of Debian or Ubuntu with cargo, a C compiler, the static C library and Python 3.11 or later.
 ARG BUILDER=rust:1.100.1-bookworm

@@ -56,7 +56,7 @@ impl fmt::Display for Failure {
             ""
         };
         writeln!(out, "seed {seed} after {at_ms} ms: {what}")?;
-        write!(out, "  replay: cargo run --release -p holdfast-sim --{flag} --seed {seed}")
+        write!(out, "  replay: cargo run --profile checks -p holdfast-sim --{flag} --seed {seed}")
     }
 }
 

@@ -1,4 +1,4 @@
-//! A large import under idle timeouts. `.ci/full large-import` runs it at its full size.
+//! A large import under idle timeouts. `.ci/bench large-import` runs it at its full size.
 
 use std::time::{Duration, Instant};
 

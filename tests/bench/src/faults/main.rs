@@ -2,7 +2,7 @@
 //!
 //! ```sh
 //! cargo build --release -p holdfast-node
-//! cargo run --release -p holdfast-bench --bin holdfast-faults -- --peer redis-server
+//! cargo run --profile checks -p holdfast-bench --bin holdfast-faults -- --peer redis-server
 //! ```
 //!
 //! Each server program gets three primaries with one replica each, in a private network namespace,
