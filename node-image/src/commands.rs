@@ -14,7 +14,7 @@
 //! - what a replica must run, with [`Ctx::effect_verbatim`] or [`Ctx::effect`];
 //! - which key it changed, with [`Ctx::touched`], for WATCH and for blocked clients.
 //!
-//! It sends keyspace notifications with `Ctx::emit`, and with [`Ctx::notify_if_gone`] if it may
+//! It sends keyspace notifications with `Ctx::notify`, and with [`Ctx::notify_if_gone`] if it may
 //! have removed the last element of a collection.
 //!
 //! [`crate::engine::dispatch`] has already checked arity, authentication, permissions, routing, the

@@ -71,15 +71,17 @@ pub(crate) fn run(options: Options, mut config: Config) -> Result<(), Error> {
 }
 
 fn settings(options: &Options, config: &Config) -> io::Result<Settings> {
-    let mut settings = Settings::default();
-    settings.gateway_id = getrandom::u64().map_err(io::Error::other)?;
-    settings.request_timeout_ms = options.request_timeout_ms;
-    settings.splits_transactions = options.splits_transactions;
-    settings.closes_on_failure = options.closes_on_failure;
-    settings.may_go_quiet = config.yes(Name::DynamicHz);
-    settings.idle_timeout_ms = config.size(Name::Timeout) as u64 * 1000;
-    settings.bulk_bytes_max = config.size(Name::ProtoMaxBulkLen);
-    settings.input_bytes_max = config.size(Name::ClientQueryBufferLimit);
+    let mut settings = Settings {
+        gateway_id: getrandom::u64().map_err(io::Error::other)?,
+        request_timeout_ms: options.request_timeout_ms,
+        splits_transactions: options.splits_transactions,
+        closes_on_failure: options.closes_on_failure,
+        may_go_quiet: config.yes(Name::DynamicHz),
+        idle_timeout_ms: config.size(Name::Timeout) as u64 * 1000,
+        bulk_bytes_max: config.size(Name::ProtoMaxBulkLen),
+        input_bytes_max: config.size(Name::ClientQueryBufferLimit),
+        ..Settings::default()
+    };
     if config.size(Name::Maxmemory) > 0 {
         settings.memory_bytes_max = config.size(Name::Maxmemory);
     }

@@ -126,7 +126,7 @@ impl Archive {
     }
 
     /// Finds or starts the chain of a primary with these slots. Returns the offset to read from.
-    /// An older node reports no lineage.
+    /// Without a lineage, the chain gets no timeline, which only a standby needs.
     pub(crate) fn attach(
         &self,
         position: &Position,

@@ -105,10 +105,6 @@ impl<'a> Import<'a> {
 
     /// Finds and checks the source for a new copy, and changes nothing.
     pub(crate) fn connect(&mut self) -> Result {
-        if self.scans.is_none() {
-            // This fails for old nodes before the source has forked.
-            self.target.has_followed("")?;
-        }
         self.foreign.primaries = self.foreign.source.primaries()?;
         self.preflight()
     }
@@ -142,7 +138,10 @@ impl<'a> Import<'a> {
         self.foreign.source.check(&mut self.foreign.primaries)?;
         let (old, address) = (&self.foreign.record, self.foreign.source.job.address.clone());
         let is_given_up = recopy.is_some() && recopy != old.recopy || old.address != address;
-        let has_older = old.can_open() && !is_given_up && self.target.keep()?;
+        let has_older = old.can_open() && !is_given_up;
+        if has_older {
+            self.target.keep()?;
+        }
         let id = if has_older { old.id.clone() } else { random_id()? };
         self.foreign.record = Record { id, has_older, recopy, address, ..Record::default() };
         if !has_older {

@@ -69,8 +69,6 @@ pub(crate) struct PeerVoters {
     stored: Option<(VoterSet, Millis)>,
     /// The newest set that it has confirmed, and whether it did so as an owner of slots.
     confirmed: Option<(VoterSet, bool)>,
-    /// Its version has no arbiters. It always counts the primaries' votes.
-    is_too_old: bool,
 }
 
 impl Node {
@@ -140,12 +138,11 @@ impl Node {
     }
 
     /// Processes the announcement in a Holdfast member's heartbeat.
-    pub(crate) fn learn_voters(&mut self, header: &Header, reported: Option<&Announcement>) {
+    pub(crate) fn learn_voters(&mut self, header: &Header, reported: &Announcement) {
         let now = self.now();
         let Some(peer) = self.peers.get_mut(&header.sender) else { return };
         let known = &mut peer.voting;
-        known.is_too_old = reported.is_none();
-        let Some(Announcement { voters, is_stored, is_confirmed }) = reported else { return };
+        let Announcement { voters, is_stored, is_confirmed } = reported;
         // Heartbeats on two links may overtake each other, so nothing here goes back.
         let newest = voters.newest();
         if *is_stored && known.stored.is_none_or(|(set, _)| set < newest) {
@@ -223,8 +220,6 @@ impl Node {
 
     /// True if no node can win an election or hold a lease by the older sets alone.
     fn is_fenced(&self) -> bool {
-        let has_it =
-            |(id, peer): (_, &PeerVoters)| peer.is_too_old || self.stored_since(id).is_some();
         let vouches = |id: &&NodeId| {
             let expired = self.stored_since(**id).map(|at| at.plus(promise_ms(self.lease_ms())));
             expired.is_some_and(|at| self.is_known_to(**id, at))
@@ -232,7 +227,7 @@ impl Node {
         let is_closed = |set: &VoterSet| {
             set.arbiters.is_some_and(|all| all.iter().filter(vouches).count() >= ARBITER_MAJORITY)
         };
-        self.data_peers().all(has_it)
+        self.data_peers().all(|(id, _)| self.stored_since(id).is_some())
             || self.voters().sets().iter().rev().skip(1).all(is_closed)
             || self.config().is(Mutant::RetiresUnfencedVoters)
     }
@@ -255,9 +250,7 @@ impl Node {
             is_enough && self.slots.is_complete() && !self.slots.has_slots(id)
         };
         let agrees = |(id, peer): (NodeId, &PeerVoters)| {
-            peer.confirmed >= Some((newest, self.slots.has_slots(id)))
-                || peer.is_too_old && newest.arbiters.is_none()
-                || may_be_absent(id)
+            peer.confirmed >= Some((newest, self.slots.has_slots(id))) || may_be_absent(id)
         };
         self.data_peers().all(agrees) || self.config().is(Mutant::RetiresVotersAlone)
     }

@@ -171,8 +171,10 @@ impl Node {
             return;
         }
         self.learn_extensions(header.sender, &heartbeat.extensions);
-        if heartbeat.extensions.holdfast.is_some() {
-            self.learn_voters(header, heartbeat.extensions.voters.as_ref());
+        if heartbeat.extensions.holdfast.is_some()
+            && let Some(announcement) = &heartbeat.extensions.voters
+        {
+            self.learn_voters(header, announcement);
         }
         self.learn_shard(header);
         self.learn_forgotten(header.sender, &heartbeat.extensions.forgotten);

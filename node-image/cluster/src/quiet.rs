@@ -10,7 +10,6 @@
 //!
 //! - **An active node keeps the voters awake**, because they must notice its failure in time, and
 //!   need standing to grant. A settled node marks its requests, or two would keep each other awake.
-//!   Older nodes never mark theirs.
 //! - **A node never sleeps on an open question.** It counts silence as usual from each probe, so a
 //!   silent failure is noticed at most one round later.
 //! - **A packet starts a round that is nearly due.** So the rounds merge, and share wake-ups.

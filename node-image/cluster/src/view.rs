@@ -110,10 +110,11 @@ impl Node {
         map.allow_pubsubshard_when_down = self.config().allow_pubsubshard_when_down;
         map.config_epoch = self.own_config_epoch();
         for (id, peer) in self.visible_peers() {
-            let mut shown = gateway::Peer::default();
-            (shown.node_id, shown.hostname) = (id.to_string(), peer.hostname.clone());
-            shown.address = peer.ip.map(|ip| (ip, peer.bus_port).into());
-            map.peers.push(shown);
+            map.peers.push(gateway::Peer {
+                node_id: id.to_string(),
+                address: peer.ip.map(|ip| (ip, peer.bus_port).into()),
+                hostname: peer.hostname.clone(),
+            });
         }
         map
     }

@@ -160,9 +160,8 @@ impl Gateway {
         self.cx.stats.connections += 1;
         // Different for each gateway, and below 2^53, where JavaScript would round it.
         let prefix = (self.cx.settings.gateway_id % (1 << 20) + 1) << 32;
-        let mut opening = Opening::default();
-        opening.client_id = prefix + self.cx.stats.connections;
-        (opening.address, opening.local_address) = (address, local_address);
+        let client_id = prefix + self.cx.stats.connections;
+        let opening = Opening { client_id, address, local_address, ..Opening::default() };
         let client = Client::new(index, opening, self.cx.now_ms);
         if let Some(entry) = self.clients.get_mut(index) {
             *entry = Some(Entry { client, bytes: 0, is_changed: false, is_waiting: false });
@@ -234,8 +233,7 @@ impl Gateway {
 
     /// A connection to a node has been started. Returns its index.
     pub fn add_link(&mut self, secret: String) -> usize {
-        let mut hello = Hello::default();
-        (hello.gateway_id, hello.secret) = (self.cx.settings.gateway_id, secret);
+        let hello = Hello { gateway_id: self.cx.settings.gateway_id, secret };
         self.cx.links.add(hello, self.cx.now_ms)
     }
 

@@ -102,14 +102,10 @@ impl Link {
         most.is_some_and(|most| self.unanswered_bytes > most)
     }
 
-    pub(crate) fn has_marks(&self) -> bool {
-        self.view.as_ref().is_some_and(|view| view.has_published.is_some())
-    }
-
     /// Whether messages may be under way on it. A replica has some only as a former primary, or if
     /// clients publish on it directly.
     pub(crate) fn may_have_messages(&self) -> bool {
-        let publishes = |view: &View| !view.slots.is_empty() || view.has_published != Some(false);
+        let publishes = |view: &View| !view.slots.is_empty() || view.has_published;
         self.view.as_ref().is_some_and(publishes)
     }
 

@@ -120,9 +120,7 @@ mod tests {
     use super::*;
 
     fn view(config_epoch: u64, first: u16, last: u16) -> View {
-        let mut view = View::default();
-        (view.config_epoch, view.slots) = (config_epoch, vec![(first, last)]);
-        view
+        View { config_epoch, slots: vec![(first, last)], ..View::default() }
     }
 
     #[test]

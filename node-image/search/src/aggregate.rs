@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The shards send plain rows instead if only the join knows which rows count or how they score,
-//! as in a KNN query, or if one of the nodes is of release 0.3.0.
+//! as in a KNN query.
 //!
 //! Invariant: the result does not depend on the shards. Rows enter in an order that does not, and
 //! the reducers do not depend on the order.

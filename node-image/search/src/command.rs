@@ -53,7 +53,7 @@ pub(crate) struct Settings {
     /// For a command without TIMEOUT. 0 means none.
     pub(crate) timeout_ms: u64,
     pub(crate) protocol: Protocol,
-    /// The shards can begin a pipeline, and continue a cursor. Those of release 0.3.0 cannot.
+    /// The shards begin a pipeline, and continue a cursor. Off once one could not fold.
     pub(crate) streams: bool,
     /// Where the command's cursor goes on.
     pub(crate) batch: Option<Batch>,

@@ -349,12 +349,12 @@ impl Indexes {
     /// Merges a change that a client has just made. Only then does SKIPINITIALSCAN apply: a node
     /// that learns of an index later cannot tell which keys came before it.
     pub(crate) fn apply(&mut self, change: &Catalog, store: &mut Store, now_ms: i64) -> Catalog {
-        self.follow(store, now_ms);
+        self.follow(store, now_ms, None);
         let news = self.catalog.merge(change);
         let is_new = |key: &&Key| self.get(key).is_none();
         let new: Vec<Key> =
             news.definitions().map(|(key, _)| key).filter(is_new).cloned().collect();
-        self.follow(store, now_ms);
+        self.follow(store, now_ms, None);
         for key in new {
             if let Some(built) = self.position(&key).and_then(|at| self.built.get_mut(at)) {
                 let skipped = built.backfill.take_if(|_| built.index.schema().skips_initial_scan);

@@ -48,8 +48,6 @@ pub(crate) struct Selection {
     pub(crate) loads: Vec<Load>,
     /// A JSON path gives the JSON array of all its matches, as in dialect 3, instead of the first.
     pub(crate) loads_all_matches: bool,
-    /// A number that a double cannot hold also comes as text, in a hidden field.
-    pub(crate) loads_digits: bool,
     pub(crate) markup: Markup,
     /// Runs on each row before it is counted and ranked. With groups, it makes the rows.
     pub(crate) fold: Option<Arc<Fold>>,

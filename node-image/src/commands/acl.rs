@@ -33,7 +33,7 @@ fn setuser(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         ))
     })?;
     for rule in rules {
-        if let Err(error) = user.apply_rule(ctx.core.commands, &rule, all_channels)
+        if let Err(error) = user.apply(ctx.core.commands, &rule, all_channels)
             && !users::is_repeated(ctx.core, name, &rule)
         {
             let rule = String::from_utf8_lossy(&rule);
@@ -118,7 +118,7 @@ fn dryrun(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         return Err(CommandError::wrong_arity(&acl::commands::full_name(command)));
     }
     let subject = format!("User {}", lossy(name));
-    match user.check_in(ctx.db, command, request) {
+    match user.check(ctx.db, command, request) {
         Ok(()) => ctx.reply.ok(),
         Err(denied) => ctx.reply.bulk_str(&acl::explain(&subject, denied, command, request)),
     }

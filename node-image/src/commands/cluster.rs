@@ -393,7 +393,7 @@ fn flush_slot(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError
             if ctx.keys().remove(&key) {
                 ctx.touched(&key);
                 ctx.effect(&[&b"DEL"[..], &key]);
-                ctx.emit(Class::Generic, "del", &key);
+                ctx.notify(Class::Generic, "del", &key);
             }
         }
     }

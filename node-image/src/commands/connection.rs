@@ -11,7 +11,6 @@ use crate::engine::acl::{self, mounted};
 use crate::engine::clients::{ClientKind, peers, watch};
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::Origin;
-use crate::engine::replication::features;
 use crate::engine::standby;
 
 const COMMON: Flags = Flags::LOADING.and(Flags::STALE).and(Flags::FAST);
@@ -306,8 +305,7 @@ fn select(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 /// The database of that number.
 pub(super) fn database(ctx: &mut Ctx<'_>, number: i64) -> Result<usize, CommandError> {
     let db = usize::try_from(number).ok().filter(|db| ctx.core.open_database(ctx.client, *db));
-    let db = db.ok_or(CommandError::DB_OUT_OF_RANGE)?;
-    features::check_database(ctx, db).map(|()| db)
+    db.ok_or(CommandError::DB_OUT_OF_RANGE)
 }
 
 fn quit(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {

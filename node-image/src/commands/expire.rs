@@ -124,12 +124,12 @@ pub(super) fn set_or_delete(ctx: &mut Ctx<'_>, key: &[u8], at_ms: i64) {
         ctx.touched(key);
         ctx.effect_removal(key, Name::LazyfreeLazyExpire);
         ctx.core.shared.stats.expired_keys.add(1);
-        ctx.emit(Class::Generic, "del", key);
+        ctx.notify(Class::Generic, "del", key);
     } else {
         ctx.keys().set_expiry(key, Some(at_ms));
         ctx.touched(key);
         ctx.effect(&[&b"PEXPIREAT"[..], key, &IntText::new(at_ms)]);
-        ctx.emit(Class::Generic, "expire", key);
+        ctx.notify(Class::Generic, "expire", key);
     }
 }
 

@@ -206,7 +206,7 @@ fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     }
     let origin = ctx.origin;
     let name = add(ctx, |core, budget| {
-        core.functions.load_within(&core.config, source, replace, origin, budget)
+        core.functions.load(&core.config, source, replace, origin, budget)
     })?;
     if uses_server_table(source) {
         ctx.effect_needs(Feature::Redis8);
@@ -321,9 +321,7 @@ fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         _ => return Err(too_many(args)),
     };
     let (sources, origin) = (decode(ctx, args.get(2).copied().unwrap_or_default())?, ctx.origin);
-    add(ctx, |core, budget| {
-        core.functions.put_within(&core.config, &sources, existing, origin, budget)
-    })?;
+    add(ctx, |core, budget| core.functions.put(&core.config, &sources, existing, origin, budget))?;
     if sources.iter().any(|one| uses_server_table(one)) {
         ctx.effect_needs(Feature::Redis8);
     }

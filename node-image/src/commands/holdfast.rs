@@ -218,8 +218,7 @@ fn command_clock(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandEr
     Ok(Outcome::Done)
 }
 
-/// `HOLDFAST TAKEIN source start end [start end ...] [JOB name]`. Sources of an older version give
-/// no name.
+/// `HOLDFAST TAKEIN source start end [start end ...] [JOB name]`.
 fn take_in(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let (args, name) = match args {
         [args @ .., arg, name] if arg.eq_ignore_ascii_case(b"job") => (args, Some(*name)),

@@ -12,7 +12,7 @@ use crate::engine::persistence::snapshot::Parts;
 use crate::engine::replication::features::{REDIS_8_CAPABILITY, TYPES_CAPABILITY};
 use crate::engine::replication::feed::{self, Stage};
 use crate::engine::replication::{self, PrimaryAddress, ack, become_primary, failover, follow};
-use crate::engine::runtime_catalog::{self, settings};
+use crate::engine::runtime_catalog;
 use crate::engine::standalone::{relayed, reports};
 
 const SYNC: Flags =
@@ -148,10 +148,6 @@ fn replconf(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> 
                 ctx.core.replication.marks.receive(value);
             } else if *name == runtime_catalog::NOTICE.as_bytes() {
                 ctx.core.runtime.request_round();
-                // The rest is for older nodes.
-                break;
-            } else if *name == settings::OPTION.as_bytes() {
-                settings::adopt(ctx.core, value);
             }
         }
         return Ok(Outcome::Done);

@@ -9,7 +9,6 @@ use crate::config::Name;
 use crate::engine::acl;
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::Class;
-use crate::engine::replication::features;
 use crate::engine::search::jobs::{self, Asker, Task};
 use crate::engine::search::{definitions, inline};
 
@@ -82,7 +81,7 @@ fn delete(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let is_removed = is_meant && ctx.keys().remove(key);
     if is_removed {
         ctx.touched(key);
-        ctx.emit(Class::Generic, "del", key);
+        ctx.notify(Class::Generic, "del", key);
         ctx.effect_removal(key, Name::LazyfreeLazyUserDel);
     }
     ctx.reply.integer(is_removed.into());
@@ -159,9 +158,6 @@ pub(super) fn catalog(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
 pub(super) fn define(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let [_, _, mode, catalog] = args else { return Err(CommandError::SYNTAX) };
     let catalog = Catalog::decode(catalog).map_err(|error| CommandError(error.0))?;
-    if !catalog.is_empty() {
-        features::check_types(ctx)?;
-    }
     match mode.to_ascii_lowercase().as_slice() {
         b"merge" => definitions::merge(ctx.core, ctx.origin, &catalog),
         b"replace" => definitions::replace(ctx.core, ctx.origin, catalog),

@@ -1,21 +1,19 @@
 //! The commands of `holdfast-types`: their entries in the table, and the keyspace that they see.
 
-use std::sync::LazyLock;
-
 use holdfast_store::Value;
-use holdfast_types::{self as types, Access, Error, KeyArgs, Module, Object, TYPES};
+use holdfast_types::{self as types, Access, DataType, Error, KeyArgs, Module, Object, TYPES};
 use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::slot::key_slot;
 
 use super::generic::shard_keys;
-use super::{Command, CommandError, Ctx, Flags, KeySpec, KeyUse, table};
+use super::{Command, CommandError, Ctx, Flags, KeySpec, KeyUse};
 use crate::engine::acl;
-use crate::engine::dispatch::data_type::Definition;
+use crate::engine::dispatch::spec::Definition;
 use crate::engine::durability::dependencies;
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::memory::account::{has_room_for, host_has, purge_near_limit};
 use crate::engine::keyspace::notify::Class;
-use crate::engine::replication::features::{self, Feature};
+use crate::engine::replication::features::Feature;
 use crate::engine::search;
 
 /// A smaller allocation is treated like any other write, which may exceed `maxmemory` once.
@@ -23,10 +21,11 @@ const RESERVE_FROM_BYTES: usize = 1 << 20;
 
 /// The entries of all types.
 pub(super) fn commands() -> Vec<Command> {
-    TYPES.iter().flat_map(|data_type| data_type.commands).map(entry).collect()
+    let of_type = |it: &'static DataType| it.commands.iter().map(move |own| entry(it, own));
+    TYPES.into_iter().flat_map(of_type).collect()
 }
 
-fn entry(command: &types::Command) -> Command {
+fn entry(data_type: &'static DataType, command: &'static types::Command) -> Command {
     let when = |holds: bool, flags: Flags| if holds { flags } else { Flags::NONE };
     let access = match command.access {
         Access::Read => Flags::READONLY,
@@ -42,6 +41,7 @@ fn entry(command: &types::Command) -> Command {
         since: command.since,
         summary: command.summary,
         complexity: command.complexity,
+        definition: Some(Definition { data_type, command }),
         handler: run,
         ..Command::BLANK
     }
@@ -61,20 +61,8 @@ fn key_spec(keys: &KeyArgs) -> KeySpec {
     }
 }
 
-/// The types' own entries, by [`Command::place`].
-static ENTRIES: LazyLock<Vec<Option<Definition>>> = LazyLock::new(|| {
-    let mut entries = vec![None; table::get().with_subcommands().count()];
-    for command in table::get().all() {
-        entries[command.place] = command.definition();
-    }
-    entries
-});
-
 fn run(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let command = ENTRIES.get(ctx.command.place).copied().flatten().ok_or(CommandError::SYNTAX)?.1;
-    if command.access != Access::Read {
-        features::check_types(ctx)?;
-    }
+    let command = ctx.command.definition.ok_or(CommandError::SYNTAX)?.command;
     if command.uses_other_keys && dependencies::tracks(ctx.core, ctx.client) {
         dependencies::note_use(ctx.core, None);
     }
@@ -171,11 +159,7 @@ impl types::Keyspace for Keyspace<'_> {
         self.0.keys().remove(key)
     }
 
-    fn find(&mut self, term: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
-        self.find_at_most(term, usize::MAX).map(Option::unwrap_or_default)
-    }
-
-    fn find_at_most(&mut self, term: &[u8], max: usize) -> Result<Option<Vec<Vec<u8>>>, Error> {
+    fn find(&mut self, term: &[u8], max: usize) -> Result<Option<Vec<Vec<u8>>>, Error> {
         let core = &*self.0.core;
         if core.is_sharded() && !core.routing.has_every_slot() && !self.is_partial() {
             return Err(Error::new(
@@ -183,7 +167,7 @@ impl types::Keyspace for Keyspace<'_> {
                  its name, or use standalone mode",
             ));
         }
-        let Some(mut keys) = core.store.few_keys_with_term(self.0.db, term, max) else {
+        let Some(mut keys) = core.store.keys_with_term(self.0.db, term, max) else {
             return Ok(None);
         };
         keys.retain(|key| shard_keys::is_shown(&self.0, key) && self.0.keys().contains(key));
@@ -239,10 +223,10 @@ impl types::Keyspace for Keyspace<'_> {
         ctx.touched(key);
         dependencies::note_key(ctx.core, key);
         invalidate_linked(ctx, key);
-        match ENTRIES.get(ctx.command.place) {
+        match ctx.command.definition {
             _ if event.is_empty() => return,
-            Some(Some((owner, _))) if owner.module.is_none() => ctx.emit(Class::Array, event, key),
-            _ => ctx.emit(Class::Module, event, key),
+            Some(it) if it.data_type.module.is_none() => ctx.notify(Class::Array, event, key),
+            _ => ctx.notify(Class::Module, event, key),
         }
         ctx.notify_if_gone(key);
     }

@@ -205,8 +205,8 @@ pub fn follow_requirepass(core: &mut Core) {
     let mut user = User::clone(&core.acl.default);
     let rule = if password.is_empty() { "nopass".to_owned() } else { format!(">{password}") };
     // Both rules are valid, so there is no error to report.
-    let _ = user.apply_rule(core.commands, b"resetpass", false);
-    let _ = user.apply_rule(core.commands, rule.as_bytes(), false);
+    let _ = user.apply(core.commands, b"resetpass", false);
+    let _ = user.apply(core.commands, rule.as_bytes(), false);
     core.acl.password = Some(password);
     put(core, user);
 }
@@ -224,7 +224,7 @@ pub fn check(
         return Ok(());
     }
     let db = client.multi.as_ref().and_then(|multi| multi.selected).unwrap_or(client.db);
-    let checked = client.user.check_in(db, command, args);
+    let checked = client.user.check(db, command, args);
     if let Err(denied) = checked {
         let username = client.user.name.clone();
         let at = |at: usize| args.get(at).copied().unwrap_or_default().to_vec();
@@ -298,7 +298,7 @@ pub fn config_lines(core: &Core) -> Vec<Vec<u8>> {
         let mut user = User::default_user();
         let password = core.config.text(Name::Requirepass);
         if !password.is_empty() {
-            let _ = user.apply_rule(core.commands, format!(">{password}").as_bytes(), false);
+            let _ = user.apply(core.commands, format!(">{password}").as_bytes(), false);
         }
         user
     };

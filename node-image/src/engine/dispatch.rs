@@ -14,7 +14,6 @@ mod carried;
 mod checks;
 pub mod command_table;
 pub mod context;
-pub(crate) mod data_type;
 mod exhaustion;
 mod fast_path;
 pub mod from_script;

@@ -16,6 +16,8 @@ pub(crate) mod settings;
 mod spreading;
 pub(crate) mod users;
 
+use std::path::Path;
+
 use holdfast_search::Catalog;
 use holdfast_search::Section;
 
@@ -41,8 +43,6 @@ pub(crate) struct RuntimeCatalog {
     removals: users::Removals,
     /// When the current period began, and how many users clients have deleted in it.
     deletions: (u64, usize),
-    /// The last settings of an older node.
-    adopted: settings::Values,
 }
 
 impl RuntimeCatalog {
@@ -70,13 +70,9 @@ pub(crate) fn load_at_start(core: &mut Core) {
     if !is_on(core) {
         return;
     }
-    match file::load(&core.config) {
-        file::Saved::Catalog(saved) => {
-            merge(core, &saved);
-            spreading::on_load(core, saved);
-        }
-        file::Saved::ByOlderNode(json) => settings::adopt(core, &json),
-    }
+    let saved = file::load(Path::new(core.config.text(Name::Dir)));
+    merge(core, &saved);
+    spreading::on_load(core, saved);
     settings::follow_spec(core);
     users::follow_spec(core, &[]);
 }

@@ -126,7 +126,7 @@ impl Search {
 pub(crate) fn follow(core: &mut Core) {
     let indexes = &core.search.indexes;
     if !indexes.is_unused() && (!boot::is_loading(core) || indexes.has_index()) {
-        core.search.indexes.follow(&mut core.store, core.now_ms);
+        core.search.indexes.follow(&mut core.store, core.now_ms, None);
     }
 }
 
@@ -136,7 +136,7 @@ pub(crate) fn expect_append<'a>(core: &Core, db: usize, args: &[&'a [u8]]) -> Op
 }
 
 pub(crate) fn follow_append(core: &mut Core, append: &Append<'_>) {
-    core.search.indexes.follow_append(&mut core.store, core.now_ms, Some(append));
+    core.search.indexes.follow(&mut core.store, core.now_ms, Some(append));
 }
 
 /// True if there is work for another turn at once.

@@ -67,13 +67,8 @@ pub(super) fn server_table(lua: &Lua) -> mlua::Result<Table> {
 }
 
 /// Functions can be registered from now on; their code goes into `kept`, under numbers from `next`
-/// on.
-pub fn begin(lua: &Lua, kept: &Table, next: u64) {
-    begin_within(lua, kept, next, usize::MAX);
-}
-
-/// The same, with at most `budget` bytes for their names and descriptions.
-pub(super) fn begin_within(lua: &Lua, kept: &Table, next: u64, budget: usize) {
+/// on. Their names and descriptions may take `budget` bytes.
+pub(super) fn begin(lua: &Lua, kept: &Table, next: u64, budget: usize) {
     let (names, functions) = (BTreeSet::new(), Vec::new());
     lua.set_app_data(Registering { kept: kept.clone(), next, names, functions, bytes: 0, budget });
 }

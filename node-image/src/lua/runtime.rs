@@ -198,16 +198,8 @@ impl Engine {
 
     /// Runs a library's source and returns the functions that it registered, each stored under its
     /// `kept` key. After an error, none of them remains.
-    pub fn load_library(
-        &self,
-        source: &[u8],
-        limit: Duration,
-    ) -> Result<Vec<Registered>, CommandError> {
-        self.load_library_within(source, limit, usize::MAX)
-    }
-
-    /// The same, with at most `budget` bytes for the functions' names and descriptions.
-    pub(crate) fn load_library_within(
+    /// Their names and descriptions may take `budget` bytes.
+    pub(crate) fn load_library(
         &self,
         source: &[u8],
         limit: Duration,
@@ -216,7 +208,7 @@ impl Engine {
         let error = |what: &str, text: &str| CommandError::text(format!("ERR {what}{text}"));
         let code = compile(&self.lua, source, "@user_function", self.stand_in.clone())
             .map_err(|text| error("Error compiling function: ", &text))?;
-        registration::begin_within(&self.lua, &self.kept, self.registered.get(), budget);
+        registration::begin(&self.lua, &self.kept, self.registered.get(), budget);
         let ended = self.register(&code, limit);
         let (registered, next) = registration::end(&self.lua);
         self.registered.set(next);

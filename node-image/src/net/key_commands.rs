@@ -30,7 +30,7 @@ type Emit<'a> = dyn FnMut(&[&[u8]]) + 'a;
 
 /// How the consumer groups of a large stream travel.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Groups {
+pub enum Groups {
     /// In one request, however many entries are pending.
     Whole,
     /// In short commands, after which the consumers count as just seen.
@@ -40,17 +40,6 @@ pub(crate) enum Groups {
 /// Emits the commands that recreate a key. False if a large value has none, and needs a RESTORE.
 #[must_use]
 pub fn build(
-    key: &[u8],
-    value: &Value,
-    expires_at_ms: Option<u64>,
-    limits: &Limits,
-    emit: &mut Emit<'_>,
-) -> bool {
-    build_with(Groups::Whole, key, value, expires_at_ms, limits, emit)
-}
-
-#[must_use]
-pub(crate) fn build_with(
     form: Groups,
     key: &[u8],
     value: &Value,

@@ -378,17 +378,8 @@ impl Store {
 
     /// Passes a snapshot's next entries to the sink. `budget` counts steps: one per entry, bucket
     /// or empty slot. Returns `Done` for a finished or cancelled snapshot.
+    /// `loans` gets the loans of the sink's clones.
     pub fn scan_cut(
-        &mut self,
-        id: SnapshotId,
-        budget: usize,
-        sink: &mut dyn FnMut(SnapshotEntry<'_>),
-    ) -> SnapshotProgress {
-        self.scan_with_loans(id, budget, &mut Vec::new(), sink)
-    }
-
-    /// Like [`Store::scan_cut`], for a sink that keeps clones. Appends their loans to `loans`.
-    pub fn scan_with_loans(
         &mut self,
         id: SnapshotId,
         mut budget: usize,
@@ -420,7 +411,7 @@ impl Store {
     /// false if flushed tables are pending, which only [`Store::scan_cut`] emits. A reader that
     /// calls this before it reads the writes can follow the snapshot and the writes together: each
     /// key's old value precedes its changes. `loans` gets the loans of the sink's clones.
-    pub fn take_changed_with_loans(
+    pub fn take_changed(
         &mut self,
         id: SnapshotId,
         loans: &mut Vec<Loan>,

@@ -134,15 +134,8 @@ impl Value {
     pub fn encoding_name(&self, limits: &crate::Limits) -> &'static str {
         match self {
             Self::Object(object) => object.data_type().encoding,
-            _ => self.encoding_with(limits).name(),
-        }
-    }
-
-    /// Like [`Value::encoding`], but a list within the size of one node is a `listpack`.
-    pub fn encoding_with(&self, limits: &crate::Limits) -> Encoding {
-        match self {
-            Self::List(list) if list.fits_one_node(limits) => Encoding::Listpack,
-            _ => self.encoding(),
+            Self::List(list) if list.fits_one_node(limits) => Encoding::Listpack.name(),
+            _ => self.encoding().name(),
         }
     }
 

@@ -24,17 +24,12 @@ pub(crate) struct Server {
 impl Server {
     /// A Holdfast node with a control port.
     pub(crate) fn node(root: &Path, extra: &[&str]) -> Self {
-        Self::node_of(&programs::node(), root, extra)
-    }
-
-    /// The same with another build of the node.
-    pub(crate) fn node_of(program: &Path, root: &Path, extra: &[&str]) -> Self {
         let control_port = free_port();
         let password = root.join("control-password");
         std::fs::write(&password, PASSWORD).unwrap();
         let (port, password) = (control_port.to_string(), password.display().to_string());
         let control = ["--control-port", &port, "--control-password-file", &password];
-        Self::start(program, root, &[&control, extra].concat(), control_port)
+        Self::start(&programs::node(), root, &[&control, extra].concat(), control_port)
     }
 
     /// A Holdfast node with a control port that follows the configuration file `file`.

@@ -74,7 +74,7 @@ fn what_the_spec_decides_is_refused_and_ends_an_override() {
 }
 
 #[test]
-fn the_values_in_the_file_of_an_older_node_reach_every_node_and_outdate_the_catalog() {
+fn the_settings_in_a_volume_of_0_3_0_reach_every_node_and_outdate_the_catalog_once() {
     let mut cluster = Cluster::create(2, 0, &MANAGED);
     assert_eq!(cluster.nodes[0].ask("ACL SETUSER revoked"), "OK");
     eventually("it is saved", || cluster.nodes.iter().all(|node| saved(node).contains("revoked")));
@@ -83,8 +83,15 @@ fn the_values_in_the_file_of_an_older_node_reach_every_node_and_outdate_the_cata
         std::fs::write(node.dir.join("overrides.json"), json).unwrap();
         node.restart();
         assert_eq!(node.ask("ACL USERS"), "[default]");
+        assert!(!node.dir.join("overrides.json").exists());
     }
     until_all(&cluster, "CONFIG GET hz", "[hz, 21]");
+    assert_eq!(cluster.nodes[1].ask("ACL SETUSER later"), "OK");
+    eventually("it is saved", || saved(&cluster.nodes[1]).contains("later"));
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    cluster.nodes[1].restart();
+    assert_eq!(cluster.nodes[1].ask("ACL USERS"), "[default, later]");
+    assert!(has(&cluster.nodes[1], "hz", "21"));
 }
 
 #[test]

@@ -92,10 +92,11 @@ impl Keyspace for Memory {
         self.keys.remove(key).is_some()
     }
 
-    fn find(&mut self, term: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
+    fn find(&mut self, term: &[u8], max: usize) -> Result<Option<Vec<Vec<u8>>>, Error> {
         let has_term = |object: &dyn Object| object.terms().iter().any(|one| one == term);
         let found = self.keys.iter().filter(|(_, object)| has_term(object.as_ref()));
-        Ok(found.map(|(key, _)| key.clone()).collect())
+        let keys: Vec<_> = found.map(|(key, _)| key.clone()).collect();
+        Ok(Some(keys).filter(|keys| keys.len() <= max))
     }
 
     fn is_partial(&self) -> bool {
@@ -116,6 +117,10 @@ impl Keyspace for Memory {
 
     fn spare_bytes(&self) -> usize {
         self.free_bytes
+    }
+
+    fn purge_hook(&self) -> fn() {
+        || {}
     }
 
     fn changed(&mut self, key: &[u8], event: &str) {

@@ -28,17 +28,11 @@ pub trait Keyspace {
 
     /// The keys whose [`Object::terms`] include this one, sorted. Fails in a cluster if another
     /// shard has slots, because the answer would be incomplete, unless [`Self::is_partial`].
-    fn find(&mut self, term: &[u8]) -> Result<Vec<Vec<u8>>, Error>;
-
-    /// The same, but it may give up with `None` if there are more than `max`.
-    fn find_at_most(&mut self, term: &[u8], max: usize) -> Result<Option<Vec<Vec<u8>>>, Error> {
-        Ok(Some(self.find(term)?).filter(|keys| keys.len() <= max))
-    }
+    /// `None` if there are more than `max`.
+    fn find(&mut self, term: &[u8], max: usize) -> Result<Option<Vec<Vec<u8>>>, Error>;
 
     /// Whether a gateway joins the reply with those of the other shards.
-    fn is_partial(&self) -> bool {
-        false
-    }
+    fn is_partial(&self) -> bool;
 
     /// Whether the client may read a key that is not among the arguments.
     fn may_read(&self, key: &[u8]) -> bool;
@@ -52,15 +46,11 @@ pub trait Keyspace {
 
     /// How many bytes the command may still allocate while it runs, whether or not it keeps them.
     /// A replica has no limit. Only a command with a large need asks.
-    fn spare_bytes(&self) -> usize {
-        usize::MAX
-    }
+    fn spare_bytes(&self) -> usize;
 
     /// What a write calls now and then while it replaces many small blocks. The allocator may put
     /// them on other pages than those that they leave, so this returns free pages near the limit.
-    fn purge_hook(&self) -> fn() {
-        || {}
-    }
+    fn purge_hook(&self) -> fn();
 
     /// Reports a changed key to WATCH and client tracking, and publishes a keyspace event. If the
     /// key is gone, `del` follows. With an empty `event`, neither is published.

@@ -71,8 +71,10 @@ pub struct Hello {
 }
 
 /// What a node serves.
+///
+/// A missing field ends the link, because a node without `has_published` would ignore every
+/// [`Frame::Fence`]. A new field needs `#[serde(default)]`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct View {
     /// The node's ID.
     pub node_id: String,
@@ -85,9 +87,8 @@ pub struct View {
     pub is_sharded: bool,
     /// Whether it is in durable mode.
     pub is_durable: bool,
-    /// Whether its process has been the origin of a message. `None` from release 0.3.0, which also
-    /// sends no `Mark`.
-    pub has_published: Option<bool>,
+    /// Whether its process has been the origin of a message.
+    pub has_published: bool,
     /// Above this size of the link's unanswered requests, streams should wait for their replies.
     pub pipelined_bytes_max: Option<usize>,
 }
@@ -125,7 +126,7 @@ pub struct Opening {
     /// published on this node, and keyspace events only from a primary. So each arrives once, and
     /// a failover interrupts nothing.
     pub is_listener: bool,
-    /// The listener gets a `Mark` where one is due.
+    /// The stream gets a [`Mark`] where one is due. A node refuses a listener without this.
     pub has_marks: bool,
     /// That many requests of the listener repeat subscriptions that the client has already. If the
     /// node publishes anything before they have run, the stream ends with [`End::Lost`].

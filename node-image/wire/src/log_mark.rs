@@ -72,18 +72,8 @@ pub struct Position {
     pub is_closed: bool,
     /// Writes are refused for lack of memory.
     pub is_full: bool,
-}
-
-/// The reply to `HOLDFAST POSITION` as a node sends it: one JSON object with the fields of both.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct PositionReply {
-    /// What every release reports.
-    #[serde(flatten)]
-    pub position: Position,
     /// The node is a primary that was just promoted, or was serving when it lost the backup agent.
     /// Its stream continues the shard's history, even if the cluster is down.
-    #[serde(default)]
     pub expects_observer: bool,
 }
 

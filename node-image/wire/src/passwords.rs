@@ -1,7 +1,6 @@
 //! The password list: a JSON file that the operator writes next to `users-file`.
 //!
-//! It is a file of its own, and no directive names it, because nodes of 0.1.0 read the same
-//! configuration and the same users.
+//! No directive names it, so a pod's template does not depend on it.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The list's path is that of `users-file` followed by this.
 pub const SUFFIX: &str = ".passwords";
 
-/// The SHA-256 of an empty password, which is never valid. A node of 0.1.0 can report it.
+/// The SHA-256 of an empty password, which is never valid. A stored list can have it.
 pub const EMPTY_DIGEST: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
 /// Passwords that a node accepts in addition to those in `requirepass-file` and `users-file`.

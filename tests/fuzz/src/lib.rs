@@ -93,7 +93,7 @@ impl Node {
         let mut user = (*core.acl.default_user().as_ref()).clone();
         for rule in REFUSED.split(|byte| *byte == b' ').filter(|rule| !rule.is_empty()) {
             // What does not exist needs no rule.
-            let applied = user.apply_rule(core.commands, rule, true);
+            let applied = user.apply(core.commands, rule, true);
             assert!(matches!(applied, Ok(()) | Err(RuleError::UnknownCommand)), "{applied:?}");
         }
         holdfast_node::engine::acl::put(&mut core, user);

@@ -20,9 +20,8 @@ fn check(frame: &[u8]) {
         return;
     }
     if in_sync::is_in_sync(frame) {
-        if let Ok((said, extent)) = in_sync::decode_with_extent(frame) {
-            let again = in_sync::encode_with_extent(&said, extent);
-            assert_eq!(in_sync::decode_with_extent(&again), Ok((said, extent)));
+        if let Ok(said) = in_sync::decode(frame) {
+            assert_eq!(in_sync::decode(&in_sync::encode(&said)), Ok(said));
         }
         return;
     }

@@ -78,7 +78,8 @@ fn in_sync_frame(said: &Said) -> Vec<u8> {
     let accepted = bit(2).then(|| (promised, record(1)));
     let register = Register { record: record(0), promised, accepted };
     let shard = ShardId(id(said.message_flags).0);
-    in_sync::encode(&in_sync::Packet { sender, shard, is_reply: bit(3), resigns: bit(4), register })
+    let (is_reply, resigns, extent) = (bit(3), bit(4), in_sync::LogExtent::default());
+    in_sync::encode(&in_sync::Packet { sender, shard, is_reply, resigns, register, extent })
 }
 
 /// One of the frames that only our own kind knows, or else a published one.

@@ -68,20 +68,25 @@ fn describe(args: &[&[u8]], keys: &mut Vec<usize>) -> Result<Command, String> {
 }
 
 fn view(node: u8, slots: (u16, u16), bits: u8) -> Frame<'static> {
-    let mut view = View::default();
-    view.node_id = NodeId([node; 20]).to_string();
-    (view.slots, view.config_epoch) = (vec![slots], u64::from(bits >> 2));
-    (view.is_sharded, view.is_durable) = (bits & 1 == 0, bits & 2 != 0);
-    view.pipelined_bytes_max = (node == 1).then_some(0);
-    view.has_published = (bits & 12 != 12).then_some(bits & 4 != 0);
-    Frame::View(view)
+    Frame::View(View {
+        node_id: NodeId([node; 20]).to_string(),
+        config_epoch: u64::from(bits >> 2),
+        slots: vec![slots],
+        is_sharded: bits & 1 == 0,
+        is_durable: bits & 2 != 0,
+        has_published: bits & 4 != 0,
+        pipelined_bytes_max: (node == 1).then_some(0),
+    })
 }
 
 fn session(bits: u8) -> Session {
-    let mut session = Session::default();
-    (session.is_authenticated, session.is_resp3) = (bits & 7 != 7, bits & 8 != 0);
-    (session.is_tracking, session.is_broadcast) = (bits & 16 != 0, bits & 32 != 0);
-    session
+    Session {
+        is_authenticated: bits & 7 != 7,
+        is_resp3: bits & 8 != 0,
+        is_tracking: bits & 16 != 0,
+        is_broadcast: bits & 32 != 0,
+        state: Vec::new(),
+    }
 }
 
 fn encoded(frame: &Frame<'_>) -> Vec<u8> {
@@ -201,11 +206,16 @@ fn step(
 
 fuzz_target!(|bytes: &[u8]| {
     let [bits, bytes @ ..] = bytes else { return };
-    let mut settings = Settings::default();
-    (settings.request_timeout_ms, settings.idle_timeout_ms) = (500, u64::from(bits & 1) * 2000);
-    (settings.bulk_bytes_max, settings.input_bytes_max) = (1 << 20, 1 << 20);
-    settings.memory_bytes_max = if bits & 2 == 0 { 16 << 20 } else { 8192 };
-    (settings.splits_transactions, settings.closes_on_failure) = (bits & 4 == 0, bits & 8 != 0);
+    let settings = Settings {
+        request_timeout_ms: 500,
+        idle_timeout_ms: u64::from(bits & 1) * 2000,
+        bulk_bytes_max: 1 << 20,
+        input_bytes_max: 1 << 20,
+        memory_bytes_max: if bits & 2 == 0 { 16 << 20 } else { 8192 },
+        splits_transactions: bits & 4 == 0,
+        closes_on_failure: bits & 8 != 0,
+        ..Settings::default()
+    };
     let mut gateway = Gateway::new(settings, Box::new(describe), 0);
     let mut links = [0, 1, 2].map(|node| add_link(&mut gateway, node));
     let mut clients = [false; 2].map(|needs_password| add_client(&mut gateway, needs_password));

@@ -27,12 +27,14 @@ fn view(bits: u8) -> ShardView {
     let until = |bit| Millis(if is_set(bit) { 2 } else { 0 });
     let mut view = ShardView::default();
     for number in 0..3 {
-        let mut member = Member::default();
-        member.id = number.to_string().repeat(40).parse().unwrap();
-        member.host = if is_set(number) { format!("10.0.0.{number}") } else { String::new() };
-        member.ports = Ports { plain: 6379, tls: 0 };
-        (member.up_until, member.has_copy) = (until(3), true);
-        view.members.push(member);
+        view.members.push(Member {
+            id: number.to_string().repeat(40).parse().unwrap(),
+            host: if is_set(number) { format!("10.0.0.{number}") } else { String::new() },
+            ports: Ports { plain: 6379, tls: 0 },
+            up_until: until(3),
+            has_copy: true,
+            ..Member::default()
+        });
     }
     view.my_id = view.members[1].id;
     view.primary = is_set(4).then_some(view.members[0].id);

@@ -14,7 +14,7 @@ const DENIED: [&str; 6] =
 
 fn allows(user: &User, request: &[&str]) -> bool {
     let args: Vec<_> = request.iter().map(|arg| arg.as_bytes()).collect();
-    user.check(table::get().find_request(&args).unwrap(), &args).is_ok()
+    user.check(0, table::get().find_request(&args).unwrap(), &args).is_ok()
 }
 
 fuzz_target!(|text: &str| {
@@ -27,7 +27,7 @@ fuzz_target!(|text: &str| {
         let mut user = User::new(b"u", true);
         let granted: Vec<_> = line.split_ascii_whitespace().map(str::as_bytes).collect();
         for rule in joined_selectors(&granted).expect(&line) {
-            user.apply_rule(table::get(), &rule, true).expect(&line);
+            user.apply(table::get(), &rule, true).expect(&line);
         }
         assert!(user.passwords().is_empty() && !user.no_password, "{line}");
         for request in DENIED {

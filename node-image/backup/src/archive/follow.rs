@@ -2,13 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use holdfast_wire::ledger::{Lineage, Point};
-use holdfast_wire::log_mark::PositionReply;
+use holdfast_wire::ledger::Point;
 
 use super::{Archive, Chunk};
 use crate::error::Result;
 use crate::net::topology::Shard;
-use crate::net::{Connection, NOT_SERVING, Nodes, Requests, text};
+use crate::net::{Connection, NOT_SERVING, Nodes, Requests};
 use crate::psync::{self, Answer};
 
 /// Reading stops while more than this waits for the store. The node keeps only its backlog.
@@ -34,25 +33,24 @@ impl Follower {
         may_start: bool,
     ) -> Result<Self> {
         let (mut node, _) = nodes.connect(&shard.primary)?;
-        let PositionReply { position, expects_observer, .. } = node.position_reply()?;
+        let position = node.position()?;
         // While all shards shut down, the last ones have the end of a stream but do not serve.
         let is_serving = position.is_serving;
-        if !is_serving && !expects_observer {
+        if !is_serving && !position.expects_observer {
             return Err(node.error(NOT_SERVING));
         }
         node.set_timeout(SILENCE)?;
         psync::observe(&mut node, &["capa", "psync2"])?;
-        let reply = node.try_call(&["HOLDFAST", "LINEAGE"])?;
-        let lineage = serde_json::from_str::<Lineage>(&text(&reply)).ok();
-        if lineage.as_ref().is_some_and(|lineage| lineage.end.stream != position.stream) {
+        let lineage = node.lineage()?;
+        if lineage.end.stream != position.stream {
             return Err(node.error("the node has another stream by now"));
         }
-        let forks = lineage.as_ref().map_or(&[][..], |lineage| &lineage.forks);
-        let resumed = archive.with_catalog(|all| all.resume(&position, &shard.slots, forks));
+        let resumed =
+            archive.with_catalog(|all| all.resume(&position, &shard.slots, &lineage.forks));
         if resumed.is_none() && !(is_serving && may_start) {
             return Err(node.error(NOT_SERVING));
         }
-        let offset = archive.attach(&position, &shard.slots, lineage.as_ref());
+        let offset = archive.attach(&position, &shard.slots, Some(&lineage));
         let offset = offset.ok_or_else(|| node.error("the archive is not open for writing"))?;
         let stream = position.stream;
         let from = Point { stream: stream.clone(), offset };

@@ -150,7 +150,7 @@ impl Archive {
             return Err(error.clone());
         }
         let (version, mut catalog) = read_checkpoint(store)?;
-        // Owners sort by their term. It includes the time, because 0.2.0 drops it from the catalog.
+        // Owners sort by their term. It includes the time, because a stored catalog may have none.
         let term = catalog.owner.split('-').next().and_then(|term| term.parse::<i64>().ok());
         let term = term.unwrap_or(0).saturating_add(1).max(now.now_ms);
         catalog.owner = format!("{term:019}-{}", stored.agent);

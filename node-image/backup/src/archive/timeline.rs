@@ -125,7 +125,7 @@ pub(crate) fn move_positions(positions: &mut Positions, note: &Note) {
 }
 
 impl Timeline {
-    /// True for the chain of an older agent or node.
+    /// True for a chain that release 0.2.0 has stored.
     pub(crate) fn is_empty(&self) -> bool {
         self.events.is_empty()
     }

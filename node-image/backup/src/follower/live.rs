@@ -74,7 +74,7 @@ pub(crate) struct Live<'a> {
 }
 
 impl<'a> Live<'a> {
-    /// `None` if the source is another server, or an older Holdfast.
+    /// `None` if the source is another server, or has no cluster ID.
     pub(crate) fn connect(job: &'a ImportJob, sockets: &'a Sockets) -> Result<Option<Self>> {
         let mut locator = Locator::new(job, Vec::new(), sockets).with_timeout(TIMEOUT);
         let address = locator.first_address()?;

@@ -110,7 +110,7 @@ impl<'a> Foreign<'a> {
     }
 
     /// Gives the positions that name an address the source's present name, if it has their history.
-    /// A promoted replica has another address, and an old Holdfast gets an ID when it is updated.
+    /// A promoted replica has another address, and stored positions may name a Holdfast by address.
     pub(crate) fn pass_on(
         source: &mut dyn follower::Source<Target>,
         target: &mut Target,

@@ -4,7 +4,7 @@ use holdfast_wire::ledger::Lineage;
 use holdfast_wire::resp::Value;
 use holdfast_wire::slot::{Slot, SlotSet};
 
-use super::{Connection, Refusal, text};
+use super::{Connection, text};
 use crate::error::{Error, Result};
 use crate::follower::Size;
 
@@ -16,9 +16,6 @@ impl Connection {
 
     pub(crate) fn json_reply<T: serde::de::DeserializeOwned>(&mut self) -> Result<T> {
         let reply = self.reply()?;
-        if Refusal::of(&reply).is_unknown() {
-            return Err(self.error("the node is too old; update it with kubectl holdfast restart"));
-        }
         serde_json::from_str(&text(&self.check(reply)?)).map_err(|error| self.error(error))
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_node::config::Config;
 use holdfast_node::config::secrets::peer_password;
 use holdfast_wire::backup_agent::Settings;
-use holdfast_wire::log_mark::{Position, PositionReply};
+use holdfast_wire::log_mark::Position;
 
 use super::topology::{self, Shard, host_of};
 use super::{Connection, Tls, read_password, text};
@@ -28,10 +28,6 @@ pub(crate) struct Nodes {
 
 impl Connection {
     pub(crate) fn position(&mut self) -> Result<Position> {
-        Ok(self.position_reply()?.position)
-    }
-
-    pub(crate) fn position_reply(&mut self) -> Result<PositionReply> {
         self.send(&["HOLDFAST", "POSITION"])?;
         self.json_reply()
     }

@@ -3,7 +3,7 @@
 //! An interruption leaves a part of the key. So this is only for a copy that nobody can read or
 //! open before it is complete.
 
-use holdfast_node::net::key_commands;
+use holdfast_node::net::key_commands::{self, Groups};
 use holdfast_store::value::Value;
 
 use super::{BATCH_BYTES, Target, shown};
@@ -35,11 +35,12 @@ impl Target {
             if self.queued_bytes() < BATCH_BYTES { Ok(()) } else { self.flush() }
         };
         let (at_ms, mut result) = (expiry_ms.map(|at_ms| at_ms.max(1) as u64), Ok(()));
-        let is_sent = key_commands::build(key, value, at_ms, &limits(), &mut |args| {
-            if result.is_ok() {
-                result = send(args);
-            }
-        });
+        let is_sent =
+            key_commands::build(Groups::Whole, key, value, at_ms, &limits(), &mut |args| {
+                if result.is_ok() {
+                    result = send(args);
+                }
+            });
         result.map(|()| is_sent)
     }
 }

@@ -5,10 +5,6 @@ use holdfast_wire::slot::Slot;
 
 use super::Target;
 use crate::error::Result;
-use crate::net::Refusal;
-
-const TOO_OLD: &str = "the node is too old to list its keys; update it with kubectl holdfast \
-                       restart, or give the copy up with kubectl holdfast reimport";
 
 impl Target {
     /// Visits every key of a database, or of one slot, at least once. `visit` may delete keys.
@@ -52,11 +48,7 @@ impl Target {
         let slot = slot.map_or(-1, |slot| i32::from(slot.0)).to_string();
         let node = &mut self.primaries[index].node;
         let reply =
-            node.try_call(&["HOLDFAST", "LOAD-SCAN", &db.to_string(), &cursor.to_string(), &slot])?;
-        if Refusal::of(&reply).is_unknown() {
-            return Err(node.error(TOO_OLD));
-        }
-        let reply = node.check(reply)?;
+            node.call(&["HOLDFAST", "LOAD-SCAN", &db.to_string(), &cursor.to_string(), &slot])?;
         let Some([Value::Integer(cursor), Value::Array(keys)]) = reply.as_array() else {
             return Err(node.error("invalid reply to LOAD-SCAN"));
         };

@@ -6,7 +6,7 @@ use holdfast_wire::slot::Slot;
 use super::{Primary, Target};
 use crate::error::{Error, Reason, Result};
 use crate::follower::Destination;
-use crate::net::{Refusal, text};
+use crate::net::text;
 
 /// A condition's message has limited room. The log has every notice.
 const NOTICES_SHOWN_MAX: usize = 4;
@@ -14,12 +14,8 @@ const NOTICES_SHOWN_MAX: usize = 4;
 impl Primary {
     /// Nothing may be queued.
     fn stored_catalog(&mut self) -> Result<Catalog> {
-        let reply = self.node.try_call(&["HOLDFAST", "SEARCH-CATALOG"])?;
-        if Refusal::of(&reply).is_unknown() {
-            return Ok(Catalog::default());
-        }
-        Catalog::decode(self.node.check(reply)?.as_bytes().unwrap_or_default())
-            .map_err(Error::of_search)
+        let reply = self.node.call(&["HOLDFAST", "SEARCH-CATALOG"])?;
+        Catalog::decode(reply.as_bytes().unwrap_or_default()).map_err(Error::of_search)
     }
 
     /// An index whose definition came after its keys may still overflow `maxmemory`, and an open

@@ -5,7 +5,6 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Target;
 use crate::error::Result;
-use crate::net::Refusal;
 
 /// The slots that may have keys of the old copy, and the hashes of their keys in the new one.
 pub(super) struct Stale {
@@ -26,29 +25,19 @@ impl Stale {
 }
 
 impl Target {
-    /// Like [`Target::clear`], but deletes only the positions. False if a node is too old.
-    pub(crate) fn keep(&mut self) -> Result<bool> {
+    /// Like [`Target::clear`], but deletes only the positions.
+    pub(crate) fn keep(&mut self) -> Result {
         for primary in &mut self.primaries {
-            let reply = primary.node.try_call(&["HOLDFAST", "LOAD-CONTINUE"])?;
-            if Refusal::of(&reply).is_unknown() {
-                return Ok(false);
-            }
-            primary.node.check(reply)?;
+            primary.node.call(&["HOLDFAST", "LOAD-CONTINUE"])?;
         }
         (self.stale, self.linked.is_complete) = (Stale::of(SlotSet::full()), true);
-        Ok(true)
+        Ok(())
     }
 
-    /// Whether a slot has a point in this source's stream. Fails if a node is too old for that.
+    /// Whether a slot has a point in this source's stream.
     pub(crate) fn has_followed(&mut self, source: &str) -> Result<bool> {
         let mut is_found = false;
         for primary in &mut self.primaries {
-            if Refusal::of(&primary.node.try_call(&["HOLDFAST", "LINEAGE"])?).is_unknown() {
-                return Err(primary.node.error(
-                    "the node is too old for an import with PSYNC; update it with kubectl holdfast \
-                     restart, or set import.scanOnly",
-                ));
-            }
             let positions = primary.node.lineage()?.ledger.positions;
             is_found |=
                 positions.iter().any(|(_, one)| one.cluster == source && one.point.is_some());

@@ -173,11 +173,11 @@ impl Node {
     }
 
     pub(crate) fn in_sync_packet(&mut self, link: LinkId, frame: &[u8]) {
-        let Ok((packet, extent)) = in_sync::decode_with_extent(frame) else {
+        let Ok(packet) = in_sync::decode(frame) else {
             self.counters.malformed += 1;
             return;
         };
-        let Packet { sender, shard, register: theirs, .. } = &packet;
+        let (Packet { sender, shard, register: theirs, .. }, extent) = (&packet, packet.extent);
         if !self.peers.contains_key(sender) || !self.speaks_for(link, *sender) {
             return;
         }
@@ -347,8 +347,9 @@ impl Node {
         let is_due = !links.is_empty() && !self.conf.is_failing();
         let Some(register) = agreement.register(shard).filter(|_| is_due).cloned() else { return };
         let resigns = shard == self.shard() && self.resigns();
-        let packet = Packet { sender: self.id(), shard, is_reply, resigns, register };
-        let frame: Arc<[u8]> = in_sync::encode_with_extent(&packet, self.log_extent(shard)).into();
+        let extent = self.log_extent(shard);
+        let packet = Packet { sender: self.id(), shard, is_reply, resigns, register, extent };
+        let frame: Arc<[u8]> = in_sync::encode(&packet).into();
         let waits = !(is_reply && self.config().is(Mutant::AcceptsBeforePersist));
         let after =
             Some(agreement.saved_by).filter(|ticket| !self.conf.is_durable(*ticket) && waits);

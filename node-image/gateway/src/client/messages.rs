@@ -18,7 +18,6 @@ use holdfast_wire::gateway::Frame;
 use holdfast_wire::gateway::Mark;
 
 use super::Client;
-use crate::links::Link;
 use crate::mutant::Mutant;
 use crate::shared::Shared;
 
@@ -110,7 +109,7 @@ impl Client {
         let fences = self.fences.get_or_insert_default();
         let passed = std::mem::replace(&mut fences.latest, cx.links.next_number());
         for stream in self.streams.iter().filter(|stream| stream.is_listener) {
-            if cx.links.get(stream.link).is_some_and(Link::has_marks) {
+            if cx.links.get(stream.link).is_some() {
                 cx.links.send(stream.link, &Frame::Fence(stream.id, fences.latest));
                 if fences.source(stream.id).is_none() {
                     let held = VecDeque::new();

@@ -47,8 +47,7 @@ impl Client {
         let verdict = self.parts.pop().unwrap_or_default();
         self.reply_bytes -= verdict.capacity();
         let Some(request) = self.queue.front_mut() else { return };
-        // A node of release 0.3.0 does not know the question.
-        if !reply::is_error(&verdict) || verdict.starts_with(b"-ERR unknown command") {
+        if !reply::is_error(&verdict) {
             (request.state, request.extras().is_permitted) = (State::Unsent, true);
         } else if request.kind == Kind::Exec && verdict.starts_with(b"-NOPERM") {
             self.answer(self.first, transaction::aborted_by(&verdict));

@@ -22,7 +22,7 @@ pub enum Exchanged {
     Equal,
     /// Its whole catalog.
     Differs(Catalog),
-    /// It takes no part. After an update, it makes a round itself.
+    /// It takes no part, like a Redis or Valkey node. A successor that does makes a round itself.
     Unsupported,
     /// It must be asked again.
     Failed,
@@ -81,8 +81,8 @@ mod tests {
     struct Model {
         nodes: Vec<Node>,
         primaries: Vec<usize>,
-        /// This shard runs an older release.
-        old: Option<usize>,
+        /// This shard takes no part.
+        foreign: Option<usize>,
         random: Random,
         calls: usize,
     }
@@ -108,7 +108,7 @@ mod tests {
         }
 
         fn round(&mut self, at: usize, is_lossy: bool) {
-            if !std::mem::take(&mut self.nodes[at].is_due) || self.old == Some(at % SHARDS) {
+            if !std::mem::take(&mut self.nodes[at].is_due) || self.foreign == Some(at % SHARDS) {
                 return;
             }
             let (id, primary) = (|at: usize| NodeId([at as u8; 20]), self.primaries[at % SHARDS]);
@@ -120,7 +120,7 @@ mod tests {
             let is_complete = catalog.exchange(&former, (id(at), &partners), |to, digest, news| {
                 let (to, loss) = (usize::from(to.0[0]), if is_lossy { self.below(5) } else { 2 });
                 self.calls += 1;
-                if self.old == Some(to % SHARDS) {
+                if self.foreign == Some(to % SHARDS) {
                     return Exchanged::Unsupported;
                 } else if loss > 0 {
                     self.merge(to, news);
@@ -142,17 +142,20 @@ mod tests {
                 assert!(self.calls < 1000, "seed {seed}");
             }
             for (at, node) in self.nodes.iter().enumerate() {
-                assert!(self.old == Some(at % SHARDS) || node.catalog == *expected, "seed {seed}");
+                assert!(
+                    self.foreign == Some(at % SHARDS) || node.catalog == *expected,
+                    "seed {seed}"
+                );
             }
         }
     }
 
     #[test]
-    fn nodes_agree_despite_lost_messages_failovers_skewed_clocks_and_an_old_shard() {
+    fn nodes_agree_despite_lost_messages_failovers_skewed_clocks_and_a_foreign_shard() {
         for seed in 0..500 {
-            let (nodes, old) = (vec![Node::default(); 2 * SHARDS], seed as usize % SHARDS);
+            let (nodes, foreign) = (vec![Node::default(); 2 * SHARDS], seed as usize % SHARDS);
             let (primaries, random) = ((0..SHARDS).collect(), Random::new(seed));
-            let mut model = Model { nodes, primaries, old: Some(old), random, calls: 0 };
+            let mut model = Model { nodes, primaries, foreign: Some(foreign), random, calls: 0 };
             let mut expected = Catalog::default();
             for now_us in 0..200 {
                 let at = model.below(2 * SHARDS);
@@ -162,17 +165,17 @@ mod tests {
                         model.nodes[(at + SHARDS) % (2 * SHARDS)].is_due = true;
                         model.primaries.iter().for_each(|it| model.nodes[*it].is_due = true);
                     }
-                    1..4 if at % SHARDS != old => {
+                    1..4 if at % SHARDS != foreign => {
                         expected.merge_bounded(&model.change(at, now_us + 9 * at as u64));
                     }
                     _ => model.round(at, true),
                 }
             }
             model.assert_settles_on(&expected, seed);
-            model.old = None;
-            [old, old + SHARDS].into_iter().for_each(|at| model.nodes[at].is_due = true);
+            model.foreign = None;
+            [foreign, foreign + SHARDS].into_iter().for_each(|at| model.nodes[at].is_due = true);
             model.assert_settles_on(&expected, seed);
-            expected.merge_bounded(&model.change(old, 0));
+            expected.merge_bounded(&model.change(foreign, 0));
             model.assert_settles_on(&expected, seed);
             assert!(model.calls <= 4 * SHARDS, "seed {seed}: {}", model.calls);
         }

@@ -107,13 +107,6 @@ pub struct Call {
     pub(super) reservation: Reservation,
 }
 
-/// Part of the released interface.
-impl Drop for Call {
-    fn drop(&mut self) {
-        self.reservation.reset();
-    }
-}
-
 impl Call {
     /// A command of a client that uses this database and protocol.
     pub fn new(

@@ -30,9 +30,6 @@ const UNSERVED_MS_MAX: u64 = 30_000;
 /// How long [`spread`] waits for an answer.
 const NODE_WAIT_MS: u64 = 5000;
 
-const OLD_NODE: Error =
-    Error::new("ERR search-default-dialect 0 needs Holdfast 0.4.0 on every node; update them");
-
 /// The nodes, as a coordinator reaches them. Calls may block.
 pub trait Cluster {
     /// The node that coordinates.
@@ -325,11 +322,6 @@ impl<'a> Coordinator<'a> {
             let (mut is_outdated, mut has_progress) = (false, false);
             let mut reason = format!("no node serves slot {first}, or it moves key by key");
             let responses = self.cluster.exchange(requests);
-            if ask.is_newer() && responses.iter().any(Response::rejects_encoding) {
-                let settings = &mut self.call.command.settings;
-                (settings.streams, self.is_uncountable) = (false, true);
-                return Err(if settings.is_valkey() { OLD_NODE.into() } else { Stop::Outdated });
-            }
             for ((node, slots), response) in asked.into_iter().zip(responses) {
                 self.is_in_doubt |= matches!(ask, Ask::Propose(_))
                     && matches!(response.0, Answer::Part(_) | Answer::Unavailable(_));

@@ -64,11 +64,14 @@ pub fn message(data: &[u8]) {
     if let Ok(mut request) = Request::decode(data) {
         assert_eq!(Request::decode(&request.encode()).as_ref(), Ok(&request));
         request.digest = shard.indexes.catalog().digest();
-        request.answer_for_cursor(&shard.cursors, NOW_MS);
+        request.answer_for_cursor(&shard.cursors, NOW_MS, |_, _| Err(crate::codec::MALFORMED));
         shard.answer(request);
     }
-    if let Ok(response) = Response::decode(data) {
-        assert_eq!(Response::decode(&response.encode()).unwrap().encode(), response.encode());
+    if let Ok(response) = Response::decode(data, &mut |_| Ok(())) {
+        assert_eq!(
+            Response::decode(&response.encode(), &mut |_| Ok(())).unwrap().encode(),
+            response.encode()
+        );
         for line in [
             "FT.SEARCH i * WITHSCORES WITHSORTKEYS SORTBY n",
             "FT.AGGREGATE i * GROUPBY 1 @g REDUCE SUM 1 @n",
@@ -135,7 +138,7 @@ impl Shard {
             if let Some(object) = self.json.keys.get(*key) {
                 self.store.insert(0, key, Value::Object(object.clone()), None, NOW_MS);
             }
-            return self.indexes.follow_append(&mut self.store, NOW_MS, append.as_ref());
+            return self.indexes.follow(&mut self.store, NOW_MS, append.as_ref());
         }
         self.indexes.workers().iter().for_each(|worker| _ = worker.step());
         let limits = Limits {
@@ -249,7 +252,7 @@ mod tests {
     fn a_large_key_of_a_hidden_slot_is_indexed_once_it_has_arrived() {
         let (mut shard, text) = (Shard::new(b""), "text ".repeat(40_000));
         let documents = |shard: &mut Shard| {
-            shard.indexes.follow(&mut shard.store, NOW_MS);
+            shard.indexes.follow(&mut shard.store, NOW_MS, None);
             shard.indexes.summary().documents
         };
         let before = documents(&mut shard);
@@ -265,7 +268,8 @@ mod tests {
     #[test]
     fn the_seeds_are_messages_of_this_release() {
         for seed in seeds("search_message") {
-            let is_message = Request::decode(&seed).is_ok() || Response::decode(&seed).is_ok();
+            let is_message =
+                Request::decode(&seed).is_ok() || Response::decode(&seed, &mut |_| Ok(())).is_ok();
             assert!(is_message || Catalog::decode(&seed).is_ok(), "{}", seed.escape_ascii());
         }
     }

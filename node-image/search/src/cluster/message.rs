@@ -40,7 +40,7 @@ pub(super) enum Ask {
     Prepare,
     /// Merge this change, if the catalogs are equal without it.
     Propose(Catalog),
-    /// Run the tasks of a command, unless their rows take more memory. Release 0.3.0 lacks it.
+    /// Run the tasks of a command, unless their rows take more memory.
     Read { command: Command, bytes_max: usize },
     /// Like `Read`, but count what its scores depend on.
     Count { command: Command, bytes_max: usize },
@@ -50,14 +50,6 @@ pub(super) enum Ask {
     Cursor { command: Command, id: u64, count: Option<usize>, deletes: bool },
     /// Queue a command for so many [permits](super::permits), in place of those that it has.
     Permits { command: u64, count: usize },
-}
-
-impl Ask {
-    /// Whether a node of release 0.3.0 cannot decode it.
-    pub(super) fn is_newer(&self) -> bool {
-        matches!(self, Self::Read { .. } | Self::Count { .. } | Self::Permits { .. })
-            || matches!(self, Self::Run { command, .. } if command.settings.corpus.is_some())
-    }
 }
 
 impl Command {
@@ -254,12 +246,6 @@ impl Response {
         Self(Answer::Failed(error))
     }
 
-    /// Whether the node could not decode the request. A node of release 0.3.0 has only this text to
-    /// refuse a newer kind of request, so the text is part of the protocol.
-    pub fn rejects_encoding(&self) -> bool {
-        matches!(&self.0, Answer::Unavailable(reason) if *reason == MALFORMED.0)
-    }
-
     /// Whether the coordinator will ask again, once it has its turn at more memory.
     pub fn needs_room(&self) -> bool {
         self.0 == Answer::Failed(crate::run::NEEDS_ROOM)
@@ -322,13 +308,9 @@ impl Response {
         out.0
     }
 
-    /// Reads [`Response::encode`]'s bytes.
-    pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
-        Self::decode_with(bytes, &mut |_| Ok(()))
-    }
-
-    /// The same, and reports the memory of each row, which can be many times its encoding.
-    pub fn decode_with(
+    /// Reads [`Response::encode`]'s bytes, and reports the memory of each row, which can be many
+    /// times its encoding.
+    pub fn decode(
         bytes: &[u8],
         on_row: &mut dyn FnMut(usize) -> Result<(), Error>,
     ) -> Result<Self, Error> {

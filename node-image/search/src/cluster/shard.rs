@@ -100,7 +100,7 @@ impl Job {
 
     /// Does about 100 microseconds of work.
     pub fn step(&mut self, node: &mut Node<'_>) -> Step {
-        node.indexes.follow(node.store, node.now_ms);
+        node.indexes.follow(node.store, node.now_ms, None);
         if !self.slots.is_subset(node.served) {
             self.slots = self.slots.intersection(node.served);
             if let State::Running(running) = &mut self.state
@@ -260,13 +260,8 @@ impl Running {
 }
 
 impl Request {
-    /// Answers a request for which [`Request::is_for_cursor`] holds, if the cursor has the rows.
-    /// [`super::serve_cursor`] also gets them from the shards.
-    pub fn answer_for_cursor(&self, cursors: &SharedCursors, now_ms: i64) -> Response {
-        self.answer_with(cursors, now_ms, |_, _| Err(Error::new("ERR The cursor needs the shards")))
-    }
-
-    pub(super) fn answer_with(
+    /// Answers a request for which [`Request::is_for_cursor`] holds. `fetch` gets more rows.
+    pub(super) fn answer_for_cursor(
         &self,
         cursors: &SharedCursors,
         now_ms: i64,

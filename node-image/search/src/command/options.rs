@@ -40,7 +40,6 @@ pub(super) struct Options {
     payload: Vec<u8>,
     results_max: usize,
     corpus: Option<Arc<Corpus>>,
-    streams: bool,
 }
 
 /// What a command wants of the documents that match.
@@ -102,7 +101,6 @@ impl Options {
             payload: Vec::new(),
             results_max: request.settings.results_max,
             corpus: request.settings.corpus.clone(),
-            streams: request.settings.streams,
         }
     }
 
@@ -192,8 +190,6 @@ impl Options {
             loads_all: columns.has_all,
             loads,
             loads_all_matches: wanted.loads_all_matches,
-            // After `LOAD *`, a coordinator of release 0.3.0 shows every field.
-            loads_digits: self.streams || !columns.has_all,
             markup: wanted.markup,
             fold: wanted.fold,
             batch: wanted.batch,

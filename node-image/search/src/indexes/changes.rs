@@ -9,11 +9,6 @@ use super::Indexes;
 use crate::index::{Append, Source, is_large};
 
 impl Indexes {
-    /// Applies the changes of the catalog and of the keys. The feed is on while an index exists.
-    pub fn follow(&mut self, store: &mut Store, now_ms: i64) {
-        self.follow_append(store, now_ms, None);
-    }
-
     /// Describes a JSON.ARRAPPEND that is about to run, if the indexes can take it by itself.
     pub fn expect_append<'a>(
         &self,
@@ -29,8 +24,9 @@ impl Indexes {
             .then_some(append)
     }
 
-    /// Like [`Indexes::follow`]. Nothing but `append` may have changed its key.
-    pub fn follow_append(&mut self, store: &mut Store, now_ms: i64, append: Option<&Append<'_>>) {
+    /// Applies the changes of the catalog and of the keys. The feed is on while an index exists.
+    /// Nothing but `append` may have changed its key.
+    pub fn follow(&mut self, store: &mut Store, now_ms: i64, append: Option<&Append<'_>>) {
         let (mut replaced, mut keys) = (BTreeSet::new(), Vec::new());
         for change in store.take_changes() {
             match change {

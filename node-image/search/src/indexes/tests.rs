@@ -25,7 +25,7 @@ fn restarted(prefixes: impl Iterator<Item = String>) -> (Store, Indexes) {
     });
     let mut indexes = Indexes::default();
     *indexes.catalog_mut() = Catalog::default().change(edits.collect(), 1, 1);
-    indexes.follow(&mut store, 0);
+    indexes.follow(&mut store, 0, None);
     (store, indexes)
 }
 

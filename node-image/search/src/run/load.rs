@@ -171,8 +171,8 @@ impl Loader {
                         .map_or(Ok(None), |it| read(it, origin, load, selection, schema, room))?,
                 };
                 let Some(value) = value else { continue };
+                // A number that a double cannot hold also comes as text, in a hidden field.
                 if matches!(value, Value::Number(it) if LONG_INTEGERS.contains(&it.abs()))
-                    && selection.loads_digits
                     && let Some(record) = record.filter(|_| !matches!(origin, Origin::Distance(_)))
                     && let untyped = (Load { is_typed: false, ..load.clone() })
                     && let Some(text) = read(record, origin, &untyped, selection, schema, room)?

@@ -117,7 +117,6 @@ impl Node {
             loads_all: false,
             loads: Vec::new(),
             loads_all_matches: false,
-            loads_digits: true,
             markup: Markup::default(),
             fold: None,
             batch: None,

@@ -2,7 +2,7 @@
 //!
 //! A session store sets `notify-keyspace-events` once, when it starts. Behind a gateway it cannot
 //! know of a new shard, and would silently miss the events of the keys that move there. This is
-//! for nodes without a runtime catalog: older ones, and those that no operator manages.
+//! for nodes that no operator manages, which have no runtime catalog.
 
 use holdfast_wire::resp::Value;
 

@@ -43,6 +43,8 @@ const COUNTS_FOR: Duration = Duration::from_secs(1);
 /// Reasons why ownership is not transferred although all keys were sent.
 const TARGET_ALONE: &str = "no replica of the target has caught up with the migrated data for a \
                             minute; check why they lag, or remove them";
+const FORBIDDEN: &str = "the target refuses to report on its replicas; allow HOLDFAST WAIT-REPLICA \
+                         and HOLDFAST REPLICAS to the user of masteruser";
 const SOURCE_ALONE: &str = "is alive but has not caught up for a minute; check why, or remove it. \
                             A Redis or Valkey replica must announce the port, and announce or \
                             connect from the address or hostname, that CLUSTER NODES shows for it";
@@ -58,47 +60,25 @@ fn has_replica(road: &Channels, id: NodeId) -> bool {
 pub(super) struct TargetReplicaAck {
     asked: Option<ReplicaProbe>,
     had_all: Option<Instant>,
-    /// Set if the replica caught up quickly, to the kind of request that showed it.
-    quick: Option<Counting>,
+    /// The replica caught up quickly.
+    was_quick: bool,
 }
 
-/// What the target counts as a replica.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Counting {
-    /// The members of its shard.
-    Members,
-    /// Every PSYNC client. A target of version 0.1.0 offers nothing else.
-    Connections,
-}
-
-impl Counting {
-    /// The request that waits until one of them has everything.
-    fn wait(self, timeout_ms: &str) -> [&str; 3] {
-        match self {
-            Self::Members => ["HOLDFAST", "WAIT-REPLICA", timeout_ms],
-            Self::Connections => ["WAIT", "1", timeout_ms],
-        }
-    }
-
-    /// The request that lists them.
-    fn list(self) -> [&'static str; 2] {
-        match self {
-            Self::Members => ["HOLDFAST", "REPLICAS"],
-            Self::Connections => ["INFO", "replication"],
-        }
-    }
+/// The request that waits until a member of the target's shard has everything.
+fn wait_request(timeout_ms: &str) -> [&str; 3] {
+    ["HOLDFAST", "WAIT-REPLICA", timeout_ms]
 }
 
 /// A background query. Its thread exits soon after this is dropped.
 struct ReplicaProbe {
-    answer: Receiver<Result<(Duration, Counting), &'static str>>,
+    answer: Receiver<Result<Duration, &'static str>>,
     _wanted: Arc<()>,
 }
 
 impl TargetReplicaAck {
     /// The request that waits for the replica once more, if it was quick before.
     pub(super) fn quick_wait<'a>(&self, timeout_ms: &'a str) -> Option<[&'a str; 3]> {
-        self.quick.map(|counting| counting.wait(timeout_ms))
+        self.was_quick.then(|| wait_request(timeout_ms))
     }
 
     /// True if a replica has the imported data, or the target has none. Otherwise a query is in
@@ -124,8 +104,8 @@ impl TargetReplicaAck {
         match question.answer.try_recv() {
             Err(TryRecvError::Empty) => return Ok(false),
             Err(TryRecvError::Disconnected) => {}
-            Ok(Ok((took, counting))) => {
-                self.quick = (took < QUICK).then_some(counting);
+            Ok(Ok(took)) => {
+                self.was_quick = took < QUICK;
                 self.had_all = Some(Instant::now());
             }
             Ok(Err(reason)) => return Err(not_transferred(reason)),
@@ -158,22 +138,17 @@ fn await_replica(
     road: &Channels,
     target: NodeId,
     wanted: &Weak<()>,
-) -> Option<Result<(Duration, Counting), &'static str>> {
-    let mut counting = Counting::Members;
+) -> Option<Result<Duration, &'static str>> {
     let (mut peer, mut before, mut since) = (None, BTreeMap::new(), Instant::now());
     while wanted.strong_count() > 0 {
-        match poll(road, target, counting, &mut peer) {
-            Ok(ReplicaStatus::HasAll(took)) => return Some(Ok((took, counting))),
+        match poll(road, target, &mut peer) {
+            Ok(ReplicaStatus::HasAll(took)) => return Some(Ok(took)),
             Ok(ReplicaStatus::Syncs) => since = Instant::now(),
             Ok(ReplicaStatus::Offsets(offsets)) if offsets != before => {
                 (before, since) = (offsets, Instant::now());
             }
             Ok(ReplicaStatus::Offsets(_)) => {}
-            Err(PeerError::Refused(kind, _))
-                if counting == Counting::Members && kind.is_disabled() =>
-            {
-                counting = Counting::Connections;
-            }
+            Err(PeerError::Refused(kind, _)) if kind.is_disabled() => return Some(Err(FORBIDDEN)),
             Err(_) => {
                 // The stream has its own connection, and reports the target's errors.
                 peer = None;
@@ -201,7 +176,6 @@ enum ReplicaStatus {
 fn poll(
     road: &Channels,
     target: NodeId,
-    counting: Counting,
     peer: &mut Option<Peer>,
 ) -> Result<ReplicaStatus, PeerError> {
     let peer = match peer {
@@ -209,10 +183,10 @@ fn poll(
         None => peer.insert(connect(road, target, Duration::from_secs(5))?),
     };
     let began = Instant::now();
-    if let Value::Integer(1..) = peer.call(&counting.wait(REPLICA_MS))? {
+    if let Value::Integer(1..) = peer.call(&wait_request(REPLICA_MS))? {
         return Ok(ReplicaStatus::HasAll(began.elapsed()));
     }
-    let info = peer.call(&counting.list())?;
+    let info = peer.call(&["HOLDFAST", "REPLICAS"])?;
     Ok(standing(&String::from_utf8_lossy(info.as_bytes().unwrap_or_default())))
 }
 

@@ -41,9 +41,6 @@ impl StateCopy {
         let (encoded, peer) = (catalog.encode(), connect(road, job.target, TIMEOUT));
         match peer.and_then(|mut peer| peer.call(&Catalog::command(&encoded, false))) {
             Ok(_) => {}
-            // An older node can do without the marks of removed indexes.
-            Err(PeerError::Refused(kind, _))
-                if kind.is_disabled() && !catalog.has_definitions() => {}
             Err(PeerError::Refused(_, reason)) => {
                 return Err(JobError::Refused { what: "copy the search definitions", reason });
             }
@@ -61,6 +58,7 @@ fn send_runtime_catalog(job: &Job, road: &Channels) -> Result<(), JobError> {
             return Ok(());
         }
         match runtime_catalog::send(&road.shared, job.target, catalog.digest(), &catalog) {
+            // The operator does not manage the target, or its ACL forbids the exchange.
             Err(PeerError::Refused(kind, _)) if kind.is_disabled() => {}
             result => return Ok(result.map(drop)?),
         }

@@ -221,7 +221,7 @@ impl<'a> MigrationStream<'a> {
                     );
                     return Ok(());
                 }
-                // The target restarted, dropped the import, or runs an older version.
+                // The target restarted, or dropped the import.
                 Err(PeerError::Refused(..)) => break,
                 Err(_) => {}
             }

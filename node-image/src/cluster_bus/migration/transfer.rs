@@ -110,9 +110,6 @@ impl<'a> Transfer<'a> {
         let (sender, feed) = channel();
         let maxmemory = road.shared.config.load().size(crate::config::Name::Maxmemory);
         let flow = Arc::new(Flow::new(maxmemory));
-        if road.shared.config.load().is_managed() {
-            flow.takes_ledger.store(keeps_ledger(&mut peer)?, Relaxed);
-        }
         let begun = road.ask_core(|reply| KeyRequest::Export {
             job: job.number,
             slots: slots.clone(),
@@ -436,7 +433,7 @@ fn build(
         }
     };
     let SnapshotEntry { key, value, expires_at_ms, .. } = entry;
-    if !key_commands::build_with(Groups::InParts, key, value, *expires_at_ms, limits, emit) {
+    if !key_commands::build(Groups::InParts, key, value, *expires_at_ms, limits, emit) {
         // The payload, and its copy in the stream.
         if allocator::resident_bytes() + 2 * PAYLOAD_FACTOR_MAX * value.heap_bytes() > mark
             && let bytes = saved_len(value, limits)
@@ -449,19 +446,10 @@ fn build(
     result
 }
 
-/// A target of 0.2.0 or earlier would refuse a note of the ledger.
-fn keeps_ledger(peer: &mut Peer) -> Result<bool, PeerError> {
-    match peer.call(&["HOLDFAST", "LINEAGE"]) {
-        Err(PeerError::Refused(kind, _)) if kind.is_disabled() => Ok(false),
-        answer => answer.map(|_| true),
-    }
-}
-
 /// Prepares the target, which may first have to delete its old keys of these slots.
 fn take_in(job: &Job, peer: &mut Peer, slots: &SlotSet) -> Result<(), JobError> {
     let began = Instant::now();
     let mut args = slot_tokens("TAKEIN", job.source, slots);
-    let unnamed = args.len();
     args.extend(["JOB".to_owned(), job.name.clone()]);
     loop {
         match peer.call(&args) {
@@ -474,8 +462,6 @@ fn take_in(job: &Job, peer: &mut Peer, slots: &SlotSet) -> Result<(), JobError> 
                 }
                 std::thread::sleep(POLL_INTERVAL);
             }
-            // An older target parses the job name as a slot range.
-            Err(PeerError::Refused(..)) if args.len() > unnamed => args.truncate(unnamed),
             answer => return Ok(answer.map(drop)?),
         }
     }

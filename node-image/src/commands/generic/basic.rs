@@ -15,7 +15,7 @@ pub(super) fn del(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     for key in args.iter().skip(1) {
         if ctx.keys().remove(key) {
             ctx.touched(key);
-            ctx.emit(Class::Generic, "del", key);
+            ctx.notify(Class::Generic, "del", key);
             removed += 1;
         }
     }
@@ -98,8 +98,8 @@ fn rename_to(
         ctx.touched(from);
         ctx.touched(to);
         ctx.effect_verbatim();
-        ctx.emit(Class::Generic, "rename_from", from);
-        ctx.emit(Class::Generic, "rename_to", to);
+        ctx.notify(Class::Generic, "rename_from", from);
+        ctx.notify(Class::Generic, "rename_to", to);
     }
     Ok(true)
 }
@@ -142,9 +142,9 @@ pub(super) fn move_key(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         ctx.touched(key);
         ctx.touched_in(target, key);
         ctx.effect_verbatim();
-        ctx.emit_in(target, Class::New, "new", key);
-        ctx.emit(Class::Generic, "move_from", key);
-        ctx.emit_in(target, Class::Generic, "move_to", key);
+        ctx.notify_in(target, Class::New, "new", key);
+        ctx.notify(Class::Generic, "move_from", key);
+        ctx.notify_in(target, Class::Generic, "move_to", key);
     }
     ctx.reply.integer(i64::from(moved));
     DONE
@@ -215,8 +215,8 @@ pub(super) fn copy(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     types::arrived(ctx, target_db, target, None);
     ctx.touched_in(target_db, target);
     ctx.effect_verbatim();
-    ctx.emit_in(target_db, Class::New, "new", target);
-    ctx.emit_in(target_db, Class::Generic, "copy_to", target);
+    ctx.notify_in(target_db, Class::New, "new", target);
+    ctx.notify_in(target_db, Class::Generic, "copy_to", target);
     ctx.reply.integer(1);
     DONE
 }

@@ -14,7 +14,7 @@ use crate::engine::dispatch::reserve;
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::memory::account::UNCHECKED_BYTES;
 use crate::engine::keyspace::notify::Class;
-use crate::engine::replication::features::{self, Feature};
+use crate::engine::replication::features::Feature;
 
 /// `DUMP key`
 pub(super) fn dump(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
@@ -140,9 +140,6 @@ pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         crate::engine::search::definitions::on_moved_keys(&mut ctx.core.search);
     }
     let is_object = matches!(value, Value::Object(_));
-    if is_object {
-        features::check_types(ctx)?;
-    }
     let at_ms = match ttl_ms {
         0 => None,
         _ if options.absolute => Some(ttl_ms),
@@ -153,7 +150,7 @@ pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         if existed {
             ctx.touched(key);
             ctx.effect_removal(key, Name::LazyfreeLazyServerDel);
-            ctx.emit(Class::Generic, "del", key);
+            ctx.notify(Class::Generic, "del", key);
         }
         ctx.reply.ok();
         return DONE;
@@ -185,7 +182,7 @@ pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         argv.push(b"ABSTTL");
     }
     ctx.effect(&argv);
-    ctx.emit(Class::Generic, "restore", key);
+    ctx.notify(Class::Generic, "restore", key);
     ctx.reply.ok();
     DONE
 }

@@ -320,10 +320,10 @@ fn store(
         ctx.touched(target);
         if output.is_empty() {
             ctx.effect(&[&b"DEL"[..], target]);
-            ctx.emit(Class::Generic, "del", target);
+            ctx.notify(Class::Generic, "del", target);
         } else {
             effect(ctx, target, output);
-            ctx.emit(Class::List, "sortstore", target);
+            ctx.notify(Class::List, "sortstore", target);
         }
     }
     ctx.reply.integer(output.len() as i64);

@@ -60,7 +60,7 @@ pub(super) fn geoadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             effect.push(member.to_vec());
         }
         ctx.effect(&effect);
-        ctx.emit(Class::SortedSet, "zadd", key);
+        ctx.notify(Class::SortedSet, "zadd", key);
     }
     ctx.reply.integer(tally.count(conditions));
     DONE

@@ -38,7 +38,7 @@ impl Ctx<'_> {
     pub(super) fn notify_fields_over(&mut self, count: usize, key: &[u8]) {
         if count > 0 {
             self.core.shared.stats.expired_fields.add(count as u64);
-            self.emit(Class::Hash, "hexpired", key);
+            self.notify(Class::Hash, "hexpired", key);
         }
     }
 
@@ -68,7 +68,7 @@ impl Ctx<'_> {
         } else {
             self.effect(&[&b"HSET"[..], key, field, sum]);
         }
-        self.emit(Class::Hash, event, key);
+        self.notify(Class::Hash, event, key);
         Ok(())
     }
 }
@@ -97,7 +97,7 @@ pub(super) fn hsetnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         ctx.notify_fields_over(usize::from(over == Some(true)), args[1]);
         ctx.touched(args[1]);
         ctx.effect(&[&b"HSET"[..], args[1], args[2], args[3]]);
-        ctx.emit(Class::Hash, "hset", args[1]);
+        ctx.notify(Class::Hash, "hset", args[1]);
     }
     ctx.reply.integer(i64::from(!exists));
     DONE
@@ -161,7 +161,7 @@ pub(super) fn hdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         } else {
             ctx.effect_verbatim();
         }
-        ctx.emit(Class::Hash, "hdel", args[1]);
+        ctx.notify(Class::Hash, "hdel", args[1]);
         ctx.notify_if_gone(args[1]);
     }
     if met_over {

@@ -60,7 +60,7 @@ impl Changed<'_> {
             ctx.fields_expire(key, at_ms);
             let args = [&b"HPEXPIREAT"[..], key, &at, b"FIELDS", &count];
             ctx.effect(&[&args[..], &self.timed].concat());
-            ctx.emit(Class::Hash, "hexpire", key);
+            ctx.notify(Class::Hash, "hexpire", key);
         }
         if !self.deleted.is_empty() {
             ctx.effect(&[&[&b"HDEL"[..], key], &self.deleted[..]].concat());
@@ -175,7 +175,7 @@ pub(super) fn hpersist(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         ctx.touched(key);
         let count = IntText::new(persisted.len() as i64);
         ctx.effect(&[&[&b"HPERSIST"[..], key, b"FIELDS", &count], &persisted[..]].concat());
-        ctx.emit(Class::Hash, "hpersist", key);
+        ctx.notify(Class::Hash, "hpersist", key);
     }
     let answers = answers.unwrap_or_else(|| vec![NO_FIELD; fields.len()]);
     ctx.reply.array(answers.len());

@@ -166,9 +166,9 @@ fn write(
         ctx.effect(&[&[&b"HSET"[..], key], &plain[..]].concat());
     }
     ctx.notify_fields_over(over, key);
-    ctx.emit(Class::Hash, "hset", key);
+    ctx.notify(Class::Hash, "hset", key);
     if at_ms.is_some() {
-        ctx.emit(Class::Hash, "hexpire", key);
+        ctx.notify(Class::Hash, "hexpire", key);
     }
     Ok(())
 }
@@ -183,8 +183,8 @@ fn delete(ctx: &mut Ctx<'_>, key: &[u8], pairs: &[[&[u8]; 2]]) -> Result<(), Com
         ctx.touched(key);
         ctx.effect(&[&[&b"HDEL"[..], key], &fields[..]].concat());
     }
-    ctx.emit(Class::Hash, "hset", key);
-    ctx.emit(Class::Hash, "hexpire", key);
+    ctx.notify(Class::Hash, "hset", key);
+    ctx.notify(Class::Hash, "hexpire", key);
     ctx.notify_fields_over(fields.len(), key);
     if removed.unwrap_or(0) > 0 {
         ctx.notify_if_gone(key);
@@ -263,7 +263,7 @@ pub(super) fn hgetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         ctx.touched(key);
         let count = IntText::new(persisted.len() as i64);
         ctx.effect(&[&[&b"HPERSIST"[..], key, b"FIELDS", &count], &persisted[..]].concat());
-        ctx.emit(Class::Hash, "hpersist", key);
+        ctx.notify(Class::Hash, "hpersist", key);
     }
     ctx.remove_expired(key, fields);
     DONE
@@ -295,7 +295,7 @@ pub(super) fn hgetdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     if !removed.is_empty() {
         ctx.touched(key);
         ctx.effect(&[&[&b"HDEL"[..], key], &removed[..]].concat());
-        ctx.emit(Class::Hash, "hdel", key);
+        ctx.notify(Class::Hash, "hdel", key);
         ctx.notify_if_gone(key);
     }
     let answers = answers.unwrap_or_else(|| vec![None; fields.len()]);

@@ -3,7 +3,7 @@
 use holdfast_store::Value;
 use holdfast_store::rdb::dump_payload;
 use holdfast_store::store::ExpiryRule;
-use holdfast_wire::log_mark::{Position, PositionReply};
+use holdfast_wire::log_mark::Position;
 use holdfast_wire::slot::Slot;
 
 use crate::commands::parse::integer;
@@ -34,10 +34,9 @@ pub(super) fn position(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
         keys: core.store.total_len() as u64,
         is_closed: config.yes(Name::HoldfastBootstrap),
         is_full: core.memory.limit > 0 && core.memory.is_short,
+        expects_observer: marks::expects_observer(core),
     };
-    let mut reply = PositionReply::default();
-    (reply.position, reply.expects_observer) = (position, marks::expects_observer(core));
-    ctx.reply.bulk_str(&serde_json::json!(reply).to_string());
+    ctx.reply.bulk_str(&serde_json::json!(position).to_string());
     DONE
 }
 

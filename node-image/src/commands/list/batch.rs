@@ -93,9 +93,9 @@ impl<'a> MoveMany<'a> {
         if source == target {
             // Unlike LMOVE, Redis reports the pop first here.
             notify_taken(ctx, source, from);
-            ctx.emit(Class::List, push_event(to), target);
+            ctx.notify(Class::List, push_event(to), target);
         } else {
-            ctx.emit(Class::List, push_event(to), target);
+            ctx.notify(Class::List, push_event(to), target);
             notify_taken(ctx, source, from);
         }
         ctx.reply.array(batch.len());

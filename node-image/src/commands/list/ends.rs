@@ -104,7 +104,7 @@ pub(in crate::commands) fn notify_taken(ctx: &mut Ctx<'_>, key: &[u8], end: End)
         End::Left => "lpop",
         End::Right => "rpop",
     };
-    ctx.emit(Class::List, event, key);
+    ctx.notify(Class::List, event, key);
     ctx.notify_if_gone(key);
 }
 
@@ -238,7 +238,7 @@ pub(in crate::commands) fn move_element(
     } else {
         ctx.effect(&[&b"LMOVE"[..], source, target, end_name(from), end_name(to)]);
     }
-    ctx.emit(Class::List, push_event(to), target);
+    ctx.notify(Class::List, push_event(to), target);
     notify_taken(ctx, source, from);
     ctx.reply.bulk(&element);
     Ok(true)

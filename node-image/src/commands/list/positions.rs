@@ -99,7 +99,7 @@ pub(super) fn ltrim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         ctx.changed(args[1]);
     }
     if trimmed.is_some() {
-        ctx.emit(Class::List, "ltrim", args[1]);
+        ctx.notify(Class::List, "ltrim", args[1]);
         ctx.notify_if_gone(args[1]);
     }
     ctx.reply.ok();

@@ -130,7 +130,7 @@ fn store(ctx: &mut Ctx<'_>, args: &[&[u8]], operation: Operation) -> CommandResu
     if keys.put(target, (len > 0).then_some(result)) {
         ctx.changed(target);
         if len > 0 {
-            ctx.emit(Class::Set, ctx.command.name, target);
+            ctx.notify(Class::Set, ctx.command.name, target);
         }
         ctx.notify_if_gone(target);
     }

@@ -16,7 +16,7 @@ pub(super) fn sadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let added = added.unwrap_or(0);
     if added > 0 {
         ctx.changed(args[1]);
-        ctx.emit(Class::Set, "sadd", args[1]);
+        ctx.notify(Class::Set, "sadd", args[1]);
     }
     ctx.reply.integer(added as i64);
     DONE
@@ -30,7 +30,7 @@ pub(super) fn srem(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let removed = removed.unwrap_or(0);
     if removed > 0 {
         ctx.changed(args[1]);
-        ctx.emit(Class::Set, "srem", args[1]);
+        ctx.notify(Class::Set, "srem", args[1]);
         ctx.notify_if_gone(args[1]);
     }
     ctx.reply.integer(removed as i64);
@@ -53,11 +53,11 @@ pub(super) fn smove(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         let add = |set: &mut Set, limits: &Limits| set.insert(member, limits);
         let added = keys.change_set(target, Missing::Create, add)?.unwrap_or(false);
         ctx.changed(source);
-        ctx.emit(Class::Set, "srem", source);
+        ctx.notify(Class::Set, "srem", source);
         ctx.notify_if_gone(source);
         if added {
             ctx.touched(target);
-            ctx.emit(Class::Set, "sadd", target);
+            ctx.notify(Class::Set, "sadd", target);
         }
     }
     ctx.reply.integer(i64::from(contained));

@@ -43,7 +43,7 @@ pub(super) fn spop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let taken = taken.unwrap_or_default();
     if !taken.is_empty() {
         ctx.touched(key);
-        ctx.emit(Class::Set, "spop", key);
+        ctx.notify(Class::Set, "spop", key);
         ctx.notify_if_gone(key);
     }
     for members in taken.chunks(SREM_MEMBERS_MAX) {
@@ -83,7 +83,7 @@ fn take_all(ctx: &mut Ctx<'_>, key: &[u8]) -> CommandResult {
     keys.remove(key);
     ctx.touched(key);
     ctx.effect_removal(key, Name::LazyfreeLazyServerDel);
-    ctx.emit(Class::Set, "spop", key);
+    ctx.notify(Class::Set, "spop", key);
     ctx.notify_if_gone(key);
     DONE
 }

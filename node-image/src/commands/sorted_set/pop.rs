@@ -85,7 +85,7 @@ pub(in crate::commands) fn take(
     })?;
     if taken.is_some() {
         ctx.touched(key);
-        ctx.emit(Class::SortedSet, end.event(), key);
+        ctx.notify(Class::SortedSet, end.event(), key);
         ctx.notify_if_gone(key);
     }
     Ok(taken)

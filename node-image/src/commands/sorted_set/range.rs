@@ -171,7 +171,7 @@ pub(in crate::commands) fn store(
     if keys.put(target, (len > 0).then_some(result)) {
         ctx.changed(target);
         if len > 0 {
-            ctx.emit(Class::SortedSet, event, target);
+            ctx.notify(Class::SortedSet, event, target);
         }
         ctx.notify_if_gone(target);
     }
@@ -206,7 +206,7 @@ fn remove(ctx: &mut Ctx<'_>, args: &[&[u8]], by: By) -> CommandResult {
     let removed = removed.unwrap_or(0);
     if removed > 0 {
         ctx.changed(args[1]);
-        ctx.emit(Class::SortedSet, ctx.command.name, args[1]);
+        ctx.notify(Class::SortedSet, ctx.command.name, args[1]);
         ctx.notify_if_gone(args[1]);
     }
     ctx.reply.integer(removed as i64);

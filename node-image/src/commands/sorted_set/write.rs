@@ -148,7 +148,7 @@ fn add(ctx: &mut Ctx<'_>, args: &[&[u8]], conditions: Conditions, first: usize) 
     if tally.has_changed() {
         ctx.changed(args[1]);
         let event = if conditions.add { "zincr" } else { "zadd" };
-        ctx.emit(Class::SortedSet, event, args[1]);
+        ctx.notify(Class::SortedSet, event, args[1]);
     }
     match tally.last {
         Some(score) if conditions.add => ctx.reply.double(score),
@@ -178,7 +178,7 @@ pub(super) fn zrem(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let removed = removed.unwrap_or(0);
     if removed > 0 {
         ctx.changed(args[1]);
-        ctx.emit(Class::SortedSet, "zrem", args[1]);
+        ctx.notify(Class::SortedSet, "zrem", args[1]);
         ctx.notify_if_gone(args[1]);
     }
     ctx.reply.integer(removed as i64);

@@ -267,9 +267,9 @@ pub(super) fn xadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         ctx.effect_needs(Feature::Redis8);
     }
     options.propagate(ctx, &id, &trimmed);
-    ctx.emit(Class::Stream, "xadd", key);
+    ctx.notify(Class::Stream, "xadd", key);
     if trimmed.count > 0 {
-        ctx.emit(Class::Stream, "xtrim", key);
+        ctx.notify(Class::Stream, "xtrim", key);
     }
     ctx.reply.bulk(id.as_bytes());
     DONE
@@ -284,7 +284,7 @@ pub(super) fn xtrim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     if trimmed.count > 0 {
         ctx.touched(key);
         options.propagate(ctx, "", &trimmed);
-        ctx.emit(Class::Stream, "xtrim", key);
+        ctx.notify(Class::Stream, "xtrim", key);
     }
     ctx.reply.integer(trimmed.count as i64);
     DONE

@@ -105,7 +105,7 @@ impl Changes {
             if !self.has_assigned {
                 ctx.effect_consumer(key, group, consumer);
             }
-            ctx.emit(Class::Stream, "xgroup-createconsumer", key);
+            ctx.notify(Class::Stream, "xgroup-createconsumer", key);
         }
         self.claimed.propagate(ctx, (key, group), Some(self.last_id));
         if let Some(position) = self.position {

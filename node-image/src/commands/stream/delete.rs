@@ -89,7 +89,7 @@ impl<'a> Changes<'a> {
         if !self.deleted.is_empty() {
             ctx.effect(&[&[b"XDEL", key], &self.deleted[..]].concat());
             ctx.touched(key);
-            ctx.emit(Class::Stream, "xdel", key);
+            ctx.notify(Class::Stream, "xdel", key);
         }
     }
 }

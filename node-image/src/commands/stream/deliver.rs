@@ -162,7 +162,7 @@ impl Delivery<'_> {
                 // Otherwise the propagated XCLAIM creates the consumer.
                 ctx.effect_consumer(key, group, consumer);
             }
-            ctx.emit(Class::Stream, "xgroup-createconsumer", key);
+            ctx.notify(Class::Stream, "xgroup-createconsumer", key);
         }
         changes.claimed.propagate(ctx, (key, group), Some(StreamId::MIN));
         changes.assigned.propagate(ctx, (key, group), None);

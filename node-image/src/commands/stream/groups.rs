@@ -122,7 +122,7 @@ pub(super) fn create(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     } else {
         ctx.changed_inside(key);
     }
-    ctx.emit(Class::Stream, "xgroup-create", key);
+    ctx.notify(Class::Stream, "xgroup-create", key);
     ctx.reply.ok();
     DONE
 }

@@ -121,7 +121,7 @@ pub(super) fn store_keeping_expiry(ctx: &mut Ctx<'_>, key: &[u8], value: &[u8]) 
     ctx.keys().set_keeping_expiry(key, StringValue::new(value));
     ctx.touched(key);
     ctx.effect(&[&b"SET"[..], key, value, b"KEEPTTL"]);
-    ctx.emit(Class::String, "set", key);
+    ctx.notify(Class::String, "set", key);
 }
 
 /// Deletes a key and propagates that. Returns false if there was none.
@@ -130,7 +130,7 @@ pub(super) fn delete(ctx: &mut Ctx<'_>, key: &[u8]) -> bool {
     if existed {
         ctx.touched(key);
         ctx.effect(&[&b"DEL"[..], key]);
-        ctx.emit(Class::Generic, "del", key);
+        ctx.notify(Class::Generic, "del", key);
     }
     existed
 }
@@ -142,11 +142,11 @@ pub(super) fn store_string(ctx: &mut Ctx<'_>, key: &[u8], value: &[u8], expiry_m
     }
     ctx.keys().set_text(key, value, expiry_ms);
     ctx.touched(key);
-    ctx.emit(Class::String, "set", key);
+    ctx.notify(Class::String, "set", key);
     match expiry_ms {
         Some(at_ms) => {
             ctx.effect(&[&b"SET"[..], key, value, b"PXAT", &IntText::new(at_ms)]);
-            ctx.emit(Class::Generic, "expire", key);
+            ctx.notify(Class::Generic, "expire", key);
         }
         None => ctx.effect(&[&b"SET"[..], key, value]),
     }
@@ -302,7 +302,7 @@ pub(super) fn getex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             ctx.keys().set_expiry(key, None);
             ctx.touched(key);
             ctx.effect(&[&b"PERSIST"[..], key]);
-            ctx.emit(Class::Generic, "persist", key);
+            ctx.notify(Class::Generic, "persist", key);
         }
         None => {}
     }
@@ -339,7 +339,7 @@ fn set_pairs<'a>(ctx: &mut Ctx<'_>, pairs: impl Iterator<Item = (&'a [u8], &'a [
     for (key, value) in pairs {
         ctx.keys().set(key, StringValue::new(value), None);
         ctx.touched(key);
-        ctx.emit(Class::String, "set", key);
+        ctx.notify(Class::String, "set", key);
     }
 }
 

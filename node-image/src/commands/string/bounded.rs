@@ -150,11 +150,11 @@ pub(super) fn increx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         Some(at_ms) => ctx.effect(&[&b"SET"[..], key, &new, b"PXAT", &IntText::new(at_ms)]),
         None => ctx.effect(&[&b"SET"[..], key, &new]),
     }
-    ctx.emit(Class::String, event, key);
+    ctx.notify(Class::String, event, key);
     if wanted_ms.is_some() {
-        ctx.emit(Class::Generic, "expire", key);
+        ctx.notify(Class::Generic, "expire", key);
     } else if at_ms != old_ms {
-        ctx.emit(Class::Generic, "persist", key);
+        ctx.notify(Class::Generic, "persist", key);
     }
     DONE
 }

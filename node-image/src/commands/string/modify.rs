@@ -131,7 +131,7 @@ pub(super) fn incrbyfloat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     ctx.keys().set_keeping_expiry(key, StringValue::verbatim(&sum));
     ctx.touched(key);
     ctx.effect(&[&b"SET"[..], key, &sum, b"KEEPTTL"]);
-    ctx.emit(Class::String, "incrbyfloat", key);
+    ctx.notify(Class::String, "incrbyfloat", key);
     ctx.reply.bulk(&sum);
     DONE
 }

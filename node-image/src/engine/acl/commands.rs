@@ -117,7 +117,7 @@ impl CommandSet {
 
     /// Applies `+what` or `-what`: a command, a subcommand, a command with a first argument, or a
     /// category with its `@`.
-    pub fn apply_rule(
+    pub fn apply(
         &mut self,
         table: &CommandTable,
         allow: bool,
@@ -228,7 +228,7 @@ mod tests {
     fn set(rules: &str) -> CommandSet {
         let mut set = CommandSet::default();
         for rule in rules.split_whitespace() {
-            set.apply_rule(table::get(), rule.starts_with('+'), &rule[1..]).unwrap();
+            set.apply(table::get(), rule.starts_with('+'), &rule[1..]).unwrap();
         }
         set
     }
@@ -298,11 +298,8 @@ mod tests {
             ("get|a|b", RuleError::UnknownCommand),
             ("select|", RuleError::Syntax),
         ] {
-            assert_eq!(rules.apply_rule(table::get(), true, rule), Err(error), "{rule}");
+            assert_eq!(rules.apply(table::get(), true, rule), Err(error), "{rule}");
         }
-        assert_eq!(
-            rules.apply_rule(table::get(), false, "select|0"),
-            Err(RuleError::UnknownCommand)
-        );
+        assert_eq!(rules.apply(table::get(), false, "select|0"), Err(RuleError::UnknownCommand));
     }
 }

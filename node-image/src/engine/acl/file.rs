@@ -105,7 +105,7 @@ pub(crate) fn from_rules(
     let rules = joined_selectors(rules)
         .map_err(|opened_by| (opened_by, "Unmatched parenthesis in selector definition.".into()))?;
     for rule in rules {
-        user.apply_rule(table, &rule, all_channels)
+        user.apply(table, &rule, all_channels)
             .map_err(|error| (rule.clone(), error.to_string()))?;
     }
     Ok(user)

@@ -74,7 +74,7 @@ impl Mounted {
         let mut user = user.clone();
         if user.name == DEFAULT {
             for (password, _) in &self.former {
-                let _ = user.apply_rule(table, format!("<{password}").as_bytes(), false);
+                let _ = user.apply(table, format!("<{password}").as_bytes(), false);
             }
         }
         user
@@ -371,7 +371,7 @@ fn configure(core: &mut Core, directive: &str, value: &str) {
 fn change_default(core: &mut Core, rules: &[String]) {
     let mut user = User::clone(core.acl.default_user());
     for rule in rules {
-        let _ = user.apply_rule(core.commands, rule.as_bytes(), false);
+        let _ = user.apply(core.commands, rule.as_bytes(), false);
     }
     put(core, user);
 }

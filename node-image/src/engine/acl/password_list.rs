@@ -232,7 +232,7 @@ mod tests {
             on_change(&mut core, FileChange::Accepted("new".to_owned()));
             list(&mut core, false, &[("new", None), ("old", Some(i64::MAX))]);
             let mut user = core.acl.default_user().as_ref().clone();
-            user.apply_rule(core.commands, rule.as_bytes(), false).unwrap();
+            user.apply(core.commands, rule.as_bytes(), false).unwrap();
             put(&mut core, user);
             assert_eq!(accepted_after(&mut core, 0), left, "{rule}");
         }

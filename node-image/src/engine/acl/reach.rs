@@ -53,11 +53,11 @@ mod tests {
     fn allowed(rules: &str, picks: impl Fn(&Command) -> bool) -> String {
         let mut user = User::new(b"u", false);
         for rule in rules.split(' ') {
-            user.apply_rule(table::get(), rule.as_bytes(), false).unwrap();
+            user.apply(table::get(), rule.as_bytes(), false).unwrap();
         }
         let all = table::get().with_subcommands().filter(|one| one.keys.is_empty() && picks(one));
         let mut names: Vec<_> =
-            all.filter(|one| user.check(one, &[]).is_ok()).map(full_name).collect();
+            all.filter(|one| user.check(0, one, &[]).is_ok()).map(full_name).collect();
         names.sort();
         names.join(" ")
     }

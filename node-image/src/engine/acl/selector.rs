@@ -80,7 +80,7 @@ impl Selector {
     }
 
     /// Applies a rule.
-    pub fn apply_rule(&mut self, table: &CommandTable, rule: &[u8]) -> Result<(), RuleError> {
+    pub fn apply(&mut self, table: &CommandTable, rule: &[u8]) -> Result<(), RuleError> {
         match rule.to_ascii_lowercase().as_slice() {
             b"allkeys" | b"~*" => {
                 self.all_keys = true;
@@ -144,7 +144,7 @@ impl Selector {
             }
             b'+' | b'-' => {
                 let what = std::str::from_utf8(rest).map_err(|_| RuleError::UnknownCommand)?;
-                self.commands.apply_rule(table, *mark == b'+', what)
+                self.commands.apply(table, *mark == b'+', what)
             }
             _ => Err(RuleError::Syntax),
         }

@@ -19,7 +19,7 @@ pub(super) fn publish(core: &Core) {
         let failover = core.commands.find_full_name("cluster|failover");
         let login: Login = Box::new(move |name, password| {
             let user = acl.authenticate(name, password)?;
-            Some(failover.is_some_and(|it| user.check(it, &[b"cluster", b"failover"]).is_ok()))
+            Some(failover.is_some_and(|it| user.check(0, it, &[b"cluster", b"failover"]).is_ok()))
         });
         Arc::new(login)
     });

@@ -6,14 +6,14 @@ use crate::commands::table;
 fn user(rules: &[&str]) -> User {
     let mut user = User::new(b"u", false);
     for rule in rules {
-        user.apply_rule(table::get(), rule.as_bytes(), false).unwrap();
+        user.apply(table::get(), rule.as_bytes(), false).unwrap();
     }
     user
 }
 
 fn check(user: &User, request: &str) -> Result<(), Denied> {
     let args: Vec<&[u8]> = request.split(' ').map(str::as_bytes).collect();
-    user.check(table::find(args[0]).unwrap(), &args)
+    user.check(0, table::find(args[0]).unwrap(), &args)
 }
 
 #[test]
@@ -61,13 +61,13 @@ fn a_password_that_was_removed_lets_nobody_in() {
     let mut user = user(&["on", ">one", ">two"]);
     assert!(user.lets_in(&hash(b"one")) && user.lets_in(&hash(b"two")));
     assert!(!user.lets_in(&hash(b"three")));
-    user.apply_rule(table::get(), b"<one", false).unwrap();
+    user.apply(table::get(), b"<one", false).unwrap();
     assert!(!user.lets_in(&hash(b"one")));
-    assert_eq!(user.apply_rule(table::get(), b"<one", false), Err(RuleError::NoSuchPassword));
-    assert_eq!(user.apply_rule(table::get(), b"#0", false), Err(RuleError::BadHash));
-    user.apply_rule(table::get(), b"off", false).unwrap();
+    assert_eq!(user.apply(table::get(), b"<one", false), Err(RuleError::NoSuchPassword));
+    assert_eq!(user.apply(table::get(), b"#0", false), Err(RuleError::BadHash));
+    user.apply(table::get(), b"off", false).unwrap();
     assert!(!user.lets_in(&hash(b"two")));
-    user.apply_rule(table::get(), b"nopass", false).unwrap();
+    user.apply(table::get(), b"nopass", false).unwrap();
     assert!(!user.lets_in(&hash(b"two")), "nobody gets in as a user that is off");
 }
 
@@ -79,7 +79,7 @@ fn a_star_that_was_read_and_written_apart_keeps_the_patterns_beside_it() {
     let args: Vec<&[u8]> = line.split(|byte| *byte == b' ').skip(2).collect();
     let mut again = User::new(b"u", true);
     for rule in joined_selectors(&args).unwrap() {
-        assert_eq!(again.apply_rule(table::get(), &rule, true), Ok(()));
+        assert_eq!(again.apply(table::get(), &rule, true), Ok(()));
     }
     assert_eq!(again, first);
 }
@@ -91,7 +91,7 @@ fn a_line_makes_the_same_user_again() {
     let args: Vec<&[u8]> = line.split(|byte| *byte == b' ').skip(2).collect();
     let mut again = User::new(b"u", true);
     for rule in joined_selectors(&args).unwrap() {
-        again.apply_rule(table::get(), &rule, true).unwrap();
+        again.apply(table::get(), &rule, true).unwrap();
     }
     assert_eq!(again.line(), line);
     assert!(again == first);
@@ -101,10 +101,10 @@ fn a_line_makes_the_same_user_again() {
 fn no_pattern_of_a_selector_ends_it_in_the_line_that_is_saved() {
     // `(~*))` would be saved as `(~*) resetchannels -@all)`, which cannot be loaded again.
     let mut user = User::new(b"u", false);
-    assert_eq!(user.apply_rule(table::get(), b"(~*))", false), Err(RuleError::Syntax));
-    assert_eq!(user.apply_rule(table::get(), b"(~a) +get)", false), Err(RuleError::Syntax));
-    assert_eq!(user.apply_rule(table::get(), b"(~a[)]b +get)", false), Ok(()));
-    assert_eq!(user.apply_rule(table::get(), b"~a)", false), Ok(()));
+    assert_eq!(user.apply(table::get(), b"(~*))", false), Err(RuleError::Syntax));
+    assert_eq!(user.apply(table::get(), b"(~a) +get)", false), Err(RuleError::Syntax));
+    assert_eq!(user.apply(table::get(), b"(~a[)]b +get)", false), Ok(()));
+    assert_eq!(user.apply(table::get(), b"~a)", false), Ok(()));
 }
 
 #[test]

@@ -57,7 +57,7 @@ impl User {
     }
 
     /// Applies a rule. `all_channels` is `acl-pubsub-default`, for `reset`.
-    pub fn apply_rule(
+    pub fn apply(
         &mut self,
         table: &CommandTable,
         rule: &[u8],
@@ -109,11 +109,11 @@ impl User {
                     if rule.ends_with(b")") {
                         return Err(RuleError::Syntax);
                     }
-                    selector.apply_rule(table, rule)?;
+                    selector.apply(table, rule)?;
                 }
                 self.more.push(selector);
             }
-            _ => self.root.apply_rule(table, rule)?,
+            _ => self.root.apply(table, rule)?,
         }
         Ok(())
     }
@@ -146,13 +146,8 @@ impl User {
         !self.selectors().all(|selector| selector.all_keys)
     }
 
-    /// Whether a request may run in database 0.
-    pub fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), Denied> {
-        self.check_in(0, command, args)
-    }
-
     /// Whether a request may run. If not, returns the denial of the selector that came closest.
-    pub fn check_in(&self, db: usize, command: &Command, args: &[&[u8]]) -> Result<(), Denied> {
+    pub fn check(&self, db: usize, command: &Command, args: &[&[u8]]) -> Result<(), Denied> {
         let mut nearest = Denied::Database;
         for selector in self.selectors().filter(|one| one.allows_db(db, command, args)) {
             match selector.check(command, args) {

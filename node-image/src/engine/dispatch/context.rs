@@ -132,8 +132,8 @@ impl Ctx<'_> {
 
     /// Publishes a keyspace notification, with the event name that Redis documents. Call it after
     /// the change. See [`crate::engine::keyspace::notify`].
-    pub(crate) fn emit(&mut self, class: Class, event: &str, key: &[u8]) {
-        self.emit_in(self.db, class, event, key);
+    pub(crate) fn notify(&mut self, class: Class, event: &str, key: &[u8]) {
+        self.notify_in(self.db, class, event, key);
     }
 
     /// A standby publishes the events of its source's writes, as a replica does.
@@ -141,19 +141,19 @@ impl Ctx<'_> {
         self.origin != Origin::Load || self.core.replication.standby.is_repeating
     }
 
-    /// Like [`Ctx::emit`], in another database.
-    pub(crate) fn emit_in(&mut self, db: usize, class: Class, event: &str, key: &[u8]) {
+    /// Like [`Ctx::notify`], in another database.
+    pub(crate) fn notify_in(&mut self, db: usize, class: Class, event: &str, key: &[u8]) {
         if self.notifies() {
-            self.core.emit(db, class, event, key);
+            self.core.notify(db, class, event, key);
         }
     }
 
     /// Publishes the `del` event if the change emptied a collection and so removed its key.
     pub fn notify_if_gone(&mut self, key: &[u8]) {
-        if self.core.events.selects(Class::Generic)
+        if self.core.events.wants(Class::Generic)
             && self.core.store.entry_bytes(self.db, key).is_none()
         {
-            self.emit(Class::Generic, "del", key);
+            self.notify(Class::Generic, "del", key);
         }
     }
 

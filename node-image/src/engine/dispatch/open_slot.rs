@@ -70,7 +70,7 @@ pub(super) fn presence(core: &mut Core, id: ClientId, request: (&Command, &[&[u8
         keys::visit(command, args, |at, _| all.extend(args.get(at).map(|key| (db, key.to_vec()))));
     });
     let is_here = |(db, key): &&(usize, Vec<u8>)| {
-        core.store.contains(*db, key, core.now_ms) || core.migrations.locks.is_suspect_in(*db, key)
+        core.store.contains(*db, key, core.now_ms) || core.migrations.locks.is_suspect(*db, key)
     };
     match all.iter().filter(is_here).count() {
         0 => Presence::None,

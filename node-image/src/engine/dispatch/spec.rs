@@ -3,8 +3,14 @@
 //! Each property of a command is stated once. COMMAND, routing, transactions and the reference
 //! documentation all read it.
 
+mod key_spec;
+
+use holdfast_types::{DataType, Module};
+
 use super::command_table;
 use super::context::Execute;
+
+pub use key_spec::{Begin, Find, FindKeys, KeySpec, KeyUse};
 
 /// Command flags, as COMMAND INFO lists them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -115,6 +121,8 @@ impl Categories {
     pub const ADMIN: Categories = Categories(1 << 3);
     /// `@set`, `@sortedset` and `@list` instead of the group's: SORT.
     pub const COLLECTIONS: Categories = Categories(1 << 4);
+    /// `@search`, instead of the group's.
+    pub const SEARCH: Categories = Categories(1 << 5);
 
     /// The union of both sets of categories.
     pub const fn and(self, other: Categories) -> Categories {
@@ -208,153 +216,13 @@ impl Group {
     }
 }
 
-/// What a command does with the keys that a specification names.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum KeyUse {
-    /// Reads the value (`RO`, `access`).
-    Read,
-    /// Reads only whether the key is there, its type or its size (`RO`).
-    ReadMeta,
-    /// Writes a new value, whatever was there (`OW`, `update`).
-    Overwrite,
-    /// Writes a value where none was (`OW`, `insert`).
-    Create,
-    /// Returns data from the value and changes it (`RW`, `access`, `update`).
-    ReadWrite,
-    /// Changes the value in place without returning its data (`RW`, `update`).
-    Update,
-    /// Adds to what is there (`RW`, `insert`).
-    Insert,
-    /// Removes elements (`RW`, `delete`).
-    Delete,
-    /// Removes elements and returns them (`RW`, `access`, `delete`).
-    Take,
-    /// Like `Take`, but the specification does not cover every request (`incomplete`).
-    TakePerhaps,
-    /// Removes the key (`RM`, `delete`).
-    Remove,
-    /// Not a key, but routed by its slot (`not_key`): a shard channel.
-    NotKey,
-    /// Returns data, and may change the value's internal representation (`RW`, `access`).
-    Refresh,
-    /// Reads and adds to what is there (`RW`, `access`, `insert`).
-    Merge,
-    /// As the arguments say: reads, or reads and changes (`RW`, `access`, `update`,
-    /// `variable_flags`).
-    AsAsked,
-}
-
-impl KeyUse {
-    /// As COMMAND INFO lists it.
-    pub const fn names(self) -> &'static [&'static str] {
-        match self {
-            KeyUse::Read => &["RO", "access"],
-            KeyUse::ReadMeta => &["RO"],
-            KeyUse::Overwrite => &["OW", "update"],
-            KeyUse::Create => &["OW", "insert"],
-            KeyUse::ReadWrite => &["RW", "access", "update"],
-            KeyUse::Update => &["RW", "update"],
-            KeyUse::Insert => &["RW", "insert"],
-            KeyUse::Delete => &["RW", "delete"],
-            KeyUse::Take => &["RW", "access", "delete"],
-            KeyUse::TakePerhaps => &["RW", "access", "delete", "incomplete"],
-            KeyUse::Remove => &["RM", "delete"],
-            KeyUse::NotKey => &["not_key"],
-            KeyUse::Refresh => &["RW", "access"],
-            KeyUse::Merge => &["RW", "access", "insert"],
-            KeyUse::AsAsked => &["RW", "access", "update", "variable_flags"],
-        }
-    }
-}
-
-/// Where a group of keys begins.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Begin {
-    /// At this argument; 0 is the command's name.
-    Index(usize),
-    /// After this keyword, searched for from this argument on (from the end if negative).
-    Keyword(&'static str, i32),
-    /// The specification cannot express the position.
-    Unknown,
-}
-
-/// Which arguments from there on are keys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Find {
-    /// From the first to `last` (relative to the first; negative: from the end, -1 is the last
-    /// argument) in steps; with a limit of 2 or more only that fraction of the rest.
-    Range {
-        /// The last key.
-        last: i32,
-        /// Distance between two keys.
-        step: usize,
-        /// 0 or 1: none; n: the first n-th part of the rest.
-        limit: usize,
-    },
-    /// An argument gives the number of keys. It is `at` arguments after the beginning, and the
-    /// first key is `first` arguments after the beginning.
-    KeyNum {
-        /// The offset of the key count.
-        at: usize,
-        /// The offset of the first key.
-        first: usize,
-        /// Distance between two keys.
-        step: usize,
-    },
-    /// The specification cannot express which arguments are keys.
-    Unknown,
-}
-
-/// Visits the position and use of each key in a request. Returns false if the request is too
-/// malformed to find its keys.
-pub type FindKeys = fn(&[&[u8]], &mut dyn FnMut(usize, KeyUse)) -> bool;
-
-/// One group of keys of a command.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct KeySpec {
-    /// Where they begin.
-    pub begin: Begin,
-    /// Which they are.
-    pub find: Find,
-    /// What happens to them.
-    pub usage: KeyUse,
-}
-
-impl KeySpec {
-    /// One key at argument `index`.
-    pub const fn one(index: usize, usage: KeyUse) -> Self {
-        let find = Find::Range { last: 0, step: 1, limit: 0 };
-        KeySpec { begin: Begin::Index(index), find, usage }
-    }
-
-    /// All arguments from `index` on, in steps.
-    pub const fn rest(index: usize, step: usize, usage: KeyUse) -> Self {
-        let find = Find::Range { last: -1, step, limit: 0 };
-        KeySpec { begin: Begin::Index(index), find, usage }
-    }
-
-    /// All arguments from `index` to `last` (negative: from the end).
-    pub const fn range(index: usize, last: i32, step: usize, usage: KeyUse) -> Self {
-        let find = Find::Range { last, step, limit: 0 };
-        KeySpec { begin: Begin::Index(index), find, usage }
-    }
-
-    /// Keys whose positions only the command itself can determine.
-    pub const fn unknown(usage: KeyUse) -> Self {
-        KeySpec { begin: Begin::Unknown, find: Find::Unknown, usage }
-    }
-
-    /// A key count at `index`, followed by the keys.
-    pub const fn counted(index: usize, usage: KeyUse) -> Self {
-        let find = Find::KeyNum { at: 0, first: 1, step: 1 };
-        KeySpec { begin: Begin::Index(index), find, usage }
-    }
-
-    /// A key count at `index`, followed by key-value pairs.
-    pub const fn counted_pairs(index: usize, usage: KeyUse) -> Self {
-        let find = Find::KeyNum { at: 0, first: 1, step: 2 };
-        KeySpec { begin: Begin::Index(index), find, usage }
-    }
+/// A type of `holdfast-types`, and its own definition of one of its commands.
+#[derive(Debug, Clone, Copy)]
+pub struct Definition {
+    /// The type that the command belongs to.
+    pub data_type: &'static DataType,
+    /// The entry in that type's list.
+    pub command: &'static holdfast_types::Command,
 }
 
 /// One entry of the command table.
@@ -380,6 +248,8 @@ pub struct Command {
     pub summary: &'static str,
     /// Family.
     pub group: Group,
+    /// Set for the commands of `holdfast-types`, which have no group of their own.
+    pub definition: Option<Definition>,
     /// Time complexity, as documented.
     pub complexity: &'static str,
     /// The handler. A container's runs when no subcommand matched and is normally
@@ -410,6 +280,7 @@ impl Command {
         since: "1.0.0",
         summary: "",
         group: Group::Generic,
+        definition: None,
         complexity: "O(1)",
         handler: command_table::unknown_subcommand,
         subcommands: &[],
@@ -440,6 +311,30 @@ impl Command {
     /// True when it may change the keyspace.
     pub fn is_write(&self) -> bool {
         self.flags.has(Flags::WRITE)
+    }
+
+    pub(crate) fn is_search(&self) -> bool {
+        self.extra_categories.has(Categories::SEARCH)
+    }
+
+    /// Whether it is a search command that any node can coordinate.
+    pub(crate) fn spans_shards(&self) -> bool {
+        self.is_search() && self.keys.is_empty()
+    }
+
+    /// The category that it has instead of its group's.
+    pub(crate) fn own_category(&self) -> Option<&'static str> {
+        self.is_search().then_some("@search").or_else(|| Some(self.definition?.data_type.category))
+    }
+
+    /// The module that has it in Redis.
+    pub(crate) fn module(&self) -> Option<Module> {
+        self.is_search().then_some(Module::SEARCH).or_else(|| self.definition?.data_type.module)
+    }
+
+    /// Whether it is a type's command that may use keys which its arguments do not name.
+    pub(crate) fn uses_linked_keys(&self) -> bool {
+        self.definition.is_some_and(|it| it.command.uses_other_keys)
     }
 
     /// ACL categories in the order of COMMAND INFO.

@@ -181,10 +181,10 @@ fn redirection_of_migrated(core: &Core, id: ClientId, key: &[u8]) -> Option<Comm
     let blocked = core.clients.get(id)?.blocked.as_ref()?;
     let is_here = |key: &Vec<u8>| {
         core.store.entry_bytes(blocked.db, key).is_some()
-            || core.migrations.locks.is_suspect_in(blocked.db, key)
+            || core.migrations.locks.is_suspect(blocked.db, key)
     };
     let presence = match blocked.block.keys.as_slice() {
-        [_] if core.migrations.locks.is_suspect_in(blocked.db, key) => Presence::All,
+        [_] if core.migrations.locks.is_suspect(blocked.db, key) => Presence::All,
         keys if keys.iter().any(is_here) => Presence::Some,
         _ => Presence::None,
     };

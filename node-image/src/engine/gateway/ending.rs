@@ -29,7 +29,6 @@ impl Core {
         if let Some(client) = self.clients.get_mut(id)
             && let Some(stream) = &mut client.stream
             && (!client.close_after_reply || stream.retry.is_some())
-            && !(stream.is_listener && stream.position.ignores_loss())
         {
             end_now(self, id, End::Lost, LOST.into());
         }

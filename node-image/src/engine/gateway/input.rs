@@ -134,6 +134,9 @@ fn open(core: &mut Core, index: usize, stream: u64, opening: Opening) {
     if let Some(reason) = link.retirement.as_ref().map(|retirement| retirement.reason) {
         return link.put(&Frame::Ended(stream, End::Retry, reason.into()));
     }
+    if opening.is_listener && !opening.has_marks {
+        return link.put(&Frame::Ended(stream, End::Denied, listeners::UNMARKED.into()));
+    }
     let Some(position) = position else {
         return link.put(&Frame::Ended(stream, End::Lost, listeners::MISSED.into()));
     };

@@ -11,6 +11,8 @@ use crate::engine::clients::{Client, ClientId};
 use crate::engine::core::Core;
 
 pub(super) const MISSED: &str = "The node has published messages that the client did not get";
+/// Such a gateway would keep a subscriber that has lost messages.
+pub(super) const UNMARKED: &str = "ERR The gateway is too old for this node; update its image";
 
 /// The node as an origin of messages.
 #[derive(Default)]
@@ -29,13 +31,6 @@ pub(super) struct Position {
     gains: Option<u32>,
     /// The requests that must run before its earlier subscriptions are in force.
     pub(super) resubscriptions: u8,
-}
-
-impl Position {
-    /// A gateway of release 0.3.0 keeps a subscriber after [`End::Lost`].
-    pub(super) fn ignores_loss(&self) -> bool {
-        self.gains.is_none()
-    }
 }
 
 impl Origin {

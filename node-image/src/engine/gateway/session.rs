@@ -108,12 +108,13 @@ impl State {
             "skips_commit": self.skips_commit,
             "tracking": tracking,
         });
-        let mut session = Session::default();
-        (session.is_authenticated, session.is_resp3) = (self.is_authenticated, self.is_resp3);
-        session.is_tracking = self.tracking.is_some();
-        session.is_broadcast = self.tracking.as_ref().is_some_and(|mode| mode.broadcast);
-        session.state = state.to_string().into_bytes();
-        session
+        Session {
+            is_authenticated: self.is_authenticated,
+            is_resp3: self.is_resp3,
+            is_tracking: self.tracking.is_some(),
+            is_broadcast: self.tracking.as_ref().is_some_and(|mode| mode.broadcast),
+            state: state.to_string().into_bytes(),
+        }
     }
 
     /// Anything but an object is the state of a client that has not authenticated.

@@ -88,14 +88,15 @@ fn refresh(core: &mut Core) {
     if announced.state.replace((state, pipelined)) == Some((state, pipelined)) {
         return;
     }
-    let mut view = View::default();
-    view.node_id = core.routing.my_id.to_string();
-    (view.config_epoch, view.is_sharded) = (core.routing.config_epoch(), is_sharded);
-    (view.is_durable, view.has_published) = (is_durable, Some(has_published));
-    view.pipelined_bytes_max = pipelined;
-    if serves {
-        view.slots = announced.owned.ranges();
-    }
+    let view = View {
+        node_id: core.routing.my_id.to_string(),
+        config_epoch: core.routing.config_epoch(),
+        slots: if serves { announced.owned.ranges() } else { Vec::new() },
+        is_sharded,
+        is_durable,
+        has_published,
+        pipelined_bytes_max: pipelined,
+    };
     if view != announced.view {
         announced.view = view.clone();
         Frame::View(view).encode(&mut frames);

@@ -93,13 +93,13 @@ impl Ctx<'_> {
     /// Like [`Ctx::changed_inside`], and publishes a keyspace notification.
     pub(crate) fn changed_inside_by(&mut self, class: Class, event: &str, key: &[u8]) {
         self.changed_inside(key);
-        self.emit(class, event, key);
+        self.notify(class, event, key);
     }
 
     /// Like [`Ctx::changed`], and publishes a keyspace notification.
     pub(crate) fn changed_by(&mut self, class: Class, event: &str, key: &[u8]) {
         self.changed(key);
-        self.emit(class, event, key);
+        self.notify(class, event, key);
     }
 }
 
@@ -221,8 +221,8 @@ impl<'a> Keyspace<'a> {
     }
 
     fn report_miss(&mut self, key: &[u8]) {
-        if self.counts && self.core.events.selects(Class::KeyMiss) && !self.contains(key) {
-            self.core.emit(self.db, Class::KeyMiss, "keymiss", key);
+        if self.counts && self.core.events.wants(Class::KeyMiss) && !self.contains(key) {
+            self.core.notify(self.db, Class::KeyMiss, "keymiss", key);
         }
     }
 
@@ -240,20 +240,20 @@ impl<'a> Keyspace<'a> {
 
     /// Sets a key, whatever it held.
     pub(crate) fn set(&mut self, key: &[u8], value: impl Into<Value>, expiry_ms: Option<i64>) {
-        let is_new = self.core.events.selects(Class::New) && !self.contains(key);
+        let is_new = self.core.events.wants(Class::New) && !self.contains(key);
         self.core.store.insert(self.db, key, value.into(), expiry_ms, self.now_ms);
         if is_new {
-            self.core.emit(self.db, Class::New, "new", key);
+            self.core.notify(self.db, Class::New, "new", key);
         }
     }
 
     /// Sets a key to a string, in the most compact encoding.
     #[inline]
     pub(crate) fn set_text(&mut self, key: &[u8], text: &[u8], expiry_ms: Option<i64>) {
-        let is_new = self.core.events.selects(Class::New) && !self.contains(key);
+        let is_new = self.core.events.wants(Class::New) && !self.contains(key);
         self.core.store.insert_text(self.db, key, text, expiry_ms, self.now_ms);
         if is_new {
-            self.core.emit(self.db, Class::New, "new", key);
+            self.core.notify(self.db, Class::New, "new", key);
         }
     }
 

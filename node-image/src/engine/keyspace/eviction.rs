@@ -220,7 +220,7 @@ fn remove(core: &mut Core, db: usize, key: &[u8]) -> bool {
         core.record_own_effect(db, key, &[verb.as_bytes(), key]);
     }
     core.gone(db, key);
-    core.emit(db, Class::Evicted, "evicted", key);
+    core.notify(db, Class::Evicted, "evicted", key);
     true
 }
 

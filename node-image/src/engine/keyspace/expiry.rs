@@ -36,16 +36,16 @@ impl Core {
             self.shared.stats.expired_keys.add(1);
             let verb = eviction::removal_verb(self, Name::LazyfreeLazyExpire);
             self.record_own_effect(*db, key, &[verb.as_bytes(), &**key]);
-            self.emit(*db, Class::Expired, "expired", key);
+            self.notify(*db, Class::Expired, "expired", key);
             return;
         };
         self.shared.stats.expired_fields.add(fields.len() as u64);
         let fields = fields.iter().map(|field| &**field);
         let args: Vec<&[u8]> = [&b"HDEL"[..], key].into_iter().chain(fields).collect();
         self.record_own_effect(*db, key, &args);
-        self.emit(*db, Class::Hash, "hexpired", key);
+        self.notify(*db, Class::Hash, "hexpired", key);
         if self.store.entry_bytes(*db, key).is_none() {
-            self.emit(*db, Class::Generic, "del", key);
+            self.notify(*db, Class::Generic, "del", key);
         }
     }
 }

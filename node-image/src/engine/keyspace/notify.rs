@@ -1,6 +1,6 @@
 //! Keyspace notifications.
 //!
-//! After a change, a handler calls `ctx.emit(Class::Set, "sadd", key)` with the event name
+//! After a change, a handler calls `ctx.notify(Class::Set, "sadd", key)` with the event name
 //! that Redis documents. If it may have removed the last element, it then calls
 //! `ctx.notify_if_gone(key)`, which adds a `del` event if the key is gone. Handlers do not emit
 //! `expired`, `evicted`, `new` or `keymiss`; expiry, eviction and keyspace access do.
@@ -85,7 +85,7 @@ impl Events {
     }
 
     /// True if events of this class are published to at least one kind of channel.
-    pub(crate) fn selects(self, class: Class) -> bool {
+    pub(crate) fn wants(self, class: Class) -> bool {
         self.0 & class as u16 != 0 && self.0 & (KEYSPACE | KEYEVENT) != 0
     }
 }
@@ -94,8 +94,8 @@ impl Core {
     /// Publishes a keyspace event to local subscribers; see the module documentation of
     /// [`crate::engine::keyspace::notify`].
     #[inline]
-    pub(crate) fn emit(&mut self, db: usize, class: Class, event: &str, key: &[u8]) {
-        if self.events.selects(class) {
+    pub(crate) fn notify(&mut self, db: usize, class: Class, event: &str, key: &[u8]) {
+        if self.events.wants(class) {
             self.publish_event(db, event, key);
         }
     }
@@ -125,17 +125,17 @@ mod tests {
     fn all_is_every_class_but_misses_and_new_keys() {
         let events = Events::parse("AKE");
         for class in [Class::Generic, Class::Set, Class::Stream, Class::Module] {
-            assert!(events.selects(class));
+            assert!(events.wants(class));
         }
-        assert!(!events.selects(Class::KeyMiss));
-        assert!(!events.selects(Class::New));
-        assert!(Events::parse("En").selects(Class::New));
+        assert!(!events.wants(Class::KeyMiss));
+        assert!(!events.wants(Class::New));
+        assert!(Events::parse("En").wants(Class::New));
     }
 
     #[test]
     fn a_class_without_a_kind_of_channel_is_reported_to_nobody() {
-        assert!(!Events::parse("A").selects(Class::Generic));
-        assert!(!Events::parse("KE").selects(Class::Generic));
-        assert!(!Events::parse("").selects(Class::Generic));
+        assert!(!Events::parse("A").wants(Class::Generic));
+        assert!(!Events::parse("KE").wants(Class::Generic));
+        assert!(!Events::parse("").wants(Class::Generic));
     }
 }

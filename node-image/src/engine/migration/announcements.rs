@@ -15,8 +15,7 @@
 //! close its slots until every replica has acknowledged the second part ([`heard`]).
 //!
 //! All PSYNC clients get the same stream. Redis and Valkey stop parsing at GETACK, so it comes
-//! first; they would report the other options as errors. Older Holdfast replicas skip unknown
-//! options.
+//! first; they would report the other options as errors. Holdfast skips unknown options.
 
 use std::collections::BTreeMap;
 

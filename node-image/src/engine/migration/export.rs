@@ -328,7 +328,7 @@ pub(super) fn close(core: &mut Core, job: u64) {
     core.end_unit();
     follow(core, job);
     let export = core.migrations.exports.running.get(&job);
-    let wanted = export.filter(|export| export.flow.takes_ledger.load(Ordering::Relaxed));
+    let wanted = export.filter(|_| core.config.is_managed());
     let note = wanted.map(|export| ledger::for_target(core, &export.slots));
     if let Some(export) = core.migrations.exports.running.get_mut(&job) {
         if let Some(note) = note {

@@ -62,13 +62,8 @@ impl Locks {
         self.dirty.extend(hit.cloned());
     }
 
-    /// True when another node may have a copy of this key of database 0 although it belongs here.
-    pub fn is_suspect(&self, key: &[u8]) -> bool {
-        self.is_suspect_in(0, key)
-    }
-
-    /// The same in any database.
-    pub(crate) fn is_suspect_in(&self, db: usize, key: &[u8]) -> bool {
+    /// True when another node may have a copy of this key although it belongs here.
+    pub(crate) fn is_suspect(&self, db: usize, key: &[u8]) -> bool {
         !self.suspects.is_empty() && self.suspects.contains(&(db, key.to_vec()))
     }
 
@@ -280,9 +275,9 @@ mod tests {
     fn suspects_are_known_until_they_mean_nothing() {
         let mut locks = Locks::default();
         locks.suspects.insert((0, b"foo".to_vec()));
-        assert!(!locks.is_suspect_in(1, b"foo"));
-        assert!(locks.is_suspect(b"foo") && !locks.is_suspect(b"bar"));
+        assert!(!locks.is_suspect(1, b"foo"));
+        assert!(locks.is_suspect(0, b"foo") && !locks.is_suspect(0, b"bar"));
         locks.forget_suspects();
-        assert!(!locks.is_suspect(b"foo"));
+        assert!(!locks.is_suspect(0, b"foo"));
     }
 }

@@ -312,7 +312,8 @@ fn take(core: &mut Core, loaded: Loaded, over: LoadTarget) -> Result<(), ItemErr
         Loaded::Libraries(sources) => {
             let existing =
                 if over == LoadTarget::Merge { Existing::Replace } else { Existing::Keep };
-            let loaded = core.functions.put(&core.config, &sources, existing, Origin::Load);
+            let loaded =
+                core.functions.put(&core.config, &sources, existing, Origin::Load, usize::MAX);
             loaded.map_err(ItemError::Library)?;
         }
         // A later reload (DEBUG LOADAOF) adds nothing to the log.

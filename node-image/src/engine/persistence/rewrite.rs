@@ -18,6 +18,8 @@
 
 use std::path::PathBuf;
 
+use holdfast_store::SnapshotFilter;
+
 use super::snapshot::{self, Parts, Purpose};
 use super::{Aof, close, is_inside_transaction, names};
 use crate::base::durable;
@@ -113,7 +115,14 @@ pub(super) fn start_rewrite(core: &mut Core) {
     tracing::info!("Background append only file rewriting started");
     let purpose = Purpose::Rewrite { temporary: temporary.clone() };
     let aux = vec![("aof-base", "1".to_owned())];
-    if let Err(error) = snapshot::begin(core, purpose, Parts::ALL, Target::File(temporary), aux) {
+    if let Err(error) = snapshot::begin(
+        core,
+        SnapshotFilter::All,
+        purpose,
+        Parts::ALL,
+        Target::File(temporary),
+        aux,
+    ) {
         end(core, Err(error));
     }
 }

@@ -190,7 +190,7 @@ fn write_now(core: &mut Core, path: &Path) -> io::Result<()> {
         }
         file.write_all(&bytes)
     };
-    core.store.scan_cut(snapshot, usize::MAX, &mut |entry| {
+    core.store.scan_cut(snapshot, usize::MAX, &mut Vec::new(), &mut |entry| {
         if result.is_err() {
             return;
         }
@@ -261,7 +261,14 @@ pub fn begin(core: &mut Core) -> Result<(), String> {
     save.temporary.set_extension(format!("{BACKGROUND}{number}"));
     let target = Target::File(save.temporary.clone());
     core.persistence.save.last_try_ms = core.now_ms;
-    snapshot::begin(core, Purpose::Save(save), Parts::ALL, target, Vec::new())?;
+    snapshot::begin(
+        core,
+        SnapshotFilter::All,
+        Purpose::Save(save),
+        Parts::ALL,
+        target,
+        Vec::new(),
+    )?;
     core.persistence.save.began_ms = Some(core.now_ms);
     tracing::info!("Background saving started");
     Ok(())

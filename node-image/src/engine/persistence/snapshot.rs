@@ -181,18 +181,7 @@ pub fn usage_of(core: &Core) -> impl Fn(u32) -> Option<Usage> + use<> {
 }
 
 /// Starts a point-in-time snapshot and returns its run number.
-pub fn begin(
-    core: &mut Core,
-    purpose: Purpose,
-    parts: Parts,
-    target: Target,
-    aux: Vec<(&'static str, String)>,
-) -> Result<u64, String> {
-    begin_of(core, SnapshotFilter::All, purpose, parts, target, aux)
-}
-
-/// The same with only some of the keys.
-pub(crate) fn begin_of(
+pub(crate) fn begin(
     core: &mut Core,
     filter: SnapshotFilter,
     purpose: Purpose,
@@ -333,17 +322,16 @@ fn slice(core: &mut Core, index: usize) -> bool {
     let (mut entries, mut loans, mut bytes, mut steps) = (Vec::new(), Vec::new(), 0, 0);
     let mut progress = SnapshotProgress::Running;
     while progress == SnapshotProgress::Running && steps < STEPS && bytes < BATCH_BYTES {
-        progress =
-            core.store.scan_with_loans(snapshot, STEPS_PER_CHECK, &mut loans, &mut |entry| {
-                bytes += entry.key.len() + entry.value.heap_bytes();
-                entries.push(SnapshotEntry {
-                    db: entry.db as u32,
-                    key: entry.key.to_vec(),
-                    value: entry.value.clone(),
-                    expires_at_ms: entry.expiry_ms.map(|at_ms| at_ms.max(0) as u64),
-                    usage: usage_of(entry.access),
-                });
+        progress = core.store.scan_cut(snapshot, STEPS_PER_CHECK, &mut loans, &mut |entry| {
+            bytes += entry.key.len() + entry.value.heap_bytes();
+            entries.push(SnapshotEntry {
+                db: entry.db as u32,
+                key: entry.key.to_vec(),
+                value: entry.value.clone(),
+                expires_at_ms: entry.expiry_ms.map(|at_ms| at_ms.max(0) as u64),
+                usage: usage_of(entry.access),
             });
+        });
         steps += STEPS_PER_CHECK;
     }
     let Some(running) = core.persistence.snapshots.running.get_mut(index) else { return false };

@@ -7,14 +7,11 @@
 //!                                 └── no data needs the feature ──> full sync
 //! ```
 
-use holdfast_wire::id::NodeId;
-
 use super::feed::{Replica, Stage, name, push};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::Ctx;
 use crate::engine::persistence;
-use crate::messages::reply::CommandError;
 
 /// The `REPLCONF capa` of a replica that has [`Feature::Redis8`].
 pub(crate) const REDIS_8_CAPABILITY: &str = "holdfast-rdb-14";
@@ -63,7 +60,7 @@ impl Feature {
                 Self::FieldExpiry | Self::Valkey9 => replica.holds_fields,
                 Self::Redis8 => replica.knows_redis_8,
                 Self::Types => replica.knows_types,
-                // Valkey 9 has them, but not the Holdfast releases that claim its version.
+                // Valkey 9 has them. A Holdfast node only claims that version.
                 Self::Databases => {
                     replica.knows_types || replica.holds_fields && replica.node_id.is_none()
                 }
@@ -80,14 +77,14 @@ impl Feature {
             }
             Self::Types => {
                 "JSON, probabilistic types, time series, arrays, vector sets, search or commands \
-                 of Redis 8.10 are in use, which require a replica of Holdfast 0.3.0 or later"
+                 of Redis 8.10 are in use, which require a replica of Holdfast"
             }
             Self::Databases => {
                 "databases other than 0 are in use, which in cluster mode require a replica of \
-                 Holdfast 0.3.0 or later, or of Valkey 9"
+                 Holdfast or Valkey 9"
             }
             Self::Redis8 => {
-                "commands or formats of Redis 8 are in use, which require a replica of Holdfast after 0.1.0"
+                "commands or formats of Redis 8 are in use, which require a replica of Holdfast"
             }
         }
     }
@@ -125,43 +122,6 @@ impl Ctx<'_> {
             self.effect_needs(feature);
         }
     }
-}
-
-/// Refuses a client's write of a new type while the shard has a replica of an older Holdfast.
-/// Disconnecting it would not be enough: it could still win a failover, without the key.
-pub(crate) fn check_types(ctx: &Ctx<'_>) -> Result<(), CommandError> {
-    if ctx.is_replay() { Ok(()) } else { check_members(ctx.core) }
-}
-
-/// The same for a write that no client of this node makes.
-pub(crate) fn check_members(core: &Core) -> Result<(), CommandError> {
-    match old_member(core) {
-        None => Ok(()),
-        Some(id) => Err(CommandError::text(format!(
-            "NOREPLICAS The replica {id} is older than Holdfast 0.3.0 and cannot hold this type; \
-             finish the update first"
-        ))),
-    }
-}
-
-/// The same for a database other than 0 in cluster mode, also when a slot import names it.
-pub(crate) fn check_database(ctx: &Ctx<'_>, db: usize) -> Result<(), CommandError> {
-    let applies = db != 0 && ctx.core.is_sharded() && !ctx.core.replays(ctx.client);
-    match old_member(ctx.core).filter(|_| applies) {
-        None => Ok(()),
-        Some(id) => Err(CommandError::text(format!(
-            "NOREPLICAS The replica {id} is older than Holdfast 0.3.0 and has only database 0; \
-             finish the update first"
-        ))),
-    }
-}
-
-/// A replica of this shard that is older than Holdfast 0.3.0.
-fn old_member(core: &Core) -> Option<NodeId> {
-    let is_old = |one: &&Replica| {
-        !Feature::Types.suits(one) && !matches!(one.stage, Stage::Greeting | Stage::Waiting)
-    };
-    core.replication.feed.replicas.iter().filter(is_old).find_map(|one| one.node_id)
 }
 
 /// True if the replica understands the whole stream after `offset`.
@@ -307,7 +267,7 @@ mod tests {
         }
     }
 
-    /// Connects a replica that announces what Holdfast 0.2.0 does, and perhaps the types.
+    /// Connects a replica that announces all other features, and perhaps the types.
     fn follow_as_holdfast(core: &mut Core, knows_types: bool, offset: u64) -> (Stage, TcpStream) {
         let (id, other) = connect(core);
         say(core, id, &["REPLCONF", "version", "9.1.0", "capa", REDIS_8_CAPABILITY]);
@@ -317,32 +277,6 @@ mod tests {
         let stream = core.replication.stream_id().to_string();
         say(core, id, &["PSYNC", &stream, &(offset + 1).to_string()]);
         (core.replication.feed.of(id, 0).stage, other)
-    }
-
-    #[test]
-    fn a_new_type_is_refused_while_an_old_member_could_take_over() {
-        let mut core = core();
-        let (client, _other) = connect(&mut core);
-        let _old = follow_as_holdfast(&mut core, false, 0);
-        core.replication.feed.replicas[0].node_id = "a".repeat(40).parse().ok();
-        let payload = {
-            let mut source = crate::engine::core::tests::core();
-            source.apply_loaded(&[b"JSON.SET", b"k", b"$", b"1"]).unwrap();
-            let limits = source.store.limits();
-            holdfast_store::rdb::dump_payload(source.store.peek(0, b"k", 0).unwrap(), &limits)
-        };
-        let restore =
-            holdfast_wire::resp::request::encode(&[&b"RESTORE"[..], b"k", b"0", &payload]);
-        core.clients.get_mut(client).unwrap().input.extend(restore);
-        say(&mut core, client, &["JSON.SET", "k", "$", "1"]);
-        replication::on_turn(&mut core);
-        let mut replies = Vec::new();
-        core.clients.get_mut(client).unwrap().output.write_to(&mut replies, u64::MAX).unwrap();
-        assert_eq!(String::from_utf8(replies).unwrap().matches("-NOREPLICAS").count(), 2);
-        assert_eq!((core.store.total_len(), core.replication.feed.count_online()), (0, 1));
-        core.replication.feed.replicas[0].knows_types = true;
-        say(&mut core, client, &["JSON.SET", "k", "$", "1"]);
-        assert_eq!(core.store.total_len(), 1);
     }
 
     /// The key is gone before the turn ends, so only the stream shows that the type was used. A

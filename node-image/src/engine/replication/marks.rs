@@ -2,7 +2,7 @@
 //!
 //! A mark precedes the first write of each second, and the first write after the shard's slots have
 //! changed. An idle primary writes them too, so that its silence means a failure. A mark is an
-//! option after `REPLCONF GETACK`, where Redis, Valkey and older nodes ignore it.
+//! option after `REPLCONF GETACK`, where Redis and Valkey ignore it.
 //!
 //! A mark says that the stream has every earlier write of the shard. Without a lease, a quiet
 //! primary knows that only up to the voters' last confirmation, so its marks have that time.

@@ -281,7 +281,7 @@ fn begin_group(
     let header = core.replication.marks.header().filter(|_| is_for_observers);
     let (filter, aux) =
         (slots.map_or(SnapshotFilter::All, SnapshotFilter::Slots), header.into_iter());
-    let run = snapshot::begin_of(core, filter, Purpose::Sync, parts, Target::Core, aux.collect())?;
+    let run = snapshot::begin(core, filter, Purpose::Sync, parts, Target::Core, aux.collect())?;
     core.replication.feed.groups.push(Group {
         run,
         offset,

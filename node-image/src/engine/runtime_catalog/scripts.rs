@@ -1,9 +1,8 @@
 //! The scripts of SCRIPT LOAD. A node compiles one of another node only when a client calls it.
 
-use holdfast_search::Catalog;
 use holdfast_search::Section;
 
-use super::{ENTRY_BYTES_MAX, is_on, record, withdraw};
+use super::{record, withdraw};
 use crate::base::clock::unix_us;
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::Origin;
@@ -18,15 +17,9 @@ pub(crate) fn text<'a>(core: &'a Core, sha: &[u8]) -> Option<&'a [u8]> {
 
 /// Clients load their scripts again on each connection, which changes nothing.
 pub(crate) fn on_load(core: &mut Core, origin: Origin, sha: &str, text: &[u8]) {
-    if core.runtime.entries.value(Section::Scripts, sha.as_bytes()).is_none() {
-        if origin == Origin::Client {
-            record(core, Section::Scripts, sha.as_bytes(), text);
-        } else if is_on(core) && text.len() < ENTRY_BYTES_MAX {
-            // The primary may be an older node. Any entry of a newer one wins, also a removal.
-            let edit = [(sha.as_bytes(), Some(text))];
-            let oldest = Catalog::default().edit(Section::Scripts, edit, 0);
-            core.runtime.add(&oldest, text.len());
-        }
+    let is_new = core.runtime.entries.value(Section::Scripts, sha.as_bytes()).is_none();
+    if is_new && origin == Origin::Client {
+        record(core, Section::Scripts, sha.as_bytes(), text);
     }
 }
 

@@ -1,23 +1,15 @@
 //! CONFIG SET under the operator: refuses what the spec decides, and records the rest.
 //!
-//! A value ends when the configuration file sets its directive. Nodes before 0.4.0 keep the values
-//! of each shard as JSON, in a file and in an option after `REPLCONF GETACK`.
-
-use std::collections::BTreeMap;
+//! A value ends when the configuration file sets its directive.
 
 use holdfast_directives::why_owned;
 use holdfast_search::Catalog;
 use holdfast_search::Section;
 
-use super::{is_on, merge, record, withdraw};
-use crate::base::clock::unix_us;
+use super::{is_on, record, withdraw};
 use crate::config::{Config, Directive, Name, TABLE, When, table};
 use crate::engine::core::Core;
 use crate::engine::reconfigure::set_as_one;
-
-pub(crate) const OPTION: &str = "holdfast-config";
-
-pub(super) type Values = BTreeMap<String, String>;
 
 /// Why a client may not give a directive this value.
 pub(crate) fn refusal(core: &Core, directive: &Directive, value: &str) -> Option<String> {
@@ -77,25 +69,6 @@ pub(super) fn apply(core: &mut Core, entries: &Catalog) {
             tracing::warn!("Failed to apply the cluster's value of {}: {why}.", row.name);
         }
     }
-}
-
-/// Takes the values of an older primary, or of its file. It repeats them all for each new replica,
-/// so only a value that was seen to change replaces the cluster's.
-pub(crate) fn adopt(core: &mut Core, json: &[u8]) {
-    let Some(values) = serde_json::from_slice::<Values>(json).ok().filter(|_| is_on(core)) else {
-        return;
-    };
-    for (name, value) in values {
-        let former = core.runtime.adopted.insert(name.clone(), value.clone());
-        let now_us = if former.is_some_and(|former| former != value) { unix_us() } else { 0 };
-        let edit = [(name.as_bytes(), Some(value.as_bytes()))];
-        merge(core, &Catalog::default().edit(Section::Settings, edit, now_us));
-    }
-}
-
-pub(super) fn for_older_nodes(entries: &Catalog) -> serde_json::Value {
-    let values = entries.values(Section::Settings).filter_map(parse);
-    values.map(|(row, value)| (row.name, value)).collect()
 }
 
 /// `None` for a directive of a later release.

@@ -4,6 +4,7 @@
 //! holds up clients. A primary cannot call its replicas, because in standalone mode they relay
 //! every connection. It puts a notice into its stream instead, and they call it.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver};
 use std::thread::JoinHandle;
@@ -14,8 +15,9 @@ use holdfast_search::Exchanged;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::request::encode;
 
-use super::{RuntimeCatalog, file, is_on, merge, settings};
+use super::{RuntimeCatalog, file, is_on, merge};
 use crate::base::error_reply::ReplyKind;
+use crate::config::Name;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::idle;
@@ -23,7 +25,7 @@ use crate::engine::replication;
 use crate::messages::shared::{Shared, runtime_catalog};
 use crate::net::peer::PeerError;
 
-/// An option after `REPLCONF GETACK`, where older nodes ignore it.
+/// An option after `REPLCONF GETACK`, where Redis and Valkey ignore it.
 pub(crate) const NOTICE: &str = "holdfast-catalog";
 
 /// Clients send each step of a user's change to every node. If one node published an early step, it
@@ -134,8 +136,8 @@ pub(crate) fn advance(core: &mut Core) {
         (state.save.is_due, state.round.is_due, state.notified) = (true, true, Vec::new());
     }
     if state.save.may_start(now_ms) {
-        let (config, catalog) = (Arc::clone(&core.config), published.load_full());
-        state.save.start(now_ms, move || (Catalog::default(), file::save(&config, &catalog)));
+        let (dir, catalog) = (PathBuf::from(core.config.text(Name::Dir)), published.load_full());
+        state.save.start(now_ms, move || (Catalog::default(), file::save(&dir, &catalog)));
     }
     state.round.is_due |= state.partners != partners;
     if state.round.may_start(now_ms) {
@@ -186,9 +188,7 @@ pub(crate) fn on_turn(core: &mut Core) {
         return;
     }
     core.runtime.spreading.notified = online().collect();
-    let values = settings::for_older_nodes(&core.runtime.entries).to_string();
-    let request = encode(&["REPLCONF", "GETACK", "*", NOTICE, "1", settings::OPTION, &values]);
-    replication::append_filler(core, &request);
+    replication::append_filler(core, &encode(&["REPLCONF", "GETACK", "*", NOTICE, "1"]));
 }
 
 /// Gives the last changes a moment to reach the file and another node, before the process exits.

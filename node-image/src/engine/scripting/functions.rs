@@ -115,9 +115,11 @@ impl Functions {
     /// Loads the libraries from a primary's snapshot into a new, separate set.
     pub fn received(config: &Config, sources: &[Vec<u8>]) -> Result<Self, String> {
         let mut functions = Functions::default();
-        functions.put(config, sources, Existing::Keep, Origin::Primary).map_err(|error| {
-            format!("failed to load a function library from the primary: {}", error.as_str())
-        })?;
+        functions.put(config, sources, Existing::Keep, Origin::Primary, usize::MAX).map_err(
+            |error| {
+                format!("failed to load a function library from the primary: {}", error.as_str())
+            },
+        )?;
         Ok(functions)
     }
 
@@ -189,19 +191,8 @@ impl Functions {
         Ok(Some(Found { name: name.clone(), flags: function.flags, engine, code }))
     }
 
-    /// Loads one library and returns its name.
-    pub fn load(
-        &mut self,
-        config: &Config,
-        source: &[u8],
-        replace: bool,
-        origin: Origin,
-    ) -> Result<String, CommandError> {
-        self.load_within(config, source, replace, origin, usize::MAX)
-    }
-
-    /// The same with a budget, as in [`Self::put_within`].
-    pub(crate) fn load_within(
+    /// Loads one library and returns its name. `budget` is that of [`Self::put`].
+    pub(crate) fn load(
         &mut self,
         config: &Config,
         source: &[u8],
@@ -213,29 +204,19 @@ impl Functions {
         if !replace && self.libraries.contains_key(&name) {
             return Err(CommandError::text(format!("ERR Library '{name}' already exists")));
         }
-        self.put_within(config, &[source], Existing::Replace, origin, budget)?;
+        self.put(config, &[source], Existing::Replace, origin, budget)?;
         Ok(name)
     }
 
     /// For a library that failed to load: whether the cause is a library or function name in use.
     pub fn is_name_conflict(&self, config: &Config, source: &[u8]) -> bool {
         header::of_library(source).is_ok_and(|head| self.libraries.contains_key(&head.name))
-            || Self::default().load(config, source, false, Origin::Load).is_ok()
+            || Self::default().load(config, source, false, Origin::Load, usize::MAX).is_ok()
     }
 
-    /// Loads several libraries atomically.
-    pub fn put<S: AsRef<[u8]>>(
-        &mut self,
-        config: &Config,
-        sources: &[S],
-        existing: Existing,
-        origin: Origin,
-    ) -> Result<(), CommandError> {
-        self.put_within(config, sources, existing, origin, usize::MAX)
-    }
-
-    /// The same, if they take at most `budget` bytes in Lua, and as many outside it.
-    pub(crate) fn put_within<S: AsRef<[u8]>>(
+    /// Loads several libraries atomically, if they take at most `budget` bytes in Lua, and as
+    /// many outside it.
+    pub(crate) fn put<S: AsRef<[u8]>>(
         &mut self,
         config: &Config,
         sources: &[S],
@@ -245,7 +226,7 @@ impl Functions {
     ) -> Result<(), CommandError> {
         if existing == Existing::Flush {
             let mut fresh = Functions::default();
-            fresh.put_within(config, sources, Existing::Keep, origin, budget)?;
+            fresh.put(config, sources, Existing::Keep, origin, budget)?;
             *self = fresh;
             return Ok(());
         }
@@ -353,7 +334,7 @@ fn run_all<S: AsRef<[u8]>>(
             return Err(CommandError::text(format!("ERR Library '{}' already exists", head.name)));
         }
         let body = source.get(head.skip..).unwrap_or_default();
-        let registered = engine.load_library_within(body, limit, budget)?;
+        let registered = engine.load_library(body, limit, budget)?;
         let functions =
             registered.into_iter().map(|Registered { name, description, flags, kept }| {
                 (name, Function { description, flags, kept })

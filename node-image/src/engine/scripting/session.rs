@@ -359,7 +359,7 @@ impl Host for Session<'_, '_> {
             .ok_or(CommandError::new("ERR Invalid command passed to server.acl_check_cmd()"))?;
         let client = self.ctx.core.clients.get(self.rules.client);
         Ok(client.is_none_or(|client| {
-            client.user.is_unrestricted() || client.user.check_in(client.db, command, args).is_ok()
+            client.user.is_unrestricted() || client.user.check(client.db, command, args).is_ok()
         }))
     }
 

@@ -21,7 +21,7 @@ use crate::engine::core::Core;
 use crate::engine::dispatch::context::{Ctx, Origin, Outcome};
 use crate::engine::dispatch::write_lease;
 use crate::engine::keyspace::memory::account;
-use crate::engine::replication::{features, refusal};
+use crate::engine::replication::refusal;
 use crate::messages::reply::CommandError;
 use crate::messages::{ToCore, WriteReply};
 
@@ -44,9 +44,6 @@ pub(super) type Unfinished = (Request, Job);
 
 /// The handler of the commands of `holdfast-search`.
 pub(crate) fn run(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
-    if ctx.command.is_write() {
-        features::check_types(ctx)?;
-    }
     // No index is started for this, which during a load would slow it down.
     if ctx.is_replay()
         && let Some(change) = ctx.core.search_catalog().replay(ctx.db, args).transpose()

@@ -29,7 +29,7 @@ use crate::engine::keyspace::eviction::removal_verb;
 use crate::engine::keyspace::memory::{account, resident};
 use crate::engine::keyspace::notify::Class;
 use crate::engine::persistence::{self, boot};
-use crate::engine::replication::{self, features};
+use crate::engine::replication;
 use crate::messages::ToCore;
 use crate::messages::reply::AnswerToken;
 
@@ -313,7 +313,7 @@ fn refusal(core: &Core, is_write: bool, is_change: bool) -> Option<Response> {
         let refuse =
             if is_change { replication::refuse_write } else { replication::refuse_any_write };
         let error = persistence::refuse_write(core).or_else(|| refuse(core));
-        error.or_else(|| features::check_members(core).err()).map(|error| failed(error.as_str()))
+        error.map(|error| failed(error.as_str()))
     }
 }
 
@@ -347,7 +347,7 @@ fn delete(core: &mut Core, origin: Origin, db: usize, key: &[u8]) {
         core.record_effect(origin, db, &[verb.as_bytes(), key]);
         core.current_slot = former;
         core.touched(db, key);
-        core.emit(db, Class::Generic, "del", key);
+        core.notify(db, Class::Generic, "del", key);
     }
 }
 

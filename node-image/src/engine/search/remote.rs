@@ -217,15 +217,12 @@ impl Remote {
             drop(admission);
             return self.decode(value.as_bytes().unwrap_or_default(), held_bytes);
         };
-        let response = Response::unavailable(String::from_utf8_lossy(text));
-        // It is then asked again in an older form, on the same connection.
-        let is_usable = response.rejects_encoding();
-        Ok(if is_usable { response } else { self.failure(node, &PeerError::refused(text)) })
+        Ok(self.failure(node, &PeerError::refused(text)))
     }
 
     fn decode(&self, bytes: &[u8], held_bytes: usize) -> Result<Response, Error> {
         let (mut built, mut checked) = (0, account::UNCHECKED_BYTES);
-        Response::decode_with(bytes, &mut |row_bytes| {
+        Response::decode(bytes, &mut |row_bytes| {
             built += row_bytes;
             if built > checked {
                 checked = built + DECODE_STEP_BYTES;
@@ -263,7 +260,7 @@ impl Remote {
             PeerError::Refused(kind, text) if kind.is_disabled() => {
                 Response::failed(Error::text(format!(
                     "ERR Node {node} does not take part in search ({text}). Every node must run \
-                 Holdfast 0.3.0 or later, and allow HOLDFAST SEARCH to the user of masteruser."
+                     Holdfast, and allow HOLDFAST SEARCH to the user of masteruser."
                 )))
             }
             PeerError::Refused(_, reason) | PeerError::Broken(reason) => {

@@ -6,7 +6,7 @@
 //!
 //! `SOURCE` is the address at which the primary sees the connection of `CLIENT`. The generation
 //! changes whenever all connections end, which the primary may not have seen. A report has no
-//! reply. An older primary refuses the empty one in the handshake, and then gets no others.
+//! reply. Redis and Valkey refuse the empty one in the handshake, and then get no others.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};

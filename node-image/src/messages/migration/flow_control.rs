@@ -51,8 +51,6 @@ pub struct Flow {
     pub(crate) is_throttled: AtomicBool,
     /// Writers of a large key wait until it has arrived.
     pub(crate) is_urgent: AtomicBool,
-    /// The target keeps a ledger, so it gets the slots' part of this node's.
-    pub(crate) takes_ledger: AtomicBool,
     /// The resident set that the job's thread must not exceed.
     pub(crate) resident_bytes_max: AtomicUsize,
     /// Why the rest of the stream is useless. Writers may be waiting for the values in it.

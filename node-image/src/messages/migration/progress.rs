@@ -83,7 +83,7 @@ impl Job {
         })
     }
 
-    /// Creates an import job with the name that the source gave it. An older source sends no name.
+    /// Creates an import job with the name that the source gave it, if any.
     pub(crate) fn import(
         name: Option<NodeId>,
         slots: SlotSet,

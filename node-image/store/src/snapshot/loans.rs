@@ -177,7 +177,7 @@ mod tests {
         let snapshot = store.begin_cut(SnapshotFilter::All);
         let (mut values, mut loans) = (Vec::new(), Vec::new());
         if is_emitted {
-            store.scan_with_loans(snapshot, 99, &mut loans, &mut |one| {
+            store.scan_cut(snapshot, 99, &mut loans, &mut |one| {
                 values.push(one.value.clone());
             });
             assert_eq!((store.running_cuts(), loans.len()), (0, 1));
@@ -220,7 +220,7 @@ mod tests {
         drop(reader);
         let (snapshot, mut seen) = (store.begin_cut(SnapshotFilter::All), 0);
         set(&mut store, 0..FIELDS / 2);
-        store.scan_cut(snapshot, usize::MAX, &mut |entry| {
+        store.scan_cut(snapshot, usize::MAX, &mut Vec::new(), &mut |entry| {
             let Value::Hash(hash) = entry.value else { panic!() };
             assert!(hash.iter().all(|(_, value)| *value == [b'x'; 200]));
             seen += 1;

@@ -56,7 +56,7 @@ fn scan(
     budget: usize,
     seen: &mut Contents,
 ) -> SnapshotProgress {
-    store.scan_cut(snapshot, budget, &mut |entry| {
+    store.scan_cut(snapshot, budget, &mut Vec::new(), &mut |entry| {
         let value = (apart(entry.value), entry.expiry_ms);
         let before = seen.insert((entry.db, entry.key.to_vec()), value);
         assert_eq!(before, None, "each entry comes once");

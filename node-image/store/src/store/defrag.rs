@@ -247,7 +247,7 @@ mod tests {
         assert!(run.moved > 0 && run.moved + run.stayed == 1000, "{run:?}");
         assert_eq!(store.used_bytes(), bytes);
         let mut seen = 0;
-        store.scan_cut(snapshot, usize::MAX, &mut |entry| {
+        store.scan_cut(snapshot, usize::MAX, &mut Vec::new(), &mut |entry| {
             let n = u16::from_be_bytes(entry.key.try_into().unwrap());
             assert_eq!((entry.value, entry.expiry_ms), (&value(n), Some(i64::from(n) + 1)));
             seen += 1;

@@ -170,7 +170,9 @@ mod tests {
             let Value::String(string) = entry.value else { panic!() };
             assert!(string.text().iter().all(|byte| *byte == b'x'));
         };
-        while store.scan_cut(snapshot, 100, &mut show) == SnapshotProgress::Running {}
+        while store.scan_cut(snapshot, 100, &mut Vec::new(), &mut show) == SnapshotProgress::Running
+        {
+        }
     }
 
     #[test]

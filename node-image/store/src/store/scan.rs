@@ -185,11 +185,6 @@ impl Store {
         table.into_iter().flat_map(|table| table.table.iter()).map(KeyView::from)
     }
 
-    /// At most `count` keys of a slot of database 0.
-    pub fn keys_in_slot(&self, slot: Slot, count: usize) -> Vec<Box<[u8]>> {
-        self.keys_of_slot(0, slot).take(count).map(|view| view.key.into()).collect()
-    }
-
     /// The mean TTL of keys with an expiry in milliseconds, estimated from a sample; 0 if there are
     /// none. Keys are stored in hash order, so consecutive keys are a fair sample.
     pub fn mean_ttl_ms(&self, db: usize, now_ms: i64) -> u64 {

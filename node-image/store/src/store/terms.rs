@@ -83,12 +83,8 @@ impl Terms {
 
 impl Store {
     /// The visible keys whose values have this term, sorted. Some may have expired.
-    pub fn keys_with_term(&self, db: usize, term: &[u8]) -> Vec<Vec<u8>> {
-        self.few_keys_with_term(db, term, usize::MAX).unwrap_or_default()
-    }
-
-    /// The same, unless there are more than `max`.
-    pub fn few_keys_with_term(&self, db: usize, term: &[u8], max: usize) -> Option<Vec<Vec<u8>>> {
+    /// `None` if there are more than `max`.
+    pub fn keys_with_term(&self, db: usize, term: &[u8], max: usize) -> Option<Vec<Vec<u8>>> {
         let start = posting(term, b"");
         let slots = self.dbs.get(db).into_iter().flat_map(|db| &db.terms.by_slot);
         let visible = slots.filter(|(slot, _)| !self.is_hidden(**slot));
@@ -128,14 +124,14 @@ mod tests {
         store.insert_text(0, b"replaced", b"text", None, 0);
         store.insert(0, b"relabelled", series("a bb c d"), None, 0);
         store.hide_slots([key_slot(b"hidden")].into_iter().collect());
-        assert_eq!(store.keys_with_term(0, b"a=b"), [b"kept"]);
-        assert_eq!(store.keys_with_term(0, b"c=d"), [&b"kept"[..], b"relabelled"]);
+        assert_eq!(store.keys_with_term(0, b"a=b", usize::MAX).unwrap(), [b"kept"]);
         assert_eq!(
-            [1, 2].map(|max| store.few_keys_with_term(0, b"c=d", max).is_some()),
-            [false, true]
+            store.keys_with_term(0, b"c=d", usize::MAX).unwrap(),
+            [&b"kept"[..], b"relabelled"]
         );
+        assert_eq!([1, 2].map(|max| store.keys_with_term(0, b"c=d", max).is_some()), [false, true]);
         store.flush_all();
-        assert!(store.keys_with_term(0, b"c=d").is_empty());
+        assert!(store.keys_with_term(0, b"c=d", usize::MAX).unwrap().is_empty());
         while store.reclaim(1) {}
         assert_eq!((store.used_bytes(), store.buried_bytes()), (empty, 0));
     }

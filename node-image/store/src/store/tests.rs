@@ -97,7 +97,7 @@ fn a_slot_knows_its_keys_and_can_be_flushed_alone() {
     }
     let slot = key_slot(b"a");
     assert_eq!(store.slot_len(slot), 100);
-    assert_eq!(store.keys_in_slot(slot, 7).len(), 7);
+    assert!(store.keys_of_slot(0, slot).count() >= 7);
     assert!(store.keys_of_slot(0, slot).all(|view| view.key.starts_with(b"{a}")));
     let mut slots = SlotSet::new();
     slots.insert(slot);
@@ -144,7 +144,9 @@ fn slices_of_a_flush(mut store: Store, limits: &Limits) -> usize {
     // The snapshot now holds the last reference.
     while store.reclaim(100) {}
     let mut seen = 0;
-    while store.scan_cut(snapshot, 1000, &mut |_| seen += 1) == SnapshotProgress::Running {}
+    while store.scan_cut(snapshot, 1000, &mut Vec::new(), &mut |_| seen += 1)
+        == SnapshotProgress::Running
+    {}
     assert_eq!(seen, 1);
     let mut slices = 1;
     while store.reclaim(100) {

@@ -1,6 +1,6 @@
-//! A node with fewer databases, or of an older release, refuses keys and loses none.
+//! A node with fewer databases refuses keys and loses none.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use holdfast_testkit::{eventually, field};
 
@@ -8,25 +8,19 @@ use super::{FOUR, Writer, content, run};
 use crate::atomic_migration::{MOVING, job, start_migration};
 use crate::nodes::{Cluster, Server, until};
 
-/// The second node lacks the databases of the first.
-fn check_target_refuses(cluster: &Cluster) {
-    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
-    let writer = Writer::new(source.port);
-    start_migration(cluster, 0, 1);
-    eventually("the job fails", || job(cluster, 0).0 == "failed");
-    eventually("the target is empty", || target.state().keys == 0);
-    assert_eq!(content([source]), writer.expected);
-}
-
 #[test]
 fn a_target_with_fewer_databases_gets_the_slots_only_once_it_has_enough() {
     let start = |root: &Path| {
         vec![Server::node(root, &FOUR), Server::node(root, &["--cluster-databases", "2"])]
     };
     let cluster = Cluster::create_of(start, 0);
-    check_target_refuses(&cluster);
     let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let writer = Writer::new(source.port);
+    start_migration(&cluster, 0, 1);
+    eventually("the job fails", || job(&cluster, 0).0 == "failed");
+    eventually("the target is empty", || target.state().keys == 0);
     let expected = content([source]);
+    assert_eq!(expected, writer.expected);
     let command = |node: &Server, line: String| {
         assert_eq!(node.control().text(&format!("HOLDFAST {line} 0 {}", MOVING - 1)), "OK");
     };
@@ -104,24 +98,4 @@ fn unused_databases_take_almost_no_memory() {
         field(&node.ask("INFO memory"), "used_memory").parse::<u64>().unwrap()
     };
     assert!(used("256") < used("1") + 256 * 1024);
-}
-
-#[test]
-#[ignore = "needs HOLDFAST_OLD_NODE, the holdfast-node of 0.1.0 or 0.2.0"]
-fn an_older_release_gets_no_key_of_another_database() {
-    let old = PathBuf::from(std::env::var_os("HOLDFAST_OLD_NODE").expect("HOLDFAST_OLD_NODE"));
-    let start = |root: &Path| vec![Server::node(root, &FOUR), Server::node_of(&old, root, &[])];
-    check_target_refuses(&Cluster::create_of(start, 0));
-
-    let mut cluster = Cluster::create_of(start, 1);
-    let mut client = cluster.nodes[0].open();
-    run(&mut client, &[("SET a 0", "OK"), ("WAIT 1 0", "1"), ("SELECT 1", "-NOREPLICAS")]);
-    run(&mut client, &[("MOVE a 1", "-NOREPLICAS")]);
-    cluster.nodes[1].kill();
-    eventually("the replica has left", || client.text("SELECT 1") == "OK");
-    cluster.nodes[1].restart();
-    eventually("the replica is back", || cluster.nodes[1].ask("DBSIZE") == "1");
-    run(&mut client, &[("SET a 1", "OK")]);
-    eventually("it is refused", || cluster.nodes[0].log().contains("Cannot synchronize replica"));
-    run(&mut cluster.nodes[1].open(), &[("READONLY", "OK"), ("GET a", "0")]);
 }

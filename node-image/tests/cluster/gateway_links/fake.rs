@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use holdfast_node::config::secrets::hash;
 use holdfast_testkit::{eventually, until};
 use holdfast_wire::gateway::{
-    Frame, Hello, MAGIC, Opening, PAYLOAD_BYTES_MAX, Peer, Session, View,
+    Frame, Hello, MAGIC, Mark, Opening, PAYLOAD_BYTES_MAX, Peer, Session, View,
 };
 use holdfast_wire::resp::value::Parser;
 use holdfast_wire::resp::{Value, request};
@@ -69,9 +69,8 @@ impl Link {
         gateway_id: u64,
         password: &str,
     ) -> Self {
-        let mut hello = Hello::default();
-        hello.gateway_id = gateway_id;
-        hello.secret = hash(format!("holdfast gateway\0{password}").as_bytes());
+        let secret = hash(format!("holdfast gateway\0{password}").as_bytes());
+        let hello = Hello { gateway_id, secret };
         let link = Self(Arc::new(Mutex::new(State { outbox: MAGIC.into(), ..State::default() })));
         link.send(&Frame::Hello(hello));
         let shared = Arc::downgrade(&link.0);
@@ -137,7 +136,7 @@ impl Link {
     }
 
     pub(super) fn listen(&self, request: &str) -> Stream<'_> {
-        let listener = self.open_with(|opening| opening.is_listener = true);
+        let listener = self.open_with(|it| (it.is_listener, it.has_marks) = (true, true));
         assert_eq!(listener.ask(request), "OK");
         listener
     }
@@ -173,7 +172,9 @@ impl State {
                 let mut partial = self.partial.remove(&stream).unwrap_or_default();
                 partial.extend_from_slice(bytes);
                 while let Some((value, len)) = Parser::default().next(&partial).unwrap() {
-                    self.note(stream, text(value));
+                    if !matches!(Mark::decode(&partial[..len]), Some(Mark::Gained(_))) {
+                        self.note(stream, text(value));
+                    }
                     partial.drain(..len);
                 }
                 self.partial.insert(stream, partial);

@@ -68,3 +68,10 @@ fn a_listener_ignores_slots_and_a_cluster_that_is_down_but_not_its_permissions()
     assert_eq!(cluster.nodes[0].ask("ACL SETUSER default resetchannels"), "OK");
     listeners[0].expect(&["Closed"]);
 }
+
+#[test]
+fn a_listener_that_takes_no_marks_is_refused() {
+    let cluster = Cluster::create(1, 0, &[]);
+    let link = Link::to(&cluster.nodes[0]);
+    link.open_with(|it| it.is_listener = true).expect(&["Denied: ERR The gateway is too old"]);
+}

@@ -1,6 +1,6 @@
 //! A value takes the memory that it needs, however it came to the node.
 
-use holdfast_node::net::key_commands;
+use holdfast_node::net::key_commands::{self, Groups};
 use holdfast_store::{HashSeed, Limits, StringValue};
 use holdfast_wire::resp::request::encode;
 
@@ -32,10 +32,17 @@ fn a_string_that_moves_in_chunks_takes_no_more_than_its_length() {
         let bytes: String = (0..len).map(|at: u32| char::from(b'0' + (at % 61) as u8)).collect();
         let value = StringValue::new(bytes.as_bytes()).into();
         let limits = Limits::new(HashSeed([0; 16]));
-        assert!(key_commands::build(b"a", &value, Some(1 << 42), &limits, &mut |args| {
-            client.send_raw(&encode(args));
-            assert!(!text(&client.receive()).starts_with('-'));
-        }));
+        assert!(key_commands::build(
+            Groups::Whole,
+            b"a",
+            &value,
+            Some(1 << 42),
+            &limits,
+            &mut |args| {
+                client.send_raw(&encode(args));
+                assert!(!text(&client.receive()).starts_with('-'));
+            }
+        ));
         assert!(text(&client.call(&["GET", "a"])) == bytes, "{len} bytes");
         assert_eq!(text(&client.call(&["SET", "b", &bytes, "KEEPTTL"])), "OK");
         assert_eq!(client.ask("PEXPIRETIME a"), (1_u64 << 42).to_string());

@@ -60,7 +60,7 @@ pub(super) fn matching(keys: &mut dyn Keyspace, args: &[&[u8]]) -> Result<Vec<Ve
     keys.afford(values * VALUE_BYTES, "this number of values in FILTER")?;
     let filters: Option<Vec<_>> = args.iter().map(|arg| Filter::parse(arg)).collect();
     let filters = filters.ok_or(Error::new("ERR TSDB: failed parsing labels"))?;
-    let mut found = candidates(&filters, |term, max| keys.find_at_most(term, max))?;
+    let mut found = candidates(&filters, |term, max| keys.find(term, max))?;
     found.sort();
     found.dedup();
     found.retain(|key| {

@@ -136,12 +136,14 @@ pub struct Packet {
     pub resigns: bool,
     /// The register.
     pub register: Register,
+    /// What the sender knows about the shard's log.
+    pub extent: LogExtent,
 }
 
 /// The version of a record, and a log offset that was committed under it.
 pub type CommitPoint = ((u64, u64), u64);
 
-/// What the sender of a packet knows about the shard's log. Nodes of 0.2.0 omit and ignore it.
+/// What the sender of a packet knows about the shard's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct LogExtent {
@@ -153,22 +155,9 @@ pub struct LogExtent {
     pub is_pending: bool,
 }
 
-#[derive(Serialize, Deserialize)]
-struct Body<P> {
-    #[serde(flatten)]
-    packet: P,
-    #[serde(default)]
-    extent: LogExtent,
-}
-
 /// Encodes a packet as a frame.
 pub fn encode(packet: &Packet) -> Vec<u8> {
-    encode_with_extent(packet, LogExtent::default())
-}
-
-/// Encodes a packet and its sender's knowledge of the log.
-pub fn encode_with_extent(packet: &Packet, extent: LogExtent) -> Vec<u8> {
-    let json = serde_json::to_vec(&Body { packet, extent }).unwrap_or_default();
+    let json = serde_json::to_vec(packet).unwrap_or_default();
     let length = ((JSON_AT + json.len()) as u32).to_be_bytes();
     [&b"RCmb"[..], &length, &[0, 1, 0, 0], &TYPE.to_be_bytes(), &[0, 0], &json].concat()
 }
@@ -180,18 +169,13 @@ pub fn is_in_sync(frame: &[u8]) -> bool {
 
 /// Reads a frame for which [`is_in_sync`] holds.
 pub fn decode(frame: &[u8]) -> Result<Packet, DecodeError> {
-    decode_with_extent(frame).map(|(packet, _)| packet)
-}
-
-/// Like [`decode`], with the sender's knowledge of the log.
-pub fn decode_with_extent(frame: &[u8]) -> Result<(Packet, LogExtent), DecodeError> {
     let json = frame.get(JSON_AT..).filter(|_| frame.len() <= FRAME_BYTES_MAX);
     if frame.get(8..10) != Some(&[0, 1]) {
         return Err(DecodeError::Field("version"));
     }
-    let Body::<Packet> { packet, extent } =
+    let packet: Packet =
         serde_json::from_slice(json.ok_or(DecodeError::Length)?).map_err(|_| INVALID)?;
-    packet.register.check().map(|()| (packet, extent))
+    packet.register.check().map(|()| packet)
 }
 
 fn write_slots<S: Serializer>(slots: &SlotSet, out: S) -> Result<S::Ok, S::Error> {

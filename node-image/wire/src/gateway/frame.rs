@@ -19,6 +19,9 @@ const HEADER_BYTES: usize = 13;
 pub enum Frame<'a> {
     /// From either side: it is alive.
     Heartbeat,
+    /// A heartbeat that also says that its sender is idle, until its next [`Frame::Heartbeat`].
+    /// While both sides are, the gateway sends two a second, and the node only answers each.
+    Idle,
     /// From either side: the next bytes of requests, or of replies.
     Bytes(u64, &'a [u8]),
     /// From the node: a request has changed the session. This comes before its reply.
@@ -30,7 +33,7 @@ pub enum Frame<'a> {
     /// From the gateway: a new stream.
     Open(u64, Opening),
     /// From the gateway: the node may send that many more bytes of replies. 0 takes back what the
-    /// stream has left, which a node of release 0.3.0 ignores.
+    /// stream has left.
     Credit(u64, u32),
     /// From the gateway: the next blocking command times out after that many milliseconds, or with
     /// 0 never.
@@ -41,6 +44,8 @@ pub enum Frame<'a> {
     /// From the gateway: the client is gone. Requests that have arrived still run unless one
     /// blocks, and nothing more is sent.
     Close(u64),
+    /// From the gateway: add a `Mark::Fence` with this number to a listener.
+    Fence(u64, u64),
 
     /// From the node: the link is not accepted, or no longer, and why. On a stream that has not
     /// ended before this, no request has run or will run. The gateway then closes the link.
@@ -64,20 +69,14 @@ pub enum Frame<'a> {
     Woken(u64),
     /// From the node: the last frame of a stream, with a message for people.
     Ended(u64, End, String),
-
-    /// A kind of a later release.
-    Unknown,
-
-    /// From the gateway: add a `Mark::Fence` with this number to a listener.
-    Fence(u64, u64),
     /// From the node: every stream is ending, and output that gets no credit soon will be lost.
     /// The node may then be silent while it saves its data.
     Leaving,
     /// From the node: the stream's user may use only some keys.
     Restricted(u64),
-    /// A heartbeat that also says that its sender is idle, until its next [`Frame::Heartbeat`].
-    /// While both sides are, the gateway sends two a second, and the node only answers each.
-    Idle,
+
+    /// A kind of a later release.
+    Unknown,
 }
 
 /// A link carries something that is no frame, and must be closed.
@@ -290,6 +289,14 @@ mod tests {
         assert!(Frame::decode(&bytes[..HEADER_BYTES], 2).is_err());
         bytes[0] = 200;
         assert_eq!(Frame::decode(&bytes, 3), Ok(Some((Frame::Unknown, bytes.len()))));
+    }
+
+    #[test]
+    fn a_view_must_say_whether_the_node_has_published() {
+        let mut json = serde_json::json!(View::default());
+        assert!(serde_json::from_value::<View>(json.clone()).is_ok());
+        json.as_object_mut().unwrap().remove("has_published").unwrap();
+        assert!(serde_json::from_value::<View>(json).is_err());
     }
 
     #[test]

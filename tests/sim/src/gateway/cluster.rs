@@ -125,15 +125,17 @@ impl Cluster {
     }
 
     pub(super) fn view(&self, node: usize, now_ms: u64) -> View {
-        let (mut view, size) = (View::default(), SLOTS / GROUPS as u16);
+        let size = SLOTS / GROUPS as u16;
         let range = |group| (group as u16 * size, group as u16 * size + size - 1);
-        view.node_id = id_of(node).to_string();
-        view.config_epoch = self.shards[node / 2].epoch;
-        view.slots = self.groups_of(node, now_ms).map(range).collect();
-        (view.is_sharded, view.is_durable) = (self.is_sharded, self.is_durable);
-        view.pipelined_bytes_max = node.is_multiple_of(3).then_some(20_000);
-        view.has_published = Some(self.nodes[node].has_published);
-        view
+        View {
+            node_id: id_of(node).to_string(),
+            config_epoch: self.shards[node / 2].epoch,
+            slots: self.groups_of(node, now_ms).map(range).collect(),
+            is_sharded: self.is_sharded,
+            is_durable: self.is_durable,
+            has_published: self.nodes[node].has_published,
+            pipelined_bytes_max: node.is_multiple_of(3).then_some(20_000),
+        }
     }
 
     /// How a node ends the stream instead of running a request with these keys, if it does.

@@ -335,7 +335,5 @@ fn end_of_last_woken(frames: &[u8]) -> Option<usize> {
 
 /// The session of a client that uses this database.
 pub(super) fn session(db: u8) -> Session {
-    let mut session = Session::default();
-    (session.is_authenticated, session.state) = (true, vec![db]);
-    session
+    Session { is_authenticated: true, state: vec![db], ..Session::default() }
 }

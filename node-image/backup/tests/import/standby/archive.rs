@@ -34,10 +34,8 @@ pub(crate) fn archiving(cluster: &Cluster) -> Agent {
 }
 
 fn job(source: &Cluster, delay_ms: i64) -> StandbyJob {
-    let mut job = StandbyJob::default();
-    job.archive = Some(RecoveryJob { location: location(source), ..RecoveryJob::default() });
-    job.delay_ms = delay_ms;
-    job
+    let archive = Some(RecoveryJob { location: location(source), ..RecoveryJob::default() });
+    StandbyJob { archive, delay_ms, ..StandbyJob::default() }
 }
 
 fn following(standby: &Cluster, source: &Cluster, delay_ms: i64) -> Agent {

@@ -75,7 +75,7 @@ fn a_standby_of_redis_keeps_the_keys_of_a_shard_whose_slots_another_has_taken() 
 #[test]
 fn a_standby_goes_on_when_its_source_begins_to_show_its_lineage() {
     let (source, standby) = (Cluster::form('a', (1, 0), &[]), Cluster::standby('b', (1, 0), &[]));
-    // To the first agent, it looks like a release without that command.
+    // To the first agent, it looks like a server without that command.
     let rewrite = Some(("{\"clusterId\":\"aaaaaaaa", "ERR unknown subcommand"));
     let relay =
         Relay::start(Rules { backend: source.nodes[0].server.port, rewrite, ..Rules::default() });

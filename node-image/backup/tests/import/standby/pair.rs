@@ -246,8 +246,7 @@ pub(crate) struct Agent {
 
 impl Agent {
     pub(crate) fn following(cluster: &Cluster, source: ImportJob) -> Self {
-        let mut job = StandbyJob::default();
-        job.source = Some(source);
+        let job = StandbyJob { source: Some(source), ..StandbyJob::default() };
         Self::start(cluster, None, Some(job))
     }
 

@@ -54,7 +54,7 @@ impl Coordinator<'_> {
 
     pub(super) fn answer_for_cursor(&mut self, request: &Request) -> Response {
         let (cursors, now_ms) = (self.call.cursors.clone(), self.cluster.now_ms());
-        request.answer_with(&cursors, now_ms, |name, command| self.next_batch(name, command))
+        request.answer_for_cursor(&cursors, now_ms, |name, command| self.next_batch(name, command))
     }
 
     /// The client's permissions were checked for the index that `name` stands for now.

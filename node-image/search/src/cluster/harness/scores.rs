@@ -23,8 +23,6 @@ struct Shards {
     rounds: usize,
     /// The size of the last request without its slots.
     request_bytes: usize,
-    /// The first refuses what release 0.3.0 cannot read.
-    has_old: bool,
 }
 
 impl Shards {
@@ -45,12 +43,12 @@ impl Shards {
                 if slots.contains(key_slot(name.as_bytes())) || number == 0 && key % 4 == 0 {
                     let line = format!("HSET {name} t '{text} u{key} {last}' g g{len} n {n} v {n}");
                     shard.run_lines(line.as_bytes());
-                    shard.indexes.follow(&mut shard.store, NOW_MS);
+                    shard.indexes.follow(&mut shard.store, NOW_MS, None);
                 }
             }
             (shard, slots)
         };
-        Self { all: (0..count).map(shard).collect(), rounds: 0, request_bytes: 0, has_old: false }
+        Self { all: (0..count).map(shard).collect(), rounds: 0, request_bytes: 0 }
     }
 
     fn ask(&mut self, line: &str) -> String {
@@ -78,13 +76,13 @@ impl Cluster for Shards {
     fn exchange(&mut self, requests: Vec<(NodeId, Request)>) -> Vec<Response> {
         self.rounds += 1;
         let answer = |(NodeId([number, ..]), request): (NodeId, Request)| {
-            if self.has_old && number == 0 && request.ask.is_newer() {
-                return Response::unavailable(crate::codec::MALFORMED.0);
-            }
             self.request_bytes =
                 Request { slots: SlotSet::new(), ..request.clone() }.encode().len();
             let request = Request::decode(&request.encode()).unwrap();
-            Response::decode(&self.all[usize::from(number)].0.answer(request).encode()).unwrap()
+            Response::decode(&self.all[usize::from(number)].0.answer(request).encode(), &mut |_| {
+                Ok(())
+            })
+            .unwrap()
         };
         requests.into_iter().map(answer).collect()
     }
@@ -103,14 +101,11 @@ impl Cluster for Shards {
 }
 
 #[test]
-fn three_shards_give_the_ranking_and_the_scores_of_one_unless_one_is_old() {
+fn three_shards_give_the_ranking_and_the_scores_of_one() {
     let [mut one, mut three] = [1, 3].map(Shards::new);
     for request in REQUESTS.lines() {
-        three.has_old = false;
         assert_eq!(three.ask(request), one.ask(request), "{request}");
         assert_eq!([one.rounds, three.rounds], [1, 2], "{request}");
-        three.has_old = true;
-        assert_ne!(three.ask(request), one.ask(request), "{request}");
     }
 }
 

@@ -181,7 +181,7 @@ impl Shards {
             store.expire_cycle(self.now_ms, 20);
             store.take_expired();
         }
-        indexes.follow(store, self.now_ms);
+        indexes.follow(store, self.now_ms, None);
         indexes.backfill(store, self.now_ms);
         indexes.take_dropped();
         let kept = self.left_behind.len().saturating_sub(1 + self.written_ms.len() / 100);

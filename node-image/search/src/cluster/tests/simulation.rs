@@ -72,8 +72,6 @@ pub(super) struct Simulation {
     events: [Vec<Event>; 2],
     /// Losing definitions twice, or during a change, is the loss of asynchronous replication.
     may_lag: bool,
-    /// The first shard refuses what a node of release 0.3.0 cannot read.
-    has_old_shard: bool,
     /// Shared by all coordinators, so that they wait for each other's memory. Otherwise each has
     /// so little that they wait for permits.
     cursors: Option<SharedCursors>,
@@ -98,7 +96,6 @@ impl Simulation {
             definitions,
             events,
             may_lag,
-            has_old_shard: seed % 4 == 1,
             cursors: (!matches!(seed % 16, 8..12)).then(SharedCursors::default),
         }
     }
@@ -300,13 +297,9 @@ impl Simulation {
             {
                 request.digest = self.shards.all[number].indexes.catalog().digest();
             }
-            if self.has_old_shard && number == 0 && request.ask.is_newer() {
-                response = Response::unavailable("ERR Malformed search data");
-            } else {
-                let job = job.get_or_insert_with(|| Job::new(request.clone()));
-                let Some(done) = self.shards.step(number, job) else { return };
-                response = Response::decode(&done.encode()).unwrap();
-            }
+            let job = job.get_or_insert_with(|| Job::new(request.clone()));
+            let Some(done) = self.shards.step(number, job) else { return };
+            response = Response::decode(&done.encode(), &mut |_| Ok(())).unwrap();
         }
         self.queued += u64::from(matches!(response.0, Answer::Missing(1..)));
         if let Answer::Part(part) = &mut response.0
@@ -354,10 +347,7 @@ impl Simulation {
                 Some(Effect::Existed)
             }
             (Command::Page, Ok(bytes), _) => return self.check_pages(bytes, time_ms.start),
-            (Command::Page, Err(error), _)
-                if self.has_old_shard && error.0.contains("cannot continue")
-                    || code == Some("SEARCH_INDEX_NOT_FOUND") =>
-            {
+            (Command::Page, Err(_), _) if code == Some("SEARCH_INDEX_NOT_FOUND") => {
                 return Ok(());
             }
             (Command::Inspect, Ok(bytes), _) => {

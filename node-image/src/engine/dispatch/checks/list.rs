@@ -183,9 +183,8 @@ const ACL: Check = Check {
     },
     is_idle: |_, _| true,
     passes: Some(|core, request| {
-        let allows = |client: &Client| {
-            client.user.check_in(request.db, request.command, request.args).is_ok()
-        };
+        let allows =
+            |client: &Client| client.user.check(request.db, request.command, request.args).is_ok();
         request.restricted.is_none_or(|id| core.clients.get(id).is_some_and(allows))
     }),
 };

@@ -39,7 +39,7 @@ pub(super) fn follow(core: &mut Core, job: u64) {
     }
     let (mut is_whole, mut loans) = (true, Vec::new());
     if let Some(snapshot) = export.snapshot {
-        is_whole = core.store.take_changed_with_loans(snapshot, &mut loans, &mut |entry| {
+        is_whole = core.store.take_changed(snapshot, &mut loans, &mut |entry| {
             entries.push(entry_of(entry));
         });
     }
@@ -94,7 +94,7 @@ pub(super) fn walk(core: &mut Core, job: u64) -> bool {
     let Some(export) = exports.get(&job) else { return false };
     let Some(snapshot) = export.snapshot.filter(|_| may_walk(export)) else { return false };
     let (mut entries, mut loans) = (Vec::new(), Vec::new());
-    let progress = core.store.scan_with_loans(snapshot, STEPS, &mut loans, &mut |entry| {
+    let progress = core.store.scan_cut(snapshot, STEPS, &mut loans, &mut |entry| {
         entries.push(entry_of(entry));
     });
     let Some(export) = core.migrations.exports.running.get_mut(&job) else { return false };

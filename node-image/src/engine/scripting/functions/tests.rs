@@ -12,7 +12,7 @@ fn register(names: &[&str]) -> String {
 }
 
 fn put(functions: &mut Functions, sources: &[Vec<u8>], existing: Existing) -> Result<(), String> {
-    let put = functions.put(&Config::default(), sources, existing, Origin::Client);
+    let put = functions.put(&Config::default(), sources, existing, Origin::Client, usize::MAX);
     put.map_err(|error| error.as_str().to_owned())
 }
 
