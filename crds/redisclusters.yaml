@@ -1048,7 +1048,7 @@ spec:
                     - none (the operator manages the nodes through it)
                     x-kubernetes-preserve-unknown-fields: true
                   holdfast-rdb-dialect:
-                    description: 'Format of expiring hash fields in snapshots and DUMP: that of Valkey 9 and Holdfast 0.1.0, or that of Redis 7.4 and later.'
+                    description: 'Format of expiring hash fields in snapshots and DUMP: that of Valkey 9, or that of Redis 7.4 and later.'
                     pattern: ^(valkey|redis)$|[A-Z]
                     type: string
                   holdfast-script-instructions-max:
@@ -6750,7 +6750,7 @@ spec:
                 type: array
               version:
                 default: ''
-                description: Version of the nodes. A comma-separated list while they differ.
+                description: Version of the nodes. A comma-separated list while they differ. While no node responds, it keeps its last value.
                 type: string
               volumeSize:
                 description: |-

@@ -40,6 +40,7 @@ condition_types! {
     Degraded: Some(false),
     Reconciling: Some(false),
     Stalled: Some(false),
+    Blocked: Some(false),
     SlotsCovered: Some(true),
     TopologyConverged: Some(true),
     Rebalancing: Some(false),

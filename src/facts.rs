@@ -13,6 +13,7 @@ mod resources;
 mod roster;
 mod set_state;
 mod users;
+mod versions;
 mod voters;
 
 use std::collections::BTreeMap;
@@ -32,8 +33,8 @@ pub use resources::{Amounts, PodResources};
 pub use roster::Roster;
 pub use set_state::SetState;
 pub use users::{UserFacts, UserSecret};
+pub use versions::VersionRecord;
 
-pub(crate) use backup::too_old;
 pub(crate) use gateway::GatewayFact;
 pub(crate) use indexing::{BACKLOG_TOLERATED, building, describe_build};
 pub(crate) use irregular::misattributed;
@@ -51,6 +52,8 @@ pub struct Observed {
     pub created_at_ms: i64,
     /// The values that persist in the status, read from the RedisCluster itself.
     pub carried: Carried,
+    /// The nodes' versions, as the status remembers them.
+    pub versions: VersionRecord,
     /// The object is being deleted.
     pub deleting: bool,
     /// Milliseconds since the deletion began. Approximate, because it compares two clocks.

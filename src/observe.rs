@@ -34,7 +34,7 @@ use std::sync::Arc;
 use ::kube::ResourceExt;
 
 use crate::api::{Carried, FINALIZER, RedisCluster, SecretKey, SecretPurpose};
-use crate::facts::{NodeView, Observed, PodFact};
+use crate::facts::{NodeView, Observed, PodFact, VersionRecord};
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::{OperatorContext, now_ms};
 use crate::validate::StandbySettings;
@@ -130,6 +130,7 @@ pub async fn observe(
         at_ms: now_ms(),
         created_at_ms: kube::created_at_ms(&*object),
         carried: Carried::from_status(object.status.as_ref()),
+        versions: VersionRecord::of(object.status.as_ref()),
         deleting: deleted_at.is_some(),
         deleting_for_ms: deleted_at.map_or(0, |at| now_ms() - at.0.as_millisecond()),
         has_finalizer: object.finalizers().iter().any(|f| f == FINALIZER),

@@ -4,8 +4,6 @@
 //! one plan are independent, so each is correct even if the others fail or never run. A step that
 //! needs the effect of another is planned only after an observation shows that effect. This makes a
 //! crash between any two steps harmless.
-//!
-//! Like every stage, this module is under `crate::internal`. `crate::plan` is its released adapter.
 
 mod adoption;
 pub(crate) mod arbiters;
@@ -58,6 +56,7 @@ mod target;
 pub(crate) mod tls;
 pub(crate) mod topology;
 pub(crate) mod users;
+pub(crate) mod version_gate;
 mod volumes;
 mod waiting;
 mod zone;
@@ -81,6 +80,7 @@ pub(crate) use waiting::NEEDS_A_PERSON;
 
 use Concern::{Always, UnlessSwitching};
 use context::Context;
+use version_gate::Gate;
 
 use crate::api::{BootstrapStage, Carried, StandbyStatus};
 use crate::facts::Observed;
@@ -177,6 +177,14 @@ const CONCERNS: &[Concern] = &[
 
 /// What to do next for this cluster.
 pub fn plan(spec: &ValidatedCluster, observed: &Observed) -> Plan {
+    match version_gate::judge(spec, observed) {
+        Gate::Open | Gate::Unknown => plan_ungated(spec, observed),
+        Gate::Correcting => version_gate::correct(spec, observed),
+        Gate::Closed { .. } => version_gate::hold(spec, observed),
+    }
+}
+
+fn plan_ungated(spec: &ValidatedCluster, observed: &Observed) -> Plan {
     let (target, mut plan) = (Target::of(spec, observed), Plan::default());
     if is_paused_or_deleted(spec, observed, &mut plan) {
         users::hold(observed, "is paused or being deleted", &mut plan);
@@ -243,6 +251,9 @@ pub(crate) fn carried_after<'a>(observed: &'a Observed, steps: &'a [Step]) -> &'
 /// The plan for an invalid spec: only failover, of the backup agent too, the repair of the voters,
 /// and deletion. A mistyped option must not leave a cluster without a primary.
 pub fn plan_for_invalid_spec(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
+    if matches!(version_gate::judge(cluster, observed), Gate::Closed { .. }) {
+        return version_gate::hold(cluster, observed);
+    }
     let mut plan = Plan::default();
     if is_paused_or_deleted(cluster, observed, &mut plan) {
         return plan;

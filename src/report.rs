@@ -30,6 +30,7 @@ mod placement;
 mod standby;
 mod tls;
 mod verdict;
+mod version_gate;
 
 #[cfg(feature = "client")]
 pub(crate) use closed_clients::{ClosedClientLog, GatewayCount};
@@ -52,6 +53,7 @@ use crate::conditions::ConditionType;
 use crate::facts::{GatewayFact, Observed};
 use crate::plan::role::Role;
 use crate::plan::topology::{Leader, Member, Topology};
+use crate::plan::version_gate::{Gate, judge};
 use crate::plan::{Plan, Step, Target, carried_after, memory, slots_text};
 use crate::resources::{
     CLIENT_PORT, Kind, SENTINEL_PORT, TLS_PORT, connection_name, gateway_name, replicas_name,
@@ -91,13 +93,17 @@ pub fn report(
     plan: &Plan,
     outcome: &Outcome,
 ) -> Report {
+    let gate = judge(cluster, observed);
+    if matches!(gate, Gate::Closed { .. }) {
+        return version_gate::report(object, cluster, observed, plan, outcome, &gate);
+    }
     let standing = object.status.clone().unwrap_or_default();
     let Target { with_desired_memory: cluster, memory, .. } = &Target::of(cluster, observed);
     let carried = carried_after(observed, &outcome.done).clone();
     let cluster_id = carried.cluster_id.clone().unwrap_or_default();
     let topology = Topology::new(&cluster.name, &cluster_id, observed);
     let history = IncidentLog::new(object, observed, &topology, plan);
-    let facts = Facts::new(memory, &history, observed, plan, outcome, &topology, carried.formed);
+    let facts = Facts::new(memory, &history, observed, plan, outcome, &topology, gate);
     let role = Role { cluster, observed, topology: &topology, cluster_id: &cluster_id };
     let facts = facts.awaiting_backfills(&standing).with_standby(Standing::after(plan, &role));
     let facts = Facts { overdue: facts.overdue_wait(&standing), ..facts };
@@ -127,7 +133,7 @@ pub fn report(
         certificate: facts.certificate_status(),
         conditions: facts.conditions(&standing.conditions),
         phase: facts.phase(&standing).to_owned(),
-        version: facts.version(),
+        version: version_gate::version(observed),
         users: facts.users(),
         config: facts.config(),
         ..RedisClusterStatus::default()
@@ -192,7 +198,7 @@ fn endpoints(
     let tls = cluster.tls.as_ref();
     let password = cluster.password_sources.in_pods.secret(&cluster.name);
     let password: SecretKey = password.filter(|_| !cluster.is_default_disabled).unwrap_or_default();
-    let external = topology.members.values().filter_map(|member| member.state.external.as_ref());
+    let external = topology.members.values().map(|member| &member.state.external);
     let external = external.filter(|address| !address.is_empty());
     let port = if tls.is_none_or(|tls| tls.plaintext_port) { CLIENT_PORT } else { TLS_PORT };
     let replicas = of(&replicas_name(&cluster.name), port);
@@ -236,6 +242,10 @@ pub fn report_invalid(
     errors: &[InvalidSpec],
     outcome: &Outcome,
 ) -> Report {
+    let gate = judge(cluster, observed);
+    if matches!(gate, Gate::Closed { .. }) {
+        return version_gate::report(object, cluster, observed, plan, outcome, &gate);
+    }
     let standing = object.status.clone().unwrap_or_default();
     let texts: Vec<String> = errors.iter().map(ToString::to_string).collect();
     let generation = object.metadata.generation.unwrap_or_default();
@@ -248,14 +258,12 @@ pub fn report_invalid(
     let mut status = standing.clone();
     status.observed_generation = generation;
     "Invalid".clone_into(&mut status.phase);
-    let options = errors.iter().filter_map(|InvalidSpec { path, message }| {
-        Some(format!("{}: {message}", path.strip_prefix("spec.config.")?))
-    });
-    let pending = status.config.take().unwrap_or_default().pending_restart;
-    status.config = in_force::config_status(pending, options);
-    let summary = gitops::of_invalid_spec(&ready);
+    status.config = in_force::config_of_invalid_spec(status.config.take(), errors);
+    let summary = gitops::of_stalled(&ready);
     let (mut verdicts, mut incidents) = (vec![ready], Vec::new());
     verdicts.extend(summary);
+    let (holds, reason, message) = version_gate::blocked(&gate);
+    verdicts.push(conditions::Verdict { kind: ConditionType::Blocked, holds, reason, message });
     if standing.formed {
         let topology = Topology::new(&cluster.name, &standing.cluster_id, observed);
         // This spec's shard and replica counts are not applied, and may not even be readable.
@@ -267,7 +275,7 @@ pub fn report_invalid(
         let stands = crate::plan::durability::for_nodes(&stands, observed).0;
         let memory = memory::settings(&stands, observed);
         let history = IncidentLog::new(object, observed, &topology, plan);
-        let facts = Facts::new(&memory, &history, observed, plan, outcome, &topology, true);
+        let facts = Facts::new(&memory, &history, observed, plan, outcome, &topology, gate);
         let role =
             Role { cluster, observed, topology: &topology, cluster_id: &standing.cluster_id };
         let facts = facts.with_standby(role.measured().map(|it| Standing::new(&role, it)));

@@ -34,7 +34,6 @@ mod standby;
 mod users;
 
 pub use acl::{Cap, RuleFault};
-pub(crate) use acl::{fallbacks, for_release};
 pub use arbiters::ArbiterSizing;
 pub use backup::BackupSettings;
 #[cfg(feature = "client")]
@@ -43,6 +42,7 @@ pub(crate) use backup::{cutover, rotation_due_ms};
 pub use durability::DurabilitySettings;
 pub(crate) use durability::DurabilityStage;
 pub use fleet_update::FleetSettings;
+pub(crate) use fleet_update::parse_version;
 pub use image::DefaultImage;
 pub(crate) use image::image;
 pub use metadata::ObjectSettings;

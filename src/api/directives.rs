@@ -5,8 +5,8 @@
 //! a guarantee.
 //!
 //! All pods share one configuration file, and a node does not start with a directive that it does
-//! not know. Pods may run the oldest release, so every newer directive must be listed as owned
-//! or as [`NEWER`], or be one of search.
+//! not know. Pods may run the previous release, so a directive that it lacks must be owned, or be
+//! written behind [`holdfast_directives::IF_KNOWN`].
 
 use std::collections::BTreeMap;
 
@@ -17,23 +17,8 @@ use serde_json::{Map, Value, json};
 
 use super::quantity::Amount;
 
-/// Directives that `spec.config` takes although nodes of 0.1.0 lack them. They are written in a
-/// form that those nodes skip, and all of them can change at run time.
-pub const NEWER: [&str; 5] = [
-    "hide-user-data-from-log",
-    "holdfast-lua-memory-limit",
-    "holdfast-rdb-dialect",
-    "stream-idmp-duration",
-    "stream-idmp-maxsize",
-];
-
 /// The planner adds this to the live directives while a memory limit is to be lowered in place.
 pub(crate) const SHRINK: &str = "holdfast-shrink";
-
-/// Whether a directive is one of search. These are like [`NEWER`], but 0.2.0 lacks them too.
-pub(crate) fn is_of_search(name: &str) -> bool {
-    name.starts_with("search-")
-}
 
 /// Lines of a configuration file that are not in the table.
 const OTHER_LINES: [(&str, &str); 3] = [

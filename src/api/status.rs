@@ -71,7 +71,8 @@ pub struct RedisClusterStatus {
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 16))]
     pub restart: String,
-    /// Version of the nodes. A comma-separated list while they differ.
+    /// Version of the nodes. A comma-separated list while they differ. While no node responds, it
+    /// keeps its last value.
     pub version: String,
     /// Highest `currentEpoch` reported by any node.
     pub current_epoch: i64,

@@ -49,9 +49,7 @@ pub(super) fn agent_poll(
     }
     agent_name(cluster)?;
     let refused = state.and_then(|state| Some(&state.refused_cutover.as_ref()?.0));
-    let is_new = state.is_some_and(|state| state.revision > 0);
-    let cutover = settings.cutover.as_ref().filter(|cutover| is_new || !cutover.force);
-    let is_cutting_over = cutover.is_some_and(|one| Some(&one.id) != refused);
+    let is_cutting_over = settings.cutover.as_ref().is_some_and(|one| Some(&one.id) != refused);
     let is_continuous = settings.backup.iter().any(|backup| backup.continuous);
     let poll_ms = match (settings.stage, state) {
         (_, None) => 2000,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::fleet_update::SharedFleet;
 use super::polling::{agent_poll, standby_poll};
 use crate::act::{ActError, PublishState, act, publish};
+use crate::conditions::ConditionType;
 use crate::observe::{ClusterHistory, Observation, ObserveError, observe};
 use crate::plan::{Plan, Step, plan, plan_for_invalid_spec};
 use crate::report::{report, report_invalid};
@@ -74,13 +75,15 @@ pub(crate) async fn reconcile_once(
         Some(spec) => report(object, spec, observed, &plan, &outcome),
         None => report_invalid(object, &spec, observed, &plan, &faults, &outcome),
     };
-    report.events.append(&mut history.client_events);
+    let is_gated = ConditionType::Blocked.is_true(&report.status.conditions);
+    report.events.extend(history.client_events.drain(..).filter(|_| !is_gated));
     let has_advanced = fleet.advance(ctx, &observation, &spec, &mut report);
     let is_under_way = has_advanced || valid_spec.is_some() && report.status.operation.is_some();
     let standby_poll = standby_poll(&spec, &report.status, observed.at_ms);
     Box::pin(publish(ctx, &observation, &outcome.done, report, published)).await?;
 
     let agent_poll = agent_poll(&spec, &observation, &plan).into_iter().chain(standby_poll).min();
+    let agent_poll = agent_poll.filter(|_| !is_gated);
     plan.steps.retain(|step| !step.has_own_condition() || matches!(step, Step::User(_)));
     let plan = Plan { bootstrap: None, standby: None, ..plan };
     let silent_nodes = observation.silent_nodes();

@@ -53,20 +53,8 @@ impl BackupFacts {
     /// Why there is no state.
     pub(crate) fn silence(&self) -> String {
         match &self.obstacle {
-            Some(obstacle) if obstacle.reason.contains(crate::resources::AGENT_PROGRAM) => {
-                "the node image has no backup agent; update it with kubectl holdfast restart"
-                    .to_owned()
-            }
             Some(obstacle) => obstacle.to_string(),
             None => "waiting for the agent's pod to start and respond".to_owned(),
         }
     }
-}
-
-/// The message for a feature that the image of 0.2.0 lacks.
-pub(crate) fn too_old(feature: &str) -> String {
-    format!(
-        "the node image is too old for {feature}; update it with spec.image or kubectl holdfast \
-         restart"
-    )
 }

@@ -1,4 +1,4 @@
-//! What a StatefulSet says about manual edits, hibernation and the password that its pods mount.
+//! What a StatefulSet says about manual edits, hibernation, and its pods' image and password.
 
 use std::collections::BTreeSet;
 
@@ -23,6 +23,8 @@ pub struct SetState {
     pub hibernated: Option<String>,
     /// Its retention policy deletes the claims of the pods that it removes.
     pub deletes_claims: bool,
+    /// The image of the node's container in its template.
+    pub image: String,
     /// The Secret from which its pods read the default user's password.
     pub password_secret: Option<SecretKey>,
 }

@@ -4,13 +4,12 @@ use std::time::{Duration, Instant};
 
 use holdfast_wire::backup_agent::State;
 use k8s_openapi::api::core::v1::Pod;
-use kube::ResourceExt;
 
 use super::Observation;
 use super::kube::pod_fact_in;
 use super::obstacles::{Obstacles, Suspect};
 use crate::api::{BootstrapStage, LABEL_REVISION};
-use crate::facts::{AgentFact, BackupFacts, Obstacle, ObstacleKind, too_old};
+use crate::facts::{AgentFact, BackupFacts, ObstacleKind};
 use crate::resources::{Kind, agent_names, standby_agent_name};
 use crate::runtime::{OperatorContext, agent};
 use crate::validate::bootstrap_stage;
@@ -23,9 +22,6 @@ const CONFIRMATION_MS: i64 = 5000;
 
 /// How long the agent of a standby may take to answer while writers wait for a promotion.
 const BRIEF_TIMEOUT: Duration = Duration::from_millis(100);
-
-/// The exit code of an agent that does not know `--needs-revision`.
-const USAGE_ERROR: i32 = 2;
 
 #[derive(Default)]
 pub(super) struct BackupHistory {
@@ -135,7 +131,6 @@ impl BackupHistory {
         if is_stranded(&live, observed.at_ms) {
             observed.placement.overdue_pods.insert(pod.uid.clone());
         }
-        facts.obstacle = rejected_arguments(&live).or(facts.obstacle);
         facts.agent = Some(AgentFact {
             name: pod.name,
             uid: pod.uid,
@@ -165,36 +160,12 @@ fn is_stranded(pod: &Pod, now_ms: i64) -> bool {
     deleted_ms < deadline_ms && (is_lost || now_ms >= deadline_ms + CONFIRMATION_MS)
 }
 
-/// The obstacle of an agent that has exited because it does not know an argument.
-fn rejected_arguments(pod: &Pod) -> Option<Obstacle> {
-    let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
-    let agent = containers.iter().find(|container| container.name == "agent")?;
-    let mut states = agent.state.iter().chain(&agent.last_state);
-    let exit_code = states.find_map(|state| Some(state.terminated.as_ref()?.exit_code))?;
-    (exit_code == USAGE_ERROR).then(|| Obstacle {
-        kind: ObstacleKind::ContainerNotRunning,
-        about: format!("Pod {}", pod.name_any()),
-        reason: too_old("encryptionSecret and import.once"),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
     use crate::api::ms_of;
-
-    #[test]
-    fn an_agent_that_rejects_its_arguments_is_too_old() {
-        let after = |code: i32| {
-            let agent = json!({"name": "agent", "lastState": {"terminated": {"exitCode": code}}});
-            let pod = json!({"metadata": {"name": "a"}, "status": {"containerStatuses": [agent]}});
-            rejected_arguments(&serde_json::from_value(pod).unwrap())
-        };
-        assert!(after(2).unwrap().to_string().starts_with("Pod a: the node image is too old"));
-        assert_eq!(after(1), None);
-    }
 
     #[test]
     fn only_a_pod_whose_kubelet_is_gone_loses_its_grace_period() {

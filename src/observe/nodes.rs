@@ -6,7 +6,8 @@
 //! waits the full second again.
 //!
 //! The data nodes of a large, healthy cluster are first asked to leave out their peers. Only if
-//! they disagree, or one is too old for that, are those that have replied asked again in full.
+//! they disagree are those that have replied asked again in full. So are they after a refusal,
+//! because the version gate needs the reply of a node that is too old for the brief form.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -177,7 +178,7 @@ pub(super) async fn ask(links: &Links, at: &Endpoint, password: &str, is_brief: 
             return Err(LinkError::Broken { address, reason });
         }
     };
-    serde_json::from_slice(&text).map_err(|e| LinkError::Broken {
+    NodeState::from_json(&text).map_err(|e| LinkError::Broken {
         address,
         reason: format!("invalid HOLDFAST STATE reply: {e}"),
     })

@@ -1,8 +1,9 @@
-//! Reads a StatefulSet's field managers, annotations, retention policy and password Secret.
+//! Reads a StatefulSet's field managers, annotations, retention policy, image and password Secret.
 
 use ::kube::ResourceExt;
 use k8s_openapi::api::apps::v1::StatefulSet;
 
+use super::kube::CONTAINER;
 use crate::api::{ANNOTATION_HIBERNATED, ANNOTATION_REPLACE, SecretKey};
 use crate::facts::SetState;
 use crate::resources::PASSWORD_VOLUME;
@@ -19,8 +20,14 @@ pub(super) fn of(set: &StatefulSet) -> SetState {
         replace: replace.split_whitespace().map(str::to_owned).collect(),
         hibernated: set.annotations().get(ANNOTATION_HIBERNATED).cloned(),
         deletes_claims: retention == Some("Delete"),
+        image: image(set).unwrap_or_default(),
         password_secret: password_secret(set),
     }
+}
+
+fn image(set: &StatefulSet) -> Option<String> {
+    let containers = &set.spec.as_ref()?.template.spec.as_ref()?.containers;
+    containers.iter().find(|container| container.name == CONTAINER)?.image.clone()
 }
 
 fn password_secret(set: &StatefulSet) -> Option<SecretKey> {

@@ -103,7 +103,7 @@ async fn serves(
     let answer = tokio::spawn(async move { nodes::ask(&links, &at, &password, false).await });
     let state = answer.await.ok()?.ok()?;
     let must_reroute = may_reroute
-        && state.mode.is_some_and(|mode| mode != ClientMode::Cluster)
+        && state.mode != ClientMode::Cluster
         && state.peers.iter().any(|peer| peer.fail);
     let is_primary = state.boot == BootState::Ready && state.primary_id.is_empty();
     Some(is_primary && state.cluster_ok && !must_reroute)

@@ -43,14 +43,14 @@ pub(crate) struct Voting<'a> {
 
 impl<'a> Voting<'a> {
     pub(crate) fn new(observed: &'a Observed, topology: &Topology<'a>) -> Self {
-        let views = || topology.members.values().filter_map(|one| one.state.voting.as_ref());
+        let views = || topology.members.values().map(|one| &one.state.voting);
         let voters =
             views().fold(Voters::default(), |all, view| all.merged(&view.voters).unwrap_or(all));
         let is_settled = !voters.is_changing() && views().all(|view| view.voters == voters);
         let arbiters = observed.arbiters.iter().filter_map(|pod| topology::member(pod, observed));
         let ours = arbiters.filter(|one| {
             observed.carried.cluster_id.as_ref() == Some(&one.state.cluster_id)
-                && one.state.voting.as_ref().is_some_and(|voting| voting.is_arbiter)
+                && one.state.voting.is_arbiter
         });
         Self { voters, is_settled, arbiters: ours.map(|one| (one.id, one)).collect() }
     }
@@ -78,17 +78,13 @@ pub(crate) fn are_enabled(cluster: &ValidatedCluster, observed: &Observed) -> bo
         && (cluster.replicas_per_shard > 0 || needs_voters(cluster, observed))
 }
 
-fn too_old<'t, 'a>(context: &'t Context<'a>) -> Option<&'t Member<'a>> {
-    context.topology.members.values().find(|member| member.state.voting.is_none())
-}
-
 /// Whether this many primaries are too few to outvote a failure, or too many to probe each other.
 pub(crate) fn are_useful(shards: usize) -> bool {
     !(3..LARGE_SHARDS.into()).contains(&shards)
 }
 
 /// During scaling, they stay until the primaries can take over. They are created only once a node
-/// has shown that the image supports them.
+/// has shown that the image starts.
 fn are_desired(context: &Context<'_>) -> bool {
     let exist = context.observed.arbiter_set().is_some();
     are_enabled(context.cluster, context.observed)
@@ -96,7 +92,6 @@ fn are_desired(context: &Context<'_>) -> bool {
         && (are_useful(context.cluster.shards.into())
             || exist && are_useful(context.topology.voters()))
         && (exist || !context.topology.members.is_empty())
-        && too_old(context).is_none()
         && !are_in_the_way(context)
 }
 
@@ -150,14 +145,6 @@ pub(super) fn objects(context: &Context<'_>) -> Vec<Object> {
 pub(super) fn arbiters(context: &Context<'_>, plan: &mut Plan) {
     let (cluster, voting) = (context.cluster, &context.voting);
     let (is_desired, name) = (are_desired(context), arbiters_name(&cluster.name));
-    if let Some(old) = too_old(context).filter(|old| old.pod.revision == context.revision)
-        && cluster.arbiters == Some(true)
-        && are_useful(cluster.shards.into())
-    {
-        let message = "this node version has no arbiters; update the image first, with spec.image \
-                       or kubectl holdfast restart";
-        plan.wait(WaitingFor::NodeTooOld, &old.pod.name, message.to_owned());
-    }
     change_voters(context, is_desired, plan);
     pods::replace(context, is_desired, plan);
     let message = if is_desired {
@@ -242,7 +229,7 @@ fn forget_stopped_replicas(context: &Context<'_>, plan: &mut Plan) {
 
 /// The arbiters that a node lists.
 fn listed(state: &NodeState) -> impl Iterator<Item = (NodeId, &PeerState)> {
-    let peers = state.voting.iter().flat_map(|voting| &voting.arbiters);
+    let peers = state.voting.arbiters.iter();
     peers.filter_map(|peer| Some((peer.node_id.parse().ok()?, peer)))
 }
 
@@ -300,9 +287,7 @@ fn propose(context: &Context<'_>, arbiters: Option<[NodeId; ARBITERS]>, plan: &m
     if voting.voters.newest().arbiters == arbiters || !can_complete {
         return;
     }
-    let is_informed = |member: &&Member<'_>| {
-        member.state.voting.as_ref().is_some_and(|view| view.voters == voting.voters)
-    };
+    let is_informed = |member: &&Member<'_>| member.state.voting.voters == voting.voters;
     let on = topology.members.values().filter(is_informed).max_by_key(|one| one.slots.len());
     if let Some(on) = on.filter(|_| context.observed.carried.formed) {
         plan.steps.push(Step::SetVoters { on: on.address(), arbiters });

@@ -12,12 +12,11 @@ use std::fmt;
 
 use holdfast_wire::backup_agent::{Instructions, State};
 use kube::ResourceExt;
-use serde_json::Value;
 
 use super::hibernation::{Stage, stage};
 use super::topology::Member;
 use super::{Context, Plan, Step, WaitingFor};
-use crate::api::{BootstrapStage, RedisBackup, RedisBackupStatus};
+use crate::api::{BackupPhase, BootstrapStage, RedisBackup, RedisBackupStatus};
 use crate::facts::Observed;
 use crate::resources::{
     Kind, Object, agent_client_port, agent_name_with_nodes, agent_names, agent_objects,
@@ -65,11 +64,7 @@ impl From<BackupStep> for Step {
 }
 
 pub(super) fn objects(context: &Context<'_>) -> Vec<Object> {
-    let (cluster, observed) = (context.cluster, context.observed);
-    let live =
-        agent_name_with_nodes(cluster).and_then(|name| observed.object(Kind::StatefulSet, &name));
-    let (origin, live) = (observed.backups.origin.as_deref(), live.map(|set| &set.live));
-    agent_objects(cluster, context.cluster_id, origin, live.unwrap_or(&Value::Null))
+    agent_objects(context.cluster, context.cluster_id, context.observed.backups.origin.as_deref())
 }
 
 /// Whether the agent of `spec.backup` has a StatefulSet, or any agent has a pod.
@@ -118,7 +113,7 @@ pub(super) fn backups(context: &Context<'_>, plan: &mut Plan) {
             steps.push(BackupStep::ReplaceAgent(agent.name.clone(), agent.uid.clone()));
         }
         Some(agent) if agent.is_fresh => steps.extend(facts.state().and_then(|state| {
-            let desired = instructions(context, has_data, state);
+            let desired = instructions(context, has_data);
             let is_due = state.needs_mandate || state.instructions != desired;
             is_due.then(|| BackupStep::Instruct(agent.ip.clone(), desired))
         })),
@@ -156,6 +151,18 @@ pub(super) fn while_hibernating(context: &Context<'_>, plan: &mut Plan) {
     }
 }
 
+/// For a cluster in which nothing may change. Only a backup that has not begun learns why.
+pub(super) fn hold(observed: &Observed, why: &str, plan: &mut Plan) {
+    let message = format!("the RedisCluster {why}");
+    let status = RedisBackupStatus { message, ..RedisBackupStatus::default() };
+    for backup in &observed.backups.objects {
+        if backup.phase() == BackupPhase::Pending && backup.status.as_ref() != Some(&status) {
+            let status = Box::new(status.clone());
+            plan.steps.push(BackupStep::Status(backup.name_any(), uid(backup), status).into());
+        }
+    }
+}
+
 /// Why a shard keeps its primary for now. A replica that has just synced lacks the part of the
 /// stream that an agent has missed while it was replaced, so the archive would get a gap.
 pub(super) fn holds_switchover(context: &Context<'_>, successor: &Member<'_>) -> Option<String> {
@@ -178,12 +185,11 @@ pub(super) fn seeds(context: &Context<'_>) -> Vec<String> {
     pods.map(|pod| format!("{}:{port}", pod.ip)).collect()
 }
 
-/// Only what this agent understands, because it reports nothing else back.
-fn instructions(context: &Context<'_>, has_data: bool, state: &State) -> Instructions {
+fn instructions(context: &Context<'_>, has_data: bool) -> Instructions {
     let settings = &context.cluster.backups;
     let backups = || context.observed.backups.objects.iter().filter(|_| has_data);
     let served = || backups().filter(|backup| requests::can_serve(context, backup));
-    let (load, is_new) = (settings.stage == BootstrapStage::Loading, state.revision > 0);
+    let load = settings.stage == BootstrapStage::Loading;
     // A backup waits for the end of a hibernation instead of failing.
     let has_nodes =
         !matches!(stage(context.cluster, context.observed), Stage::Stopping | Stage::Down);
@@ -191,11 +197,11 @@ fn instructions(context: &Context<'_>, has_data: bool, state: &State) -> Instruc
         seeds: seeds(context),
         tasks: backups().filter_map(|one| status::task(one).filter(|_| has_nodes)).collect(),
         load,
-        cutover: settings.cutover.clone().filter(|cutover| load && (is_new || !cutover.force)),
+        cutover: settings.cutover.clone().filter(|_| load),
         keys: settings.loaded_keys.unwrap_or(0),
         open: settings.stage == BootstrapStage::Opening,
         keep: served().filter_map(|one| Some((one.id(), requests::keep(one)?))).collect(),
         delete: served().filter(|one| requests::delete(one)).map(|one| one.id()).collect(),
-        recopy: settings.reimport.clone().filter(|_| load && is_new),
+        recopy: settings.reimport.clone().filter(|_| load),
     }
 }

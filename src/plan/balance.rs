@@ -19,7 +19,7 @@ use super::step::Step;
 use super::topology::{Member, Topology};
 use super::waiting::WaitingFor;
 use super::{Context, Plan, memory};
-use crate::api::{ANNOTATION_REBALANCE, RebalancePolicy};
+use crate::api::ANNOTATION_REBALANCE;
 use crate::validate::ValidatedCluster;
 
 /// Each slot counts as this much more than it holds, so that an empty cluster is balanced by slots.
@@ -86,23 +86,12 @@ pub(crate) fn differ(heavy: u64, light: u64, tolerance_percent: u8, continues: b
     heavy.saturating_sub(light) > threshold
 }
 
-/// A primary that cannot measure its slots, because it is of version 0.1.0.
-pub(crate) fn unmeasured<'t, 'a>(topology: &'t Topology<'a>) -> Option<&'t Member<'a>> {
-    let mut owners = topology.members.values().filter(|member| !member.slots.is_empty());
-    owners.find(|member| member.state.slot_sizes.is_none())
-}
-
-/// Whether the shards are balanced by bytes. If not, the policy `Memory` works like `Slots`.
-pub(crate) fn applies(cluster: &ValidatedCluster, topology: &Topology<'_>) -> bool {
-    cluster.rebalance.policy == RebalancePolicy::Memory && unmeasured(topology).is_none()
-}
-
 /// The measured ranges that the member still owns. Implausible ones are left out.
 fn ranges<'m>(member: &'m Member<'_>) -> impl Iterator<Item = Range> + 'm {
-    let all = member.state.slot_sizes.iter().flat_map(|sizes| &sizes.ranges);
+    let all = member.state.slot_sizes.ranges.iter();
     let all = all.filter(|(first, last, bytes)| first <= last && *last < SLOTS && *bytes < 1 << 46);
     let owned = all.filter(|(first, ..)| member.slots.contains(Slot(*first)));
-    let of_indexes = member.state.search.map_or(0, |search| search.used_bytes.min(1 << 46));
+    let of_indexes = member.state.search.used_bytes.min(1 << 46);
     let of_keys: u128 = owned.clone().map(|(.., bytes)| u128::from(*bytes)).sum();
     owned.map(move |&(first, last, bytes)| {
         let index_bytes = (u128::from(of_indexes) * u128::from(bytes) / of_keys.max(1)) as u64;
@@ -114,7 +103,7 @@ fn slots_of(ranges: impl Iterator<Item = Range>) -> SlotSet {
     SlotSet::from_ranges(&ranges.map(|range| (range.first, range.last)).collect::<Vec<_>>())
 }
 
-/// An estimate of the memory that these slots of the member need; 0 if it does not measure them.
+/// An estimate of the memory that these slots of the member need; 0 until it has measured them.
 pub(super) fn bytes_in(member: &Member<'_>, slots: &SlotSet) -> u64 {
     let part = |range: Range| {
         let within = (range.first..=range.last).filter(|slot| slots.contains(Slot(*slot)));
@@ -167,7 +156,7 @@ pub(super) fn balance(context: &Context<'_>, primaries: &[(&Member<'_>, bool)], 
         return plan.wait(WaitingFor::NoRoom, &shard.member.pod.name, message);
     }
     let is_asked = context.cluster.rebalance.is_requested;
-    let sizes = primaries.iter().filter_map(|(member, _)| member.state.slot_sizes.as_ref());
+    let sizes = primaries.iter().map(|(member, _)| &member.state.slot_sizes);
     let is_recent = sizes.filter_map(|sizes| sizes.moved_ago_ms).any(|ms| ms < IN_PROGRESS_MS);
     plan_round(context, &mut shards, is_asked || is_recent, plan);
     if is_asked && !shards.iter().any(|shard| shard.gives) {

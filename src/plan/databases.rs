@@ -32,7 +32,7 @@ pub(super) fn for_nodes(
         _ => 1,
     };
     let states = observed.pods.iter().filter_map(|pod| pod.view.state());
-    let counts = states.map(|state| needs(state).max(state.cluster_databases.unwrap_or(1)));
+    let counts = states.map(|state| needs(state).max(state.cluster_databases));
     let former = counts.fold(written, u16::max);
     if stage == ClientMode::Standalone || former <= desired {
         return (cluster.databases, None);
@@ -59,6 +59,6 @@ pub(super) fn for_nodes(
 
 /// True while a node in cluster mode accepts keys that it could not load after a restart.
 pub(super) fn stops_rollout(cluster: &ValidatedCluster, observed: &Observed) -> bool {
-    let has_more = |state: &NodeState| state.cluster_databases > cluster.databases.or(Some(1));
+    let has_more = |state: &NodeState| state.cluster_databases > cluster.databases.unwrap_or(1);
     cluster.mode != ClientMode::Standalone && first_pod(observed, has_more).is_some()
 }

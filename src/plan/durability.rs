@@ -100,16 +100,7 @@ fn what_prevents_enabling(
     if observed.pods.is_empty() || observed.pods.iter().any(|pod| pod.revision != desired) {
         return Some(until("every pod is up to date"));
     }
-    if let Some(old) = topology.members.values().find(|one| one.state.durability.is_none()) {
-        let message = format!(
-            "the node version of {} has no durable mode; update the image first, with spec.image \
-             or kubectl holdfast restart",
-            old.pod.name
-        );
-        return Some((WaitingFor::NodeTooOld, message));
-    }
-    let is_unknown = |pod: &&PodFact| pod.view.state().is_none_or(|one| one.durability.is_none());
-    if let Some(pod) = observed.all_pods().find(is_unknown) {
+    if let Some(pod) = observed.all_pods().find(|pod| pod.view.state().is_none()) {
         return Some(until(format!("{} responds and is up to date", pod.name)));
     }
     let formed = observed.carried.formed;
@@ -152,11 +143,8 @@ fn adjust(
         return (On { min_copies: current }, Some(wait));
     }
     let has_applied = |member: &Member<'_>| {
-        member.state.durability.as_ref().is_some_and(|own| {
-            own.is_configured
-                && own.min_copies == desired
-                && (own.is_active || member.slots.is_empty())
-        })
+        let own = &member.state.durability;
+        own.is_configured && own.min_copies == desired && (own.is_active || member.slots.is_empty())
     };
     let behind = topology.members.values().find(|one| one.is_ready() && !has_applied(one));
     (On { min_copies: desired }, behind.map(|member| until_applied(member.pod)))
@@ -176,7 +164,7 @@ fn disable(
 ) -> (DurabilityStage, Option<Wait>) {
     // A pod without a process reads the ConfigMap when it starts.
     let may_be_sync = |pod: &&PodFact| match pod.view.state() {
-        Some(state) => state.durability.iter().any(|own| own.is_configured),
+        Some(state) => state.durability.is_configured,
         None => !pod.container.running_id.is_empty(),
     };
     let active = topology.owners().find(|owner| owner.copies().is_some());
@@ -192,7 +180,7 @@ fn disable(
 /// Whether a primary may still need votes to drop a replica that the spec has removed.
 pub(super) fn needs_voters(cluster: &ValidatedCluster, observed: &Observed) -> bool {
     let may_have_replica = |pod: &PodFact| match pod.view.state() {
-        Some(state) => state.durability.iter().any(|own| own.is_active && own.members.len() > 1),
+        Some(state) => state.durability.is_active && state.durability.members.len() > 1,
         None => observed.arbiter_set().is_some(),
     };
     cluster.durability.stage != Off

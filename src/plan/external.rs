@@ -17,14 +17,6 @@ use crate::resources::{EXTERNAL_PORT, Kind, external_name};
 pub(super) fn announce_addresses(context: &Context<'_>, plan: &mut Plan) {
     let external = &context.cluster.external;
     for member in context.topology.members.values().filter(|member| !member.pod.deleting) {
-        let Some(reported) = &member.state.external else {
-            if external.kind != ExternalKind::None {
-                let message = "this node version does not support external access; run kubectl \
-                               holdfast restart to update the image";
-                plan.wait(WaitingFor::ExternalAddress, &member.pod.name, message.to_owned());
-            }
-            continue;
-        };
         let name = external_name(&member.pod.name);
         let mut services = context.observed.objects.iter();
         let service = services.find(|fact| fact.kind == Kind::Service && fact.name == name);
@@ -34,7 +26,7 @@ pub(super) fn announce_addresses(context: &Context<'_>, plan: &mut Plan) {
             (_, None) => None,
         };
         match address {
-            Some(address) if address != *reported => {
+            Some(address) if address != member.state.external => {
                 plan.steps.push(Step::TellExternal { on: member.address(), address });
             }
             Some(_) => {}

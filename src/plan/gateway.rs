@@ -1,4 +1,4 @@
-//! Decides when the gateway's Deployment changes, and what the gateway and Sentinel wait for.
+//! Decides when the gateway's Deployment changes, and what the gateway waits for.
 //!
 //! Kubernetes replaces the pods, and only while their successors are ready. The Deployment is
 //! created once the cluster can serve, and gets a new image after the nodes.
@@ -15,8 +15,8 @@ use holdfast_wire::tls_stage::TlsStage;
 use serde_json::Value;
 
 use super::{Context, Plan, Step, WaitingFor, objects};
-use crate::api::{BootstrapStage, Gateway};
-use crate::facts::{GatewayFact, Observed, PodFact};
+use crate::api::BootstrapStage;
+use crate::facts::{GatewayFact, Observed};
 use crate::resources::{Object, gateway_deployment, gateway_name};
 use crate::validate::ValidatedCluster;
 
@@ -29,9 +29,6 @@ pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
         None if !can_start(context) => None,
         None => gateway_deployment(context.tls.before_switch().unwrap_or(context.cluster)),
         Some(_) if context.tls.before_switch().is_some() => None,
-        Some(_) if new_field(context.cluster).is_some() && too_old(context).next().is_some() => {
-            None
-        }
         Some(live) => updated(context, live).filter(|object| objects::differs(object, live.0)),
     };
     plan.steps.extend(object.map(|object| Step::Apply(Box::new(object))));
@@ -68,20 +65,9 @@ pub(super) fn is_its_step(context: &Context<'_>, step: &Step) -> bool {
     matches!(step, Step::Apply(object) if object.name == gateway_name(&context.cluster.name))
 }
 
-/// Adds what the gateway and Sentinel wait for.
+/// Adds what the gateway waits for.
 pub(super) fn wait(context: &Context<'_>, plan: &mut Plan) {
     let (cluster, observed) = (context.cluster, context.observed);
-    let features = [
-        new_field(cluster),
-        cluster.gateway().map(|_| "gateway"),
-        cluster.sentinel().map(|_| "sentinel"),
-    ];
-    // An outdated pod may still get a newer image.
-    let old = too_old(context).find(|pod| pod.revision == context.revision);
-    if let (Some(pod), Some(feature)) = (old, features.into_iter().flatten().next()) {
-        let message = crate::facts::too_old(&format!("spec.{feature}"));
-        return plan.wait(WaitingFor::NodeTooOld, &pod.name, message);
-    }
     let Some(live) = observed.gateway() else { return };
     if let Some(message) = what_is_missing(cluster, observed) {
         let reason = if live.is_rolling_out() { WaitingFor::Update } else { WaitingFor::PodReady };
@@ -114,24 +100,6 @@ fn can_start(context: &Context<'_>) -> bool {
     context.observed.carried.formed
         && context.cluster.backups.stage == BootstrapStage::Completed
         && !context.topology.members.is_empty()
-        && too_old(context).next().is_none()
-}
-
-/// A field in use with which the gateway of release 0.3.0 would not start.
-fn new_field(cluster: &ValidatedCluster) -> Option<&'static str> {
-    match cluster.gateway()? {
-        Gateway { split_transactions: Some(true), .. } => Some("gateway.splitTransactions"),
-        Gateway { close_on_failure: Some(true), .. } => Some("gateway.closeOnFailure"),
-        _ => None,
-    }
-}
-
-/// The pods whose release lacks such a field, or has neither a gateway nor Sentinel.
-fn too_old<'a>(context: &Context<'a>) -> impl Iterator<Item = &'a PodFact> {
-    let releases = [Some("0.1."), Some("0.2."), new_field(context.cluster).and(Some("0.3."))];
-    let is_old = move |version: &str| releases.iter().flatten().any(|it| version.starts_with(it));
-    let pods = context.observed.pods.iter();
-    pods.filter(move |pod| pod.view.state().is_some_and(|it| is_old(&it.version)))
 }
 
 /// The desired Deployment. It keeps its image until every node has shown that the new one works.
@@ -140,8 +108,7 @@ fn updated(context: &Context<'_>, live: GatewayFact<'_>) -> Option<Object> {
     let container = &pod["containers"][0];
     let image = container["image"].as_str().unwrap_or_default();
     let is_proven = observed.pods.iter().all(|pod| pod.revision == context.revision)
-        && context.every_pod_answers()
-        && too_old(context).next().is_none();
+        && context.every_pod_answers();
     if is_proven || image == context.cluster.image {
         return gateway_deployment(context.cluster);
     }

@@ -112,13 +112,6 @@ pub(super) fn begin(context: &Context<'_>, plan: &mut Plan) {
     if deletes_claims(context, plan) {
         return;
     }
-    let mut states = context.topology.members.values().map(|member| member.state);
-    let saves = context.cluster.persistence.mode == PersistenceMode::Snapshot;
-    if saves && states.any(|state| state.owes_snapshot.is_none()) {
-        let message = "this node version does not report whether it can save a snapshot; update \
-                       the image first, with spec.image or kubectl holdfast restart";
-        return plan.wait(WaitingFor::NodeTooOld, &context.cluster.name, message.to_owned());
-    }
     let map = context.observed.config_map();
     let revision = map.map(|fact| revision_in(&fact.live));
     let mut members = context.topology.members.values();

@@ -15,7 +15,7 @@ pub(super) fn unfinished(context: &Context<'_>, replica: &Member<'_>) -> Option<
     let search = context.observed.index_build(replica.state)?;
     let primary = context.topology.members.get(&replica.primary_id?)?;
     // Under constant writes neither queue is ever empty.
-    let usual = primary.state.search.map_or(0, |search| search.vector_backlog);
+    let usual = primary.state.search.vector_backlog;
     let is_behind = search.inherited_backlog > usual.saturating_add(BACKLOG_TOLERATED);
     (search.backfills > 0 || is_behind)
         .then(|| format!("{} {}", replica.pod.name, describe_build(search)))

@@ -210,10 +210,8 @@ impl Settings {
             outdated.iter().all(|old| old.uid != pod.uid)
                 && replica.link_up
                 && primary.any(|primary| {
-                    let lacks_memory =
-                        |state: &NodeState| state.search.is_some_and(|it| it.lacks_memory);
                     replica.used_bytes > percent_of(primary.used_bytes, REPLICA_SLACK_PERCENT)
-                        || lacks_memory(replica) && !lacks_memory(primary)
+                        || replica.search.lacks_memory && !primary.search.lacks_memory
                 })
         };
         let heavier: Vec<_> = answers(observed).filter(is_heavier).collect();
@@ -293,8 +291,7 @@ fn first_above(observed: &Observed, room_bytes: u64) -> Option<&str> {
 /// that has stopped above `maxmemory` already shows that nothing smaller fits.
 fn every_shard_answers(observed: &Observed) -> bool {
     let loaded = answers(observed).filter(|(_, state)| {
-        state.boot == BootState::Ready
-            && state.search.is_none_or(|it| it.backfills == 0 || it.lacks_memory)
+        state.boot == BootState::Ready && (state.search.backfills == 0 || state.search.lacks_memory)
     });
     let ranges: Vec<_> = loaded.flat_map(|(_, state)| state.slots.iter().copied()).collect();
     SlotSet::from_ranges(&ranges).len() == SLOTS

@@ -57,26 +57,18 @@ fn current_stage(target: ClientMode, observed: &Observed) -> ClientMode {
         );
     }
     let mut states = observed.pods.iter().filter_map(|pod| pod.view.state());
-    states.next().map_or(target, |state| state.mode.unwrap_or_default())
+    states.next().map_or(target, |state| state.mode)
 }
 
 /// Describes keys in a database that cluster mode would not have, and the remedies.
-fn unserved_keys(current: ClientMode, databases: u16, observed: &Observed) -> Option<String> {
-    let old = first_pod(observed, |state| state.cluster_databases.is_none());
-    let count = if old.is_some() && current != Cluster { 1 } else { databases };
-    let pod = first_pod(observed, |state| match state.cluster_databases {
-        Some(_) => state.highest_database >= count,
-        None => state.keys_in_other_databases > 0,
-    })?;
-    let others = if count == 1 { "0".to_owned() } else { format!("0 to {}", count - 1) };
-    let remedy = match (old, pod.view.state()) {
-        (None, Some(state)) => format!("set spec.databases above {}", state.highest_database),
-        _ => "update the image and set spec.databases".to_owned(),
-    };
+fn unserved_keys(databases: u16, observed: &Observed) -> Option<String> {
+    let pod = first_pod(observed, |state| state.highest_database >= databases)?;
+    let others = if databases == 1 { "0".to_owned() } else { format!("0 to {}", databases - 1) };
     Some(format!(
-        "spec.mode cannot become Cluster while databases other than {others} have keys; {remedy} \
-         to keep them, move or delete those keys (INFO keyspace on {} lists them), or set \
-         spec.mode back to Standalone",
+        "spec.mode cannot become Cluster while databases other than {others} have keys; set \
+         spec.databases above {} to keep them, move or delete those keys (INFO keyspace on {} \
+         lists them), or set spec.mode back to Standalone",
+        pod.view.state()?.highest_database,
         pod.name
     ))
 }
@@ -95,7 +87,7 @@ fn next_stage(
     if target == Cluster && !has_one_shard {
         return (Cluster, None);
     }
-    let with_keys = unserved_keys(current, databases, observed);
+    let with_keys = unserved_keys(databases, observed);
     if let Some(message) = with_keys.clone().filter(|_| has_one_shard) {
         return (Standalone, (target == Cluster).then_some((WaitingFor::DatabasesInUse, message)));
     }
@@ -113,14 +105,6 @@ fn next_stage(
     let behind = first_behind(observed, current, way_back);
     if current == target {
         return behind.map_or((current, None), |why| waiting(current, why));
-    }
-    if let Some(pod) = first_pod(observed, |state| state.mode.is_none()) {
-        let message = format!(
-            "the node version of {} has no standalone mode; update the image first, with \
-             spec.image or kubectl holdfast restart",
-            pod.name
-        );
-        return (current, Some((WaitingFor::NodeTooOld, message)));
     }
     // A retained volume with several databases does not load in cluster mode. The other shards are
     // then empty, but cannot be removed before it does.
@@ -152,7 +136,7 @@ fn first_behind(
     way_back: Option<ClientMode>,
 ) -> Option<String> {
     let pod = first_pod(observed, |state| {
-        let mode = state.mode.unwrap_or_default();
+        let mode = state.mode;
         mode != current && (Some(mode) != way_back || state.config_fault.is_empty())
     })?;
     Some(match pod.view.state().map_or("", |state| &state.config_fault) {

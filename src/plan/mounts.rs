@@ -76,13 +76,11 @@ impl<'a> Files<'a> {
             |desired, loaded: &str| !loaded.is_empty() && differs(desired, loaded);
         // A node first reports its configuration's revision a second after it starts.
         let is_starting = state.config_revision.is_empty() && answering_ms < ATTEMPT_MS;
-        let list = self.record.as_ref().zip(state.passwords_revision.as_ref());
         let has_other_users = differs(self.users_revision, &state.users_revision)
-            || list.is_some_and(|(record, loaded)| record.list.revision != *loaded)
+            || self.record.as_ref().is_some_and(|it| it.list.revision != state.passwords_revision)
             || differs_if_reported(&self.password, &state.password_digest);
-        let is_arbiter = state.voting.as_ref().is_some_and(|voting| voting.is_arbiter);
         !is_starting && differs(self.config_revision, &state.config_revision)
-            || has_other_users && !is_arbiter
+            || has_other_users && !state.voting.is_arbiter
             || self.certificate.zip(state.certificate.as_ref()).is_some_and(|(a, b)| a != b)
             || differs_if_reported(self.ca_digest, &state.ca_digest)
     }

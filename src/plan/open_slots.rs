@@ -32,8 +32,6 @@ const RANGES_SHOWN: usize = 8;
 struct Guards {
     /// Why nothing can be repaired now.
     obstacle: Option<String>,
-    /// A primary that does not report marks and misplaced keys.
-    outdated: Option<String>,
     settled: SlotSet,
     overdue: SlotSet,
     /// Slots of running jobs of CLUSTER MIGRATESLOTS.
@@ -56,7 +54,6 @@ pub(super) fn repair(context: &Context<'_>, plan: &mut Plan) {
             continue;
         }
         let (reason, outlook) = match (&found.next, guards.hold(context, &found, slot)) {
-            (Next::Blocked(why), _) => (WaitingFor::SlotRepairBlocked, why.clone()),
             (Next::Wait(what), _) => (WaitingFor::SlotRepair, (*what).to_owned()),
             (Next::Step { intent, .. }, Some((reason, until))) => {
                 (reason, format!("the operator will {intent} {until}"))
@@ -126,7 +123,7 @@ pub(super) fn holds_switchover(context: &Context<'_>, primary: &Member<'_>) -> O
     let open = primary.state.open_slots.as_ref().filter(|_| !context.is_fenced(primary.pod))?;
     let may_need_update = context.topology.members.values().any(|member| {
         let open = member.state.open_slots.as_ref();
-        open.map_or(member.state.role == NodeRole::Primary, |open| !open.move_error.is_empty())
+        open.is_some_and(|open| !open.move_error.is_empty())
     });
     let is_held = !open.migrating.is_empty() || !open.importing.is_empty() && !may_need_update;
     is_held
@@ -138,11 +135,8 @@ impl Guards {
         let (observed, members) = (context.observed, || context.topology.members.values());
         let jobs = members().flat_map(|member| &member.state.migrations);
         let running = jobs.filter(|job| job.state == "running");
-        let mut primaries = members().filter(|member| member.state.role == NodeRole::Primary);
-        let outdated = primaries.find(|member| member.state.open_slots.is_none());
         Self {
             obstacle: obstacle(context),
-            outdated: outdated.map(|member| member.pod.name.clone()),
             settled: observed.irregular_slots.since(observed.at_ms - SETTLE_MS),
             overdue: observed.irregular_slots.since(observed.at_ms - MANUAL_MAX_MS),
             in_jobs: running
@@ -168,9 +162,6 @@ impl Guards {
         }
         if let Some(member) = involved().find(|member| context.is_fenced(member.pod)) {
             return blocked(format!("when {} is no longer fenced", member.pod.name));
-        }
-        if let Some(pod) = self.outdated.as_ref().filter(|_| !is_urgent) {
-            return blocked(format!("when {pod} runs a node image that reports open slots"));
         }
         let races_a_job = *action == SlotRepair::Take && involved().any(Member::is_migrating);
         if self.in_jobs.contains(slot) || races_a_job {
@@ -201,7 +192,9 @@ fn obstacle(context: &Context<'_>) -> Option<String> {
         return Some(format!("when {name} responds or is replaced"));
     }
     for member in topology.members.values() {
-        if member.state.role == NodeRole::Primary && (!member.is_ready() || member.pod.deleting) {
+        // A node that is starting does not report where its keys are yet.
+        let serves = member.is_ready() && member.state.open_slots.is_some() && !member.pod.deleting;
+        if member.state.role == NodeRole::Primary && !serves {
             return Some(format!("when {} serves or is replaced", member.pod.name));
         }
         let is_behind = member.peers.listed.iter().any(|(id, peer)| {

@@ -5,7 +5,7 @@
 //! goes through three states, each of which is stored before the next begins:
 //!
 //! ```text
-//!   held back   the new Secret is missing, or a node cannot read the list; nothing changes
+//!   held back   the new Secret is missing, or no node responds; nothing changes
 //!   switching   the list has both passwords; the template has the new source, and pods roll
 //!   done        no pod has the old source; the old password expires after the grace period
 //! ```
@@ -58,7 +58,7 @@ pub(crate) fn with_recorded_source<'a>(
     }
 }
 
-/// The source of a cluster that has no record yet, because 0.1.0 created it.
+/// The source of a cluster that has no record, because its users Secret is missing.
 fn source_in_templates(cluster: &ValidatedCluster, observed: &Observed) -> Option<PasswordSource> {
     let mut sets = observed.stateful_sets.iter().filter(|_| !observed.has_foreign_users_secret);
     let mounted = sets.find_map(|set| set.state.password_secret.clone())?;
@@ -69,12 +69,10 @@ fn source_in_templates(cluster: &ValidatedCluster, observed: &Observed) -> Optio
 }
 
 /// Whether the StatefulSets must stay as they are. The edit that gives up a password file may also
-/// remove its volume, which pods need until the switch begins. Old nodes need a new image first.
+/// remove its volume, which pods need until the switch begins.
 pub(super) fn holds_templates(context: &Context<'_>) -> bool {
     let sources = &context.cluster.password_sources;
-    matches!(sources.in_pods, PasswordSource::File(_))
-        && sources.in_pods != sources.desired
-        && pod_without_list(context.observed).is_none()
+    matches!(sources.in_pods, PasswordSource::File(_)) && sources.in_pods != sources.desired
 }
 
 /// `noPassword` is immutable, so a record that disagrees about it is from an earlier object.
@@ -106,9 +104,6 @@ pub(super) fn apply_users(context: &Context<'_>, plan: &mut Plan) {
         Some(old) if old.list.files == record.list.files && have_read_files(observed, old) => text,
         _ => with_former_digests(cluster, &text, standing),
     };
-    if !record.list.files.is_empty() {
-        waits_for_newer_nodes(context, "passwordFiles in spec.auth.users", plan);
-    }
     let has_users = !cluster.users.is_empty() || cluster.redis_users.is_some();
     if fact.is_none() && !has_users && record.list.default_user.is_empty() {
         return;
@@ -132,8 +127,7 @@ pub(super) fn apply_users(context: &Context<'_>, plan: &mut Plan) {
 /// Whether every running node has loaded this list and the password files that it names.
 fn have_read_files(observed: &Observed, record: &PasswordRecord) -> bool {
     let has_read = |state: &NodeState| {
-        state.passwords_revision.as_ref() == Some(&record.list.revision)
-            && state.passwords_fault.is_empty()
+        state.passwords_revision == record.list.revision && state.passwords_fault.is_empty()
     };
     let mut running = observed.pods.iter().filter(|pod| !pod.container.running_id.is_empty());
     running.all(|pod| pod.view.state().is_some_and(has_read))
@@ -229,7 +223,7 @@ fn may_switch(context: &Context<'_>, plan: &mut Plan) -> bool {
     }
     let pods = &context.observed.pods;
     if context.observed.carried.formed && pods.iter().all(|pod| pod.view.state().is_none()) {
-        // Only a node can say whether it reads the list. Pods that cannot start accept nothing.
+        // Only a node can say which password it has. Pods that cannot start accept nothing.
         let is_running = |pod: &PodFact| !pod.container.running_id.is_empty();
         if pods.iter().any(is_running) {
             let message = "the change of spec.auth.defaultUser waits until a node responds";
@@ -237,21 +231,6 @@ fn may_switch(context: &Context<'_>, plan: &mut Plan) -> bool {
             return false;
         }
     }
-    !waits_for_newer_nodes(context, "a change of spec.auth.defaultUser", plan)
-}
-
-/// A pod whose node does not read the password list.
-pub(crate) fn pod_without_list(observed: &Observed) -> Option<&PodFact> {
-    let is_old = |pod: &&PodFact| pod.view.state().is_some_and(|s| s.passwords_revision.is_none());
-    observed.pods.iter().find(is_old)
-}
-
-fn waits_for_newer_nodes(context: &Context<'_>, what: &str, plan: &mut Plan) -> bool {
-    let Some(pod) = pod_without_list(context.observed) else { return false };
-    let is_updating = pod.revision != context.revision;
-    let reason = if is_updating { WaitingFor::Update } else { WaitingFor::NodeTooOld };
-    let message = format!("the node is too old for {what}; update spec.image first");
-    plan.wait(reason, &pod.name, message);
     true
 }
 

@@ -208,10 +208,7 @@ pub(super) fn next(context: &Context<'_>, pod: &PodFact) -> Option<Verdict> {
     if let Some(limit_bytes) = cluster.memory_limit_bytes()
         && shrinks(cluster, observed, pod)
     {
-        let Some(resident_bytes) = pod.view.state()?.resident_bytes else {
-            let why = "this node version does not report its resident memory";
-            return Some(Verdict::Replace(why.to_owned()));
-        };
+        let resident_bytes = pod.view.state()?.resident_bytes;
         // Above this mark, a node reduces its maxmemory, and would evict keys that fit.
         let halfway_bytes = limit_bytes.midpoint(cluster.max_memory_bytes.unwrap_or(0));
         if resident_bytes > halfway_bytes.max(limit_bytes / 8 * 7) {

@@ -98,7 +98,7 @@ fn what_prevents_restart(context: &Context<'_>, node: &Member<'_>) -> Option<(Wa
     let mut volumes = context.observed.volumes.iter().filter(|volume| !volume.deleting);
     let has_volume = volumes.any(|volume| (volume.shard, volume.ordinal) == position);
     let modes = [Some(context.cluster.persistence.mode), context.cluster.former_mode];
-    let has_indexes = node.state.search.is_some_and(|search| search.indexes > 0);
+    let has_indexes = node.state.search.indexes > 0;
     let why = if node.state.keys == 0 && (node.slots.is_empty() || !has_indexes) {
         None
     } else if !has_volume || modes.contains(&Some(PersistenceMode::None)) {

@@ -16,7 +16,7 @@ use holdfast_wire::slot::SLOTS;
 use holdfast_wire::standby::{StandbyState, first_term, parse_token, token};
 
 use super::hibernation::{Stage, stage};
-use super::standby::{self, state_of, term_of, too_old, unrecorded_term, written_term};
+use super::standby::{self, state_of, term_of, unrecorded_term, written_term};
 use super::topology::{Member, Topology};
 use crate::api::{PromotionStatus, StandbyStage, StandbyStatus, date, ms_of};
 use crate::facts::Observed;
@@ -92,9 +92,7 @@ impl Role<'_, '_> {
     fn advance(&self, status: &mut StandbyStatus) {
         let settings = &self.cluster.standby;
         match status.stage {
-            StandbyStage::Primary if settings.is_enabled() && too_old(self.observed).is_none() => {
-                self.demote(status);
-            }
+            StandbyStage::Primary if settings.is_enabled() => self.demote(status),
             StandbyStage::Primary => {}
             StandbyStage::Promoting => self.finish_promotion(status),
             _ if settings.is_forced() => self.promote(status, None),
@@ -106,7 +104,7 @@ impl Role<'_, '_> {
                 status.stage = StandbyStage::Standby;
             }
             StandbyStage::Demoting => {}
-            // As after a rollback of the image. The token no longer stands for the final data.
+            // As after an edit of the ConfigMap. The token no longer stands for the final data.
             StandbyStage::Standby if self.open_primary().is_some() => {
                 if status.has_first_term() {
                     // The nodes may have ended the old term.

@@ -24,7 +24,7 @@ use super::step::{FailoverMode, Step};
 use super::storage::claims;
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
-use super::{Context, Plan, databases, indexes, standby, switchover};
+use super::{Context, Plan, databases, indexes, switchover};
 use crate::api::{ANNOTATION_APPROVED, NoReplica};
 use crate::facts::{CertificateFact, PodFact};
 use crate::resources::shard_name;
@@ -34,9 +34,7 @@ const CATCHING_UP_MS: u64 = 10_000;
 
 pub(super) fn rollout(context: &Context<'_>, plan: &mut Plan) {
     if context.memory_hold == UpdateHold::Everything
-        || context.tls.stops_rollout
         || databases::stops_rollout(context.cluster, context.observed)
-        || standby::stops_rollout(context)
     {
         return;
     }
@@ -77,7 +75,7 @@ pub(super) fn rollout(context: &Context<'_>, plan: &mut Plan) {
         plan.steps.extend(astray.into_iter().map(|pod| delete(pod, why)));
         return;
     }
-    // A blocked repair may need this update (a newer image, more memory), so it is not awaited.
+    // A blocked repair may need this update (more memory, for example), so it is not awaited.
     let repairs = plan.waiting_on.iter().any(|waiting| waiting.reason == WaitingFor::SlotRepair);
     if plan.moves_slots() || repairs {
         let message = "the update waits for slot migrations to finish".to_owned();
@@ -124,15 +122,7 @@ fn replace_next(context: &Context<'_>, outdated: &[&PodFact], plan: &mut Plan) {
         match next {
             Some(pod) if is_replica(pod) => match claims::why_claim_stays(context, pod, leader) {
                 None => deletions.push(claims::replace(context, pod)),
-                // A node that is too old needs the new revision first.
-                Some((WaitingFor::NodeTooOld, _)) if leader.pod.revision != context.revision => {
-                    if pod.revision != context.revision {
-                        deletions.push(delete(pod, "its revision is outdated"));
-                    } else if may_switch_over && replace_primary(context, leader, plan) {
-                        return;
-                    }
-                }
-                Some((reason, why)) => plan.wait(reason, &pod.name, why.to_owned()),
+                Some(why) => plan.wait(WaitingFor::Update, &pod.name, why.to_owned()),
             },
             Some(pod) if !may_switch_over => {
                 let message = "the update waits until the updated replicas fit within maxmemory";

@@ -69,7 +69,7 @@ pub(super) fn slots(context: &Context<'_>, plan: &mut Plan) {
         let message = format!("the scale-in cannot check the memory while {build}");
         return plan.wait(WaitingFor::Loading, &context.cluster.name, message);
     }
-    if balance::applies(context.cluster, &context.topology) {
+    if context.cluster.rebalance.policy == RebalancePolicy::Memory {
         if running == 0 {
             let primaries: Vec<_> = holders.iter().map(|one| (one.member, one.stays)).collect();
             balance::balance(context, &primaries, plan);

@@ -60,17 +60,12 @@ pub(crate) fn what_delays_demotion(
 }
 
 pub(crate) fn state_of(pod: &PodFact) -> Option<&StandbyState> {
-    pod.view.state()?.standby.as_ref()
+    Some(&pod.view.state()?.standby)
 }
 
 /// The term with which the pod's node refuses writes.
 pub(crate) fn term_of(pod: &PodFact) -> Option<&str> {
     state_of(pod)?.term.as_deref()
-}
-
-/// A pod whose node is of a release without standbys. It ignores the term, and accepts writes.
-pub(crate) fn too_old(observed: &Observed) -> Option<&PodFact> {
-    super::mode::first_pod(observed, |state| state.standby.is_none())
 }
 
 /// The term in the ConfigMap.
@@ -107,21 +102,12 @@ pub(crate) fn unrecorded_term(
 
 /// Whether no update or migration may begin, because it could prolong the pause of the writers.
 pub(super) fn is_switching(cluster: &ValidatedCluster, observed: &Observed) -> bool {
-    cluster.standby.is_switching(observed.at_ms) || is_demoted_next(cluster, observed)
+    cluster.standby.is_switching(observed.at_ms) || is_demoted_next(cluster)
 }
 
-fn is_demoted_next(cluster: &ValidatedCluster, observed: &Observed) -> bool {
+fn is_demoted_next(cluster: &ValidatedCluster) -> bool {
     let settings = &cluster.standby;
-    settings.is_enabled()
-        && settings.stage() == StandbyStage::Primary
-        && too_old(observed).is_none()
-}
-
-/// Whether an update has brought a standby its first old node. More would open it to writers.
-pub(super) fn stops_rollout(context: &Context<'_>) -> bool {
-    let is_old = |pod: &&PodFact| pod.view.state().is_some_and(|state| state.standby.is_none());
-    let mut old = context.observed.pods.iter().filter(is_old);
-    context.cluster.standby.term().is_some() && old.any(|pod| pod.revision == context.revision)
+    settings.is_enabled() && settings.stage() == StandbyStage::Primary
 }
 
 /// A cluster that was demoted during its hibernation must start read-only, although other edits
@@ -131,7 +117,7 @@ pub(super) fn delays_waking(context: &Context<'_>, plan: &mut Plan) -> bool {
     let live = observed.config_map();
     let written = written_term(observed);
     let term = cluster.standby.term().filter(|term| Some(*term) != written.as_deref());
-    let Some((live, term)) = live.zip(term) else { return is_demoted_next(cluster, observed) };
+    let Some((live, term)) = live.zip(term) else { return is_demoted_next(cluster) };
     plan.steps.push(Step::Apply(Box::new(config_map_with_term(cluster, &live.live, term))));
     true
 }

@@ -148,9 +148,7 @@ impl Change {
         };
         // Search indexes are not saved.
         let states = observed.pods.iter().filter_map(|pod| pod.view.state());
-        let saved = states.map(|state| {
-            state.used_bytes.saturating_sub(state.search.map_or(0, |search| search.used_bytes))
-        });
+        let saved = states.map(|state| state.used_bytes.saturating_sub(state.search.used_bytes));
         let used = saved.max()?;
         let needed = used.saturating_mul(COPIES_ON_DISK);
         (needed > bytes && observed.pods.iter().any(shrinks)).then(|| {

@@ -18,7 +18,7 @@ use holdfast_wire::tls_stage::TlsStage;
 use super::{Context, Plan, WaitingFor, gateway};
 use crate::api::{ClientAuth, Tls};
 use crate::facts::{CertificateFact, Observed, PodFact};
-use crate::resources::{CLIENT_PORT, Kind, Object, TLS_PORT, directive_in};
+use crate::resources::{Kind, Object, directive_in};
 use crate::validate::ValidatedCluster;
 
 /// What a transition asks of the other parts of the plan.
@@ -29,8 +29,6 @@ pub(super) struct Transition {
     specs: Option<(ValidatedCluster, ValidatedCluster)>,
     /// New pods still need the certificate, so the StatefulSets must stay as they are.
     pub(super) holds_templates: bool,
-    /// Replacing further pods would not help.
-    pub(super) stops_rollout: bool,
     /// The nodes open the kind of links that the spec asks for.
     has_switched: bool,
 }
@@ -85,30 +83,28 @@ pub(super) fn transition(context: &Context<'_>, plan: &mut Plan) -> Transition {
     let target = target_stage(cluster);
     let current = current_stage(observed, target);
     let direction = if target == TlsStage::Tls { "on" } else { "off" };
-    let mut wait = |reason, why: &str| {
+    let mut wait = |why: &str| {
         let message = format!("turning {direction} TLS between nodes: {why}");
-        plan.wait(reason, &cluster.name, message);
+        plan.wait(WaitingFor::TlsTransition, &cluster.name, message);
     };
     if current == target {
         if let Some(pod) = first_behind(observed, target) {
-            wait(WaitingFor::TlsTransition, &has_not_reached(pod, target));
+            wait(&has_not_reached(pod, target));
         }
         return Transition::default();
     }
-    let too_old = too_old_pod(context, current);
-    let obstacle = match too_old {
-        None if current < target => what_delays_turning_on(context, current),
-        None => what_delays_turning_off(observed, current),
-        Some(pod) => Some(too_old_message(pod, current)),
+    let obstacle = if current < target {
+        what_delays_turning_on(context, current)
+    } else {
+        what_delays_turning_off(observed, current)
     };
     let obstacle = obstacle.or_else(|| gateway::what_delays_tls(observed, current.towards(target)));
     let stage = if obstacle.is_some() { current } else { current.towards(target) };
     let why = obstacle.unwrap_or_else(|| format!("the nodes will {}", describe(stage)));
-    wait(too_old.map_or(WaitingFor::TlsTransition, |_| WaitingFor::TlsUnsupported), &why);
+    wait(&why);
     Transition {
         specs: Some(specs(cluster, observed, stage)),
         holds_templates: target == TlsStage::Plaintext,
-        stops_rollout: too_old.is_some() && current == TlsStage::Plaintext,
         has_switched: stage.opens_tls() == target.opens_tls(),
     }
 }
@@ -125,11 +121,8 @@ fn current_stage(observed: &Observed, target: TlsStage) -> TlsStage {
     if is_empty || target == TlsStage::Plaintext && !observed.pods.iter().any(may_run) {
         return target;
     }
-    // Nodes of 0.1.0 report no stage, but name their TLS port if the bus uses TLS.
-    let of =
-        |state: &NodeState| state.tls_stage.or((state.port == TLS_PORT).then_some(TlsStage::Tls));
-    let states = || observed.pods.iter().filter_map(|pod| pod.view.state());
-    let mut reported: Vec<TlsStage> = states().filter_map(of).collect();
+    let states = observed.pods.iter().filter_map(|pod| pod.view.state());
+    let mut reported: Vec<TlsStage> = states.map(|state| state.tls_stage).collect();
     reported.sort();
     let is_on = |name| directive(observed, name).as_deref() == Some("yes");
     let written = directive(observed, "cluster-enabled")
@@ -138,8 +131,7 @@ fn current_stage(observed: &Observed, target: TlsStage) -> TlsStage {
     let followers = |stage| reported.iter().filter(|its| its.is_compatible_with(stage)).count();
     let written = written.filter(|stage| followers(*stage) * 2 >= reported.len());
     let median = reported.get(reported.len() / 2).copied();
-    let old_plaintext = states().any(|its| its.port == CLIENT_PORT).then_some(TlsStage::Plaintext);
-    written.or(median).or(old_plaintext).unwrap_or(target)
+    written.or(median).unwrap_or(target)
 }
 
 /// The value of a directive in the cluster's ConfigMap.
@@ -158,23 +150,7 @@ fn first_pod(observed: &Observed, test: impl Fn(&NodeState) -> bool) -> Option<&
 }
 
 fn first_behind(observed: &Observed, target: TlsStage) -> Option<&PodFact> {
-    first_pod(observed, |state| state.tls_stage.is_some_and(|stage| stage != target))
-}
-
-/// A node that lacks `tls-transition`. The first rolling update may still bring a newer image.
-fn too_old_pod<'a>(context: &Context<'a>, current: TlsStage) -> Option<&'a PodFact> {
-    let stays = |pod: &PodFact| current != TlsStage::Plaintext || pod.revision == context.revision;
-    let is_old = |pod: &PodFact| pod.view.state().is_some_and(|state| state.tls_stage.is_none());
-    context.observed.pods.iter().find(|pod| is_old(pod) && stays(pod))
-}
-
-fn too_old_message(pod: &PodFact, current: TlsStage) -> String {
-    let first = if current == TlsStage::Tls { "restore spec.tls and " } else { "" };
-    format!(
-        "the node version of {} does not support this; {first}update the image first, with \
-         spec.image or kubectl holdfast restart",
-        pod.name
-    )
+    first_pod(observed, |state| state.tls_stage != target)
 }
 
 fn what_delays_turning_on(context: &Context<'_>, current: TlsStage) -> Option<String> {
@@ -192,7 +168,7 @@ fn what_delays_turning_on(context: &Context<'_>, current: TlsStage) -> Option<St
     if !context.every_pod_answers() || observed.arbiters.iter().any(is_silent) {
         return Some("waiting until every node responds".to_owned());
     }
-    if let Some(pod) = first_pod(observed, |state| state.tls_stage != Some(current)) {
+    if let Some(pod) = first_pod(observed, |state| state.tls_stage != current) {
         return Some(has_not_reached(pod, current));
     }
     if let Some(pod) = first_pod(observed, |state| !state.certificate_fault.is_empty()) {
@@ -209,8 +185,8 @@ fn what_delays_turning_off(observed: &Observed, current: TlsStage) -> Option<Str
     let is_ready = |pod: &&PodFact| {
         let stage = pod.view.state().map(|state| state.tls_stage);
         // A node that has failed to load the certificate is already where the next stage leads.
-        let is_ahead = current == TlsStage::AcceptsTls && stage == Some(Some(TlsStage::Plaintext));
-        !may_run(pod) || stage == Some(Some(current)) || is_ahead
+        let is_ahead = current == TlsStage::AcceptsTls && stage == Some(TlsStage::Plaintext);
+        !may_run(pod) || stage == Some(current) || is_ahead
     };
     observed.all_pods().find(|pod| !is_ready(pod)).map(|pod| has_not_reached(pod, current))
 }

@@ -93,10 +93,11 @@ impl<'a> Topology<'a> {
         check_in_sync_sets(&mut members);
         check_peers(&mut members);
         let mut heard = peer_reports(cluster_name, &members);
-        // A node of 0.1.0 lists arbiters as ordinary peers.
-        let views = members.values().filter_map(|member| member.state.voting.as_ref());
         let running = observed.arbiters.iter().filter_map(|pod| Some(&pod.view.state()?.node_id));
-        let listed = views.flat_map(|view| &view.arbiters).map(|peer| &peer.node_id);
+        let listed = members
+            .values()
+            .flat_map(|member| &member.state.voting.arbiters)
+            .map(|peer| &peer.node_id);
         for id in listed.chain(running).filter_map(|id| parse_id(id)) {
             heard.remove(&id);
         }
@@ -196,7 +197,7 @@ impl Member<'_> {
         self.state.boot == BootState::Ready
     }
 
-    /// Whether this replica has a copy of its shard's data. An older node does not report that.
+    /// Whether it has a copy of its shard's data. A primary does not report that.
     pub(crate) fn has_copy(&self) -> bool {
         self.state.has_copy.unwrap_or(self.state.offset > 0 || self.state.keys > 0)
     }
@@ -219,30 +220,27 @@ impl Member<'_> {
 
     /// Whether it is configured for durable mode.
     pub(crate) fn is_sync(&self) -> bool {
-        self.state.durability.as_ref().is_some_and(|own| own.is_configured)
+        self.state.durability.is_configured
     }
 
     /// Whether it is in this in-sync set, and still has the copy with which it joined.
     pub(crate) fn is_in(&self, set: &DurabilityState) -> bool {
-        set.members.contains(&self.state.node_id)
-            && self.state.durability.as_ref().is_some_and(|own| own.is_member)
+        set.members.contains(&self.state.node_id) && self.state.durability.is_member
     }
 
     /// For a primary with an in-sync set, the copies that keep up. 0 while it does not serve.
     pub(crate) fn copies(&self) -> Option<u32> {
-        let own = self.state.durability.as_ref()?;
+        let own = &self.state.durability;
         (own.is_active && self.primary_id.is_none()).then_some(own.copies)
     }
 
     pub(crate) fn min_copies(&self) -> u32 {
-        self.state.durability.as_ref().map_or(1, |own| own.min_copies)
+        self.state.durability.min_copies
     }
 
     /// Whether it owns slots, but does not serve them for lack of a majority of its arbiters.
     pub(crate) fn lacks_arbiters(&self) -> bool {
-        let has_arbiters =
-            self.state.voting.as_ref().is_some_and(|view| view.voters.has_arbiters());
-        has_arbiters && !self.slots.is_empty() && !self.state.cluster_ok
+        self.state.voting.voters.has_arbiters() && !self.slots.is_empty() && !self.state.cluster_ok
     }
 
     /// Whether its files, if it keeps any, hold its data and can be written. A primary with an
@@ -250,7 +248,7 @@ impl Member<'_> {
     pub(crate) fn is_durable(&self) -> bool {
         let state = self.state;
         !state.owes_file
-            && state.owes_snapshot != Some(true)
+            && !state.owes_snapshot
             && state.disk_fault.is_empty()
             && self.copies() != Some(0)
     }
@@ -322,7 +320,7 @@ pub(super) fn member<'a>(pod: &'a PodFact, observed: &'a Observed) -> Option<Mem
 
 /// The newest in-sync set that these nodes of one shard know, unless it is dissolved.
 pub(crate) fn newest_set<'a>(nodes: &[&Member<'a>]) -> Option<&'a DurabilityState> {
-    let reports = nodes.iter().filter_map(|node| node.state.durability.as_ref());
+    let reports = nodes.iter().map(|node| &node.state.durability);
     reports.max_by_key(|set| (set.version, set.is_active)).filter(|set| set.is_active)
 }
 

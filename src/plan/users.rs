@@ -18,9 +18,7 @@ use crate::api::{RedisUser, RedisUserStatus};
 use crate::facts::{Observed, UserFacts, UserSecret};
 use crate::resources::accounts::{self, Account, spec_users};
 use crate::resources::{Connection, Kind, is_within, users_in, users_name};
-use crate::validate::{
-    Cap, ValidatedCluster, fallbacks, fnv64, for_release, is_user_name, rotation_due_ms,
-};
+use crate::validate::{Cap, ValidatedCluster, fnv64, is_user_name, rotation_due_ms};
 use nodes::Nodes;
 pub(crate) use status::{Cause, unserved};
 
@@ -101,7 +99,7 @@ pub(super) fn users(cluster: &ValidatedCluster, observed: &Observed, plan: &mut 
         address: connection::address(cluster, observed),
     };
     let (accounts, steps) = pass.advance(stored);
-    let lines: Vec<_> = accounts.iter().filter_map(|it| it.lines(&pass.granted(it)?)).collect();
+    let lines: Vec<_> = accounts.iter().filter_map(|it| it.line(&pass.granted(it)?)).collect();
     let files = accounts::files(&of_spec, &accounts, &lines);
     if let Some(manifest) = applied {
         for (key, text) in files.as_object().into_iter().flatten() {
@@ -252,10 +250,7 @@ impl Pass<'_> {
         let mut rejected = std::mem::take(&mut account.rejected);
         rejected.retain(|_, version| self.nodes.may_run(version));
         rejected.extend(self.nodes.rejection(&account.username));
-        // A rejection of a form that was not meant for that version proves nothing.
-        let rejection = |granted: &str| {
-            rejected.iter().find(|it| *it.0 == fnv64(for_release(granted, it.1).as_bytes()))
-        };
+        let rejection = |granted: &str| rejected.get_key_value(&fnv64(granted.as_bytes()));
         let mut cause = None;
         for rules in [desired, account.rules.take(), account.proven_rules.clone()].iter().flatten()
         {
@@ -265,11 +260,7 @@ impl Pass<'_> {
                     account.rejected.insert(hash, version.clone());
                     cause.get_or_insert(Cause::Rejected(version.clone()))
                 }
-                Ok(granted) => {
-                    let known = account.oldest_node.take().filter(|it| self.nodes.may_run(it));
-                    let versions = self.nodes.versions.iter().copied().chain(known.as_deref());
-                    let oldest = versions.map(|it| (fallbacks(&granted, it).len(), it)).max();
-                    account.oldest_node = oldest.filter(|it| it.0 > 0).map(|it| it.1.to_owned());
+                Ok(_) => {
                     account.rules = Some(rules.clone());
                     return cause;
                 }

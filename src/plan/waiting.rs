@@ -82,14 +82,10 @@ pub enum WaitingFor {
     LostNodeBlocked,
     /// A stage of turning TLS between nodes on or off.
     TlsTransition,
-    /// User action, because the nodes are too old to turn TLS between them on or off.
-    TlsUnsupported,
     /// The kubelet, which has yet to update a pod's mounted files. The cluster stays Ready.
     MountedFiles,
     /// Pods that stop for hibernation, or that cannot be stopped safely yet.
     Hibernation,
-    /// User action, because a node's image is too old for an edit of the spec.
-    NodeTooOld,
     /// User action, because stopping a pod would lose its keys or delete its volume.
     UnsafeStop,
     /// Arbiters that are being added, replaced or removed.
@@ -111,7 +107,6 @@ pub(crate) const NEEDS_A_PERSON: &[WaitingFor] = &[
     WaitingFor::ForeignState,
     WaitingFor::NoReplica,
     WaitingFor::Approval,
-    WaitingFor::TlsUnsupported,
     WaitingFor::NoRoom,
     WaitingFor::VolumeTooSmall,
     WaitingFor::Rebalance,
@@ -119,7 +114,6 @@ pub(crate) const NEEDS_A_PERSON: &[WaitingFor] = &[
     WaitingFor::Fenced,
     WaitingFor::Protected,
     WaitingFor::NameConflict,
-    WaitingFor::NodeTooOld,
     WaitingFor::UnsafeStop,
     WaitingFor::DatabasesInUse,
 ];

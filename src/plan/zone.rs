@@ -10,7 +10,7 @@ pub(super) fn announce_zones(context: &Context<'_>, plan: &mut Plan) {
     for member in context.topology.members.values().filter(|member| !member.pod.deleting) {
         // An empty zone may only mean that the Kubernetes node could not be read.
         let zone = &member.pod.zone;
-        if !zone.is_empty() && member.state.zone.as_ref().is_some_and(|current| current != zone) {
+        if !zone.is_empty() && member.state.zone != *zone {
             plan.steps.push(Step::SetZone { on: member.address(), zone: zone.clone() });
         }
     }

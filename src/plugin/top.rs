@@ -162,9 +162,6 @@ fn notes(answers: &[Answer], shards: u16) -> Vec<String> {
     let mut notes = Vec::new();
     for Answer { pod, shard, report } in answers {
         match report.as_ref().map(|report| report.search) {
-            Err(why) if why.contains("unknown subcommand") => {
-                notes.push(format!("{pod} is left out: its node image is too old; update it"));
-            }
             Err(why) => notes.push(format!("{pod} is left out: {why}")),
             Ok(None) => {}
             Ok(Some(Search { visited, keys, is_complete })) => {
@@ -227,7 +224,6 @@ mod tests {
         let answers = [
             ("c-0-0", 0, report("a", Some(Search { visited: 7, keys: 9, is_complete: false }))),
             ("c-0-1", 0, report("b", None)),
-            ("c-1-0", 1, Err("ERR unknown subcommand 'TOP' of HOLDFAST".into())),
             ("c-1-1", 1, Err("timed out".into())),
         ];
         let answers = answers.map(|(pod, shard, report)| Answer { pod: pod.into(), shard, report });
@@ -237,7 +233,6 @@ mod tests {
             r#"6.0          c-0-0,c-0-1   0    "\x1b[2J\n\xff\"""#,
             "KEY\n50 B ",
             "c-0-0 is partial, with 7 of about 9 keys",
-            "c-1-0 is left out: its node image is too old",
             "c-1-1 is left out: timed out",
             "shard 1 are unknown",
             "shard 2 are unknown",

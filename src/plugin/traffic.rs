@@ -77,9 +77,6 @@ fn usable(report: Result<Report, QueryError>) -> Result<Report, String> {
         Ok(report) if report.since_ms.is_none() => {
             Err("its node is starting, or is not in standalone mode".to_owned())
         }
-        Err(why) if why.contains("unknown subcommand") => {
-            Err("its node image is too old to keep a record".to_owned())
-        }
         other => other,
     }
 }
@@ -260,9 +257,9 @@ mod tests {
 
     #[test]
     fn nothing_is_claimed_for_a_primary_that_gives_no_record() {
-        let too_old = json!("ERR unknown subcommand 'TRAFFIC' of HOLDFAST");
-        let notes = notes_of(&[too_old, json!({"sinceMs": 0}), json!({})], false);
-        let expected = ["it is unknown", "too old", "is starting", "without spec.gateway"];
+        let failed = json!("timed out");
+        let notes = notes_of(&[failed, json!({"sinceMs": 0}), json!({})], false);
+        let expected = ["it is unknown", "timed out", "is starting", "without spec.gateway"];
         assert_eq!(notes.len(), expected.len(), "{notes:?}");
         assert!(notes.iter().zip(expected).all(|(note, part)| note.contains(part)), "{notes:?}");
         let former = json!({"sinceMs": 0, "terms": [[0, HOUR]]});

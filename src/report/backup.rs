@@ -125,7 +125,7 @@ impl Facts<'_, '_> {
                 None if state.is_behind => {
                     no("ArchiveLagging", "the last writes are not stored yet")
                 }
-                None if state.is_unfinished || state.revision == 0 || is_old => {
+                None if state.is_unfinished || is_old => {
                     no("ArchiveLagging", "the agent has not read the end of every shard's stream")
                 }
                 None => no("Hibernated", "the cluster is hibernated"),

@@ -5,10 +5,10 @@ use holdfast_wire::backup_agent::State;
 use super::backup::{LASTING, failed};
 use super::conditions::{Facts, Judgement, no, yes};
 use crate::api::{BackupPhase, BootstrapStage, BootstrapStatus, RequestResult, TransferProgress};
-use crate::facts::{Observed, too_old};
+use crate::facts::Observed;
 use crate::plan::Plan;
 use crate::plan::bootstrap::{has_keys, what_delays_opening};
-use crate::validate::{BackupSettings, ValidatedCluster};
+use crate::validate::ValidatedCluster;
 
 const EDIT_IGNORED: &str = "spec.bootstrap was edited after its data was loaded, which has no \
     effect: the cluster keeps its data. Undo the edit or remove spec.bootstrap. To load other \
@@ -72,15 +72,9 @@ pub(super) fn judge(
 }
 
 /// The answers to the last requests for a cutover and for a new copy.
-fn answers(settings: &BackupSettings, state: &State) -> [Option<RequestResult>; 2] {
+fn answers(state: &State) -> [Option<RequestResult>; 2] {
     let refused = |(request, message)| RequestResult { request, succeeded: false, message };
     let cutover = state.refused_cutover.clone();
-    if state.revision == 0 {
-        let forced = settings.cutover.as_ref().filter(|cutover| cutover.force);
-        let forced = forced.map(|cutover| (cutover.id.clone(), too_old("cutover --force")));
-        let reimport = settings.reimport.clone().map(|id| (id, too_old("reimport")));
-        return [forced.or(cutover), reimport].map(|answer| answer.map(refused));
-    }
     let message = "the import may give up its copy".to_owned();
     let taken = |request| RequestResult { request, succeeded: true, message };
     [cutover.map(refused), state.instructions.recopy.clone().map(taken)]
@@ -139,7 +133,7 @@ impl Facts<'_, '_> {
             (_, Some(state)) => {
                 status.progress = TransferProgress::of(&state.load).filter(|_| reason == "Loading");
                 status.lag.clone_from(&state.lag);
-                [status.cutover, status.reimport] = answers(&self.cluster.backups, state);
+                [status.cutover, status.reimport] = answers(state);
             }
             _ => {}
         }

@@ -17,7 +17,8 @@ pub(super) use crate::plan::NEEDS_A_PERSON;
 use crate::plan::convergence::{difference, disk_fault};
 use crate::plan::memory::Settings;
 use crate::plan::topology::{Leader, Member, Topology};
-use crate::plan::{Plan, Waiting, WaitingFor, gateway};
+use crate::plan::version_gate::Gate;
+use crate::plan::{Plan, Waiting, WaitingFor, carried_after, gateway};
 use crate::resources::configuration;
 use crate::validate::ValidatedCluster;
 
@@ -30,6 +31,8 @@ pub(super) struct Facts<'f, 'a> {
     pub(super) memory: &'f Settings,
     pub(super) history: &'f IncidentLog,
     pub(super) formed: bool,
+    /// It is not closed, because such a cluster gets another report.
+    pub(super) gate: Gate,
     /// What keeps the cluster from being ready; `None` when nothing does.
     pub(super) difference: Option<String>,
     /// The stage of the restore or the import, and its condition.
@@ -48,8 +51,9 @@ impl<'f, 'a> Facts<'f, 'a> {
         plan: &'f Plan,
         outcome: &Outcome,
         topology: &'f Topology<'a>,
-        formed: bool,
+        gate: Gate,
     ) -> Self {
+        let formed = carried_after(observed, &outcome.done).formed;
         let cluster = &memory.cluster;
         let difference = difference(cluster, observed, topology, plan, &outcome.failed);
         let bootstrap = super::bootstrap::judge(cluster, observed, plan, difference.as_ref());
@@ -64,6 +68,7 @@ impl<'f, 'a> Facts<'f, 'a> {
             memory,
             history,
             formed,
+            gate,
             difference,
             bootstrap,
             overdue: None,
@@ -104,6 +109,7 @@ impl<'f, 'a> Facts<'f, 'a> {
             ConditionType::Degraded => self.degraded(),
             ConditionType::Reconciling => self.reconciling(),
             ConditionType::Stalled => self.stalled(),
+            ConditionType::Blocked => super::version_gate::blocked(&self.gate),
             ConditionType::SlotsCovered => self.slots_covered(),
             ConditionType::TopologyConverged => self.topology_converged(),
             ConditionType::Rebalancing => self.moving(false),
@@ -397,7 +403,9 @@ impl<'f, 'a> Facts<'f, 'a> {
 
 /// Why a standalone primary that has its data closes every connection.
 fn refusal(primary: &Member<'_>) -> Option<String> {
-    primary.state.mode.filter(|mode| *mode != ClientMode::Cluster)?;
+    if primary.state.mode == ClientMode::Cluster {
+        return None;
+    }
     let why = if primary.slots.len() < SLOTS {
         "is in standalone mode, but owns only some of the slots"
     } else if primary.state.cluster_ok {

@@ -37,12 +37,6 @@ impl<'f> Facts<'f, '_> {
                 return (false, "SecretMissing", message);
             }
         };
-        let needs_list = sources.desired != sources.in_pods
-            || cluster.users.iter().any(|user| !user.password_files.is_empty());
-        if let Some(pod) = passwords::pod_without_list(observed).filter(|_| needs_list) {
-            let message = format!("{} is too old for spec.auth; update spec.image first", pod.name);
-            return (false, "NodeImageTooOld", message);
-        }
         if let Some(judgement) = self.passwords_not_applied() {
             return judgement;
         }
@@ -87,9 +81,9 @@ impl<'f> Facts<'f, '_> {
             || is_switching && record.as_ref().is_some_and(|record| record.current.is_empty());
         self.topology.members.values().find_map(|member| {
             let (pod, state) = (&member.pod.name, member.state);
-            let list = record.as_ref().zip(state.passwords_revision.as_ref());
+            let loaded = &state.passwords_revision;
             let digest = &state.password_digest;
-            if list.is_some_and(|(record, loaded)| is_outdated || record.list.revision != *loaded)
+            if record.as_ref().is_some_and(|record| is_outdated || record.list.revision != *loaded)
                 || own.is_some_and(|own| !digest.is_empty() && own != digest)
             {
                 let message = format!("{pod} has not loaded the current passwords yet");

@@ -26,7 +26,7 @@ use crate::api::{
     ms_of, second_of,
 };
 use crate::conditions::ConditionType;
-use crate::facts::{BackupFacts, Observed};
+use crate::facts::{BackupFacts, Observed, VersionRecord};
 use crate::resources::agent_name;
 use crate::validate::{FleetSettings, ValidatedCluster};
 
@@ -76,6 +76,8 @@ impl Fleet {
         let (old, status) = (stored(object), &mut report.status);
         let subject = Subject { object, cluster, observed, status };
         let new = match old {
+            // An update by an earlier operator cannot go on, and says nothing about this image.
+            _ if subject.has_inherited_old_nodes() => self.offer(&subject),
             Some(old) if matches!(old.state, Updating | Failed) => self.follow(&subject, old),
             _ => self.offer(&subject),
         };
@@ -118,7 +120,9 @@ impl Fleet {
         {
             return old.filter(|old| old.state == Updated && old.image == *from).cloned();
         }
-        let (state, message) = if let Some(change) = self.settings.missing_consent(from, to) {
+        let (state, message) = if subject.has_inherited_old_nodes() {
+            (Skipped, "its nodes are too old; see the condition Blocked".to_owned())
+        } else if let Some(change) = self.settings.missing_consent(from, to) {
             let remedy = format!("add {change} to the chart value fleetUpdates.acceptChanges");
             (Skipped, format!("{to} is not the next version after {from}; to allow it, {remedy}"))
         } else if let Some(why) = subject.exemption().or_else(|| subject.defect()) {
@@ -196,6 +200,11 @@ struct Subject<'a> {
 impl Subject<'_> {
     fn has_own_image(&self) -> bool {
         !matches!(self.object.spec.image, Image { repository: None, tag: None, digest: None, .. })
+    }
+
+    fn has_inherited_old_nodes(&self) -> bool {
+        ConditionType::Blocked.is_true(&self.status.conditions)
+            && !VersionRecord::of(Some(self.status)).has_passed
     }
 
     fn has_opted_out(&self) -> bool {

@@ -109,8 +109,8 @@ impl Facts<'_, '_> {
     }
 }
 
-/// Both conditions for an invalid spec, given its `Ready` condition.
-pub(super) fn of_invalid_spec(ready: &Verdict) -> [Verdict; 2] {
+/// Both conditions for an invalid spec or a closed version gate, given the `Ready` condition.
+pub(super) fn of_stalled(ready: &Verdict) -> [Verdict; 2] {
     let (kind, message) = (ConditionType::Reconciling, NOT_RECONCILING.to_owned());
     let reconciling = Verdict { kind, holds: false, reason: "NotReconciling", message };
     let (kind, message) = (ConditionType::Stalled, ready.message.clone());

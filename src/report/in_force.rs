@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_wire::state::{CertificateState, ClientMode};
+use holdfast_wire::state::CertificateState;
 
 use super::conditions::Facts;
-use crate::api::directives::{NEWER, is_of_search};
 use crate::api::{CertificateStatus, ConfigStatus, User, UserStatus};
 use crate::facts::CertificateFact;
 use crate::plan::resize;
 use crate::resources::accounts::spec_revision;
 use crate::resources::users_text;
+use crate::validate::InvalidSpec;
 
 /// The limit in the CRD schema.
 const REJECTED_MAX: usize = 64;
@@ -37,19 +37,7 @@ impl Facts<'_, '_> {
     pub(super) fn config(&self) -> Option<ConfigStatus> {
         let faults = self.topology.members.values().map(|member| &member.state.config_fault);
         let faults: BTreeSet<&String> = faults.filter(|fault| !fault.is_empty()).collect();
-        let has_old_node = self.topology.members.values().any(|member| member.state.zone.is_none());
-        let lacks_search = self.topology.members.values().any(|one| one.state.search.is_none());
-        let skipped = self.cluster.config.live.keys().filter(|name| {
-            has_old_node && NEWER.contains(&name.as_str()) || lacks_search && is_of_search(name)
-        });
-        let skipped =
-            skipped.map(|name| format!("{name}: needs a newer node version; update the image"));
-        let lacks_databases = self.cluster.mode == ClientMode::Cluster
-            && self.cluster.databases > Some(1)
-            && self.topology.members.values().any(|one| one.state.cluster_databases.is_none());
-        let databases = "spec.databases: cluster mode needs a newer node version; update the image";
-        let skipped = skipped.chain(lacks_databases.then(|| databases.to_owned()));
-        config_status(self.pending_restart(), faults.into_iter().cloned().chain(skipped))
+        config_status(self.pending_restart(), faults.into_iter().cloned())
     }
 
     /// The options that wait for a restart of at least one pod.
@@ -82,15 +70,21 @@ impl Facts<'_, '_> {
         let CertificateState { serial, not_after_ms } = self.certificate()?;
         Some(CertificateStatus { secret, serial, not_after: super::date(not_after_ms) })
     }
+}
 
-    pub(super) fn version(&self) -> String {
-        let versions = self.topology.members.values().map(|member| member.state.version.as_str());
-        Vec::from_iter(versions.collect::<BTreeSet<_>>()).join(",")
-    }
+/// The `standing` status, with the directives that validation has rejected.
+pub(super) fn config_of_invalid_spec(
+    standing: Option<ConfigStatus>,
+    errors: &[InvalidSpec],
+) -> Option<ConfigStatus> {
+    let options = errors.iter().filter_map(|InvalidSpec { path, message }| {
+        Some(format!("{}: {message}", path.strip_prefix("spec.config.")?))
+    });
+    config_status(standing.unwrap_or_default().pending_restart, options)
 }
 
 /// `None` if there is nothing to report.
-pub(super) fn config_status(
+fn config_status(
     pending_restart: Vec<String>,
     rejected: impl Iterator<Item = String>,
 ) -> Option<ConfigStatus> {

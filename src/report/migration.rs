@@ -1,8 +1,7 @@
 //! The conditions `Rebalancing` and `Draining`.
 
 use super::conditions::{Facts, Judgement, no};
-use crate::api::RebalancePolicy;
-use crate::plan::{Step, WaitingFor, balance};
+use crate::plan::{Step, WaitingFor};
 
 impl Facts<'_, '_> {
     /// Whether slots are migrating out of shards being removed (`away`), or among the others.
@@ -23,18 +22,12 @@ impl Facts<'_, '_> {
         let is_draining = self.observed.stateful_sets.iter().any(|set| goes(set.shard));
         let is_between_rounds = !is_draining && self.waiting(&[WaitingFor::SlotSizes]).is_some();
         let remains = if away { is_draining } else { is_between_rounds };
-        let by_memory = self.cluster.rebalance.policy == RebalancePolicy::Memory;
         match (planned || running || remains, away) {
             (true, true) => {
                 (true, "ShardsGoing", "shards are being drained and removed".to_owned())
             }
             (true, false) => (true, "SlotsMoving", "slots are being rebalanced".to_owned()),
             (false, true) => no("NoShardGoes", "no shard is being removed"),
-            (false, false) if by_memory && balance::unmeasured(self.topology).is_some() => no(
-                "SlotSizesUnknown",
-                "a primary is too old to report the sizes of its slots, so the shards are balanced \
-                 by slot count; update the nodes with kubectl holdfast restart",
-            ),
             (false, false) => no("SlotsAtRest", "no slots are being rebalanced"),
         }
     }

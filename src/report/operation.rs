@@ -12,7 +12,7 @@ use k8s_openapi::jiff::Timestamp;
 use super::conditions::{Facts, NEEDS_A_PERSON};
 use super::placement::STRANDED;
 use super::{Outcome, date};
-use crate::api::{Operation, RedisClusterStatus};
+use crate::api::{Operation, RebalancePolicy, RedisClusterStatus};
 use crate::plan::convergence::disk_fault;
 use crate::plan::topology::{Member, Topology};
 use crate::plan::{WaitingFor, balance, even_shares};
@@ -55,7 +55,7 @@ pub(super) fn operation(
         ..Operation::default()
     };
     match kind {
-        _ if moves_slots && balance::applies(facts.cluster, facts.topology) => {
+        _ if moves_slots && facts.cluster.rebalance.policy == RebalancePolicy::Memory => {
             count_bytes(facts, now_ms - started_at_ms, &mut operation);
         }
         _ if moves_slots => count_slots(facts, now_ms - started_at_ms, &mut operation),

@@ -11,20 +11,13 @@ use super::conditions::{Facts, Judgement, no, yes};
 use super::events::{EventNote, note};
 use crate::api::{RedisClusterStatus, StandbyStage, StandbyStatus, ms_of};
 use crate::conditions::ConditionType;
-use crate::facts::too_old;
+use crate::plan::Plan;
 use crate::plan::hibernation::{Stage, stage};
 use crate::plan::role::Role;
-use crate::plan::{Plan, standby};
 
 /// The reasons that need the user, apart from those that an import has too.
-const BLOCKED: [&str; 6] = [
-    "Diverged",
-    "FollowsItself",
-    "InvalidToken",
-    "NodesTooOld",
-    "PromotionRefused",
-    "SourceChanged",
-];
+const BLOCKED: [&str; 5] =
+    ["Diverged", "FollowsItself", "InvalidToken", "PromotionRefused", "SourceChanged"];
 
 /// How long the agent may take to see the term of a source that has published its token.
 const NOTICE_MS: i64 = 5000;
@@ -124,12 +117,6 @@ impl Role<'_, '_> {
     fn judge(&self, status: &StandbyStatus) -> Judgement {
         let settings = &self.cluster.standby;
         let is_enabled = settings.is_enabled();
-        if let Some(pod) = standby::too_old(self.observed)
-            && (is_enabled || status.is_read_only())
-        {
-            let message = format!("{} accepts writes: {}", pod.name, too_old("spec.standby"));
-            return (false, "NodesTooOld", message);
-        }
         let is_down = matches!(stage(self.cluster, self.observed), Stage::Stopping | Stage::Down);
         let or_next = |delay: Option<String>| delay.unwrap_or("the nodes are ready".to_owned());
         match status.stage {

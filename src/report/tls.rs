@@ -23,9 +23,6 @@ impl Facts<'_, '_> {
             let (name, fault) = (&member.pod.name, &member.state.certificate_fault);
             return (false, "CertificateRefused", format!("{name} reports: {fault}"));
         }
-        if let Some(waiting) = self.waiting(&[WaitingFor::TlsUnsupported]) {
-            return (false, "TransitionUnsupported", waiting.message.clone());
-        }
         if tls::is_in_transition(self.cluster, self.observed) {
             // A paused cluster has no plan.
             let waiting = self.waiting(&[WaitingFor::TlsTransition]);

@@ -16,7 +16,6 @@ use serde_json::{Value, json};
 use super::object::hash;
 use super::{Connection, Kind, Object, users};
 use crate::api::RedisUser;
-use crate::validate::fallbacks;
 
 pub(super) const KEY: &str = "accounts.json";
 
@@ -38,9 +37,6 @@ pub struct Account {
     pub proven_line: u64,
     /// By the hash of granted rules, the version of a node that has rejected them.
     pub rejected: BTreeMap<u64, String>,
-    /// The version of the oldest node that lacks a denied command, and needs a line of its own.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub oldest_node: Option<String>,
     /// On its way to the nodes, and then to the Secret.
     pub next: Option<Password>,
     /// Seen in the Secret.
@@ -69,13 +65,6 @@ impl Account {
     /// Whether it has, or had, usable rules.
     pub(crate) fn is_used(&self) -> bool {
         self.rules.is_some() || self.current.is_some()
-    }
-
-    /// Its line, and those for older nodes.
-    pub(crate) fn lines(&self, granted: &str) -> Option<String> {
-        let older = self.oldest_node.iter().flat_map(|version| fallbacks(granted, version));
-        let lines = std::iter::once(self.line(granted)).chain(older.map(|it| self.line(&it)));
-        Some(lines.collect::<Option<Vec<_>>>()?.join("\n"))
     }
 
     pub(crate) fn line(&self, granted: &str) -> Option<String> {

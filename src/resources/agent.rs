@@ -29,14 +29,6 @@ pub const AGENT_PROGRAM: &str = "/holdfast-backup";
 /// On SIGTERM, the agent of `spec.backup` spends up to 20 s on finishing its archive.
 const GRACE_SECONDS: u32 = 30;
 
-/// Which release's pod template is rendered.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Template {
-    /// No grace period, and the same requests for every job.
-    V0_2,
-    Current,
-}
-
 /// The names of the StatefulSets for `spec.bootstrap` and for `spec.backup`.
 pub fn agent_names(cluster: &str) -> [String; 2] {
     [format!("{cluster}-bootstrap"), format!("{cluster}-backup")]
@@ -68,26 +60,19 @@ pub(crate) fn agent_client_port(cluster: &ValidatedCluster) -> u16 {
 }
 
 /// The desired objects. `origin` is the RedisBackup that `spec.bootstrap.recovery` names. There is
-/// no StatefulSet while that is not complete. The `live` StatefulSet keeps the template of an
-/// earlier release until that would change anyway. So an operator upgrade restarts no agent.
+/// no StatefulSet while that is not complete.
 pub(crate) fn agent_objects(
     cluster: &ValidatedCluster,
     cluster_id: ClusterId,
     origin: Option<&RedisBackup>,
-    live: &Value,
 ) -> Vec<Object> {
     let Some(name) = agent_name_with_nodes(cluster) else { return Vec::new() };
     let id = cluster_id.to_string();
-    let render = |template| {
-        let mut mounts = Mounts::default();
-        let (job, pod) = job::job(cluster, &id, origin, &mut mounts)?;
-        let work = Settings { job: Some(job), cluster_id: id.clone(), ..Settings::default() };
-        Some(stateful_set(cluster, name.clone(), work, &pod, mounts, template))
-    };
-    let revision =
-        |set: &Value| set["spec"]["template"]["metadata"]["labels"][LABEL_REVISION].clone();
-    let kept = render(Template::V0_2).filter(|old| revision(&old.manifest) == revision(live));
-    let set = kept.or_else(|| render(Template::Current));
+    let mut mounts = Mounts::default();
+    let set = job::job(cluster, &id, origin, &mut mounts).map(|(job, pod)| {
+        let work = Settings { job: Some(job), cluster_id: id, ..Settings::default() };
+        stateful_set(cluster, name.clone(), work, &pod, mounts)
+    });
     network_policy::of_agent(cluster, name).into_iter().chain(set).collect()
 }
 
@@ -104,7 +89,7 @@ pub(crate) fn standby_agent_objects(cluster: &ValidatedCluster, id: ClusterId) -
     let standby = Some(job::standby(spec, settings.delay_ms().unwrap_or(0), &mut mounts));
     let work = Settings { standby, cluster_id: id.to_string(), ..Settings::default() };
     let pod = spec.pod.clone().unwrap_or_default();
-    let set = stateful_set(cluster, name.clone(), work, &pod, mounts, Template::Current);
+    let set = stateful_set(cluster, name.clone(), work, &pod, mounts);
     network_policy::of_agent(cluster, name).into_iter().chain([set]).collect()
 }
 
@@ -115,7 +100,6 @@ fn stateful_set(
     work: Settings,
     desired: &AgentPod,
     mut mounts: Mounts,
-    version: Template,
 ) -> Object {
     let (internal, port) = (SecretPurpose::Internal, agent_client_port(cluster));
     let tls = cluster.tls.as_ref().filter(|_| port == TLS_PORT);
@@ -141,7 +125,7 @@ fn stateful_set(
         .extend(desired.annotations.iter().flatten().map(|(key, value)| (&**key, value.clone())));
     let mut template = json!({
         "metadata": {"labels": pod_labels, "annotations": annotations},
-        "spec": pod_spec(cluster, desired, &settings, mounts, version),
+        "spec": pod_spec(cluster, desired, &settings, mounts),
     });
     template["metadata"]["labels"][LABEL_REVISION] = json!(hash(&template));
     let manifest = json!({
@@ -188,9 +172,8 @@ fn pod_spec(
     desired: &AgentPod,
     settings: &Settings,
     mounts: Mounts,
-    version: Template,
 ) -> Value {
-    let job = settings.job.as_ref().filter(|_| version == Template::Current);
+    let job = settings.job.as_ref();
     let holds_shard = matches!(job, Some(Job::Recovery(RecoveryJob { backup: None, .. })))
         || settings.standby.as_ref().is_some_and(|standby| standby.archive.is_some());
     // Kubernetes would expand $(NAME) in a user's text.

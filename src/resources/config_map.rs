@@ -15,7 +15,6 @@ use super::{
     ADMIN_PORT, BUS_PORT, CLIENT_PORT, CONTROL_PORT, Kind, Object, READ_PORT, SENTINEL_PORT,
     TLS_PORT, TLS_READ_PORT, common_labels, metadata,
 };
-use crate::api::directives::{NEWER, SHRINK, is_of_search};
 use crate::api::{ClientAuth, Fsync, PersistenceMode, quantity};
 use crate::validate::{DurabilityStage, ValidatedCluster};
 
@@ -175,12 +174,7 @@ fn in_use(cluster: &ValidatedCluster) -> String {
         }
     }
     for (name, value) in &cluster.config.live {
-        let is_newer = NEWER.contains(&name.as_str()) || is_of_search(name) || name == SHRINK;
-        let prefix = if is_newer { holdfast_directives::IF_KNOWN } else { "" };
-        // A node of 0.3.0 would not start with this value, and it skips the alias.
-        let name =
-            if name == "search-default-dialect" && value == "0" { "search-dialect" } else { name };
-        line(&format!("{prefix}{name}"), &quoted(value));
+        line(name, &quoted(value));
     }
     text
 }
@@ -194,7 +188,6 @@ fn agent_directives(cluster: &ValidatedCluster, line: &mut impl FnMut(&str, &str
     if cluster.backups.stage < crate::api::BootstrapStage::Completed {
         line("holdfast-bootstrap", "yes");
     }
-    // The operator publishes no token while a node ignores this line.
     if let Some(term) = cluster.standby.term() {
         line(&format!("{prefix}holdfast-standby"), &quoted(term));
     }
@@ -259,7 +252,7 @@ pub(super) fn at_start(cluster: &ValidatedCluster, cluster_id: ClusterId) -> Str
     let appends = cluster.persistence.mode == PersistenceMode::Aof;
     line("appendonly", if appends { "yes" } else { "no" });
     for (name, value) in &cluster.config.at_start {
-        // These lines are part of the pod revision, and the first release did not quote them.
+        // These lines are part of the pod revision, so quoting a plain value would replace pods.
         let is_plain = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_alphanumeric());
         line(name, &if is_plain { value.clone() } else { quoted(value) });
     }

@@ -26,9 +26,6 @@ const DENIED_BY_DEFAULT: &str = "flushall flushdb swapdb migrate restore-asking 
 /// As JSON. Three times this for each user must fit into the users Secret.
 const GRANTED_BYTES_MAX: usize = 3072;
 
-/// With a version, the group of the commands which that release lacks. Rules are in lower case.
-const LACKING: &str = "NOT";
-
 /// The commands that each name in a rule stands for. The file is generated from the node's table.
 static COMMANDS: LazyLock<BTreeMap<&str, Vec<&str>>> = LazyLock::new(|| {
     let mut by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -168,34 +165,6 @@ impl<'a> Cap<'a> {
         let remedy = format!("stay within [{:.512}]", allowed.join(" "));
         Err(RuleFault::NotAllowed(rule.to_owned(), remedy))
     }
-}
-
-/// Granted rules without the denials of commands that this release lacks, and so would reject.
-pub(crate) fn for_release(granted: &str, version: &str) -> String {
-    let lacking = lacking(version);
-    let is_unknown = |name: &str| {
-        let named = commands(name);
-        !named.is_empty() && named.iter().all(|command| lacking.contains(command))
-    };
-    let rules = granted.split(' ').filter(|rule| !rule.strip_prefix('-').is_some_and(is_unknown));
-    rules.collect::<Vec<_>>().join(" ")
-}
-
-/// The other forms of granted rules for each release back to this one, newest first. A node takes
-/// a user's first line that it can parse, which then denies all that it should.
-pub(crate) fn fallbacks(granted: &str, oldest: &str) -> Vec<String> {
-    let mut releases: Vec<_> =
-        COMMANDS.range(LACKING..).map_while(|(name, _)| name.strip_prefix(LACKING)).collect();
-    releases.retain(|release| lacking(release).len() <= lacking(oldest).len());
-    releases.sort_by_key(|release| lacking(release).len());
-    let mut forms: Vec<_> = releases.iter().map(|release| for_release(granted, release)).collect();
-    forms.retain(|form| form != granted);
-    forms.dedup();
-    forms
-}
-
-fn lacking(version: &str) -> &'static [&'static str] {
-    commands(&format!("{LACKING}{version}"))
 }
 
 fn commands(name: &str) -> &'static [&'static str] {

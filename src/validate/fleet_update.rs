@@ -63,7 +63,7 @@ impl FleetSettings {
             }
         }
         if self.fleet_accept_changes.iter().any(|change| change.split(':').count() != 2) {
-            return Err("--fleet-accept-changes needs pairs of tags, such as 0.4.0:0.3.0".into());
+            return Err("--fleet-accept-changes needs pairs of tags, such as 0.5.0:0.4.0".into());
         }
         self.schedule().map(drop).map_err(|(field, why)| {
             format!("--fleet-{} {why}", if field == "schedule" { "window" } else { "time-zone" })
@@ -85,7 +85,7 @@ impl FleetSettings {
             let is_minor = old[0] == new[0] && new[1].abs_diff(old[1]) <= 1;
             old < new && (is_minor || new[0] - old[0] == 1 && new[1] == 0)
         };
-        let is_upgrade = version(from).zip(version(to)).is_some_and(is_next);
+        let is_upgrade = parse_version(from).zip(parse_version(to)).is_some_and(is_next);
         Some(format!("{from}:{to}"))
             .filter(|it| !is_upgrade && !self.fleet_accept_changes.contains(it))
     }
@@ -97,7 +97,7 @@ impl FleetSettings {
 }
 
 /// The numbers of a tag such as `v1.2.3-rc1`. A suffix can mean earlier or later, and is ignored.
-fn version(tag: &str) -> Option<[u64; 3]> {
+pub(crate) fn parse_version(tag: &str) -> Option<[u64; 3]> {
     let numbers = tag.trim_start_matches('v').split('-').next()?.split('.');
     numbers.map(|number| number.parse().ok()).collect::<Option<Vec<_>>>()?.try_into().ok()
 }

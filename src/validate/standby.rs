@@ -26,7 +26,7 @@ pub struct StandbySettings {
 impl StandbySettings {
     pub(crate) fn of(object: &RedisCluster) -> Self {
         let recorded = object.status.as_ref().and_then(|status| status.standby.clone());
-        // Release 0.3.0 has recorded only the last promotion.
+        // A status that release 0.3.0 has stored has only the last promotion.
         let last =
             recorded.as_ref().and_then(|status| status.promotion.clone()).unwrap_or_default();
         let is_force_used = last.forced || object.used_consent(FORCE_PROMOTION, "true").is_some();

@@ -409,13 +409,13 @@ impl Node {
             port: self.own_port(),
             bus_port: self.config().bus_port,
             hostname: self.config().hostname.clone(),
-            external: Some(self.config().external.clone()),
-            durability: Some(self.durability_state()),
-            voting: Some(VotingState {
+            external: self.config().external.clone(),
+            durability: self.durability_state(),
+            voting: VotingState {
                 voters: self.voters().clone(),
                 is_arbiter: self.config().arbiter,
                 arbiters: arbiters.map(|(id, peer)| self.peer_state(*id, peer)).collect(),
-            }),
+            },
             peers: self.visible_peers().map(|(id, peer)| self.peer_state(id, peer)).collect(),
             ..NodeState::default()
         }

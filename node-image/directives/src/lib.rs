@@ -17,8 +17,7 @@ pub use kinds::Kind;
 pub use owned::why_owned;
 pub use table::{Directive, Name, TABLE};
 
-/// Starts a line whose directive is skipped by nodes that do not know it. For nodes of 0.1.0, the
-/// line is a comment.
+/// Starts a line whose directive is skipped by nodes that do not know it.
 pub const IF_KNOWN: &str = "#holdfast-if-known ";
 
 /// When a change of a directive takes effect.

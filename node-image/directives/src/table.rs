@@ -5,7 +5,7 @@
 //! directive without effect here is accepted only if ignoring it breaks no guarantee. Its
 //! description starts with "Ignored".
 //!
-//! List a new directive in the operator's `api/directives.rs`: older nodes do not know it.
+//! The previous release does not know a new directive: see the operator's `api/directives.rs`.
 
 use super::Kind as K;
 use super::When::{Asked, Live, Protected, Start};
@@ -313,7 +313,7 @@ directives! {
         "Name of the RDB snapshot file.";
     Rdbcompression "rdbcompression" "" K::YesNo, "yes", Live, "Compress strings in snapshots.";
     HoldfastRdbDialect "holdfast-rdb-dialect" "" K::Word(&["valkey", "redis"]), "valkey", Live,
-        "Format of expiring hash fields in snapshots and DUMP: that of Valkey 9 and Holdfast 0.1.0, or that of Redis 7.4 and later.";
+        "Format of expiring hash fields in snapshots and DUMP: that of Valkey 9, or that of Redis 7.4 and later.";
     Rdbchecksum "rdbchecksum" "" K::YesNo, "yes", Start,
         "Write a checksum at the end of snapshots.";
     RdbDelSyncFiles "rdb-del-sync-files" "" K::YesNo, "no", Live,

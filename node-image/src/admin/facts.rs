@@ -87,13 +87,13 @@ pub(super) fn of(
 }
 
 fn durable(state: &NodeState) -> Option<&DurabilityState> {
-    state.durability.as_ref().filter(|durability| durability.is_active)
+    Some(&state.durability).filter(|durability| durability.is_active)
 }
 
 /// In standalone mode, a replica that does not reach its primary must get no clients. Its link
 /// stays up until `repl-timeout`.
 fn cannot_relay(state: &NodeState) -> bool {
-    state.mode.unwrap_or_default() != ClientMode::Cluster
+    state.mode != ClientMode::Cluster
         && state.peers.iter().any(|peer| peer.pfail && peer.node_id == state.primary_id)
 }
 
@@ -114,7 +114,7 @@ fn health(shared: &Shared, state: &NodeState, now_ms: u64) -> Health {
         slots_owned: slots(&state.slots),
         is_managed: !state.pod_uid.is_empty(),
         is_followed: state.peers.iter().any(|peer| peer.primary_id == state.node_id),
-        arbiter_votes: state.voting.as_ref().filter(|voting| voting.is_arbiter).map(|voting| {
+        arbiter_votes: Some(&state.voting).filter(|voting| voting.is_arbiter).map(|voting| {
             state.node_id.parse().is_ok_and(|id| voting.voters.oldest().has_arbiter(id))
         }),
         replica_in_sync: shared.stats.link_up.get() != 0

@@ -52,24 +52,25 @@ impl Bus {
         crate::VERSION.clone_into(&mut state.version);
         state.keys = size(&shared.stats.keys);
         state.keys_in_other_databases = size(&shared.stats.keys_in_other_databases);
-        state.cluster_databases = u16::try_from(config.size(Name::ClusterDatabases)).ok();
+        state.cluster_databases =
+            u16::try_from(config.size(Name::ClusterDatabases)).unwrap_or(u16::MAX);
         state.highest_database = u16::try_from(shared.highest_database.get()).unwrap_or(u16::MAX);
-        state.zone = Some(config.text(Name::AvailabilityZone).to_owned());
-        state.mode = Some(config.client_mode());
+        config.text(Name::AvailabilityZone).clone_into(&mut state.zone);
+        state.mode = config.client_mode();
         state.used_bytes = size(&shared.stats.used_bytes);
-        state.resident_bytes = Some(kernel_bytes("/proc/self/status", "RssAnon:"));
+        state.resident_bytes = kernel_bytes("/proc/self/status", "RssAnon:");
         state.volume = shared.stats.disk.volume();
         if let Some(fault) = shared.stats.disk.fault() {
             (state.disk_fault, state.refuses_writes) = (fault.message, fault.refuses_writes);
         }
         state.owes_file = shared.stats.owes_file.get() != 0;
-        state.owes_snapshot = Some(shared.stats.owes_snapshot.get() != 0);
+        state.owes_snapshot = shared.stats.owes_snapshot.get() != 0;
         state.fence_token = self.controls.fence();
         let users = shared.users.load();
         state.users_revision.clone_from(&users.revision);
         state.users_fault.clone_from(&users.fault);
         let passwords = shared.passwords.load();
-        state.passwords_revision = Some(passwords.revision.clone());
+        state.passwords_revision.clone_from(&passwords.revision);
         state.passwords_fault.clone_from(&passwords.fault);
         let config_file = shared.config_file.load();
         state.config_revision.clone_from(&config_file.revision);
@@ -81,13 +82,13 @@ impl Bus {
         state.trust = shared.tls.contexts().and_then(|contexts| contexts.trust.clone());
         state.ca_digest = shared.tls.contexts().map_or_default(|tls| tls.ca_digest.clone());
         state.certificate_fault = shared.tls.fault();
-        state.tls_stage = Some(self.links.tls_stage());
+        state.tls_stage = self.links.tls_stage();
         state.has_plaintext_port = config.int(Name::Port) != 0;
         state.migrations = self.jobs.states();
         state.open_slots = resharding::state(shared);
-        state.slot_sizes = Some(resharding::sizes(shared));
-        state.search = Some(search_state(&shared.search.summary.load()));
-        state.standby = Some((**shared.standby.load()).clone());
+        state.slot_sizes = resharding::sizes(shared);
+        state.search = search_state(&shared.search.summary.load());
+        state.standby = (**shared.standby.load()).clone();
         state.closed_clients = ClosedClients {
             evicted: shared.stats.evicted_clients.get(),
             output: shared.stats.output_buffer_disconnections.get(),

@@ -22,7 +22,7 @@ pub(crate) fn add_arbiters(cluster: &Cluster) -> Cluster {
     let first = arbiters.nodes[0].state().node_id.parse().unwrap();
     for node in cluster.nodes.iter().chain(&arbiters.nodes) {
         eventually("the arbiters vote", || {
-            let voters = node.state().voting.unwrap().voters;
+            let voters = node.state().voting.voters;
             !voters.is_changing() && voters.newest().has_arbiter(first)
         });
     }

@@ -94,5 +94,5 @@ fn a_node_announces_the_zone_that_the_operator_sets() {
         node.ask("INFO server").contains("availability_zone:east-1").then_some(())
     });
     assert!(node.ask("HELLO 2").contains("availability_zone, east-1"));
-    assert_eq!(node.state().zone.as_deref(), Some("east-1"));
+    assert_eq!(node.state().zone, "east-1");
 }

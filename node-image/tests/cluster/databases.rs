@@ -299,7 +299,7 @@ fn the_databases_and_their_clients_pass_the_transition_both_ways() {
                     write_more();
                 });
             }
-            assert_eq!(primary.state().mode.unwrap().as_str(), mode);
+            assert_eq!(primary.state().mode.as_str(), mode);
             (0..100).for_each(|_| writer.write());
             assert_eq!(content([primary]), writer.expected);
         }

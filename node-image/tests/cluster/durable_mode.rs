@@ -252,7 +252,7 @@ fn restarted_voters_reveal_a_rollback_while_the_other_copy_is_away() {
         node.launch();
     }
     eventually("it notices", || primary.log().contains("they were rolled back"));
-    assert!(!primary.state().durability.unwrap().is_member);
+    assert!(!primary.state().durability.is_member);
     assert!(send(primary, "GET new").read().unwrap().starts_with("-CLUSTERDOWN"));
     assert_eq!(primary.control().text("HOLDFAST ACCEPT-LOSS"), "OK");
     eventually("it serves", || primary.ask("SET later 1") == "OK");

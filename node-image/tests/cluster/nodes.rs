@@ -226,7 +226,7 @@ fn can_take_over(replica: &NodeState, nodes: &[NodeState]) -> bool {
     let mut primaries = nodes.iter().filter(|node| node.role == NodeRole::Primary);
     replica.link_up
         && nodes.iter().any(|node| node.synced_replicas.contains(&replica.node_id))
-        && replica.durability.as_ref().is_none_or(|set| set.is_member || !set.is_active)
+        && (replica.durability.is_member || !replica.durability.is_active)
         && primaries.all(|primary| knows(primary, replica) && knows(replica, primary))
 }
 

@@ -33,7 +33,7 @@ fn a_quiet_durable_shard_sleeps_keeps_its_copies_and_serves_at_once() {
     std::thread::sleep(Duration::from_secs(7));
     let rate: u64 = rates.iter().map(|rate| rate()).sum();
     assert!(rate < 150, "{rate} wake-ups a second; an active cluster has 400");
-    assert_eq!(primary.state().durability.unwrap().copies, 2);
+    assert_eq!(primary.state().durability.copies, 2);
     let info = primary.ask("INFO");
     assert!(info.contains("paused_reason:none") && info.contains("sync_partial_ok:0"), "{info}");
     // As `nc -N` does, the client closes its side before the lease is back.

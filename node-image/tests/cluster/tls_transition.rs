@@ -119,7 +119,7 @@ fn tls_is_turned_on_and_off_under_writes_without_a_failover_or_a_full_sync() {
             half.iter().for_each(|at| files[*at].write(stage));
             for node in half.map(|at| &cluster.nodes[at]) {
                 until(&format!("{} is in {stage:?}", node.port), || {
-                    (node.state().tls_stage == Some(stage)).then_some(())
+                    (node.state().tls_stage == stage).then_some(())
                 });
             }
             // Its nodes.conf has the ports in the order of the other stage.

@@ -17,8 +17,8 @@ use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
-/// The revision of this protocol. The agent of 0.2.0 reports 0, and ignores the fields that are
-/// marked with a later revision. It refuses to start with the argument `--needs-revision`.
+/// The revision of this protocol. An agent refuses to start if its argument `--needs-revision` is
+/// higher, because it would ignore a setting.
 pub const REVISION: u32 = 1;
 
 /// What an agent is started with.
@@ -37,7 +37,7 @@ pub struct Settings {
     pub tls_dir: Option<String>,
     /// The job.
     pub job: Option<Job>,
-    /// Takes the place of `job` in the agent of a standby. Revision 1.
+    /// Takes the place of `job` in the agent of a standby.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub standby: Option<StandbyJob>,
 }
@@ -80,7 +80,7 @@ pub struct Location {
     pub region: Option<String>,
     /// A directory with one file for each credential.
     pub credentials_dir: Option<String>,
-    /// An age identity file. Its first key encrypts, and each one decrypts. Revision 1.
+    /// An age identity file. Its first key encrypts, and each one decrypts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_file: Option<String>,
 }
@@ -135,7 +135,7 @@ pub struct ImportJob {
     pub server_name: Option<String>,
     /// Never use PSYNC.
     pub scan_only: bool,
-    /// Copy the source once and open the cluster, without following it. Revision 1.
+    /// Copy the source once and open the cluster, without following it.
     #[serde(skip_serializing_if = "Not::not")]
     pub once: bool,
 }
@@ -156,11 +156,11 @@ pub struct Instructions {
     pub open: bool,
     /// The cluster opens only if it still has this many keys.
     pub keys: u64,
-    /// By ID, whether a backup is exempt from retention. Others stay as they are. Revision 1.
+    /// By ID, whether a backup is exempt from retention. Others stay as they are.
     pub keep: BTreeMap<String, bool>,
-    /// The IDs of the backups to delete from the store. Revision 1.
+    /// The IDs of the backups to delete from the store.
     pub delete: BTreeSet<String>,
-    /// Identifies the user's consent to give up an import's copy, or a standby's data. Revision 1.
+    /// Identifies the user's consent to give up an import's copy, or a standby's data.
     pub recopy: Option<String>,
 }
 
@@ -191,7 +191,7 @@ pub struct Cutover {
     pub full: bool,
     /// Pause the source's writers for this long, unless it is 0.
     pub pause_seconds: u32,
-    /// Open with the copy as it is, although it cannot be compared with the source. Revision 1.
+    /// Open with the copy as it is, although it cannot be compared with the source.
     pub force: bool,
 }
 

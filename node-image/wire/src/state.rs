@@ -53,7 +53,7 @@ pub struct NodeState {
     /// True when the link to the primary is up and the first full sync is complete.
     pub link_up: bool,
     /// For a replica: whether it has a copy of its shard's data, however old. True from a primary
-    /// that has lost nodes.conf, until it gets slots. None from other primaries and older nodes.
+    /// that has lost nodes.conf, until it gets slots. None from other primaries.
     pub has_copy: Option<bool>,
     /// For a replica with a copy: whether it was up to date at any time since the process started.
     /// A copy only loaded from disk may lack writes that the primary's files have.
@@ -61,9 +61,8 @@ pub struct NodeState {
     /// The append-only file does not hold the data yet, as after a full sync, so a restart now
     /// would find none. As a primary, the node would delay or refuse writes.
     pub owes_file: bool,
-    /// The node persists by snapshots only, and has none of its present data set yet. None from
-    /// nodes that do not report it.
-    pub owes_snapshot: Option<bool>,
+    /// The node persists by snapshots only, and has none of its present data set yet.
+    pub owes_snapshot: bool,
     /// Offset of the effect log, bytes: written (primary) or applied (replica).
     pub offset: u64,
     /// For a replica: bytes behind what the primary last announced.
@@ -82,20 +81,17 @@ pub struct NodeState {
     pub keys: u64,
     /// Those of them that are in a database other than 0.
     pub keys_in_other_databases: u64,
-    /// `cluster-databases`; absent from nodes whose cluster mode has only database 0.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub cluster_databases: Option<u16>,
-    /// The highest database that has keys. 0 from those nodes.
+    /// `cluster-databases`.
+    pub cluster_databases: u16,
+    /// The highest database that has keys.
     pub highest_database: u16,
-    /// How it appears to clients; absent from nodes that have no standalone mode.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub mode: Option<ClientMode>,
+    /// How it appears to clients.
+    pub mode: ClientMode,
     /// Bytes of memory used by the data set.
     pub used_bytes: u64,
-    /// Bytes of anonymous memory that the process has resident. Absent from older nodes.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub resident_bytes: Option<u64>,
-    /// The file system that holds the data directory. None from nodes that do not report it.
+    /// Bytes of anonymous memory that the process has resident.
+    pub resident_bytes: u64,
+    /// The file system that holds the data directory. None until the node has measured it.
     pub volume: Option<VolumeState>,
     /// The disk error for which the node refuses writes, or could not write its last snapshot or
     /// nodes.conf; empty when there is none.
@@ -116,33 +112,30 @@ pub struct NodeState {
     /// SHA-256 of the newest password of the default user that came from `requirepass-file`, as ACL
     /// GETUSER shows it; empty without one.
     pub password_digest: String,
-    /// The revision of the password list, once it is loaded; empty without a list. None from nodes
-    /// that do not read one.
-    pub passwords_revision: Option<String>,
+    /// The revision of the password list, once it is loaded; empty without a list.
+    pub passwords_revision: String,
     /// Errors in reading the password files that the list names; empty when there are none.
     pub passwords_fault: String,
     /// SHA-256 of `tls-ca-cert-file` as it was loaded, without a trailing line break. Empty without
-    /// that file, and from older nodes.
+    /// that file.
     pub ca_digest: String,
     /// The certificate that the node presents; none without TLS.
     pub certificate: Option<CertificateState>,
     /// What is wrong with its certificate files; empty when nothing is.
     pub certificate_fault: String,
-    /// The CAs of its TLS connections with other nodes; absent without those, and from older nodes.
+    /// The CAs of its TLS connections with other nodes; absent without those.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trust: Option<TrustState>,
-    /// Whether its links to other nodes use TLS; absent from nodes that lack `tls-transition`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub tls_stage: Option<TlsStage>,
-    /// It accepts plaintext clients on `port`. False from nodes that do not report it.
+    /// Whether its links to other nodes use TLS.
+    pub tls_stage: TlsStage,
+    /// It accepts plaintext clients on `port`.
     pub has_plaintext_port: bool,
     /// Migrations that this node runs or receives.
     pub migrations: Vec<MigrationState>,
-    /// The state left by a key-by-key reshard. None during startup, and from nodes that do not
-    /// report it; those also lack `HOLDFAST SETSLOTS` and `HOLDFAST MOVEKEYS`.
+    /// The state left by a key-by-key reshard. None during startup.
     pub open_slots: Option<OpenSlots>,
-    /// The memory of its slots. None from nodes that do not report it.
-    pub slot_sizes: Option<SlotSizes>,
+    /// The memory of its slots.
+    pub slot_sizes: SlotSizes,
     /// Highest fencing token seen.
     pub fence_token: u64,
     /// Announced address, client port, bus port and hostname.
@@ -153,23 +146,18 @@ pub struct NodeState {
     pub bus_port: u16,
     /// Announced hostname; empty when none.
     pub hostname: String,
-    /// `external-address`, empty when there is none; absent from nodes that do not support it.
-    pub external: Option<String>,
-    /// `availability-zone`; absent from nodes of 0.1.0.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub zone: Option<String>,
-    /// Who votes in its view; absent from nodes that do not support arbiters.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub voting: Option<VotingState>,
-    /// Absent from nodes that have no durable mode.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub durability: Option<DurabilityState>,
-    /// Its search indexes; absent from nodes that have no search.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub search: Option<SearchState>,
-    /// Its part of a standby; absent from nodes that cannot be one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub standby: Option<crate::standby::StandbyState>,
+    /// `external-address`; empty when there is none.
+    pub external: String,
+    /// `availability-zone`; empty when there is none.
+    pub zone: String,
+    /// Who votes in its view.
+    pub voting: VotingState,
+    /// Its settings for durable mode, and its shard's in-sync set.
+    pub durability: DurabilityState,
+    /// Its search indexes.
+    pub search: SearchState,
+    /// Its part of a standby.
+    pub standby: crate::standby::StandbyState,
     /// The clients that it has closed or refused.
     pub closed_clients: ClosedClients,
     /// Only in the reply of `HOLDFAST STATE BRIEF`, where it stands for `peers`.
@@ -180,6 +168,19 @@ pub struct NodeState {
 }
 
 impl NodeState {
+    /// Parses a reply. A field that is `null` counts as absent, so that a node of an unsupported
+    /// release still shows its version.
+    ///
+    /// # Errors
+    /// When the text is no JSON object, or a field has another type.
+    pub fn from_json(text: &[u8]) -> serde_json::Result<Self> {
+        serde_json::from_slice(text).or_else(|_| {
+            let mut fields: serde_json::Map<_, _> = serde_json::from_slice(text)?;
+            fields.retain(|_, value| !value.is_null());
+            serde_json::from_value(fields.into())
+        })
+    }
+
     /// True if it has lost nodes.conf but not its data, and has no role yet. Its keys may be
     /// outdated, so they must not be merged into those of a shard.
     pub fn has_orphaned_data(&self) -> bool {
@@ -437,6 +438,15 @@ pub const STANDALONE_DATABASES_MAX: usize = 256;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_reply_with_null_for_plain_fields_still_shows_its_version() {
+        let text = br#"{"version": "0.1.0", "podUid": "a", "owesSnapshot": null, "external": null,
+            "slotSizes": null, "passwordsRevision": null}"#;
+        let state = NodeState::from_json(text).unwrap();
+        assert_eq!((&*state.version, &*state.pod_uid), ("0.1.0", "a"));
+        assert!(NodeState::from_json(br#"{"version": "0.1.0", "keys": "many"}"#).is_err());
+    }
 
     #[test]
     fn reads_the_disk_faults_of_released_nodes() {

@@ -4,7 +4,6 @@
 //! when the agent reports its result.
 
 use crate::api::{BackupPhase, RedisBackup, RedisBackupStatus, StoreLocation};
-use crate::facts::too_old;
 use crate::plan::Context;
 use crate::resources::backup_directory;
 
@@ -16,7 +15,7 @@ pub(super) fn is_in_store(context: &Context<'_>, status: &RedisBackupStatus) -> 
 }
 
 pub(super) fn can_serve(context: &Context<'_>, backup: &RedisBackup) -> bool {
-    context.observed.backups.state().is_some_and(|state| state.revision > 0)
+    context.observed.backups.state().is_some()
         && backup.status.as_ref().is_some_and(|status| is_in_store(context, status))
 }
 
@@ -62,8 +61,6 @@ pub(super) fn refusal(
         }
     } else if deletes && keep.unwrap_or(status.kept) {
         "the backup is kept; first run kubectl holdfast keep-backup --clear".to_owned()
-    } else if facts.state().is_some_and(|state| state.revision == 0) {
-        too_old("keeping and deleting backups")
     } else if context.cluster.hibernate && facts.state().is_none() {
         "the cluster is hibernated; wake it first".to_owned()
     } else {

@@ -48,8 +48,6 @@ pub(super) enum Next<'v, 'a> {
     Step { on: &'v View<'v, 'a>, action: SlotRepair, intent: String },
     /// The nodes resolve it.
     Wait(&'static str),
-    /// A user must resolve it.
-    Blocked(String),
 }
 
 pub(super) fn views<'t, 'a>(topology: &'t Topology<'a>) -> Vec<View<'t, 'a>> {
@@ -128,8 +126,8 @@ pub(super) fn diagnose<'v, 'a>(views: &'v [View<'v, 'a>], slot: Slot) -> Option<
 }
 
 /// The node that owned an unclaimed slot, by the others' views. Replicas refuse CLUSTER SETSLOT, so
-/// their views count first. The flag is true when a replica is among the witnesses.
-fn former_owner<'v, 'a>(views: &'v [View<'v, 'a>], slot: Slot) -> Option<(&'v View<'v, 'a>, bool)> {
+/// their views count first.
+fn former_owner<'v, 'a>(views: &'v [View<'v, 'a>], slot: Slot) -> Option<&'v View<'v, 'a>> {
     let mut votes: BTreeMap<NodeId, (usize, usize)> = BTreeMap::new();
     for view in views {
         if let Some(id) = node_for(slot, &view.misattributed) {
@@ -138,12 +136,11 @@ fn former_owner<'v, 'a>(views: &'v [View<'v, 'a>], slot: Slot) -> Option<(&'v Vi
         }
     }
     let candidates = votes.into_iter().filter_map(|(id, votes)| Some((primary(views, id)?, votes)));
-    candidates.max_by_key(|(_, votes)| *votes).map(|(view, (replicas, _))| (view, replicas > 0))
+    candidates.max_by_key(|(_, votes)| *votes).map(|(view, _)| view)
 }
 
 fn unclaimed<'v, 'a>(views: &'v [View<'v, 'a>], slot: Slot) -> Option<Diagnosis<'v, 'a>> {
-    let witnessed = former_owner(views, slot);
-    let former = witnessed.map(|(view, _)| view);
+    let former = former_owner(views, slot);
     // A node gives a slot away only when it has no keys of it.
     let receiver = former.and_then(|view| primary(views, node_for(slot, &view.misattributed)?));
     // The former owner's copy of a key is the one that clients were served.
@@ -161,21 +158,9 @@ fn unclaimed<'v, 'a>(views: &'v [View<'v, 'a>], slot: Slot) -> Option<Diagnosis<
         (Some(from), None) => format!("not served: {} no longer claims it", from.name()),
         _ => "not served: no node claims it".to_owned(),
     };
-    let is_unreported = |view: &View<'_, '_>| view.member.state.open_slots.is_none();
-    let is_a_guess = holder.is_none()
-        && receiver.is_some()
-        && witnessed.is_some_and(|(_, by_replica)| !by_replica)
-        && former.into_iter().chain(receiver).any(is_unreported);
-    let next = if is_a_guess {
-        Next::Blocked(
-            "this node image does not report where its keys are: run redis-cli --cluster fix"
-                .to_owned(),
-        )
-    } else {
-        let action = SlotRepair::Claim { is_assigned: node_for(slot, &on.misattributed).is_some() };
-        let why = if holder.is_some() { ", which holds its keys," } else { "" };
-        Next::Step { on, action, intent: format!("make {}{why} its owner", on.name()) }
-    };
+    let action = SlotRepair::Claim { is_assigned: node_for(slot, &on.misattributed).is_some() };
+    let why = if holder.is_some() { ", which holds its keys," } else { "" };
+    let next = Next::Step { on, action, intent: format!("make {}{why} its owner", on.name()) };
     Some(Diagnosis { about: on.name(), state, next, involved: vec![on], is_gossip: false })
 }
 
@@ -195,8 +180,6 @@ fn disputed<'v, 'a>(
     let next = if epoch(believed) >= epoch(owner) {
         let intent = format!("give {} a higher config epoch", owner.name());
         Next::Step { on: owner, action: SlotRepair::Announce, intent }
-    } else if viewer.member.state.open_slots.is_none() {
-        Next::Blocked(format!("it may be open on {}: run redis-cli --cluster fix", viewer.name()))
     } else {
         Next::Wait("the owner's next heartbeat corrects that")
     };

@@ -16,7 +16,7 @@ use crate::plan::resize;
 use crate::plan::rollout::{cannot_start, delete, has_never_caught_up};
 use crate::plan::scale::never_ran;
 use crate::plan::topology::{Leader, Member};
-use crate::plan::{Context, Plan, Step, WaitingFor};
+use crate::plan::{Context, Plan, Step};
 use crate::resources::revision;
 use crate::validate::ValidatedCluster;
 
@@ -60,17 +60,10 @@ pub(in crate::plan) fn why_claim_stays(
     context: &Context<'_>,
     replica: &PodFact,
     primary: &Member<'_>,
-) -> Option<(WaitingFor, &'static str)> {
+) -> Option<&'static str> {
     claim_to_delete(context, replica)?;
-    let saves = context.cluster.persistence.mode == PersistenceMode::Snapshot;
-    if saves && primary.state.owes_snapshot.is_none() {
-        let why = "its volume is not replaced, because this node version does not report when a \
-                   snapshot is complete; update the image first, with spec.image or kubectl \
-                   holdfast restart";
-        return Some((WaitingFor::NodeTooOld, why));
-    }
     let why = "its volume is replaced once the primary has written the data to its own volume";
-    (!has_data_on_disk(context, primary)).then_some((WaitingFor::Update, why))
+    (!has_data_on_disk(context, primary)).then_some(why)
 }
 
 /// Whether the primary's files would outlive its pod. A primary that has yet to get its first

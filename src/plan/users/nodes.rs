@@ -1,6 +1,6 @@
 //! What the nodes have made of the file of users. Gateways and Sentinel ports use their users.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use holdfast_wire::state::revision_of;
 
@@ -12,9 +12,8 @@ pub(super) struct Nodes<'a> {
     /// A pod that may have an earlier file. One that is down can return with it.
     pub(super) lagging: Option<&'a str>,
     pods: Vec<&'a PodFact>,
-    pub(super) versions: BTreeSet<&'a str>,
-    /// By user name: its lines, and the version of a node that has rejected all of them.
-    lines: BTreeMap<&'a str, (Vec<&'a str>, Option<&'a str>)>,
+    /// By user name: its line, and the version of a node that has rejected it.
+    lines: BTreeMap<&'a str, (&'a str, Option<&'a str>)>,
 }
 
 impl<'a> Nodes<'a> {
@@ -27,23 +26,19 @@ impl<'a> Nodes<'a> {
         let lagging = pods.iter().find(|pod| loaded(pod).is_none()).map(|pod| &*pod.name);
         let faulty: Vec<_> =
             pods.iter().filter_map(loaded).filter(|it| !it.users_fault.is_empty()).collect();
-        // A node counts from the line after the revision.
-        let numbered = file.lines().enumerate().skip(1);
-        let named: Vec<_> =
-            numbered.filter_map(|(at, line)| Some((line.split(' ').nth(1)?, at, line))).collect();
-        let lines = named.chunk_by(|a, b| a.0 == b.0).filter_map(|all| {
-            let rejects =
-                |fault: &str| all.iter().all(|it| fault.contains(&format!(":{}: ", it.1)));
-            let version = faulty.iter().find(|it| rejects(&it.users_fault)).map(|it| &*it.version);
-            Some((all.first()?.0, (all.iter().map(|it| it.2).collect(), version)))
-        });
-        let versions = pods.iter().filter_map(|pod| Some(&*pod.view.state()?.version)).collect();
-        Self { lagging, versions, lines: lines.collect(), pods }
+        let mut lines = BTreeMap::new();
+        // A node counts from the line after the revision, and takes a user's first line.
+        for (number, line) in file.lines().enumerate().skip(1) {
+            let Some(name) = line.split(' ').nth(1) else { continue };
+            let rejecting =
+                faulty.iter().find(|it| it.users_fault.contains(&format!(":{number}: ")));
+            lines.entry(name).or_insert((line, rejecting.map(|it| &*it.version)));
+        }
+        Self { lagging, pods, lines }
     }
 
     pub(super) fn line_of(&self, username: &str) -> Option<(&'a str, Option<&'a str>)> {
-        let (lines, version) = self.lines.get(username)?;
-        Some((lines.first()?, *version))
+        self.lines.get(username).copied()
     }
 
     pub(super) fn all_have(&self, account: &Account, line: &str) -> bool {
@@ -52,14 +47,11 @@ impl<'a> Nodes<'a> {
             && self.line_of(&account.username) == Some((line, None))
     }
 
-    /// Entries for [`Account::rejected`].
-    pub(super) fn rejection(&self, username: &str) -> Vec<(u64, String)> {
-        let Some((lines, Some(version))) = self.lines.get(username) else { return Vec::new() };
-        let entry = |line: &&str| {
-            let rules = line.split(' ').skip(3).skip_while(|it| it.starts_with('#'));
-            (fnv64(rules.collect::<Vec<_>>().join(" ").as_bytes()), (*version).to_owned())
-        };
-        lines.iter().map(entry).collect()
+    /// An entry for [`Account::rejected`].
+    pub(super) fn rejection(&self, username: &str) -> Option<(u64, String)> {
+        let (line, version) = self.line_of(username)?;
+        let rules = line.split(' ').skip(3).skip_while(|it| it.starts_with('#'));
+        Some((fnv64(rules.collect::<Vec<_>>().join(" ").as_bytes()), version?.to_owned()))
     }
 
     pub(super) fn may_run(&self, version: &str) -> bool {

@@ -27,8 +27,7 @@ pub(super) fn of(cluster: &RedisCluster, next: &RedisCluster) -> (Update, Vec<St
         (Update::Replace, vec![format!("the pods cannot be resized in place: {why}")])
     } else {
         let note = "a pod is replaced if Kubernetes cannot resize it, which needs version 1.33, \
-                    or 1.34 for a lower memory limit. A lower limit also replaces every node of \
-                    Holdfast 0.2.0 or older";
+                    or 1.34 for a lower memory limit";
         (Update::Resize, vec![note.to_owned()])
     }
 }

@@ -192,7 +192,7 @@ async fn number(
     let replies = scratch.run(pod, &[], command).await?;
     let mut lines = replies.iter().filter_map(Value::as_str).flat_map(str::lines);
     let found = lines.find_map(|line| line.strip_prefix(field)?.strip_prefix(':')?.parse().ok());
-    found.ok_or_else(|| failure(format!("{pod} does not report {field}; use a newer node image")))
+    found.ok_or_else(|| failure(format!("{pod} does not report {field}")))
 }
 
 /// The client runs outside the shard that is filled, because it shares its pod's memory.

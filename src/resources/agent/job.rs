@@ -101,7 +101,8 @@ pub(super) fn standby(spec: &Standby, delay_ms: i64, mounts: &mut Mounts) -> Sta
     job
 }
 
-/// Whether the agent of 0.2.0 would ignore a setting of this job.
+/// Whether the job has a setting of revision 1 of the protocol. Every supported agent has that, but
+/// the argument which asks for it is part of the pod template.
 pub(super) fn needs_revision_1(job: &Job) -> bool {
     match job {
         Job::Backup(BackupJob { location, .. })

@@ -2,46 +2,18 @@
 
 use super::*;
 use crate::resources::tests::cluster;
-use crate::validate::{Defaults, validate};
 
-fn template(cluster: &ValidatedCluster, live_revision: &str) -> Value {
-    let metadata = json!({"labels": {LABEL_REVISION: live_revision}});
-    let live = json!({"spec": {"template": {"metadata": metadata}}});
-    let set = agent_objects(cluster, cluster.new_cluster_id, None, &live).pop().unwrap();
+fn template(cluster: &ValidatedCluster) -> Value {
+    let set = agent_objects(cluster, cluster.new_cluster_id, None).pop().unwrap();
     set.manifest["spec"]["template"].clone()
 }
 
 fn container(spec: Value) -> Value {
-    template(&cluster(spec), "")["spec"]["containers"][0].clone()
-}
-
-/// The revisions were read from the StatefulSets that release 0.2.0 created for these objects.
-#[test]
-fn an_agent_of_0_2_0_keeps_its_pod_until_its_image_changes() {
-    let store = json!({"url": "file:///nonexistent/store"});
-    let backup = json!({"backup": {"destination": store, "continuous": true}});
-    let limits = json!({"limits": {"memory": "1Gi"}});
-    let restore = json!({"resources": limits, "bootstrap": {"recovery": {"source": store}}});
-    for (name, uid, mut spec, revision, grace) in [
-        ("a", "d9bdabbb-092c-474d-9629-7f60bd8ad64e", backup, "3115b26f08bf5060", 30),
-        ("b", "50f331cc-42aa-45ca-8438-4f4f7444ef13", restore, "ce2c9ce630739fca", 0),
-    ] {
-        (spec["shards"], spec["replicasPerShard"]) = (json!(1), json!(0));
-        let metadata = json!({"name": name, "namespace": "default", "uid": uid});
-        let object = serde_json::from_value(json!({"metadata": metadata, "spec": spec})).unwrap();
-        let with_tag = |tag: &str| {
-            let (node_repository, node_tag) = ("holdfast/node".to_owned(), tag.to_owned());
-            let defaults =
-                Defaults { node_repository, node_tag, operator_namespace: None, has_dns: false };
-            template(&validate(&object, &defaults).unwrap(), revision)
-        };
-        assert_eq!(with_tag("0.2.0")["metadata"]["labels"][LABEL_REVISION], revision);
-        assert_eq!(with_tag("0.3.0")["spec"]["terminationGracePeriodSeconds"], grace);
-    }
+    template(&cluster(spec))["spec"]["containers"][0].clone()
 }
 
 #[test]
-fn a_setting_that_an_old_agent_would_ignore_keeps_it_from_starting() {
+fn only_a_job_with_settings_of_revision_1_asks_for_it() {
     let store = json!({"claimName": "a", "encryptionSecret": "key"});
     for (section, value) in [
         ("backup", json!({"destination": store})),
@@ -77,7 +49,7 @@ fn a_restore_that_replays_a_shard_requests_its_memory() {
 #[test]
 fn the_egress_policies_of_the_manual_let_the_agent_reach_a_store() {
     let backup = json!({"shards": 1, "backup": {"destination": {"url": "s3://bucket"}}});
-    let labels = template(&cluster(backup), "")["metadata"]["labels"].take();
+    let labels = template(&cluster(backup))["metadata"]["labels"].take();
     let page = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/networking.md");
     let page = std::fs::read_to_string(page).unwrap().replace("```", "---");
     let policies = page.split("---").filter(|text| text.contains("policyTypes: [Egress]"));

@@ -158,7 +158,13 @@ impl Cacheable for StatefulSet {
 
     fn strip_unused(&mut self) {
         for pod in self.spec.iter_mut().filter_map(|spec| spec.template.spec.as_mut()) {
-            let containers = only_resources(std::mem::take(&mut pod.containers));
+            let reduce = |Container { name, image, resources, .. }| Container {
+                name,
+                image,
+                resources,
+                ..Container::default()
+            };
+            let containers = std::mem::take(&mut pod.containers).into_iter().map(reduce).collect();
             let mut volumes = pod.volumes.take().into_iter().flatten();
             let volumes = volumes.find(|one| one.name == PASSWORD_VOLUME).map(|one| vec![one]);
             *pod = PodSpec { containers, volumes, ..PodSpec::default() };

@@ -2,8 +2,8 @@
 //!
 //! Hundreds of real nodes would use more CPU than the operator that is being measured. A fake node
 //! obeys the bootstrap commands and reports a state of realistic size. Gossip and elections are
-//! instant, and keys are not modelled. Only standalone nodes support arbiters. The work for one
-//! cluster does not depend on the number of clusters.
+//! instant, and keys are not modelled. The work for one cluster does
+//! not depend on the number of clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -41,7 +41,7 @@ struct Node {
     /// Nodes in the same group know each other.
     group: usize,
     state: NodeState,
-    /// It is of release 0.3.0, which has no brief state.
+    /// It refuses to give its brief state, as the nodes behind the version gate do.
     is_old: bool,
     /// `None` while it is down.
     server: Option<AbortHandle>,
@@ -140,7 +140,9 @@ impl StandIns {
         };
         let users = BASE64_STANDARD.decode(file("secrets", "-users", "users.acl")?).unwrap();
         let config = file("configmaps", "-config", "holdfast.conf")?;
-        let mode = (cluster["spec"]["mode"] == "Standalone").then_some(ClientMode::Standalone);
+        let list = BASE64_STANDARD.decode(file("secrets", "-users", "users.acl.passwords")?);
+        let list: Value = serde_json::from_slice(&list.unwrap()).unwrap();
+        let is_standalone = cluster["spec"]["mode"] == "Standalone";
         let is_arbiter = object::name(set).ends_with("-arbiter");
         Some(NodeState {
             users_revision: revision_of(str::from_utf8(&users).unwrap()).to_owned(),
@@ -149,8 +151,10 @@ impl StandIns {
             boot: BootState::Ready,
             port: CLIENT_PORT,
             bus_port: BUS_PORT,
-            mode,
-            voting: mode.map(|_| VotingState { is_arbiter, ..VotingState::default() }),
+            passwords_revision: text(&list, &["revision"]).to_owned(),
+            mode: if is_standalone { ClientMode::Standalone } else { ClientMode::Cluster },
+            voting: VotingState { is_arbiter, ..VotingState::default() },
+            zone: "only".to_owned(),
             ..NodeState::default()
         })
     }
@@ -296,7 +300,7 @@ fn obey(nodes: &mut [Node], own: usize, args: &[&str]) -> String {
         }
         ["HOLDFAST", "VOTERS", a, b, c] => {
             let arbiters = voters::arbiters([a, b, c].map(|id| id.parse().unwrap()));
-            for voting in nodes.iter_mut().flat_map(|node| &mut node.state.voting) {
+            for voting in nodes.iter_mut().map(|node| &mut node.state.voting) {
                 voting.voters = voting.voters.changing_to(arbiters).completed();
             }
         }
@@ -311,10 +315,8 @@ fn view(nodes: &[Node], own: usize) -> NodeState {
         slots_assigned += state.slots.iter().map(|run| run.1 - run.0 + 1).sum::<u16>();
         let peer =
             PeerState { fail: server.is_none(), connected: server.is_some(), ..as_peer(state) };
-        match (&mut node.voting, &state.voting) {
-            _ if peer.node_id == node.node_id => {}
-            (Some(own), Some(other)) if other.is_arbiter => own.arbiters.push(peer),
-            _ => peers.push(peer),
+        if peer.node_id != node.node_id {
+            if state.voting.is_arbiter { &mut node.voting.arbiters } else { &mut peers }.push(peer);
         }
     }
     NodeState { peers, slots_assigned, cluster_ok: slots_assigned == SLOTS, ..node }

@@ -89,7 +89,8 @@ fn apply(Object { kind, name, hash, manifest }: Object, shards: u16, observed: &
 /// The least CPU time of three runs.
 fn cost(shards: u16) -> Duration {
     let metadata = json!({"name": "cache", "namespace": "shop", "uid": "u", "generation": 1});
-    let spec = json!({"shards": shards, "replicasPerShard": PODS_PER_SHARD - 1});
+    let spec = json!({"shards": shards, "replicasPerShard": PODS_PER_SHARD - 1,
+        "arbiters": {"enabled": false}});
     let mut object: RedisCluster =
         serde_json::from_value(json!({"metadata": metadata, "spec": spec})).unwrap();
     let (node_repository, node_tag) = ("node".into(), "1".into());

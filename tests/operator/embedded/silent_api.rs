@@ -72,7 +72,7 @@ async fn recovers_when_silenced(is_chosen: fn(&Connection) -> bool) {
     let relay = Arc::new(Relay::default()).listen(world.client.clone()).await;
     let (address, connections) = proxy(relay).await;
     let _operator = Operator::start_at(address, home.path());
-    set_spec(&api, "cache", json!({"shards": 1}));
+    set_spec(&api, "cache", json!({"shards": 1, "arbiters": {"enabled": false}}));
     until_ready(&api, || world.start_pods(1)).await;
     let leases = TypeId::new("coordination.k8s.io", "leases");
     let term = || all(&api, &leases)[0]["spec"]["leaseTransitions"].clone();

@@ -48,10 +48,12 @@ async fn clusters_at_rest_cost_no_write_few_requests_and_little_memory() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_largest_cluster_converges() {
     let shards = if is_all_asked_for() { 500 } else { 12 };
+    // They are always asked for their full state.
+    let arbiters = json!({"enabled": false});
     let (mut world, home) = (StandIns::start().await, tempfile::tempdir().unwrap());
     let api = world.api.clone();
     let operator = Operator::start(world.client.clone(), &Arc::default(), home.path()).await;
-    set_spec(&api, "cache", json!({ "shards": shards }));
+    set_spec(&api, "cache", json!({"shards": shards, "arbiters": arbiters}));
     let took = until_ready(&api, || world.start_pods(shards)).await;
     let peak = operator.memory_mib("VmHWM");
     println!("large: {shards} shards of two pods Ready in {took:.1?}, at most {peak:.0} MiB");
@@ -59,7 +61,11 @@ async fn the_largest_cluster_converges() {
     // Only a node that cannot show its agreement makes the operator read all lists of peers.
     for (value, has_old_node) in [("100", false), ("200", true)] {
         world.observations.iter().for_each(|asked| asked.store(0, Relaxed));
-        set_spec(&api, "cache", json!({"shards": shards, "config": {"slowlog-max-len": value}}));
+        set_spec(
+            &api,
+            "cache",
+            json!({"shards": shards, "arbiters": arbiters, "config": {"slowlog-max-len": value}}),
+        );
         until_ready(&api, || world.start_pods(shards)).await;
         assert!(world.observations.iter().all(|asked| (asked.load(Relaxed) > 0) == has_old_node));
         world.clusters["cache"].downgrade_one();

@@ -10,18 +10,9 @@ use serde_json::json;
 
 #[test]
 fn the_list_of_commands_is_fresh() {
-    let folders = std::fs::read_dir(crate::files::path("tests/compat/release")).unwrap().flatten();
-    let commands = |it: std::fs::DirEntry| {
-        let text = std::fs::read_to_string(it.path().join("commands.txt")).ok()?;
-        Some((format!(" NOT{}", it.file_name().display()), format!("\n{text}")))
-    };
-    let releases: std::collections::BTreeMap<_, _> = folders.filter_map(commands).collect();
     let line = |it: &Command| {
-        let entry = format!("\n{} ", full_name(it));
-        let lacking = releases.iter().filter(|(_, commands)| !commands.contains(&entry));
-        let marks: String = lacking.map(|(mark, _)| mark.as_str()).collect();
         let groups = format!("@all {} {}", it.categories().join(" "), it.container);
-        format!("{} {}{marks}\n", full_name(it), groups.trim_end())
+        format!("{} {}\n", full_name(it), groups.trim_end())
     };
     let mut lines: Vec<_> = table::get().with_subcommands().map(line).collect();
     lines.sort();

@@ -20,7 +20,7 @@ fn reported_names() -> BTreeSet<String> {
     let is_name = |text: &&str| {
         text.starts_with(char::is_uppercase)
             && text.chars().all(char::is_alphabetic)
-            && !["True", "False"].contains(text)
+            && !["True", "False", "Unknown"].contains(text)
     };
     source.split('"').filter(is_name).map(str::to_owned).collect()
 }

@@ -1,6 +1,6 @@
 //! `docs/reference/directives.md`, generated from the table of directives.
 
-use holdfast::api::directives::{NEWER, why_owned};
+use holdfast::api::directives::why_owned;
 use holdfast_directives::foreign::{FOREIGN, FOREIGN_EVENTS, Foreign, SUBSTITUTES};
 use holdfast_directives::{Directive, Kind, TABLE, When};
 
@@ -128,12 +128,10 @@ fn the_page_of_directives_is_fresh() {
 
 /// A node that does not know a line of the shared file would not start again.
 #[test]
-fn every_directive_is_owned_or_known_to_the_oldest_nodes() {
-    let released = read("tests/compat/release/0.1.0/directives.txt");
+fn every_directive_is_owned_or_known_to_the_previous_release() {
+    let released = read("tests/compat/release/0.4.0/directives.txt");
     let is_known = |name: &str| released.lines().any(|line| line.split(' ').next() == Some(name));
-    let names = TABLE.iter().map(|directive| directive.name).filter(|name| !NEWER.contains(name));
-    // The operator writes those of search as it does the `NEWER` ones.
-    let names = names.filter(|name| !name.starts_with("search-"));
+    let names = TABLE.iter().map(|directive| directive.name);
     let new: Vec<_> = names.filter(|name| why_owned(name).is_none() && !is_known(name)).collect();
-    assert!(new.is_empty(), "add {new:?} to OWNED or NEWER in src/api/directives.rs");
+    assert!(new.is_empty(), "own {new:?}, or write them behind IF_KNOWN and exempt them here");
 }

@@ -95,9 +95,8 @@ fn a_load_does_not_begin_while_a_secret_cannot_be_written() {
 }
 
 /// An import that has stopped in the stage `Loading`, because its source has lost data.
-fn importing(is_old: bool) -> World {
+fn importing() -> World {
     let mut world = with("bootstrap", json!({"import": {"address": "redis:6379"}}));
-    world.agent.is_old = is_old;
     while world.cluster().backups.stage != BootstrapStage::Loading {
         run(&mut world, 1);
     }
@@ -112,7 +111,7 @@ fn importing(is_old: bool) -> World {
 
 #[test]
 fn a_source_that_lost_data_blocks_until_a_decision_reaches_the_agent() {
-    let mut world = importing(false);
+    let mut world = importing();
     assert_eq!(condition(&world, "Bootstrapped"), "False SourceLostData: empty");
     assert_eq!(world.agent.status.phase, "Blocked");
     let given = state(&mut world).instructions.clone();
@@ -122,7 +121,7 @@ fn a_source_that_lost_data_blocks_until_a_decision_reaches_the_agent() {
 
 #[test]
 fn an_old_manifest_repeats_neither_a_reimport_nor_a_forced_cutover() {
-    let mut world = importing(false);
+    let mut world = importing();
     state(&mut world).refused_cutover = Some(("1 force".into(), "not complete".into()));
     run(&mut world, 3);
     assert_eq!(
@@ -146,38 +145,17 @@ fn an_old_manifest_repeats_neither_a_reimport_nor_a_forced_cutover() {
 }
 
 #[test]
-fn an_old_agent_gets_no_request_that_it_would_misread_and_is_instructed_once() {
-    let mut world = importing(true);
-    assert_eq!(run(&mut world, 3).0, []);
-    assert_eq!(state(&mut world).instructions.cutover, None);
-    let status = world.agent.status.bootstrap.unwrap();
-    for answer in [status.cutover, status.reimport].map(Option::unwrap) {
-        assert!(!answer.succeeded && answer.message.contains("too old"), "{answer:?}");
-    }
-
-    let mut world = archiving();
-    world.agent.is_old = true;
-    world.annotate_backup("a", "keep", Some("true"));
-    world.annotate_backup("b", "delete-backup", Some("true"));
-    run(&mut world, 8);
-    assert_eq!((run(&mut world, 3).0, world.agent.objects.len()), (vec![], 2));
-    for status in world.agent.objects.values().flat_map(|backup| &backup.status) {
-        assert!(!status.kept && status.refusal.as_ref().unwrap().contains("too old"));
-    }
-}
-
-#[test]
 fn the_obstacle_of_an_agent_that_does_not_start_is_reported() {
     let mut world = archiving();
     let (object, cluster, mut observed) = (world.object(), world.cluster(), world.observe());
-    let (about, reason) = ("Pod a".to_owned(), "the node image is too old".to_owned());
+    let (about, reason) = ("Pod a".to_owned(), "its Secret is missing".to_owned());
     observed.backups.agent = None;
     observed.backups.obstacle =
         Some(Obstacle { kind: ObstacleKind::ContainerNotRunning, about, reason });
     let plan = plan(&cluster, &observed);
     world.agent.status = report(&object, &cluster, &observed, &plan, &Outcome::default()).status;
     let said = condition(&world, "BackupReady");
-    assert!(said.starts_with("False AgentUnavailable: Pod a: the node image is too old"), "{said}");
+    assert!(said.starts_with("False AgentUnavailable: Pod a: its Secret is missing"), "{said}");
 }
 
 #[test]
@@ -213,7 +191,7 @@ fn a_backup_that_completed_before_the_store_was_listed_can_be_kept() {
 
 #[test]
 fn a_hibernation_that_leaves_writes_out_of_the_archive_says_so() {
-    for cause in ["none", "behind", "unfinished", "old agent", "earlier shutdown"] {
+    for cause in ["none", "behind", "unfinished", "earlier shutdown"] {
         let store = json!({"destination": {"url": "s3://a"}, "continuous": true});
         let spec = json!({"shards": 1, "replicasPerShard": 0, "backup": store});
         let mut world = World::new(spec);
@@ -222,7 +200,6 @@ fn a_hibernation_that_leaves_writes_out_of_the_archive_says_so() {
         run(&mut world, 20);
         state(&mut world).is_behind = cause == "behind";
         state(&mut world).is_unfinished = cause == "unfinished";
-        world.agent.is_old = cause == "old agent";
         if cause == "earlier shutdown" {
             state(&mut world).windows = vec![(0, world.now_ms - 900_000)];
         }

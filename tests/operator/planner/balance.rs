@@ -130,7 +130,7 @@ fn nothing_moves_on_outdated_sizes() {
     let (cluster, mut observed) = (world.cluster(), world.observe());
     assert!(!plan(&cluster, &observed).steps.is_empty());
     let NodeView::Answered { state, .. } = &mut observed.pods[1].view else { panic!() };
-    state.slot_sizes.as_mut().unwrap().ranges.pop();
+    state.slot_sizes.ranges.pop();
     let plan = plan(&cluster, &observed);
     assert!(plan.steps.is_empty() && say(&plan).contains("measuring"), "{}", say(&plan));
 }
@@ -147,13 +147,4 @@ fn progress_counts_bytes() {
         "{percents:?}"
     );
     assert_eq!(operations[0].bytes_total, 8192 * 4000);
-}
-
-#[test]
-fn nodes_that_report_no_sizes_are_balanced_by_slots_and_the_status_says_so() {
-    let mut world = cluster(1, u64::from);
-    world.has_old_nodes = true;
-    let status = statuses(&mut world, by_memory(2)).pop().unwrap();
-    assert!(status.shard_status.iter().all(|shard| shard.slot_count == 8192));
-    assert!(status.conditions.iter().any(|condition| condition.reason == "SlotSizesUnknown"));
 }

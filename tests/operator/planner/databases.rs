@@ -1,8 +1,6 @@
 //! `spec.databases` in cluster mode. `model/mode.rs` checks that no key becomes unreachable.
 
-use holdfast::facts::NodeView;
 use holdfast::plan::{Plan, WaitingFor};
-use holdfast::report::{Outcome, report};
 use holdfast_wire::slot::SLOTS;
 use holdfast_wire::state::ClientMode;
 use serde_json::{Value, json};
@@ -106,23 +104,4 @@ fn a_lower_number_waits_for_a_pod_that_cannot_report_its_keys() {
     assert!(plan.waiting_on.iter().any(|one| one.message.contains("every pod runs")));
     plan.steps.iter().for_each(|step| drop(world.carry_out(step)));
     assert_eq!(world.written_databases(), Some(8));
-}
-
-#[test]
-fn older_nodes_hold_back_the_change_of_mode_and_are_reported_in_cluster_mode() {
-    let as_old = |world: &mut World| {
-        let mut observed = world.observe();
-        let NodeView::Answered { state, .. } = &mut observed.pods[1].view else { panic!() };
-        (state.cluster_databases, state.highest_database) = (None, 0);
-        let plan = holdfast::plan::plan(&world.cluster(), &observed);
-        let outcome = Outcome::default();
-        (report(&world.object(), &world.cluster(), &observed, &plan, &outcome).status, plan)
-    };
-    let mut world = with_other_keys(json!({"shards": 1, "mode": "Standalone", "databases": 8}));
-    world.spec["mode"] = json!("Cluster");
-    let (_, plan) = as_old(&mut world);
-    assert!(waits_for(&plan, WaitingFor::DatabasesInUse).contains("update the image"));
-    let (status, plan) = as_old(&mut created(json!({"shards": 3, "databases": 8})));
-    assert_eq!(plan.steps, []);
-    assert!(status.config.unwrap().rejected[0].starts_with("spec.databases"));
 }

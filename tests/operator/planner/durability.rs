@@ -147,15 +147,6 @@ fn switching_on_and_off_restarts_pods_only_to_change_their_persistence() {
 }
 
 #[test]
-fn old_nodes_never_get_the_directives() {
-    let mut world = World::new(sync(3, 1));
-    world.has_old_nodes = true;
-    run(&mut world, 30);
-    assert_eq!((world.written_min_copies(), &*world.agent.status.phase), (None, "Blocked"));
-    assert_eq!(condition(&world, "Durable"), "False Enabling");
-}
-
-#[test]
 fn edits_fail_no_write_and_keep_the_guarantee() {
     for shards in [1, 3] {
         let mut world = created(sync(shards, 0));

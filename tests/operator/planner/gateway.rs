@@ -1,7 +1,6 @@
 //! The gateway and Sentinel. `model/gateway.rs` checks in every tick that the nodes are reachable.
 
 use holdfast::api::RedisClusterStatus;
-use holdfast::facts::NodeView;
 use holdfast::plan::{Plan, TakenName, plan};
 use holdfast::report::{Outcome, report};
 use holdfast::resources::Kind;
@@ -159,20 +158,6 @@ fn a_gateway_that_cannot_be_replaced_holds_tls_but_not_a_hibernation() {
     hibernating.spec["hibernate"] = json!(true);
     converge(&mut hibernating);
     assert!(hibernating.pods.is_empty() && hibernating.gateway.pods.is_empty());
-}
-
-#[test]
-fn a_setting_that_the_gateway_of_the_nodes_release_lacks_waits_for_their_update() {
-    let mut world = created(json!({"shards": 1, "gateway": {}}));
-    world.spec["gateway"]["closeOnFailure"] = json!(true);
-    for (version, is_old) in [("0.3.0", true), ("0.4.0", false)] {
-        let mut observed = world.observe();
-        let NodeView::Answered { state, .. } = &mut observed.pods[0].view else { unreachable!() };
-        state.version = version.to_owned();
-        let plan = format!("{:?}", plan(&world.cluster(), &observed));
-        assert_eq!(plan.contains("--close-on-failure"), !is_old);
-        assert_eq!(plan.contains("too old for spec.gateway.closeOnFailure"), is_old);
-    }
 }
 
 #[test]

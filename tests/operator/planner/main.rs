@@ -33,6 +33,7 @@ mod status;
 mod storage;
 mod tls;
 mod users;
+mod version_gate;
 
 use std::path::PathBuf;
 

@@ -140,8 +140,9 @@ pub(crate) struct World {
     pub(crate) memory: Memory,
     pub(crate) mounts: mounts::Mounts,
     pub(crate) users: users::Users,
-    /// The nodes are of version 0.1.0, which does not report open slots.
-    pub(crate) has_old_nodes: bool,
+    /// The version that the nodes of an image report, if it is not that of this build.
+    pub(crate) versions_by_tag: BTreeMap<String, &'static str>,
+    pub(crate) version_record: holdfast::facts::VersionRecord,
     /// The size of the key in each slot, if they differ.
     pub(crate) key_bytes: Option<fn(u16) -> u64>,
     /// It does not follow `spec` by itself.
@@ -205,7 +206,8 @@ impl World {
             memory: Memory::default(),
             mounts: mounts::Mounts::default(),
             users: users::Users::default(),
-            has_old_nodes: false,
+            versions_by_tag: BTreeMap::new(),
+            version_record: holdfast::facts::VersionRecord::default(),
             key_bytes: None,
             move_error: "",
             elections: true,

@@ -231,7 +231,7 @@ fn live(world: &mut World, reconciles: usize) -> Plan {
 fn made(spec: &Value) -> World {
     let mut world = World::new(spec.clone());
     // Otherwise the model's nodes would gain and lose that ability with edits of the spec.
-    world.arbiters.is_supported = true;
+    world.arbiters.has_default = true;
     world.passwords.insert("a".to_owned(), "digest".to_owned());
     live(&mut world, RECONCILES_MAX);
     world.write();

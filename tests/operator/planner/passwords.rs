@@ -119,24 +119,15 @@ fn a_new_cluster_does_not_miss_the_secret_that_the_operator_is_about_to_create()
 }
 
 #[test]
-fn a_switch_changes_no_pod_until_the_secret_exists_and_the_nodes_support_it() {
+fn a_switch_changes_no_pod_until_the_secret_exists() {
     let mut world = cluster_with(json!({}));
     let (pods, template) = (uids(&world), world.sets["cache-0"].hash.clone());
-    world.has_old_nodes = true;
     world.spec["auth"]["defaultUser"] = json!({"secretRef": {"name": "later"}});
     assert_eq!(settle(&mut world).waiting_on[0].reason, WaitingFor::Secret);
     assert_eq!(reason(&mut world, "CredentialsApplied"), "SecretMissing");
-    world.passwords.insert("later".to_owned(), "second".to_owned());
-    assert!(say(&settle(&mut world)).contains("update spec.image first"));
-    assert_eq!(reason(&mut world, "Ready"), "Blocked");
-    assert_eq!(reason(&mut world, "CredentialsApplied"), "NodeImageTooOld");
-    assert_eq!((uids(&world), &world.sets["cache-0"].hash), (pods.clone(), &template));
+    assert_eq!((uids(&world), &world.sets["cache-0"].hash), (pods, &template));
 
-    world.spec["image"] = json!({"tag": "2"});
-    settle(&mut world);
-    assert!(uids(&world).iter().all(|uid| !pods.contains(uid)), "the image update is not held");
-    assert_eq!(listed(&world), ["cache-default-user"]);
-    world.has_old_nodes = false;
+    world.passwords.insert("later".to_owned(), "second".to_owned());
     converge(&mut world);
     assert_eq!(listed(&world), ["second", "~cache-default-user"]);
 }
@@ -184,17 +175,14 @@ fn only_pods_with_outdated_files_are_annotated_and_only_a_few_times() {
 }
 
 #[test]
-fn a_switch_that_comes_with_the_upgrade_from_the_first_release_is_held_back_too() {
+fn a_switch_without_the_users_secret_waits_until_a_node_responds() {
     let mut world = cluster_with(json!({}));
     let (pods, template) = (uids(&world), world.sets["cache-0"].hash.clone());
     world.objects.retain(|(_, name), _| name != "cache-users");
-    world.has_old_nodes = true;
-    world.spec["auth"]["defaultUser"] = json!({"secretRef": {"name": "mine"}});
-    assert!(say(&settle(&mut world)).contains("update spec.image first"));
-    assert_eq!((uids(&world), &world.sets["cache-0"].hash), (pods, &template));
     world.pods.values_mut().for_each(|pod| pod.silenced = true);
-    settle(&mut world);
-    assert_eq!(world.sets["cache-0"].hash, template, "silent nodes are not new ones");
+    world.spec["auth"]["defaultUser"] = json!({"secretRef": {"name": "mine"}});
+    assert!(say(&settle(&mut world)).contains("waits until a node responds"));
+    assert_eq!((uids(&world), &world.sets["cache-0"].hash), (pods, &template));
 }
 
 #[test]
@@ -240,12 +228,13 @@ fn a_user_that_moves_to_files_keeps_its_password_until_every_node_has_read_them(
     let user = json!({"name": "app", "rules": "+ping", "passwordSecretRefs": [{"name": "mine"}]});
     world.spec["auth"]["users"] = json!([user]);
     converge(&mut world);
-    world.has_old_nodes = true;
+    world.slow_down_kubelets();
+    world.mounts.is_stuck = true;
     world.spec["auth"]["users"][0] =
         json!({"name": "app", "rules": "+get", "passwordFiles": ["/a"]});
     settle(&mut world);
     assert!(has_digest(&world) && world.users_secret_without_times().contains("+get"));
-    world.has_old_nodes = false;
+    world.mounts = Default::default();
     converge(&mut world);
     assert!(!has_digest(&world));
     assert_eq!(reason(&mut world, "CredentialsApplied"), "NodesAgree");

@@ -116,7 +116,7 @@ fn happen(world: &mut World, happening: &Happening, image: &mut u8) {
 fn assert_whole(world: &World) {
     assert!(world.violations.is_empty(), "{:?}", world.violations);
     let cluster = world.cluster();
-    let has_arbiters = world.arbiters.is_supported
+    let has_arbiters = world.arbiters.has_default
         && world.carried.arbiters_by_default
         && cluster.shards < 3
         && cluster.replicas_per_shard > 0;
@@ -196,7 +196,7 @@ proptest! {
         has_arbiters: bool,
     ) {
         let mut world = World::new(set_spec(shards, replicas, 0));
-        world.arbiters.is_supported = has_arbiters;
+        world.arbiters.has_default = has_arbiters;
         for spec in [set_spec(shards, replicas, 0), set_spec(then_shards, then_replicas, 1)] {
             world.spec = spec;
             let mut reconciles = 0;
@@ -225,7 +225,7 @@ proptest! {
         has_arbiters: bool,
     ) {
         let mut world = World::new(set_spec(3, 1, 0));
-        world.arbiters.is_supported = has_arbiters;
+        world.arbiters.has_default = has_arbiters;
         converge(&mut world, 100);
         world.write();
         let mut image = 0;

@@ -204,10 +204,9 @@ fn an_undone_decrease_keeps_the_lower_maxmemory_until_the_kubelet_has_dropped_it
 #[test]
 fn no_pod_is_replaced_with_a_lower_limit_while_its_shard_has_the_higher_maxmemory() {
     let (start, uids) = cluster();
-    let edits: [(Edit, usize); 4] = [
+    let edits: [(Edit, usize); 3] = [
         (|_| (), 0),
         (|world| world.spec["image"] = json!({"tag": "2"}), 4),
-        (|world| world.has_old_nodes = true, 4),
         (|world| world.resizes.kubernetes = Resizing::Unsupported, 4),
     ];
     for (edit, replacements) in edits {
@@ -311,12 +310,11 @@ fn the_status_asks_for_a_restart_once_a_resize_has_failed() {
 #[test]
 fn what_needs_a_restart_is_not_resized() {
     let (start, uids) = cluster();
-    let edits: [Edit; 6] = [
+    let edits: [Edit; 5] = [
         |world| world.spec["image"] = json!({"tag": "2"}),
         |world| world.spec["resources"]["requests"] = json!({"cpu": 4}),
         |world| world.spec["resources"]["limits"]["cpu"] = json!(1),
         |world| world.spec["resources"]["limits"]["ephemeral-storage"] = json!("1Gi"),
-        |world| world.has_old_nodes = true,
         |world| world.resizes.fragmentation_bytes = 22 << 20,
     ];
     for (number, edit) in edits.into_iter().enumerate() {

@@ -51,7 +51,6 @@ fn perform(world: &mut World, command: &str) -> String {
         "converge" => return converge(world),
         "write" => world.write(),
         "by-hand" => world.by_hand(rest).unwrap(),
-        "old-nodes" => world.has_old_nodes = true,
         "kill" => world.kill(rest, true),
         "restart" => world.kill(rest, false),
         "lose-identity" => world.lose_identity(rest),
@@ -269,9 +268,10 @@ fn conditions(world: &mut World) -> String {
     object.status = Some(RedisClusterStatus { phase: "Ready".into(), ..Default::default() });
     let report = report(&object, &cluster, &observed, &plan, &Outcome::default());
     let mut text = format!("phase {}\n", report.status.phase);
-    // These two summarize the others, and `integrations.rs` tests them.
+    // The first two summarize the others. `integrations.rs` and `version_gate.rs` test these.
+    let omitted = ["Reconciling", "Stalled", "Blocked"];
     let conditions = report.status.conditions.iter();
-    for condition in conditions.filter(|one| !matches!(&*one.type_, "Reconciling" | "Stalled")) {
+    for condition in conditions.filter(|one| !omitted.contains(&&*one.type_)) {
         let (kind, status, reason) = (&condition.type_, &condition.status, &condition.reason);
         let _ = writeln!(text, "{kind}={status} {reason}: {}", condition.message);
     }

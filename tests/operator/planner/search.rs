@@ -3,7 +3,6 @@
 use holdfast::api::RedisClusterStatus;
 use holdfast::plan::{Step, WaitingFor, plan};
 use holdfast::report::{Outcome, report};
-use holdfast::resources::configuration;
 use serde_json::{Value, json};
 
 use crate::model::World;
@@ -195,29 +194,5 @@ fn slots_take_their_share_of_the_indexes_to_a_target() {
         let plan = plan_of(&mut world);
         let moves = plan.steps.iter().any(|step| matches!(step, Step::MigrateSlots { .. }));
         assert!(!moves && say(&plan).contains("do not fit into"), "{policy}: {}", say(&plan));
-    }
-}
-
-#[test]
-fn nodes_without_search_skip_its_directives_and_the_status_says_so() {
-    let mut world = at_rest(json!({"shards": 1, "config": {"search-timeout": 500}}));
-    let cluster = world.cluster();
-    let line = format!("\n{}search-timeout ", holdfast_directives::IF_KNOWN);
-    assert!(configuration(&cluster, cluster.new_cluster_id).contains(&line));
-    let status = last_status(&mut world);
-    assert_eq!(status.config, None);
-    world.has_old_nodes = true;
-    let rejected = status_after(&mut world, &status).config.unwrap().rejected;
-    assert_eq!(rejected, ["search-timeout: needs a newer node version; update the image"]);
-}
-
-#[test]
-fn the_dialect_of_valkey_has_a_name_that_release_0_3_0_skips() {
-    for (dialect, name) in [(0, "search-dialect"), (2, "search-default-dialect")] {
-        let spec = json!({"shards": 1, "config": {"search-default-dialect": dialect}});
-        let (cluster, prefix) = (at_rest(spec).cluster(), holdfast_directives::IF_KNOWN);
-        assert!(
-            configuration(&cluster, cluster.new_cluster_id).contains(&format!("{prefix}{name} "))
-        );
     }
 }

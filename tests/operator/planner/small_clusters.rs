@@ -17,7 +17,7 @@ pub(crate) fn created(spec: Value) -> World {
     let mut world = World::new(spec);
     world.spec["storage"] = json!({"size": "1Gi"});
     world.spec["persistence"] = json!({"mode": "aof"});
-    world.arbiters.is_supported = true;
+    world.arbiters.has_default = true;
     converge(&mut world);
     world.write();
     world
@@ -79,18 +79,14 @@ fn arbiters_vote_while_more_than_32_shards_own_slots() {
 }
 
 #[test]
-fn an_existing_cluster_gets_arbiters_only_on_request_and_with_nodes_that_support_them() {
+fn an_existing_cluster_gets_arbiters_only_on_request() {
     let mut world = World::new(json!({"shards": 1}));
     converge(&mut world);
-    (world.carried.arbiters_by_default, world.arbiters.is_supported) = (false, true);
+    (world.carried.arbiters_by_default, world.arbiters.has_default) = (false, true);
     assert_eq!(steps(&mut world, 5), Plan::default());
-    (world.spec["arbiters"], world.has_old_nodes) = (json!({"enabled": true}), true);
-    let plan = steps(&mut world, 5);
-    assert!(waits_for(&plan, WaitingFor::NodeTooOld).contains("update the image first"));
-    assert!(world.arbiters.pods.is_empty());
+    world.spec["arbiters"] = json!({"enabled": true});
     let pods = |world: &World| world.pods.values().map(|pod| pod.uid.clone()).collect::<Vec<_>>();
     let before = pods(&world);
-    world.has_old_nodes = false;
     step(&mut world);
     assert_eq!(condition(&mut world, "QuorumSize"), "False ArbitersPending");
     converge(&mut world);
@@ -138,7 +134,7 @@ fn disabled_arbiters_stay_while_only_a_new_data_node_responds() {
     world.spec["arbiters"] = json!({"enabled": false});
     let mut observed = world.observe();
     let NodeView::Answered { state, .. } = &mut observed.pods[1].view else { panic!("silent") };
-    state.voting.as_mut().unwrap().voters = Voters::default();
+    state.voting.voters = Voters::default();
     let plan = holdfast::plan::plan(&world.cluster(), &observed);
     assert!(!deletes_arbiters(&plan), "{}", say(&plan));
 }

@@ -313,23 +313,13 @@ fn a_demotion_waits_for_a_promotion_that_is_half_done_and_has_a_new_term() {
 }
 
 #[test]
-fn old_nodes_are_never_called_a_standby_and_a_rollback_withdraws_the_token() {
-    let mut world = created(following());
-    world.has_old_nodes = true;
-    run(&mut world, 25);
-    assert_role(&world, "Demoting False NodesTooOld");
-    assert!(world.agent.status.phase == "Blocked" && !has_set(&world, "cache-standby"));
-
+fn an_open_primary_withdraws_the_token() {
     let mut world = settled(Value::Null);
     world.spec["standby"] = json!({});
     run(&mut world, 5);
     let before = status(&world).demotion_token.unwrap();
-    world.has_old_nodes = true;
-    run(&mut world, 3);
-    assert_role(&world, "Demoting False NodesTooOld");
-    assert_eq!(status(&world).demotion_token, None);
-    world.has_old_nodes = false;
-    run(&mut world, 3);
+    world.standby.ended.insert((0, before.clone()));
+    run(&mut world, 6);
     assert_ne!(status(&world).demotion_token.unwrap(), before);
 }
 
@@ -407,19 +397,6 @@ fn a_primary_that_is_demoted_during_its_hibernation_wakes_read_only() {
         assert_eq!(world.open_pods(), [""; 0]);
     }
     assert_role(&world, "Standby True Following");
-}
-
-#[test]
-fn an_update_of_a_standby_stops_at_the_first_node_that_would_accept_writes() {
-    let mut world = settled(following());
-    world.spec["image"] = json!({"tag": "old"});
-    while world.pods.values().all(|pod| !pod.template.to_string().contains(":old")) {
-        run(&mut world, 1);
-    }
-    world.has_old_nodes = true;
-    run(&mut world, 3);
-    assert!(!run(&mut world, 30).steps.iter().any(|step| step.starts_with("delete pod")));
-    assert_role(&world, "Demoting False NodesTooOld");
 }
 
 #[test]

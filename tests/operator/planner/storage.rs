@@ -312,17 +312,6 @@ fn the_last_snapshot_stays_until_the_new_primary_has_saved_one() {
 }
 
 #[test]
-fn nodes_that_do_not_report_their_snapshots_keep_their_volumes_and_do_not_hibernate() {
-    for (field, value) in [("storage", json!({"size": "1Gi"})), ("hibernate", json!(true))] {
-        let mut world = with_snapshots();
-        let before = uids(&world);
-        (world.has_old_nodes, world.spec[field]) = (true, value);
-        assert!(waits_for(&roll(&mut world), WaitingFor::NodeTooOld, "update the image first"));
-        assert_eq!(uids(&world), before);
-    }
-}
-
-#[test]
 fn a_crashing_primary_on_a_deleted_claim_is_reported_and_keeps_its_pod() {
     let mut world = with_keys(durable(json!({"size": "2Gi"})));
     world.spec["storage"]["size"] = json!("1Gi");

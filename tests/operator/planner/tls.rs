@@ -1,7 +1,7 @@
 //! TLS between nodes is turned on and off. `model/tls.rs` checks the invariants in every tick.
 
 use holdfast::facts::CertificateFact;
-use holdfast::plan::{Plan, WaitingFor};
+use holdfast::plan::Plan;
 use holdfast::report::{Outcome, report};
 use holdfast::resources::Kind;
 use holdfast_wire::slot::SLOTS;
@@ -121,37 +121,12 @@ fn a_node_that_started_from_a_stale_file_does_not_drag_the_stage_back() {
 }
 
 #[test]
-fn a_deleted_config_map_does_not_close_the_port_of_the_first_release_s_nodes() {
-    let mut world = created(plaintext());
-    (world.has_old_nodes, world.spec) = (true, with_tls());
-    (0..40).for_each(|_| drop(step(&mut world)));
-    world.objects.retain(|(kind, _), _| *kind != Kind::ConfigMap);
-    (0..6).for_each(|_| drop(step(&mut world)));
-    assert_eq!(world.written_tls_stage(), Some(TlsStage::Plaintext));
-}
-
-#[test]
 fn client_certificates_stay_required_while_tls_is_removed() {
     let mut world = created(with_tls());
     world.spec = plaintext();
     run_until(&mut world, TlsStage::AcceptsTls);
     let config_map = world.objects[&(Kind::ConfigMap, "cache-config".to_owned())].to_string();
     assert!(config_map.contains("tls-auth-clients yes"), "{config_map}");
-}
-
-#[test]
-fn nodes_of_the_first_release_block_the_edit_until_the_image_is_updated() {
-    for (from, to) in [(plaintext(), with_tls()), (with_tls(), plaintext())] {
-        let mut world = created(from);
-        let stage = world.written_tls_stage();
-        (world.has_old_nodes, world.spec) = (true, to);
-        let plan = (0..40).map(|_| step(&mut world)).last().unwrap();
-        let blocked = plan.waiting_on.iter().find(|w| w.reason == WaitingFor::TlsUnsupported);
-        assert!(blocked.unwrap().message.contains("update the image first"));
-        assert_eq!((plan.steps.len(), world.written_tls_stage()), (0, stage));
-        world.has_old_nodes = false;
-        converge(&mut world);
-    }
 }
 
 #[test]

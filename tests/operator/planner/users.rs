@@ -88,7 +88,7 @@ fn lost_secrets_and_a_watch_without_a_list_lock_nobody_out() {
 #[test]
 fn a_bad_edit_keeps_the_earlier_rules_until_the_owner_revokes_them() {
     let world = &mut cluster();
-    world.has_old_nodes = true;
+    world.versions_by_tag.insert("1".into(), "0.4.0");
     for (rules, why) in
         [("+gte", "InvalidRules"), ("+config", "RulesNotAllowed"), ("+@search", "RuleRefused")]
     {
@@ -99,7 +99,7 @@ fn a_bad_edit_keeps_the_earlier_rules_until_the_owner_revokes_them() {
     world.users.handed_out.clear();
     world.spec["auth"]["redisUsers"]["keys"] = json!(["b:*"]);
     assert!(state(world) == "RuleRefused a1" && !has(world, "user a"));
-    world.has_old_nodes = false;
+    world.versions_by_tag.insert("1".into(), "0.5.0");
     assert!(state(world) == "NodesAgree a1" && has(world, "+@search"));
     world.spec["auth"] = json!({});
     assert!(state(world) == "NotEnabled a1" && !has(world, "user a"));
@@ -140,23 +140,6 @@ fn a_name_passes_on_only_after_every_node_has_removed_its_user() {
         steps.for_each(|step| world.carry_out(&step).unwrap());
         assert!(has(world, "#a1") && !world.users_file("a new pod").contains("user a"));
     }
-    assert_eq!(put(world, "b", json!({})), "NodesAgree b1");
-}
-
-#[test]
-fn a_denial_that_old_nodes_do_not_know_removes_no_user_and_holds_on_new_ones() {
-    let world = &mut cluster();
-    world.spec["auth"]["redisUsers"]["deniedCommands"] = json!(["@search", "keys"]);
-    let forms = ["-@search -keys", "-keys"];
-    for (has_old_nodes, count) in [(true, 2), (false, 1), (true, 2)] {
-        world.has_old_nodes = has_old_nodes;
-        assert_eq!(state(world), "NodesAgree a1");
-        assert_eq!(reason(world, "CredentialsApplied"), "NodesAgree");
-        let lines = world.users_file("cache-0-0").lines();
-        let denials: Vec<_> = lines.filter_map(|line| line.split("+role ").nth(1)).collect();
-        assert_eq!(denials, forms[..count]);
-    }
-    assert_eq!(put(world, "a", json!({"rules": "+@search +get"})), "RulesNotAllowed a1");
     assert_eq!(put(world, "b", json!({})), "NodesAgree b1");
 }
 

@@ -46,7 +46,7 @@ pub(crate) fn without_clients(world: &mut World) -> Result<(), String> {
     let ids: Vec<_> = nodes(world).map(|(_, node)| node.id().to_string()).collect();
     let needs_repair = nodes(world).any(|(_, node)| {
         let state = node.state();
-        let arbiters = state.voting.iter().flat_map(|voting| &voting.arbiters);
+        let arbiters = state.voting.arbiters.iter();
         node.routing().lame
             || node.routing().transit != Transit::default()
             || arbiters.chain(&state.peers).any(|peer| !ids.contains(&peer.node_id))

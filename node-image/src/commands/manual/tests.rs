@@ -92,6 +92,9 @@ server or module that introduced a command.
 - `RESTORE` refuses a payload with a checksum of zero, like Valkey.
 - Scores and coordinates may be printed with more digits. They parse to the same numbers.
 - Keyspace notifications lack some [classes that Redis 8 added](directives.md#substituted-values).
+
+**Internal** marks a command that only Holdfast's own programs use. It is not covered by the
+compatibility promise, and can change or disappear in any release.
 ";
 
 /// One line of the table.
@@ -101,7 +104,8 @@ fn row(name: &str, since: &str, page: &Page, sentence: &str) -> String {
     let asked = format!("{} {arguments}", name.to_uppercase().replace('|', " "));
     let note = page.differs.map_or_default(|how| format!(" **Differs:** {how}"));
     let asked = asked.trim_end().replace('|', "\\|");
-    format!("| `{asked}` | {since} | {sentence}{note} |\n")
+    let mark = if name.starts_with("holdfast|") { "**Internal.** " } else { "" };
+    format!("| `{asked}` | {since} | {mark}{sentence}{note} |\n")
 }
 
 fn document() -> String {

@@ -68,7 +68,7 @@ fn the_number_falls_only_below_empty_databases_and_files_with_more_are_refused()
     let mut client = node.open();
     run(&mut client, &[("SELECT 3", "OK"), ("SET a 1", "OK")]);
     assert!(node.ask("CONFIG SET cluster-databases 3").contains("database 3 has keys"));
-    assert_eq!((node.state().cluster_databases, node.state().highest_database), (Some(4), 3));
+    assert_eq!((node.state().cluster_databases, node.state().highest_database), (4, 3));
     node.terminate();
     node.add_args(&["--cluster-databases", "3"]);
     node.launch();

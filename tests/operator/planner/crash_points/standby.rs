@@ -67,17 +67,4 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             (26, |world| assert_promoted(world, true)),
         ],
     },
-    Scenario {
-        name: "standby: old nodes are demoted after their update",
-        before: primary,
-        then: &[
-            (0, |world| world.has_old_nodes = true),
-            (0, demote),
-            (6, |world| assert_role(world, "Primary False NodesTooOld")),
-            (6, |world| world.has_old_nodes = false),
-            (22, |world| assert_role(world, "Standby True Following")),
-            (22, promote_by_force),
-            (32, |world| assert_promoted(world, true)),
-        ],
-    },
 ];

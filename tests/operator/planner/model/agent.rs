@@ -9,7 +9,7 @@ use holdfast::api::{
 use holdfast::facts::{AgentFact, BackupFacts};
 use holdfast::plan::BackupStep;
 use holdfast::resources::{Kind, agent_name};
-use holdfast_wire::backup_agent::{Failure, Instructions, Progress, REVISION, State, StoredBackup};
+use holdfast_wire::backup_agent::{Failure, Progress, REVISION, State, StoredBackup};
 use serde_json::{Value, json};
 
 use super::World;
@@ -24,8 +24,6 @@ pub(crate) struct Agent {
     pub(crate) store: BTreeMap<String, StoredBackup>,
     /// Backups fail.
     pub(crate) is_store_down: bool,
-    /// It is the agent of 0.2.0.
-    pub(crate) is_old: bool,
     /// Its pod was evicted from a lost Kubernetes node.
     pub(crate) is_stranded: bool,
     /// When the cluster last had a pod.
@@ -90,10 +88,10 @@ impl World {
             }
             return;
         };
-        let Agent { process, store, is_loaded, is_open, status, is_store_down, is_old, .. } =
+        let Agent { process, store, is_loaded, is_open, status, is_store_down, .. } =
             &mut self.agent;
         let (_, state) = process.get_or_insert((revision, State::default()));
-        state.revision = if *is_old { 0 } else { REVISION };
+        state.revision = REVISION;
         serve_tasks(state, store, *is_store_down);
         let done = Progress { is_finished: true, ..Progress::default() };
         if state.instructions.load && !state.load.is_finished {
@@ -134,12 +132,7 @@ impl World {
     pub(super) fn carry_out_backup(&mut self, step: &BackupStep) -> Result<(), String> {
         let agent = &mut self.agent;
         match step.clone() {
-            BackupStep::Instruct(_, mut given) => {
-                if agent.is_old {
-                    let Instructions { keep, delete, recopy, cutover, .. } = &mut given;
-                    (*keep, *delete, *recopy) = Default::default();
-                    cutover.iter_mut().for_each(|cutover| cutover.force = false);
-                }
+            BackupStep::Instruct(_, given) => {
                 agent.process.as_mut().ok_or("no agent")?.1.instructions = given;
             }
             BackupStep::ReplaceAgent(..) => (agent.process, agent.is_stranded) = (None, false),

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast::api::Carried;
 use holdfast::facts::{ContainerFact, NodeView, Obstacle, ObstacleKind, PodFact};
 use holdfast::plan::Address;
 use holdfast::resources::{Kind, arbiter_pod_name};
-use holdfast_wire::durability::DurabilityState;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::state::{BootState, NodeState, PeerState};
 use holdfast_wire::voters::{VoterSet, Voters, VotingState};
@@ -27,9 +27,9 @@ pub(crate) struct Arbiter {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Arbiters {
-    /// The nodes support arbiters. Otherwise they do only while the spec mentions them, which
-    /// keeps the scenarios about other things short.
-    pub(crate) is_supported: bool,
+    /// `status.arbitersByDefault` has its effect. Otherwise there are arbiters only on request,
+    /// which keeps the scenarios about other things short.
+    pub(crate) has_default: bool,
     pub(crate) pods: BTreeMap<String, Arbiter>,
     pub(crate) voters: Voters,
     /// Each data node with each arbiter that it lists.
@@ -56,7 +56,7 @@ impl World {
     }
 
     pub(super) fn arbiters_tick(&mut self) {
-        self.arbiters.is_supported |= self.uses_sync();
+        self.arbiters.has_default |= self.uses_sync();
         let set = self.objects.get(&(Kind::StatefulSet, "cache-arbiter".to_owned()));
         let labels = set.map(|set| &set["spec"]["template"]["metadata"]["labels"]);
         let revision = labels.map(|all| all["holdfast.dev/revision"].as_str().unwrap().to_owned());
@@ -111,11 +111,21 @@ impl World {
     }
 
     /// What a data node reports about the voters.
-    pub(super) fn voting_of(&self, node: NodeId) -> Option<VotingState> {
-        let is_asked = self.spec["arbiters"]["enabled"].is_boolean();
+    pub(super) fn voting_of(&self, node: NodeId) -> VotingState {
         let listed = self.arbiters.listed.iter().filter(|(by, _)| *by == node);
-        let is_supported = (self.arbiters.is_supported || is_asked) && !self.has_old_nodes;
-        is_supported.then(|| self.voting_with(listed.map(|(_, id)| *id), false))
+        self.voting_with(listed.map(|(_, id)| *id), false)
+    }
+
+    pub(super) fn observed_carried(&self) -> Carried {
+        let arbiters_by_default = self.carried.arbiters_by_default && self.arbiters.has_default;
+        Carried { arbiters_by_default, ..self.carried.clone() }
+    }
+
+    /// Stores the values, but keeps a default that the planner was not shown.
+    pub(super) fn record(&mut self, carried: &Carried) {
+        let is_hidden = self.carried.arbiters_by_default && !self.arbiters.has_default;
+        let arbiters_by_default = carried.arbiters_by_default || is_hidden;
+        self.carried = Carried { arbiters_by_default, ..carried.clone() };
     }
 
     fn arbiter_state(&self, arbiter: &Arbiter) -> NodeState {
@@ -136,9 +146,8 @@ impl World {
             cluster_id: arbiter.cluster.clone(),
             boot: BootState::Ready,
             address: ip_of(arbiter.id),
-            durability: Some(DurabilityState::default()),
-            tls_stage: self.written_tls_stage(),
-            voting: Some(self.voting_with(others.map(|other| other.id), true)),
+            tls_stage: self.written_tls_stage().unwrap_or_default(),
+            voting: self.voting_with(others.map(|other| other.id), true),
             peers: arbiter.knows.iter().map(peer).collect(),
             ..self.state_of_files("")
         }

@@ -67,10 +67,10 @@ impl World {
         node.alive && (id == primary || node.primary == Some(primary) && node.link_up)
     }
 
-    pub(super) fn durability_of(&self, id: NodeId) -> Option<DurabilityState> {
+    pub(super) fn durability_of(&self, id: NodeId) -> DurabilityState {
         let (version, members) = self.set_of(id).cloned().unwrap_or_default();
         let serves = self.nodes[&id].primary.is_none() && self.has_arbiter_majority();
-        (!self.has_old_nodes).then(|| DurabilityState {
+        DurabilityState {
             is_configured: self.in_sync.configured.contains_key(&id),
             min_copies: self.in_sync.configured.get(&id).copied().unwrap_or(1),
             is_active: !members.is_empty(),
@@ -79,14 +79,14 @@ impl World {
             copies: members.iter().filter(|one| serves && self.keeps_up(**one, id)).count() as u32,
             witnesses: vec![self.in_sync.lost_witness.unwrap_or(id).to_string()],
             members: members.iter().map(NodeId::to_string).collect(),
-        })
+        }
     }
 
     /// Whether a primary has too few copies, or a failed member that it cannot drop.
     pub(crate) fn fails_writes(&self) -> bool {
         let owners = self.alive_ids().into_iter().filter(|id| !self.nodes[id].slots.is_empty());
         owners
-            .filter_map(|id| self.durability_of(id))
+            .map(|id| self.durability_of(id))
             .any(|own| own.is_active && own.copies < own.min_copies.max(own.members.len() as u32))
     }
 
@@ -105,8 +105,7 @@ impl World {
         }
         let is_sync = written.is_some() || alive.iter().any(|id| configured.contains_key(id));
         let lacks = |line| self.has_directive(line) == Some(false);
-        if is_sync && (lacks("appendonly yes") || lacks("appendfsync always") || self.has_old_nodes)
-        {
+        if is_sync && (lacks("appendonly yes") || lacks("appendfsync always")) {
             self.violations.push("a node would reject its configuration".to_owned());
         }
         for (id, node) in &self.nodes {

@@ -19,7 +19,7 @@ impl World {
     /// Carries out one step. Returns an error if the step does not match the current state.
     pub(crate) fn carry_out(&mut self, step: &Step) -> Result<(), String> {
         match step {
-            Step::Record(carried) => self.carried = carried.clone(),
+            Step::Record(carried) => self.record(carried),
             Step::AddFinalizer => self.has_finalizer = true,
             Step::RemoveFinalizer => self.remove_finalizer(),
             Step::Annotate { name, value: Some(value) } => {

@@ -32,6 +32,10 @@ pub(super) fn users_key() -> (Kind, String) {
     (Kind::Secret, "cache-users".to_owned())
 }
 
+pub(super) fn image_of(template: &Value) -> &str {
+    template["spec"]["containers"][0]["image"].as_str().unwrap()
+}
+
 impl World {
     /// Existing pods keep their current files until they are annotated.
     pub(crate) fn slow_down_kubelets(&mut self) {
@@ -63,6 +67,12 @@ impl World {
         config.and_then(|live| live["data"]["holdfast.conf"].as_str()).unwrap_or_default()
     }
 
+    pub(super) fn version_in(&self, name: &str) -> &'static str {
+        let image = self.pods.get(name).map_or("", |pod| image_of(&pod.template));
+        let version = image.rsplit_once(':').and_then(|(_, tag)| self.versions_by_tag.get(tag));
+        version.copied().unwrap_or(env!("CARGO_PKG_VERSION"))
+    }
+
     /// The fields of a node's state that come from its mounted files.
     pub(super) fn state_of_files(&self, name: &str) -> NodeState {
         let pod = self.pods.get(name);
@@ -70,11 +80,11 @@ impl World {
         let revision = |text: &Value| revision_of(text.as_str().unwrap_or_default()).to_owned();
         let list = PasswordRecord::in_secret(users).unwrap_or_default().list;
         NodeState {
-            version: if self.has_old_nodes { "0.1.0" } else { "" }.to_owned(),
+            version: self.version_in(name).to_owned(),
             users_revision: revision(&users["stringData"]["users.acl"]),
             users_fault: self.users_fault(name),
             config_revision: revision_of(self.config_of(name)).to_owned(),
-            passwords_revision: (!self.has_old_nodes).then_some(list.revision),
+            passwords_revision: list.revision,
             password_digest: pod.and_then(|pod| self.password_in(pod)).unwrap_or_default(),
             ..NodeState::default()
         }

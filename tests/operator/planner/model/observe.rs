@@ -61,7 +61,8 @@ impl World {
             irregular_slots: IrregularSlots::default(),
             at_ms: self.now_ms,
             created_at_ms: self.object as i64,
-            carried: self.carried.clone(),
+            carried: self.observed_carried(),
+            versions: self.version_record.clone(),
             deleting: self.deleting,
             deleting_for_ms: 0,
             has_finalizer: self.has_finalizer,
@@ -208,7 +209,7 @@ impl World {
                 .or(node.has_orphaned_data().then_some(true)),
             copy_is_of_this_life: node.primary.filter(|_| node.has_copy).map(|_| node.had_stream),
             owes_file: node.owes_file,
-            owes_snapshot: (!self.has_old_nodes).then_some(node.owes_snapshot),
+            owes_snapshot: node.owes_snapshot,
             offset: node.offset,
             current_epoch: self.highest_epoch(),
             config_epoch: node.config_epoch,
@@ -235,13 +236,16 @@ impl World {
                 })
                 .collect(),
             // A node that stays out has not loaded its keys.
-            open_slots: (self.open_slots_of(id))
-                .map(|open| if node.stays_out { OpenSlots::default() } else { open }),
-            tls_stage: self.tls_stage_of(id),
+            open_slots: Some(if node.stays_out {
+                OpenSlots::default()
+            } else {
+                self.open_slots_of(id)
+            }),
+            tls_stage: node.tls_stage,
             certificate: (self.has_directive("tls-port") == Some(true)).then(certificate),
-            mode: (!self.has_old_nodes).then_some(node.mode),
+            mode: node.mode,
             keys_in_other_databases: self.other_keys,
-            cluster_databases: (!self.has_old_nodes).then(|| node.databases.unwrap_or(1)),
+            cluster_databases: node.databases.unwrap_or(1),
             highest_database: self.highest_database(),
             durability: self.durability_of(id),
             standby: self.standby_of(id),
@@ -250,8 +254,8 @@ impl World {
             port: 6379,
             bus_port: 16379,
             hostname: format!("{}.cache-nodes.shop.svc.cluster.local", node.pod),
-            external: Some(node.external.clone()),
-            zone: Some(node.zone.clone()),
+            external: node.external.clone(),
+            zone: node.zone.clone(),
             peers,
             ..self.state_of_files(&node.pod)
         }
@@ -299,6 +303,7 @@ impl World {
             revision: set.revision.clone(),
             template: name_of(&set.template),
             state: SetState {
+                image: super::mounts::image_of(&set.template).to_owned(),
                 password_secret: password_secret(&set.template),
                 ..set.state.clone()
             },

@@ -154,10 +154,10 @@ impl World {
         Some(slots.ranges())
     }
 
-    pub(super) fn open_slots_of(&self, id: NodeId) -> Option<OpenSlots> {
+    pub(super) fn open_slots_of(&self, id: NodeId) -> OpenSlots {
         let node = &self.nodes[&id];
-        if self.has_old_nodes || node.primary.is_some() {
-            return (!self.has_old_nodes).then(OpenSlots::default);
+        if node.primary.is_some() {
+            return OpenSlots::default();
         }
         let listed = |marks: &BTreeMap<Slot, NodeId>| {
             let mark = |(slot, peer): (&Slot, &NodeId)| SlotMark {
@@ -167,14 +167,14 @@ impl World {
             marks.iter().map(mark).collect()
         };
         let drained = node.marks.migrating.keys().filter(|slot| !node.keyed.contains(**slot));
-        Some(OpenSlots {
+        OpenSlots {
             migrating: listed(&node.marks.migrating),
             importing: listed(&node.marks.importing),
             drained: drained.map(|slot| (slot.0, slot.0)).collect(),
             misplaced: node.keyed.difference(&node.slots).ranges(),
             manual_idle_ms: node.marks.manual_at_ms.map(|at_ms| (self.now_ms - at_ms) as u64),
             move_error: if node.marks.migrating.is_empty() { "" } else { self.move_error }.into(),
-        })
+        }
     }
 
     /// The commands that `act` sends for a step of a repair.
@@ -186,10 +186,6 @@ impl World {
     ) -> Result<(), String> {
         if self.nodes[&id].primary.is_some() {
             return Err("it is no primary".into());
-        }
-        if self.has_old_nodes && !matches!(action, SlotRepair::Claim { .. } | SlotRepair::Announce)
-        {
-            self.violations.push(format!("an old node was sent {action:?}"));
         }
         let commands: &[(bool, &str, NodeId)] = match action {
             SlotRepair::Claim { is_assigned } => {

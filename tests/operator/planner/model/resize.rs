@@ -108,9 +108,8 @@ impl World {
         line.map_or(u64::MAX, |bytes| bytes.parse().unwrap())
     }
 
-    pub(super) fn resident_bytes(&self, node: &Node) -> Option<u64> {
-        let bytes = self.bytes_of(&node.keyed) + self.resizes.fragmentation_bytes;
-        (!self.has_old_nodes).then_some(bytes)
+    pub(super) fn resident_bytes(&self, node: &Node) -> u64 {
+        self.bytes_of(&node.keyed) + self.resizes.fragmentation_bytes
     }
 
     /// The lower of the requested and the enacted limit.

@@ -54,16 +54,17 @@ impl World {
         }
     }
 
-    pub(super) fn search_of(&self, node: &Node) -> Option<SearchState> {
-        let mut search = SearchState::default();
-        search.indexes = self.has_index.into();
-        search.used_bytes = self.index_bytes_of(node);
-        search.backfills = node.indexes.percent.is_some().into();
-        search.backfill_percent = node.indexes.percent.unwrap_or(100);
-        search.lacks_memory = node.indexes.lacks_memory;
-        search.vector_backlog = node.indexes.backlog;
-        search.inherited_backlog = node.indexes.backlog;
-        (!self.has_old_nodes).then_some(search)
+    pub(super) fn search_of(&self, node: &Node) -> SearchState {
+        SearchState {
+            indexes: self.has_index.into(),
+            used_bytes: self.index_bytes_of(node),
+            backfills: node.indexes.percent.is_some().into(),
+            backfill_percent: node.indexes.percent.unwrap_or(100),
+            lacks_memory: node.indexes.lacks_memory,
+            vector_backlog: node.indexes.backlog,
+            inherited_backlog: node.indexes.backlog,
+            ..SearchState::default()
+        }
     }
 
     /// An index is as large as the keys.

@@ -17,17 +17,17 @@ impl World {
     }
 
     /// Measuring is slow, so the nodes do it only where it can change a plan.
-    pub(super) fn slot_sizes_of(&self, node: &Node) -> Option<SlotSizes> {
+    pub(super) fn slot_sizes_of(&self, node: &Node) -> SlotSizes {
         let matters = self.key_bytes.is_some() || self.balances_memory();
-        if self.has_old_nodes || !matters {
-            return None;
+        if !matters {
+            return SlotSizes::default();
         }
         let bytes = self.key_bytes.unwrap_or(|_| KEY_BYTES);
         let size = |slot: Slot| (slot, if node.keyed.contains(slot) { bytes(slot.0) } else { 0 });
-        Some(SlotSizes {
+        SlotSizes {
             ranges: SlotSizes::group(&node.slots.iter().map(size).collect::<Vec<_>>()),
             moved_ago_ms: node.moved_at_ms.map(|at_ms| (self.now_ms - at_ms) as u64),
-        })
+        }
     }
 
     pub(crate) fn balances_memory(&self) -> bool {

@@ -44,7 +44,7 @@ impl World {
         let (_, rest) =
             self.config_of(name).split_once("#holdfast-if-known holdfast-standby \"")?;
         let key = (self.pods.get(name)?.shard, rest.split_once('"')?.0.to_owned());
-        (!self.has_old_nodes && !self.standby.ended.contains(&key)).then_some(key.1)
+        (!self.standby.ended.contains(&key)).then_some(key.1)
     }
 
     /// The pods whose node runs and would accept writes as a primary.
@@ -55,10 +55,10 @@ impl World {
 
     pub(crate) fn is_sealed(&self) -> bool {
         let mut owners = self.nodes.iter().filter(|(_, node)| node.alive && !node.slots.is_empty());
-        owners.all(|(id, _)| self.standby_of(*id).is_some_and(|state| state.is_sealed))
+        owners.all(|(id, _)| self.standby_of(*id).is_sealed)
     }
 
-    pub(super) fn standby_of(&self, id: NodeId) -> Option<StandbyState> {
+    pub(super) fn standby_of(&self, id: NodeId) -> StandbyState {
         let (node, mut state) = (&self.nodes[&id], StandbyState::default());
         state.term = self.term_in(&node.pod);
         state.complete_ms = self.standby.copy.as_ref().map(|copy| copy.1);
@@ -75,7 +75,7 @@ impl World {
             }
             state.is_sealed = self.standby.sealed.contains(&(node.boot_id.clone(), term));
         }
-        (!self.has_old_nodes).then_some(state)
+        state
     }
 
     fn standby_revision(&self) -> Option<&Value> {
@@ -110,7 +110,7 @@ impl World {
     fn check_roles(&mut self) {
         let Some(status) = &self.agent.status.standby else { return };
         let open = self.open_pods();
-        if status.stage == StandbyStage::Standby && !open.is_empty() && !self.has_old_nodes {
+        if status.stage == StandbyStage::Standby && !open.is_empty() {
             self.violations.push(format!("a standby has the open pods {open:?}"));
         }
     }

@@ -1,7 +1,6 @@
 //! The modelled nodes' TLS stage. One node a tick follows the ConfigMap, so that they differ.
 
 use holdfast::resources::Kind;
-use holdfast_wire::id::NodeId;
 use holdfast_wire::tls_stage::TlsStage;
 
 use super::World;
@@ -17,11 +16,6 @@ impl World {
     pub(crate) fn written_tls_stage(&self) -> Option<TlsStage> {
         let is_on = |name| self.has_directive(&format!("{name} yes"));
         Some(TlsStage::of(is_on("tls-cluster")?, is_on("tls-transition")?))
-    }
-
-    /// The stage that a node reports.
-    pub(super) fn tls_stage_of(&self, id: NodeId) -> Option<TlsStage> {
-        (!self.has_old_nodes).then_some(self.nodes[&id].tls_stage)
     }
 
     /// Lets one node follow the ConfigMap, and checks that all can communicate and restart.
@@ -41,9 +35,6 @@ impl World {
         }
         if all().any(|stage| !stage.opens_tls()) && self.has_directive("port 0") == Some(true) {
             faults.push("the plaintext port is closed while nodes use it".to_owned());
-        }
-        if written.accepts_both() && self.has_old_nodes {
-            faults.push("nodes of 0.1.0 cannot read the ConfigMap".to_owned());
         }
         let mut templates = self.pods.values().map(|pod| &pod.template);
         let lacks_volume = |template: &std::rc::Rc<serde_json::Value>| {

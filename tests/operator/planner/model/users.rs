@@ -54,12 +54,11 @@ impl World {
         live.and_then(|live| live["stringData"]["users.acl"].as_str()).unwrap_or_default()
     }
 
-    /// Old nodes have no search. A user's first valid line counts.
+    /// The nodes of the previous release stand for any that lack a category.
     pub(super) fn users_fault(&self, pod: &str) -> String {
-        let mut names = std::collections::BTreeSet::new();
-        let faulty = self.users_file(pod).lines().enumerate().filter(|(_, line)| {
-            self.has_old_nodes && line.contains("@search") || !names.insert(line.split(' ').nth(1))
-        });
+        let lines = self.users_file(pod).lines().enumerate();
+        let faulty =
+            lines.filter(|(_, line)| line.contains("@search") && self.version_in(pod) == "0.4.0");
         faulty
             .map(|(number, _)| format!("users.acl:{number}: Error."))
             .collect::<Vec<_>>()

@@ -213,7 +213,7 @@ impl Cluster {
     }
 
     pub(crate) fn states(&self) -> Vec<StandbyState> {
-        self.primaries().filter_map(|node| node.state()?.standby).collect()
+        self.primaries().filter_map(|node| Some(node.state()?.standby)).collect()
     }
 
     #[track_caller]
