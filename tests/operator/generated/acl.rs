@@ -30,14 +30,14 @@ fn on_node(granted: &str) -> User {
     let mut user = User::new(b"u", true);
     let rules: Vec<_> = granted.split_ascii_whitespace().map(str::as_bytes).collect();
     for rule in joined_selectors(&rules).expect(granted) {
-        user.apply_rule(table::get(), &rule, true).expect(granted);
+        user.apply(table::get(), &rule, true).expect(granted);
     }
     user
 }
 
 fn allows(user: &User, request: &str) -> bool {
     let args: Vec<_> = request.split(' ').map(str::as_bytes).collect();
-    user.check(table::get().find_request(&args).unwrap(), &args).is_ok()
+    user.check(0, table::get().find_request(&args).unwrap(), &args).is_ok()
 }
 
 #[test]
