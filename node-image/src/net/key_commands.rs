@@ -270,9 +270,16 @@ mod tests {
 
     fn reported(value: &Value, expires_at_ms: Option<u64>) -> Vec<Vec<Vec<u8>>> {
         let mut all = Vec::new();
-        assert!(build(b"k", value, expires_at_ms, &Limits::new(HashSeed([0; 16])), &mut |args| {
-            all.push(args.iter().map(|arg| arg.to_vec()).collect());
-        }));
+        assert!(build(
+            Groups::Whole,
+            b"k",
+            value,
+            expires_at_ms,
+            &Limits::new(HashSeed([0; 16])),
+            &mut |args| {
+                all.push(args.iter().map(|arg| arg.to_vec()).collect());
+            }
+        ));
         all
     }
 

@@ -213,7 +213,7 @@ fn only_a_member_of_the_newest_set_is_asked_to_stand_and_never_to_take_over() {
         let mut observed = world.observe();
         let id = observed.pods[dropped].view.state().unwrap().node_id.clone();
         let NodeView::Answered { state, .. } = &mut observed.pods[member].view else { panic!() };
-        let set = state.durability.as_mut().unwrap();
+        let set = &mut state.durability;
         set.version.1 += 1;
         set.members.retain(|other| *other != id);
         let steps = plan(&world.cluster(), &observed).steps;

@@ -1,7 +1,7 @@
 //! The gateway and Sentinel. `model/gateway.rs` checks in every tick that the nodes are reachable.
 
 use holdfast::api::RedisClusterStatus;
-use holdfast::plan::{Plan, TakenName, plan};
+use holdfast::plan::{Plan, TakenName};
 use holdfast::report::{Outcome, report};
 use holdfast::resources::Kind;
 use holdfast_wire::tls_stage::TlsStage;

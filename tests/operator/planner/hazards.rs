@@ -200,7 +200,7 @@ fn a_durable_primary_that_has_restarted_is_no_loss_before_it_serves() {
             observed.served.clear();
             let primary = node(observed, 0);
             (primary.boot_id, primary.keys, primary.offset) = ("new".into(), 1, 4000);
-            primary.durability.as_mut().unwrap().copies = copies;
+            primary.durability.copies = copies;
         });
         assert_eq!(cluster.losses(), losses, "{copies} copies");
     }

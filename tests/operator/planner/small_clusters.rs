@@ -239,7 +239,7 @@ fn a_change_to_cluster_mode_that_the_nodes_refuse_can_be_reverted() {
     let mut observed = world.observe();
     for pod in &mut observed.pods {
         let holdfast::facts::NodeView::Answered { state, .. } = &mut pod.view else { panic!() };
-        (state.mode, state.config_fault) = (Some(ClientMode::Standalone), "a rule".into());
+        (state.mode, state.config_fault) = (ClientMode::Standalone, "a rule".into());
     }
     let plan = holdfast::plan::plan(&world.cluster(), &observed);
     plan.steps.iter().for_each(|step| drop(world.carry_out(step)));

@@ -60,7 +60,7 @@ fn a_primary_that_refuses_its_clients_is_not_available() {
         let mut world = created(json!({"shards": shards, "replicasPerShard": 0}));
         let mut observed = world.observe();
         let NodeView::Answered { state, .. } = &mut observed.pods[0].view else { panic!() };
-        (state.mode, state.cluster_ok) = (Some(ClientMode::Standalone), is_up);
+        (state.mode, state.cluster_ok) = (ClientMode::Standalone, is_up);
         let (plan, outcome) = (Plan::default(), Outcome::default());
         world.agent.status =
             report(&world.object(), &world.cluster(), &observed, &plan, &outcome).status;

@@ -413,7 +413,15 @@ mod tests {
         core.to_core = outbox;
         let (client, _socket) = connect(&mut core);
         say(&mut core, client, &["SETRANGE", "large", "4000000", "x"]);
-        let run = begin(&mut core, Purpose::Sync, Parts::ALL, Target::Core, Vec::new()).unwrap();
+        let run = begin(
+            &mut core,
+            SnapshotFilter::All,
+            Purpose::Sync,
+            Parts::ALL,
+            Target::Core,
+            Vec::new(),
+        )
+        .unwrap();
         while slice(&mut core, 0) {}
         say(&mut core, client, &["DEL", "large"]);
         cancel(&mut core, run);

@@ -93,7 +93,7 @@ impl World {
             |pod: &Pod| pod.revision == "resizing" || self.resizes.resized.contains(&pod.uid);
         for (name, pod) in self.pods.iter().filter(|(_, pod)| is_watched(pod)) {
             let Some(limit) = limit_in(&enacted(pod)) else { continue };
-            let resident = pod.node.and_then(|id| self.resident_bytes(&self.nodes[&id]));
+            let resident = pod.node.map(|id| self.resident_bytes(&self.nodes[&id]));
             let of_shard = self.pods.iter().filter(|(_, other)| other.shard == pod.shard);
             let max = of_shard.map(|(other, _)| self.max_memory_of(other)).max().unwrap();
             if max > limit / 10 * 9 + 9 || resident > Some(limit) {
