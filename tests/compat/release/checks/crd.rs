@@ -1,9 +1,23 @@
 //! Each CRD keeps its names, columns, fields, enum values and defaults, with no tighter constraint.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use crate::fixtures::{assert_no_breaks, read_yaml, recorded, recording, write};
+use crate::fixtures::{
+    assert_reviewed, in_last_release, in_repository, read_yaml, recording, write_yaml,
+};
 use crate::schema::{self, is_within, strip_prose};
+
+/// Each kind, and the name of its fixture.
+pub const KINDS: [(&str, &str); 3] = [
+    ("RedisCluster", "crd.yaml"),
+    ("RedisBackup", "backup-crd.yaml"),
+    ("RedisUser", "user-crd.yaml"),
+];
+
+/// The spec of today's CRD. Another test checks that the files in crds/ are fresh.
+pub fn spec_of(kind: &str) -> Value {
+    read_yaml(&in_repository(&format!("crds/{}s.yaml", kind.to_lowercase())))["spec"].take()
+}
 
 /// The CRD's spec without its schemas, and the schema of each version.
 fn split(mut spec: Value) -> (Value, Value) {
@@ -18,26 +32,21 @@ fn split(mut spec: Value) -> (Value, Value) {
 
 #[test]
 fn the_crds_accept_and_show_what_they_did() {
-    check("crd.yaml", json!(holdfast::api::crd().spec));
-    check("backup-crd.yaml", json!(holdfast::api::backup_crd().spec));
-}
-
-fn check(file: &str, mut today: Value) {
-    strip_prose(&mut today);
-    if let Some(folder) = recording() {
-        write(&folder.join(file), &serde_norway::to_string(&today).unwrap());
-    }
-    let (spec, schemas) = split(today);
-    for fixture in recorded(file) {
-        let (old_spec, old_schemas) = split(read_yaml(&fixture));
+    for (kind, file) in KINDS {
+        let (fixture, mut today) = (in_last_release(file), spec_of(kind));
+        strip_prose(&mut today);
+        if recording().is_some() {
+            write_yaml(&fixture, &today);
+        }
+        let ((old_spec, old_schemas), (spec, schemas)) = (split(read_yaml(&fixture)), split(today));
         let mut breaks = Vec::new();
         if !is_within(&old_spec, &spec) {
             breaks
                 .push(format!("names, columns or subresources changed from {old_spec} to {spec}"));
         }
         for (version, old) in old_schemas.as_object().unwrap() {
-            breaks.extend(schema::breaks(old, &schemas[version], version));
+            breaks.extend(schema::breaks(old, &schemas[version], &format!("{kind}.{version}")));
         }
-        assert_no_breaks(&fixture, &breaks);
+        assert_reviewed(&fixture, breaks);
     }
 }

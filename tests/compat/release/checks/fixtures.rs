@@ -19,26 +19,24 @@ pub fn recording() -> Option<PathBuf> {
     std::env::var_os("HOLDFAST_RECORD").map(PathBuf::from)
 }
 
-/// The folders of all releases. While recording, it is the new one, which its release must pass.
+/// The folders of all releases, oldest first. While recording, it is only the new one, which its
+/// release must pass.
 pub fn releases() -> Vec<PathBuf> {
     if let Some(folder) = recording() {
         return vec![folder];
     }
+    let version = |path: &PathBuf| -> Option<Vec<u32>> {
+        name(path).split('.').map(|number| number.parse().ok()).collect()
+    };
     let mut found = entries(&in_repository("tests/compat/release"));
-    found.retain(|path| name(path).starts_with(|first: char| first.is_ascii_digit()));
-    assert!(!found.is_empty(), "no release is recorded");
+    found.retain(|path| version(path).is_some());
+    found.sort_by_key(version);
     found
 }
 
-/// The fixtures that the next release will be the first to have.
-const UNRELEASED: [&str; 0] = [];
-
-/// A fixture in each release that has it. Those before its feature do not.
-pub fn recorded(fixture: &str) -> Vec<PathBuf> {
-    let all = releases().into_iter().map(|release| release.join(fixture));
-    let found: Vec<PathBuf> = all.skip_while(|path| !path.exists()).collect();
-    assert!(!found.is_empty() || UNRELEASED.contains(&fixture), "no release has {fixture}");
-    found
+/// A fixture of the last release. No other release has fixtures of interfaces.
+pub fn in_last_release(fixture: &str) -> PathBuf {
+    releases().last().expect("a release is recorded").join(fixture)
 }
 
 /// The sorted entries of a folder.
@@ -62,6 +60,10 @@ pub fn read(file: &Path) -> String {
 /// Reads YAML or JSON.
 pub fn read_yaml(file: &Path) -> Value {
     serde_norway::from_str(&read(file)).unwrap()
+}
+
+pub fn write_yaml(file: &Path, value: &Value) {
+    write(file, &serde_norway::to_string(value).unwrap());
 }
 
 pub fn write(file: &Path, text: &str) {
@@ -93,21 +95,26 @@ pub fn assert_no_breaks(fixture: &Path, breaks: &[String]) {
     );
 }
 
-/// Asserts that every line that a release recorded in `file` is still in `today`.
+/// The same, except for the differences that reviewed.txt accepts.
+pub fn assert_reviewed(fixture: &Path, mut breaks: Vec<String>) {
+    let reviewed = read(&in_repository("tests/compat/release/reviewed.txt"));
+    breaks.retain(|finding| !reviewed.lines().any(|line| line == finding));
+    assert_no_breaks(fixture, &breaks);
+}
+
+/// Asserts that every line that the last release recorded in `file` is still in `today`.
 pub fn assert_kept(file: &str, today: &Surface) {
     assert_each(file, today, |line| today.contains(line));
 }
 
-/// Asserts that `holds` is true of every line that a release recorded in `file`.
+/// Asserts that `holds` is true of every line that the last release recorded in `file`.
 pub fn assert_each(file: &str, to_record: &Surface, holds: impl Fn(&str) -> bool) {
-    if let Some(folder) = recording() {
-        write_lines(&folder.join(file), to_record);
+    let fixture = in_last_release(file);
+    if recording().is_some() {
+        write_lines(&fixture, to_record);
     }
-    for fixture in recorded(file) {
-        let (text, lost) = (read(&fixture), |line| format!("lost: {line}"));
-        let breaks: Vec<String> = text.lines().filter(|line| !holds(line)).map(lost).collect();
-        assert_no_breaks(&fixture, &breaks);
-    }
+    let (text, lost) = (read(&fixture), |line| format!("{file} lost: {line}"));
+    assert_reviewed(&fixture, text.lines().filter(|line| !holds(line)).map(lost).collect());
 }
 
 /// The series of an OpenMetrics text as `name{label,label}`, and the type of each family.

@@ -1,4 +1,4 @@
-//! A directory of an earlier `holdfast local --dir` opens with its cluster and its keys.
+//! A directory of an earlier `holdfast local --dir` opens with its cluster, keys and RedisUsers.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use holdfast_testkit::{TIMEOUT, field, text, until};
 use k8s_openapi::ByteString;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use rustix::process::Signal;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
@@ -59,6 +59,20 @@ impl Local {
         self.runtime.block_on(self.api.request::<Value>(request)).unwrap();
     }
 
+    fn patch(&self, path: &str, patch: &Value) -> Value {
+        let request = hyper::Request::patch(path);
+        let request = request.header("content-type", "application/merge-patch+json");
+        let request = request.body(patch.to_string().into_bytes()).unwrap();
+        self.runtime.block_on(self.api.request(request)).unwrap()
+    }
+
+    /// An entry of a Secret.
+    fn secret(&self, name: &str, key: &str) -> Option<String> {
+        let mut secret = self.get(&format!("{CORE_API}/secrets/{name}"));
+        let ByteString(bytes) = serde_json::from_value(secret["data"][key].take()).ok()?;
+        String::from_utf8(bytes).ok()
+    }
+
     /// Waits until the cluster is Ready and one of its nodes accepts a write.
     pub fn primary(&self) -> Client {
         self.wait_for("Ready");
@@ -90,22 +104,52 @@ impl Local {
         let pod = self.get(&format!("{CORE_API}/pods/local-0-{ordinal}"));
         let is_ready = pod["status"]["containerStatuses"][0]["ready"] == true;
         let ip = pod["status"]["podIP"].as_str().filter(|_| is_ready)?;
-        let secret = self.get(&format!("{CORE_API}/secrets/local-default-user"));
-        let ByteString(password) =
-            serde_json::from_value(secret["data"]["password"].clone()).ok()?;
+        let password = self.secret("local-default-user", "password")?;
         let mut client = Client::connect(SocketAddr::new(ip.parse().unwrap(), 6379))?;
-        client.call(&format!("AUTH {}", password.escape_ascii()));
+        client.call(&format!("AUTH {password}"));
         Some(client)
     }
 
-    /// The primary's keys, and the ID of each node.
+    /// The primary's keys, the ID of each node, and the RedisUsers.
     fn describe(&self, nodes: u16) -> Surface {
         let mut lines = describe_keys(&mut self.primary());
         for ordinal in 0..nodes {
             let mut client = until("the pod is ready", || self.connect(ordinal));
             lines.insert(format!("node {}", client.text("CLUSTER MYID")));
         }
+        let users = self.get(&format!("{OWN_API}/redisusers"));
+        for user in users["items"].as_array().unwrap() {
+            lines.extend(self.describe_user(user));
+        }
         lines
+    }
+
+    /// The credentials in a RedisUser's Secret, and what they allow.
+    fn describe_user(&self, user: &Value) -> Surface {
+        let name = user["metadata"]["name"].as_str().unwrap();
+        let path = format!("{OWN_API}/redisusers/{name}");
+        // The stored status is already Ready. An edit without effect makes the operator renew it.
+        let overlap = 600 + user["metadata"]["generation"].as_i64().unwrap();
+        let edited = self.patch(&path, &json!({"spec": {"rotation": {"overlapSeconds": overlap}}}));
+        let status = until("the RedisUser is Ready", || {
+            Some(self.get(&path)["status"].take()).filter(|status| {
+                status["observedGeneration"] == edited["metadata"]["generation"]
+                    && status["conditions"][0]["status"] == "True"
+            })
+        });
+        let [username, password] = ["username", "password"]
+            .map(|key| self.secret(&format!("{name}-redis-user"), key).unwrap());
+        let mut client = self.primary();
+        client.call(&format!("AUTH {username} {password}"));
+        let mut facts = vec![format!("logs in as {username} with {password}")];
+        facts.extend(
+            ["passwordVersion", "rotationRequest"].map(|it| format!("{it} {}", status[it])),
+        );
+        for command in ["HGET cart apples", "GET greeting", "HDEL cart absent"] {
+            let reply = text(&client.request(command));
+            facts.push(format!("{command} {}", reply.split(' ').next().unwrap()));
+        }
+        facts.iter().map(|fact| format!("user {name} {fact}")).collect()
     }
 }
 

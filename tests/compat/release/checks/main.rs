@@ -6,12 +6,14 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "test code")]
 
 mod backups;
+mod catalog;
 mod chart;
 mod command_lines;
 mod content;
 mod crd;
 mod directives;
 mod fixtures;
+mod graphs;
 mod local;
 mod manifests;
 mod modules;

@@ -1,9 +1,11 @@
-//! Earlier manifests stay valid and give the same pods, so an operator upgrade restarts none.
+//! The manifests of every release stay valid. Those of the last one give the same pods, so an
+//! operator upgrade restarts none.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use holdfast::api::{RedisCluster, crd};
+use holdfast::api::RedisCluster;
 use holdfast::internal::resources::{
     arbiter_revision, configuration, gateway_deployment, stateful_set,
 };
@@ -12,9 +14,10 @@ use holdfast_api_store::schema;
 use serde_json::{Value, json};
 
 use crate::content::assert_same;
+use crate::crd::{KINDS, spec_of};
 use crate::fixtures::{
-    Surface, assert_no_breaks, copy, entries, in_repository, name, read, read_yaml, recorded,
-    recording, releases, write, write_lines,
+    Surface, assert_no_breaks, entries, in_last_release, in_repository, name, read, read_yaml,
+    recording, releases, write, write_lines, write_yaml,
 };
 
 /// Fields whose content is a Kubernetes type or, for `config`, is in directives.txt.
@@ -22,14 +25,16 @@ const EMBEDDED: &str = "affinity clients config containerSecurityContext env env
     initContainers livenessProbe readinessProbe securityContext startupProbe tolerations \
     topologySpreadConstraints volumeMounts volumes";
 
-fn crd_schema() -> &'static Value {
-    static CRD: LazyLock<Value> = LazyLock::new(|| json!(crd()));
-    &CRD["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
+fn crd_schema(kind: &str) -> &'static Value {
+    static SPECS: LazyLock<BTreeMap<&str, Value>> =
+        LazyLock::new(|| KINDS.map(|(kind, _)| (kind, spec_of(kind))).into());
+    &SPECS[kind]["versions"][0]["schema"]["openAPIV3Schema"]
 }
 
-/// Checks a manifest as the API server does, and then as the operator does.
-fn admit(file: &Path) -> ValidatedCluster {
-    let (crd, mut object, file) = (crd_schema(), read_yaml(file), file.display());
+/// Checks a manifest as the API server does, and returns it with its defaults.
+fn admit(file: &Path) -> Value {
+    let (mut object, file) = (read_yaml(file), file.display());
+    let crd = crd_schema(object["kind"].as_str().unwrap());
     object["metadata"]["namespace"] = json!("shop");
     object["metadata"]["uid"] = json!("6f1e0c52-7d3b-4a89-9c41-2b5e8d7a0f13");
     let unknown = schema::unknown_fields(crd, &mut object, false);
@@ -37,31 +42,29 @@ fn admit(file: &Path) -> ValidatedCluster {
     schema::set_defaults(crd, &mut object);
     let errors = schema::validate(crd, &object, "");
     assert!(errors.is_empty(), "{file}: {errors:?}");
+    object
+}
+
+/// Admits every manifest in a folder, and validates the clusters as the operator does. The keys
+/// are the names of their files.
+fn clusters(folder: &Path) -> BTreeMap<String, ValidatedCluster> {
     let defaults = Defaults {
         node_repository: "holdfast/node".into(),
         node_tag: "recorded".into(),
         operator_namespace: Some("holdfast-system".into()),
         has_dns: true,
     };
-    let object: RedisCluster = serde_json::from_value(object).unwrap();
-    validate(&object, &defaults).unwrap_or_else(|errors| panic!("{file}: {errors:?}"))
-}
-
-/// The StatefulSet's spec: the pod template with its revision hash, and the immutable fields.
-fn rendered(cluster: &ValidatedCluster) -> String {
-    let set = stateful_set(cluster, cluster.new_cluster_id, 0, cluster.replicas_per_shard + 1);
-    serde_norway::to_string(&set.manifest["spec"]).unwrap()
-}
-
-/// The spec of the gateway's Deployment. A changed template would close every connection to it.
-fn rendered_gateway(cluster: &ValidatedCluster) -> Option<String> {
-    gateway_deployment(cluster).map(|it| serde_norway::to_string(&it.manifest["spec"]).unwrap())
-}
-
-/// The revision that the arbiters of each manifest in a folder would have.
-fn arbiter_revisions(folder: &Path) -> Surface {
-    let revision = |cluster: ValidatedCluster| arbiter_revision(&cluster, cluster.new_cluster_id);
-    entries(folder).iter().map(|file| format!("{} {}", name(file), revision(admit(file)))).collect()
+    let mut found = BTreeMap::new();
+    for file in entries(folder) {
+        let object = admit(&file);
+        if object["kind"] == "RedisCluster" {
+            let object: RedisCluster = serde_json::from_value(object).unwrap();
+            let cluster = validate(&object, &defaults)
+                .unwrap_or_else(|errors| panic!("{}: {errors:?}", file.display()));
+            found.insert(name(&file).to_owned(), cluster);
+        }
+    }
+    found
 }
 
 fn find_unused(schema: &Value, values: &[&Value], path: &str, unused: &mut Vec<String>) {
@@ -79,76 +82,86 @@ fn find_unused(schema: &Value, values: &[&Value], path: &str, unused: &mut Vec<S
     }
 }
 
-fn record(folder: &Path) {
-    copy(&in_repository("crds/samples"), &folder.join("manifests"));
-    copy(&in_repository("tests/compat/release/inputs/manifests"), &folder.join("manifests"));
-    // A fixture is one cluster.
-    for file in entries(&folder.join("manifests")) {
-        let text = std::fs::read_to_string(&file).unwrap();
-        if let Some((first, second)) = text.split_once("\n---\n") {
-            write(&file, &format!("{first}\n"));
-            if second.contains("kind: RedisCluster") {
-                write(&file.with_extension("second.yaml"), second);
-            }
+/// Copies the samples and the inputs, with one object in each file.
+fn record_manifests(folder: &Path) {
+    let sources = ["crds/samples", "tests/compat/release/inputs/manifests"];
+    for source in sources.iter().flat_map(|source| entries(&in_repository(source))) {
+        for (index, document) in read(&source).split("\n---\n").enumerate() {
+            let extension = if index == 0 { "yaml".to_owned() } else { format!("{index}.yaml") };
+            let file = folder.join(name(&source)).with_extension(extension);
+            assert!(!file.exists(), "a sample has the name of {}", source.display());
+            write(&file, &format!("{}\n", document.trim_end()));
         }
     }
-    let files = entries(&folder.join("manifests"));
-    for file in &files {
-        let cluster = admit(file);
-        write(&folder.join("statefulsets").join(name(file)), &rendered(&cluster));
-        if let Some(gateway) = rendered_gateway(&cluster) {
-            write(&folder.join("gateways").join(name(file)), &gateway);
-        }
-    }
-    write_lines(&folder.join("arbiters.txt"), arbiter_revisions(&folder.join("manifests")));
-    let objects: Vec<Value> = files.iter().map(|file| read_yaml(file)).collect();
-    let specs: Vec<&Value> = objects.iter().map(|object| &object["spec"]).collect();
+    let objects: Vec<Value> = entries(folder).iter().map(|file| read_yaml(file)).collect();
     let mut unused = Vec::new();
-    find_unused(&crd_schema()["properties"]["spec"], &specs, "spec", &mut unused);
+    for (kind, _) in KINDS {
+        let of_kind = objects.iter().filter(|object| object["kind"] == kind);
+        let specs: Vec<&Value> = of_kind.map(|object| &object["spec"]).collect();
+        find_unused(&crd_schema(kind)["properties"]["spec"], &specs, kind, &mut unused);
+    }
     // A rule refuses it.
-    unused.retain(|path| path != "spec.standby.source.files");
+    unused.retain(|path| path != "RedisCluster.standby.source.files");
     assert!(unused.is_empty(), "add these fields to inputs/manifests: {unused:?}");
 }
 
+/// Asserts that `render` gives each cluster the spec that the last release has in `folder`.
+fn assert_same_specs(
+    folder: &str,
+    clusters: &BTreeMap<String, ValidatedCluster>,
+    render: impl Fn(&ValidatedCluster) -> Option<Value>,
+) {
+    for (name, cluster) in clusters {
+        let (fixture, today) = (in_last_release(folder).join(name), render(cluster));
+        if let (Some(_), Some(spec)) = (recording(), &today) {
+            write_yaml(&fixture, spec);
+        }
+        let recorded = fixture.exists().then(|| read_yaml(&fixture));
+        assert!(today == recorded, "{} is now:\n{:#}", fixture.display(), json!(today));
+    }
+}
+
 #[test]
-fn manifests_stay_valid_and_give_the_same_pods() {
+fn the_manifests_of_the_last_release_give_the_same_pods() {
     if let Some(folder) = recording() {
-        record(&folder);
+        record_manifests(&folder.join("manifests"));
     }
-    for release in releases() {
-        for file in entries(&release.join("manifests")) {
-            let fixture = release.join("statefulsets").join(name(&file));
-            let today = rendered(&admit(&file));
-            assert!(today == read(&fixture), "{} is now:\n{today}", fixture.display());
-        }
+    let clusters = clusters(&in_last_release("manifests"));
+    // The pod template with its revision hash, and the immutable fields.
+    assert_same_specs("statefulsets", &clusters, |cluster| {
+        let set = stateful_set(cluster, cluster.new_cluster_id, 0, cluster.replicas_per_shard + 1);
+        Some(set.manifest["spec"].clone())
+    });
+    // A changed template would close every connection to the gateway.
+    assert_same_specs("gateways", &clusters, |cluster| {
+        Some(gateway_deployment(cluster)?.manifest["spec"].clone())
+    });
+    let revision = |(name, cluster): (&String, &ValidatedCluster)| {
+        format!("{name} {}", arbiter_revision(cluster, cluster.new_cluster_id))
+    };
+    let revisions: Surface = clusters.iter().map(revision).collect();
+    if let Some(folder) = recording() {
+        write_lines(&folder.join("arbiters.txt"), &revisions);
     }
-    for folder in recorded("gateways") {
-        for fixture in entries(&folder) {
-            let cluster = admit(&folder.with_file_name("manifests").join(name(&fixture)));
-            let today = rendered_gateway(&cluster).unwrap_or_default();
-            assert!(today == read(&fixture), "{} is now:\n{today}", fixture.display());
-        }
-    }
-    for fixture in recorded("arbiters.txt") {
-        assert_same(&fixture, &arbiter_revisions(&fixture.with_file_name("manifests")));
-    }
+    assert_same(&in_last_release("arbiters.txt"), &revisions);
 }
 
 /// After an operator upgrade the old nodes keep running, and they read the new configuration.
 #[test]
-fn the_operator_configures_nodes_only_with_directives_that_they_know() {
-    for release in releases().iter().filter(|_| recording().is_none()) {
-        let known = read(&release.join("directives.txt"));
-        let known: Vec<&str> = known.lines().filter_map(|line| line.split(' ').next()).collect();
-        for file in entries(&release.join("manifests")) {
-            let cluster = admit(&file);
+fn manifests_stay_valid_and_need_no_directive_that_the_last_release_lacks() {
+    // It reads what other tests record.
+    if recording().is_some() {
+        return;
+    }
+    let known = read(&in_last_release("directives.txt"));
+    let known: Vec<&str> = known.lines().filter_map(|line| line.split(' ').next()).collect();
+    for folder in releases().iter().map(|release| release.join("manifests")) {
+        for (name, cluster) in clusters(&folder) {
             let text = configuration(&cluster, cluster.new_cluster_id);
             let used = text.lines().filter_map(|line| line.split(' ').next());
             let unknown = used.filter(|name| !name.starts_with('#') && !known.contains(name));
-            assert_no_breaks(
-                &file,
-                &unknown.map(|name| format!("new: {name}")).collect::<Vec<_>>(),
-            );
+            let breaks: Vec<String> = unknown.map(|name| format!("new: {name}")).collect();
+            assert_no_breaks(&folder.join(name), &breaks);
         }
     }
 }

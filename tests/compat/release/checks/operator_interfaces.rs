@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use holdfast::api::conditions::ConditionType;
-use holdfast::metrics::{ClusterLabels, ConditionLabels, EffectLabels, Metrics, http};
+use holdfast::api::FleetUpdateState;
+use holdfast::internal::conditions::ConditionType;
+use holdfast::runtime::metrics::{ClusterLabels, ConditionLabels, EffectLabels, Metrics, http};
 
 use crate::fixtures::{
     Surface, assert_each, assert_kept, entries, in_repository, metrics, name, read, recording,
@@ -33,6 +34,7 @@ fn filled_metrics() -> Metrics {
     metrics.standby_first_copy.get_or_create(&cluster).set(0);
     metrics.source_lag.get_or_create(&cluster).set(0);
     metrics.source_lag_limit.get_or_create(&cluster).set(0);
+    metrics.set_fleet_update(&cluster, Some(FleetUpdateState::Updated));
     let effect = EffectLabels { effect: "Apply".into(), result: "ok".into() };
     metrics.effects.get_or_create(&effect).inc();
     let condition = ConditionLabels { namespace, name, condition: "Ready".into() };
@@ -55,8 +57,9 @@ fn metrics_and_routes_are_kept() {
 
 #[test]
 fn condition_types_keep_their_names_and_polarity() {
-    let fact = |kind: &ConditionType| {
-        format!("{} is good when {}", kind.as_str(), kind.is_good_when_true())
+    let fact = |kind: &ConditionType| match kind.healthy_status() {
+        Some(status) => format!("{} is good when {status}", kind.as_str()),
+        None => format!("{} is neither good nor bad", kind.as_str()),
     };
     assert_kept("conditions.txt", &ConditionType::ALL.iter().map(fact).collect());
 }
@@ -77,18 +80,18 @@ fn literals(path: &Path) -> Surface {
     code.split('"').filter(is_reason).map(str::to_owned).collect()
 }
 
-/// Reasons are string literals with no table, so this looks for them in the source. The planner's
-/// scenarios test when each one is reported.
+/// Reasons are string literals with no table, so this looks for those of the manual in the source.
+/// The planner's scenarios test when each one is reported.
 #[test]
 fn reasons_of_conditions_and_events_are_kept() {
     let today = literals(&in_repository("src"));
     let mut reasons = Surface::new();
     if recording().is_some() {
-        reasons = literals(&in_repository("src/report"));
-        let page = read(&in_repository("docs/reference/conditions.md"));
-        let words = page.split(|letter: char| !letter.is_alphanumeric());
-        reasons.extend(words.filter(|word| today.contains(*word)).map(str::to_owned));
-        reasons.retain(|word| !["Type", "Reason", "Secret"].contains(&word.as_str()));
+        for page in ["docs/reference/conditions.md", "docs/users.md"] {
+            let page = read(&in_repository(page));
+            let quoted = page.split('`').filter(|text| today.contains(*text));
+            reasons.extend(quoted.map(str::to_owned));
+        }
     }
     assert_each("reasons.txt", &reasons, |reason| today.contains(reason));
 }

@@ -2,12 +2,11 @@
 
 use serde_json::Value;
 
-use crate::fixtures::{in_repository, read};
-
 const UPPER_BOUNDS: [&str; 4] = ["maximum", "maxLength", "maxItems", "maxProperties"];
 const LOWER_BOUNDS: [&str; 4] = ["minimum", "minLength", "minItems", "minProperties"];
 /// Keywords that hold text for people.
-const PROSE: [&str; 5] = ["description", "title", "examples", "message", "messageExpression"];
+const PROSE: [&str; 6] =
+    ["$comment", "description", "title", "examples", "message", "messageExpression"];
 
 /// Removes the text for people, which may change.
 pub fn strip_prose(schema: &mut Value) {
@@ -28,14 +27,12 @@ pub fn strip_prose(schema: &mut Value) {
     }
 }
 
-/// What `new` lacks or constrains more tightly than `old`, except the changes in reviewed.txt.
+/// What `new` lacks or constrains more tightly than `old`.
 pub fn breaks(old: &Value, new: &Value, root: &str) -> Vec<String> {
     let mut new = new.clone();
     strip_prose(&mut new);
     let mut found = Vec::new();
     compare(old, &new, root, &mut found);
-    let reviewed = read(&in_repository("tests/compat/release/reviewed.txt"));
-    found.retain(|change| !reviewed.lines().any(|line| line == change));
     found
 }
 

@@ -3,7 +3,7 @@
 //! `stored/NAME/` is a directory, and `stored/NAME.txt` is what its node held when it was killed.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
@@ -12,34 +12,29 @@ use holdfast_testkit::{eventually, text};
 use tempfile::TempDir;
 
 use crate::content::{assert_same, describe, describe_keys, fill, show};
-use crate::fixtures::{Surface, copy, read, recorded, recording, write, write_lines};
+use crate::fixtures::{Surface, copy, read, recording, releases, write, write_lines};
 use crate::node::{Client, HOLDFAST, Running, free_address, items, start};
 
 const APPEND_ONLY: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
 
 /// Lets `open` describe a copy of each release's directory, which must hold what was recorded.
 /// While recording, `make` first fills an empty directory and describes its content.
-/// Until a release has the directory, one that `make` fills now takes its place.
 pub fn check_directory(
     name: &str,
     make: impl Fn(&Path) -> Surface,
     open: impl Fn(&Path) -> Surface,
 ) {
-    let record = |folder: &Path| {
-        let (scratch, stored) = (TempDir::new().unwrap(), folder.join("stored").join(name));
+    let in_release = |release: &PathBuf| release.join("stored").join(name);
+    if let Some(stored) = recording().as_ref().map(in_release) {
+        let scratch = TempDir::new().unwrap();
         write_lines(&stored.with_extension("txt"), make(scratch.path()));
         copy(scratch.path(), &stored);
-        stored
-    };
-    let today = TempDir::new().unwrap();
-    let mut all = match recording() {
-        Some(folder) => vec![record(&folder)],
-        None => recorded(&format!("stored/{name}")),
-    };
-    if all.is_empty() {
-        all.push(record(today.path()));
     }
+    // The releases before a feature have no directory for it.
+    let all: Vec<_> = releases().iter().map(in_release).skip_while(|it| !it.exists()).collect();
+    assert!(!all.is_empty(), "no release has stored/{name}");
     for stored in all {
+        println!("opening {}", stored.display());
         let scratch = TempDir::new().unwrap();
         copy(&stored, scratch.path());
         assert_same(&stored.with_extension("txt"), &open(scratch.path()));
@@ -171,7 +166,7 @@ const SETTINGS: [(&str, &str); 6] = [
 ];
 
 fn describe_settings(client: &mut Client) -> Surface {
-    // Every release checks payloads. Later ones show that default as a flag, as Redis 7.2 does.
+    // Every release checks payloads, but the early fixtures do not list that default as a flag.
     let without_default = |user: String| user.replace(" sanitize-payload", "");
     let mut lines: Surface =
         items(&client.call("ACL LIST")).iter().map(text).map(without_default).collect();

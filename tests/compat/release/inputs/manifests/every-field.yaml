@@ -16,6 +16,11 @@ spec:
   gateway:
     replicas: 3
     requestTimeoutSeconds: 30
+    splitTransactions: true
+    closeOnFailure: true
+    drainSeconds: 20
+    idleTimeoutSeconds: 600
+    maxClients: 5000
     resources: {requests: {cpu: 20m}, limits: {memory: 1Gi}}
     service: {type: NodePort, labels: {team: shop}, annotations: {example.com/owner: shop}}
   statefulSet: {labels: {team: shop}, annotations: {example.com/owner: shop}}

@@ -1,4 +1,4 @@
-# The cluster in the recorded directory of `holdfast local`.
+# The cluster and the user in the recorded directory of `holdfast local`.
 apiVersion: holdfast.dev/v1alpha1
 kind: RedisCluster
 metadata:
@@ -8,3 +8,15 @@ spec:
   replicasPerShard: 0
   storage: {size: 1Gi}
   persistence: {mode: aof}
+  auth:
+    redisUsers: {enabled: true}
+---
+apiVersion: holdfast.dev/v1alpha1
+kind: RedisUser
+metadata:
+  name: carts
+spec:
+  cluster: local
+  username: cart-reader
+  rules: "+@read ~cart*"
+  rotation: {request: 1}

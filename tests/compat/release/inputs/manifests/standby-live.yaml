@@ -10,6 +10,7 @@ spec:
     enabled: false
     promotionToken: c0ffee.1
     forcePromotion: true
+    forcePromotionTerm: c0ffee
     acceptDataLoss: c0ffee
     source:
       address: sentinel.example:26379

@@ -1,6 +1,6 @@
 # Sourced by `record` and `images`: reads their argument and unpacks that release.
 version=${1:?usage: ${0##*/} VERSION}
-here=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=$(cd "$here/../../.." && pwd)
 
 # Changes to a copy of the release's source: HOLDFAST_RELEASE_TREE, or a temporary folder.
@@ -15,6 +15,8 @@ enter_release_tree() {
   if [ -z "$tree" ]; then
     tree=$(mktemp -d)
     trap 'rm -rf "$tree"' EXIT
+    # This build is used once.
+    export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
   fi
   mkdir -p "$tree"
   [ -e "$tree/Cargo.toml" ] || git -C "$root" archive "$commit" | tar -x -C "$tree"
@@ -22,5 +24,4 @@ enter_release_tree() {
   # A release names its own Rust.
   cargo --version >&2 || rustup toolchain install >&2
   unset CARGO_TARGET_DIR CARGO_BUILD_TARGET
-  export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
 }
