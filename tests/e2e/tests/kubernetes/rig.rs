@@ -29,4 +29,5 @@ mod resize;
 mod search;
 mod standby;
 mod sync;
+mod too_old;
 mod upgrade;

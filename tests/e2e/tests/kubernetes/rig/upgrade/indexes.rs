@@ -12,7 +12,7 @@ const DEFINITIONS: [&str; 2] = [
      $.v AS v VECTOR HNSW 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2",
 ];
 
-/// Each has one correct reply. Scores are left out, because releases compute them differently.
+/// Each has one correct reply. Scores are left out, because a release may change them.
 const QUERIES: [&[&str]; 4] = [
     &["FT.SEARCH", "hashes", "running", "NOCONTENT", "SORTBY", "n", "LIMIT", "0", "100"],
     &["FT.SEARCH", "hashes", "@kind:{even} @n:[12 +inf]", "NOCONTENT", "SORTBY", "n"],
@@ -40,7 +40,7 @@ pub(super) fn create(world: &World, cluster: &str) {
     }
 }
 
-/// Whether the node has these indexes. Older releases lack the command.
+/// Whether the node has these indexes.
 pub(super) fn exist(node: &mut Connection) -> bool {
     node.text("FT._LIST").contains("hashes")
 }

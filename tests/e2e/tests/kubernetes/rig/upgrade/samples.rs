@@ -1,4 +1,4 @@
-//! Keys of every type that all releases have, with and without TTLs, which change in rounds.
+//! Keys of every core type, with and without TTLs, which change in rounds.
 
 use holdfast_e2e::World;
 use holdfast_e2e::world::WAIT_MAX;

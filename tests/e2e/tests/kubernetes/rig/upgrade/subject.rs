@@ -23,16 +23,9 @@ pub(super) const PAUSE: Duration = Duration::from_millis(60);
 pub(super) struct Shape {
     /// Also the name of its cluster.
     pub(super) name: &'static str,
-    /// One field on each line.
     pub(super) spec: &'static str,
     /// Whether `kubectl holdfast restart` updates the nodes, or else `spec.image.tag`.
     pub(super) restarts: bool,
-}
-
-impl Shape {
-    pub(super) fn fields(&self) -> impl Iterator<Item = &str> {
-        self.spec.lines().map(|line| line.split_once(':').unwrap().0)
-    }
 }
 
 /// A second to restore, with the samples of that time.
@@ -59,11 +52,11 @@ pub(super) struct Subject<'a> {
 
 impl<'a> Subject<'a> {
     /// Creates the cluster, and starts writers that run until [`Self::verify`].
-    pub(super) fn create(world: &'a World, shape: &'a Shape, more_spec: &str) -> Self {
-        let name = shape.name;
-        world.create(name, &format!("{}\n{more_spec}", shape.spec));
+    pub(super) fn create(world: &'a World, shape: &'a Shape) -> Self {
+        let (name, has_gateway) = (shape.name, shape.spec.contains("gateway"));
+        let backlog = if has_gateway { standby::BACKLOG } else { "" };
+        world.create(name, &format!("{}\n{backlog}", shape.spec));
         let object = world.object(name).unwrap();
-        let has_gateway = object["spec"]["gateway"].is_object();
         if has_gateway {
             indexes::create(world, name);
         }
@@ -124,7 +117,7 @@ impl<'a> Subject<'a> {
         self.standby.iter().for_each(|standby| standby.roll_to(tag));
     }
 
-    /// With an archive, it notes a second in the middle of the update.
+    /// Notes a second in the middle of the update.
     fn roll_own_pods(&mut self, tag: &str) {
         let (world, name) = (self.world, self.name());
         let (samples, pods) = (samples::read(world, name), images::of(world, name).len());
@@ -137,9 +130,7 @@ impl<'a> Subject<'a> {
         let middle = Timestamp::from_second(began_ms.midpoint(now_ms()) / 1000).unwrap();
         images::wait_for(world, name, pods, tag);
         assert_same(name, &samples::read(world, name), &samples);
-        if !self.moments.is_empty() {
-            self.moments.push(Moment { name: "during", at: middle, samples });
-        }
+        self.moments.push(Moment { name: "during", at: middle, samples });
     }
 
     /// Reads back every write, and restores every moment. Returns a line about what it checked.
