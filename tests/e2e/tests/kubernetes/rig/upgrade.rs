@@ -1,4 +1,4 @@
-//! The upgrade of docs/upgrade.md under writes, from the last release, with a cluster of each shape.
+//! The upgrade of docs/upgrade.md from the last release, under writes, for each shape of cluster.
 //!
 //! `HOLDFAST_E2E_OTHER_TAG` names the release, and `HOLDFAST_E2E_OTHER_CHART` its chart. Without
 //! them, the upgrade starts from today's chart with the other images.
@@ -24,7 +24,8 @@ const SHAPES: [Shape; 4] = [
     Shape { name: "cluster", spec: "shards: 3\ngateway: {}", restarts: true },
     Shape {
         name: "persistent",
-        spec: "shards: 1\nstorage: {size: 1Gi}\npersistence: {mode: aof}\narbiters: {enabled: false}",
+        spec: "shards: 1\nstorage: {size: 1Gi}\npersistence: {mode: aof}\n\
+               arbiters: {enabled: false}",
         restarts: false,
     },
     Shape {
