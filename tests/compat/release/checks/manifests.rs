@@ -17,7 +17,7 @@ use crate::content::assert_same;
 use crate::crd::{KINDS, spec_of};
 use crate::fixtures::{
     Surface, assert_no_breaks, entries, in_last_release, in_repository, name, read, read_yaml,
-    recording, releases, write, write_lines, write_yaml,
+    recording, releases, write, write_lines,
 };
 
 /// Fields whose content is a Kubernetes type or, for `config`, is in directives.txt.
@@ -112,11 +112,13 @@ fn assert_same_specs(
     render: impl Fn(&ValidatedCluster) -> Option<Value>,
 ) {
     for (name, cluster) in clusters {
-        let (fixture, today) = (in_last_release(folder).join(name), render(cluster));
+        // YAML libraries disagree on whether the arguments `yes` and `no` are booleans.
+        let fixture = in_last_release(folder).join(name).with_extension("json");
+        let today = render(cluster);
         if let (Some(_), Some(spec)) = (recording(), &today) {
-            write_yaml(&fixture, spec);
+            write(&fixture, &format!("{spec:#}\n"));
         }
-        let recorded = fixture.exists().then(|| read_yaml(&fixture));
+        let recorded = fixture.exists().then(|| read(&fixture).parse::<Value>().unwrap());
         assert!(today == recorded, "{} is now:\n{:#}", fixture.display(), json!(today));
     }
 }

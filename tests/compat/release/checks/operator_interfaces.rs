@@ -92,6 +92,8 @@ fn reasons_of_conditions_and_events_are_kept() {
             let quoted = page.split('`').filter(|text| today.contains(*text));
             reasons.extend(quoted.map(str::to_owned));
         }
+        // The pages also quote commands.
+        reasons.retain(|reason| reason.contains(char::is_lowercase));
     }
     assert_each("reasons.txt", &reasons, |reason| today.contains(reason));
 }
