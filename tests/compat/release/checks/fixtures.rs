@@ -63,7 +63,7 @@ pub fn read_yaml(file: &Path) -> Value {
 }
 
 pub fn write_yaml(file: &Path, value: &Value) {
-    write(file, &serde_norway::to_string(value).unwrap());
+    write(file, &serde_saphyr::to_string(value).unwrap());
 }
 
 pub fn write(file: &Path, text: &str) {

@@ -6,10 +6,8 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use holdfast::api::RedisCluster;
-use holdfast::internal::resources::{
-    arbiter_revision, configuration, gateway_deployment, stateful_set,
-};
-use holdfast::internal::validate::{Defaults, ValidatedCluster, validate};
+use holdfast::resources::{arbiter_revision, configuration, gateway_deployment, stateful_set};
+use holdfast::validate::{Defaults, ValidatedCluster, validate};
 use holdfast_api_store::schema;
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use holdfast::api::FleetUpdateState;
-use holdfast::internal::conditions::ConditionType;
+use holdfast::conditions::ConditionType;
 use holdfast::runtime::metrics::{ClusterLabels, ConditionLabels, EffectLabels, Metrics, http};
 
 use crate::fixtures::{
