@@ -35,7 +35,7 @@ pub(crate) use kube::users::perform as perform_for_user;
 
 /// Why an effect did not happen, or may not have happened.
 #[derive(Debug, thiserror::Error)]
-pub enum ActError {
+pub(crate) enum ActError {
     /// Another operator may hold the Lease by now.
     #[error("the leader Lease has expired")]
     NotLeading,
@@ -142,7 +142,7 @@ const NODES_AT_ONCE: usize = 64;
 
 /// When a cluster's status was last written, and whether an update is pending.
 #[derive(Debug, Default)]
-pub struct PublishState {
+pub(crate) struct PublishState {
     at: Option<Instant>,
     /// Numbers have changed since the last write, so the next reconcile should come soon.
     pub pending: bool,
@@ -276,7 +276,7 @@ async fn perform_on_target(
 ///
 /// # Errors
 /// When the status could not be written. A lost event changes nothing and is only logged.
-pub async fn publish(
+pub(crate) async fn publish(
     ctx: &OperatorContext,
     observation: &Observation,
     done: &[Step],

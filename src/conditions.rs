@@ -8,6 +8,7 @@ macro_rules! condition_types {
     ($($name:ident: $healthy:expr,)*) => {
         /// A condition's type.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[allow(missing_docs, reason = "the manual explains each one")]
         pub enum ConditionType {
             $($name,)*
         }

@@ -11,9 +11,9 @@ pub(crate) mod fleet_update;
 mod orphaned_users;
 mod platform;
 mod polling;
-pub mod reconcile;
+pub(crate) mod reconcile;
 
-pub use check::{CheckError, check};
+pub use check::check;
 pub use connections::client;
 
 use std::net::SocketAddr;

@@ -24,8 +24,12 @@
 //! Only the CRDs' types in [`api`] are meant for other programs. Everything else is public for
 //! Holdfast's own programs and tests, and can change in any release.
 
+#![warn(unreachable_pub)]
+// Without all features, some items have no user.
+#![cfg_attr(not(feature = "local"), allow(dead_code, unused_imports))]
+
 #[cfg(feature = "client")]
-pub mod act;
+mod act;
 pub mod api;
 pub mod conditions;
 #[cfg(feature = "client")]
@@ -34,7 +38,8 @@ pub mod facts;
 #[cfg(feature = "local")]
 pub mod local;
 #[cfg(feature = "client")]
-pub mod observe;
+mod observe;
+#[allow(missing_docs, reason = "the fields of a step are named in the comment of the step")]
 pub mod plan;
 #[cfg(feature = "client")]
 pub mod plugin;

@@ -20,10 +20,10 @@ mod claims;
 mod deployment;
 pub mod http;
 pub mod kubeconfig;
-pub mod kubelet;
-pub mod logs;
+pub(crate) mod kubelet;
+pub(crate) mod logs;
 pub mod manifest;
-pub mod progress;
+pub(crate) mod progress;
 mod services;
 pub mod stateful_set;
 
@@ -49,7 +49,7 @@ use crate::runtime::terminal::Printer;
 use crate::validate::{Defaults, FleetSettings};
 
 /// Passes the parent's PID to a child; see [`die_with_parent`].
-pub const PARENT_VARIABLE: &str = "HOLDFAST_LOCAL_PARENT";
+pub(crate) const PARENT_VARIABLE: &str = "HOLDFAST_LOCAL_PARENT";
 
 /// How often changes are saved to `api.json` when `--dir` is given.
 const SAVE_PERIOD: Duration = Duration::from_secs(1);
@@ -333,6 +333,7 @@ fn open_store(folder: &Folder) -> Result<holdfast_api_store::ApiStore, LocalErro
         Err(e) => return Err(at(&file)(e)),
     }
     bootstrap::seed_objects(&mut store, now_ms())?;
+    bootstrap::reset_versions(&mut store, now_ms())?;
     Ok(store)
 }
 

@@ -262,10 +262,10 @@ async fn wait_for_signal() -> std::io::Result<&'static str> {
 
 fn certificate_policy(args: &RunArgs) -> CertificatePolicy {
     let entries = |list: &[String]| list.iter().filter(|one| !one.is_empty()).cloned().collect();
-    let mut policy = CertificatePolicy::default();
-    policy.cluster_issuers = entries(&args.allowed_cluster_issuers);
-    policy.names = entries(&args.allowed_certificate_names);
-    policy
+    CertificatePolicy {
+        cluster_issuers: entries(&args.allowed_cluster_issuers),
+        names: entries(&args.allowed_certificate_names),
+    }
 }
 
 fn options(args: RunArgs, default_namespace: &str) -> Result<Options, FlagError> {

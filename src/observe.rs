@@ -24,8 +24,8 @@ mod set_state;
 mod triage;
 pub(crate) mod users;
 
-pub use history::ClusterHistory;
-pub use nodes::endpoint;
+pub(crate) use history::ClusterHistory;
+pub(crate) use nodes::endpoint;
 pub(crate) use ownership::taken_names;
 pub(crate) use triage::is_urgent;
 
@@ -43,7 +43,7 @@ use crate::validate::StandbySettings;
 const FAILOVER_WINDOW_MS: u64 = 5000;
 
 /// The result of one observation.
-pub struct Observation {
+pub(crate) struct Observation {
     /// Which cluster.
     pub key: ClusterKey,
     /// The object, with its spec and its last status.
@@ -56,13 +56,13 @@ pub struct Observation {
 
 impl Observation {
     /// The highest fencing token that a node has seen.
-    pub fn highest_token(&self) -> u64 {
+    pub(crate) fn highest_token(&self) -> u64 {
         let states = self.observed.pods.iter().filter_map(|pod| pod.view.state());
         states.map(|state| state.fence_token).max().unwrap_or(0)
     }
 
     /// Nodes that did not answer.
-    pub fn silent_nodes(&self) -> i64 {
+    pub(crate) fn silent_nodes(&self) -> i64 {
         let silent = |pod: &&PodFact| matches!(pod.view, NodeView::Silent { .. });
         i64::try_from(self.observed.pods.iter().filter(silent).count()).unwrap_or(i64::MAX)
     }
@@ -70,7 +70,7 @@ impl Observation {
 
 /// Why there is nothing to plan on.
 #[derive(Debug, thiserror::Error)]
-pub enum ObserveError {
+pub(crate) enum ObserveError {
     /// An API request failed.
     #[error("failed to read {what}: {source}")]
     Api {
@@ -117,7 +117,7 @@ async fn add_obstacles(
 ///
 /// # Errors
 /// When an API request fails. A silent node is a fact, not an error.
-pub async fn observe(
+pub(crate) async fn observe(
     ctx: &OperatorContext,
     key: &ClusterKey,
     history: &mut ClusterHistory,

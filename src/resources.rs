@@ -25,17 +25,21 @@ mod service_account;
 mod stateful_set;
 mod users;
 
-pub use agent::{AGENT_PROGRAM, agent_name, agent_names, backup_directory};
-pub(crate) use agent::{agent_client_port, agent_name_with_nodes, agent_objects};
-pub(crate) use agent::{standby_agent_name, standby_agent_objects};
-pub use arbiters::{arbiter_objects, arbiter_pod_name, arbiter_revision, arbiters_name};
+pub use agent::agent_name;
+pub(crate) use agent::{
+    AGENT_PROGRAM, agent_client_port, agent_name_with_nodes, agent_names, agent_objects,
+    backup_directory, standby_agent_name, standby_agent_objects,
+};
+pub(crate) use arbiters::{arbiter_objects, arbiters_name};
+pub use arbiters::{arbiter_pod_name, arbiter_revision};
 pub use certificate::CertificatePolicy;
+pub(crate) use config_map::lacks_tls;
 pub(crate) use config_map::{
     backlog_in, config_map_with_term, directive_in, io_threads, revision_in,
 };
-pub use config_map::{configuration, lacks_tls, max_memory_in};
-pub use connection::{Connection, connection, connection_name};
-pub use external::{pod_of as pod_of_external, service_name as external_name};
+pub use config_map::{configuration, max_memory_in};
+pub(crate) use connection::{Connection, connection, connection_name};
+pub(crate) use external::{pod_of as pod_of_external, service_name as external_name};
 pub use gateway::gateway_deployment;
 pub(crate) use gateway::gateway_name;
 #[cfg(feature = "client")]
@@ -43,17 +47,18 @@ pub(crate) use gateway::{GATEWAY, is_gateway_pod};
 pub use object::{Kind, Object, is_within};
 #[cfg(feature = "client")]
 pub(crate) use password_source::PASSWORD_VOLUME;
-pub use pod::{GRACE_SECONDS, revision};
+pub(crate) use pod::GRACE_SECONDS;
+pub use pod::revision;
 pub use secret::secret;
-pub(crate) use service::{is_optional_service, sentinel_name};
-pub use service::{nodes_name, replicas_name};
+pub(crate) use service::{is_optional_service, nodes_name, replicas_name, sentinel_name};
 pub use stateful_set::stateful_set;
 pub(crate) use stateful_set::stateful_set_at;
 #[cfg(feature = "client")]
 pub(crate) use users::KEYS as USERS_KEYS;
-pub(crate) use users::with_former_digests;
-pub use users::{PasswordDigest, PasswordRecord, users, users_name, users_text};
-pub(crate) use users::{users_in, users_with};
+pub use users::PasswordRecord;
+pub(crate) use users::{
+    PasswordDigest, users_in, users_name, users_text, users_with, with_former_digests,
+};
 
 use std::collections::BTreeMap;
 
@@ -65,20 +70,20 @@ use crate::validate::ValidatedCluster;
 
 /// The version of these templates. A cluster records the version that its pods were created with. A
 /// change that would restart pods needs a new version alongside the old one.
-pub const TEMPLATE_VERSION: u32 = 1;
+pub(crate) const TEMPLATE_VERSION: u32 = 1;
 
 pub(crate) const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 
 /// Port for clients.
 pub const CLIENT_PORT: u16 = 6379;
 /// Port for clients that speak TLS.
-pub const TLS_PORT: u16 = 6380;
+pub(crate) const TLS_PORT: u16 = 6380;
 /// Port for clients from outside; it speaks TLS where the cluster has TLS.
-pub const EXTERNAL_PORT: u16 = 6381;
+pub(crate) const EXTERNAL_PORT: u16 = 6381;
 /// Port for reads from any node in standalone mode.
-pub const READ_PORT: u16 = 6382;
+pub(crate) const READ_PORT: u16 = 6382;
 /// The same with TLS.
-pub const TLS_READ_PORT: u16 = 6383;
+pub(crate) const TLS_READ_PORT: u16 = 6383;
 /// Port for Sentinel clients, with or without TLS.
 pub(crate) const SENTINEL_PORT: u16 = 26379;
 /// Port of the cluster bus.
@@ -86,7 +91,7 @@ pub const BUS_PORT: u16 = 16379;
 /// Port for the operator.
 pub const CONTROL_PORT: u16 = 16380;
 /// Port for probes and metrics.
-pub const ADMIN_PORT: u16 = 9121;
+pub(crate) const ADMIN_PORT: u16 = 9121;
 
 /// The client ports by their names: with TLS, without it, or both.
 fn client_ports(cluster: &ValidatedCluster) -> Vec<(&'static str, u16)> {
@@ -104,7 +109,7 @@ fn read_port(client_port: u16) -> u16 {
 
 /// All objects except Secrets, workloads and the arbiters' own, in the order to apply them:
 /// identity, network, configuration, budgets. `shards` maps each shard to its number of pods.
-pub fn foundations(
+pub(crate) fn foundations(
     cluster: &ValidatedCluster,
     cluster_id: ClusterId,
     shards: &BTreeMap<u16, u16>,
@@ -130,7 +135,7 @@ pub fn foundations(
 }
 
 /// Name of a shard's StatefulSet and budget.
-pub fn shard_name(cluster: &str, shard: u16) -> String {
+pub(crate) fn shard_name(cluster: &str, shard: u16) -> String {
     format!("{cluster}-{shard}")
 }
 
@@ -140,7 +145,7 @@ pub fn pod_name(cluster: &str, shard: u16, ordinal: u16) -> String {
 }
 
 /// Shard and ordinal of a pod of this cluster; `None` for any other name.
-pub fn parse_pod_name(cluster: &str, pod: &str) -> Option<(u16, u16)> {
+pub(crate) fn parse_pod_name(cluster: &str, pod: &str) -> Option<(u16, u16)> {
     let rest = pod.strip_prefix(cluster)?.strip_prefix('-')?;
     let (shard, ordinal) = rest.split_once('-')?;
     let number = |text: &str| text.parse().ok().filter(|number: &u16| number.to_string() == text);
@@ -148,12 +153,12 @@ pub fn parse_pod_name(cluster: &str, pod: &str) -> Option<(u16, u16)> {
 }
 
 /// Name of a pod's volume claim.
-pub fn claim_name(cluster: &str, shard: u16, ordinal: u16) -> String {
+pub(crate) fn claim_name(cluster: &str, shard: u16, ordinal: u16) -> String {
     format!("{}-{}", stateful_set::VOLUME, pod_name(cluster, shard, ordinal))
 }
 
 /// Whether a cluster of this name can have an object of this kind and name.
-pub fn is_child_name(cluster: &str, kind: Kind, name: &str) -> bool {
+pub(crate) fn is_child_name(cluster: &str, kind: Kind, name: &str) -> bool {
     match kind {
         Kind::ServiceAccount => name == service_account::name(cluster),
         Kind::ConfigMap => name == config_map::name(cluster),

@@ -2,14 +2,14 @@
 //! leader's Lease, events and metrics. Logging, terminal output and manifest files are here too.
 
 pub(crate) mod agent;
-pub mod cache;
-pub mod events;
+pub(crate) mod cache;
+pub(crate) mod events;
 pub mod lease;
-pub mod link;
+pub(crate) mod link;
 pub mod logging;
 pub(crate) mod manifest;
 pub mod metrics;
-pub mod proxy;
+pub(crate) mod proxy;
 mod sweeps;
 pub mod terminal;
 
@@ -26,7 +26,7 @@ use link::Links;
 use metrics::Metrics;
 
 /// The clients, caches and settings that all reconciles share.
-pub struct OperatorContext {
+pub(crate) struct OperatorContext {
     /// The API server.
     pub client: Client,
     /// The watch caches.
@@ -50,7 +50,7 @@ pub struct OperatorContext {
 }
 
 /// The current time in Unix milliseconds, by the local clock.
-pub fn now_ms() -> i64 {
+pub(crate) fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }

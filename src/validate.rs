@@ -33,23 +33,22 @@ mod sizes;
 mod standby;
 mod users;
 
-pub use acl::{Cap, RuleFault};
-pub use arbiters::ArbiterSizing;
-pub use backup::BackupSettings;
+pub use acl::Cap;
+pub(crate) use acl::RuleFault;
+pub(crate) use arbiters::ArbiterSizing;
 #[cfg(feature = "client")]
 pub(crate) use backup::stage as bootstrap_stage;
-pub(crate) use backup::{cutover, rotation_due_ms};
-pub use durability::DurabilitySettings;
-pub(crate) use durability::DurabilityStage;
+pub(crate) use backup::{BackupSettings, cutover, rotation_due_ms};
+pub(crate) use durability::{DurabilitySettings, DurabilityStage};
 pub use fleet_update::FleetSettings;
 pub(crate) use fleet_update::parse_version;
-pub use image::DefaultImage;
-pub(crate) use image::image;
-pub use metadata::ObjectSettings;
-pub use options::EngineOptions;
-pub use passwords::{PasswordSource, PasswordSources};
-pub use rebalance::RebalanceSettings;
-pub use standby::StandbySettings;
+pub(crate) use image::{DefaultImage, image};
+pub(crate) use metadata::ObjectSettings;
+pub(crate) use options::EngineOptions;
+pub use passwords::PasswordSource;
+pub(crate) use passwords::PasswordSources;
+pub(crate) use rebalance::RebalanceSettings;
+pub(crate) use standby::StandbySettings;
 pub(crate) use users::is_user_name;
 
 pub(crate) use sizes::{AUTO_PERCENT, SAFE_PERCENT, percent_of};
@@ -200,7 +199,7 @@ pub struct ValidatedCluster {
 
 impl ValidatedCluster {
     /// A hash that represents the restart request in the status. Empty if there is none.
-    pub fn restart_mark(&self) -> String {
+    pub(crate) fn restart_mark(&self) -> String {
         image::mark_of(&self.restart)
     }
 
@@ -210,7 +209,7 @@ impl ValidatedCluster {
     }
 
     /// The `maxmemory` that the spec asks for, by its own memory limit.
-    pub fn room_bytes(&self) -> Option<u64> {
+    pub(crate) fn room_bytes(&self) -> Option<u64> {
         self.max_memory_within(self.memory_limit_bytes())
     }
 
@@ -224,7 +223,7 @@ impl ValidatedCluster {
     }
 
     /// The Secret with the default user's password, unless that is in a file or there is none.
-    pub fn password(&self) -> SecretKey {
+    pub(crate) fn password(&self) -> SecretKey {
         let purpose = if self.is_default_disabled {
             SecretPurpose::Internal
         } else {

@@ -6,7 +6,7 @@
 mod after_sync;
 mod catch_up;
 mod facts;
-pub mod health;
+pub(crate) mod health;
 mod metrics;
 mod search;
 mod standby;
@@ -32,7 +32,7 @@ use crate::messages::shared::Shared;
 use crate::messages::shared::report::Report;
 use crate::net::listen::listen_at;
 
-pub use self::health::Health;
+pub(crate) use self::health::Health;
 pub(crate) use self::metrics::MetricsText;
 pub use self::metrics::render_metrics;
 
@@ -110,7 +110,7 @@ impl NodeFacts {
 type Routes = dyn Fn(&str) -> Option<Response<Full<Bytes>>> + Send + Sync;
 
 /// Serves at `admin-port`, when there is one.
-pub fn start_for(shared: &Arc<Shared>) -> std::io::Result<()> {
+pub(crate) fn start_for(shared: &Arc<Shared>) -> std::io::Result<()> {
     let (config, shared) = (shared.config.load(), Arc::clone(shared));
     let after_sync = Mutex::default();
     serve(&config, move |path| route(path, &|| facts::of(&shared, &after_sync, path == "/metrics")))

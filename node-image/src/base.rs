@@ -2,13 +2,13 @@
 //! durable file operations.
 
 pub(crate) mod buffer_budget;
-pub mod client_id;
+pub(crate) mod client_id;
 pub mod clock;
-pub mod durable;
-pub mod effect_log;
+pub(crate) mod durable;
+pub(crate) mod effect_log;
 pub(crate) mod error_reply;
-pub mod latency_event;
+pub(crate) mod latency_event;
 pub(crate) mod log_index;
 pub(crate) mod proc_file;
 pub(crate) mod reply_text;
-pub mod stats;
+pub(crate) mod stats;

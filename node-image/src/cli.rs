@@ -4,8 +4,8 @@
 //! and `check-rdb`. [`client`] is the command-line client that the image ships. `gateway` starts
 //! a gateway.
 
-pub mod check;
-pub mod client;
+pub(crate) mod check;
+pub(crate) mod client;
 mod gateway;
 pub mod start;
 

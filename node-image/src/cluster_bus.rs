@@ -17,7 +17,7 @@
 //! sends a message to the command thread and receives the answer later.
 
 mod actions;
-pub mod control;
+pub(crate) mod control;
 mod control_commands;
 mod event_loop;
 mod gateways;
@@ -29,4 +29,4 @@ mod sentinel;
 mod setup;
 pub(crate) mod state;
 
-pub use setup::{Parts, StartError, open, start};
+pub(crate) use setup::{StartError, open, start};

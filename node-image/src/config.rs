@@ -13,8 +13,8 @@ pub(crate) mod cpu_affinity;
 pub mod file;
 pub mod logging;
 pub(crate) mod notices;
-pub mod open_files;
-pub mod renamed;
+pub(crate) mod open_files;
+pub(crate) mod renamed;
 pub mod secrets;
 
 use std::path::PathBuf;
@@ -22,7 +22,8 @@ use std::path::PathBuf;
 use holdfast_wire::state::{ClientMode, STANDALONE_DATABASES_MAX};
 use renamed::Renamed;
 
-pub use holdfast_directives::{Directive, Kind, Name, TABLE, Value, When, kinds, table};
+pub use holdfast_directives::{Directive, Kind, TABLE, When, table};
+pub(crate) use holdfast_directives::{Name, Value, kinds};
 
 /// The minimum output buffer limit for normal and Pub/Sub clients.
 const FREE_REPLY_BYTES: usize = 16 * 1024;
@@ -44,7 +45,7 @@ pub(crate) struct DurabilityNeeds(&'static str);
 
 /// Converts a directive's value to text. Invalid UTF-8 is refused, because a password with replaced
 /// bytes would lock everyone out.
-pub fn as_text(value: &[u8]) -> Result<&str, String> {
+pub(crate) fn as_text(value: &[u8]) -> Result<&str, String> {
     std::str::from_utf8(value).map_err(|_| "the value must be UTF-8 text".to_owned())
 }
 
@@ -100,7 +101,7 @@ impl Config {
     }
 
     /// A number, also of bytes or milliseconds.
-    pub fn int(&self, name: Name) -> i64 {
+    pub(crate) fn int(&self, name: Name) -> i64 {
         match self.value(name) {
             Some(Value::Number(number)) => *number,
             _ => 0,
@@ -108,12 +109,12 @@ impl Config {
     }
 
     /// A number that is never negative.
-    pub fn size(&self, name: Name) -> usize {
+    pub(crate) fn size(&self, name: Name) -> usize {
         usize::try_from(self.int(name)).unwrap_or(0)
     }
 
     /// A yes or a no.
-    pub fn yes(&self, name: Name) -> bool {
+    pub(crate) fn yes(&self, name: Name) -> bool {
         self.int(name) != 0
     }
 
@@ -145,7 +146,7 @@ impl Config {
 
     /// Sets a directive, discarding its previous value. Some directives accumulate over the lines
     /// of a file, but CONFIG SET replaces them.
-    pub fn replace(&mut self, directive: &Directive, value: &str) -> Result<(), String> {
+    pub(crate) fn replace(&mut self, directive: &Directive, value: &str) -> Result<(), String> {
         if directive.id == Name::Save {
             self.set(directive, &[""])?;
         }
@@ -167,7 +168,7 @@ impl Config {
 
     /// The port that the bus listens on: `cluster-port`, or the client port (the TLS port
     /// when there is no other) plus 10000.
-    pub fn bus_port(&self) -> u16 {
+    pub(crate) fn bus_port(&self) -> u16 {
         let client_port = match self.int(Name::Port) {
             0 => self.int(Name::TlsPort),
             port => port,
@@ -180,7 +181,7 @@ impl Config {
     }
 
     /// True in cluster mode.
-    pub fn cluster_enabled(&self) -> bool {
+    pub(crate) fn cluster_enabled(&self) -> bool {
         self.yes(Name::ClusterEnabled)
     }
 
@@ -222,7 +223,7 @@ impl Config {
     }
 
     /// How the cluster appears to clients. Outside cluster mode the directive has no effect.
-    pub fn client_mode(&self) -> ClientMode {
+    pub(crate) fn client_mode(&self) -> ClientMode {
         let arg = if self.cluster_enabled() { self.text(Name::HoldfastMode) } else { "" };
         ClientMode::named(arg)
     }
@@ -253,7 +254,7 @@ impl Config {
     }
 
     /// `save` as (seconds, changes) pairs.
-    pub fn save_points(&self) -> Vec<(u64, u64)> {
+    pub(crate) fn save_points(&self) -> Vec<(u64, u64)> {
         let numbers: Vec<u64> =
             self.text(Name::Save).split_whitespace().filter_map(|arg| arg.parse().ok()).collect();
         numbers.as_chunks().0.iter().map(|&[seconds, changes]| (seconds, changes)).collect()
@@ -264,7 +265,7 @@ impl Config {
     /// or a tiny limit would disconnect every client. A replica's limit is at least
     /// `repl-backlog-size`, or the backlog sent in a partial resync would disconnect it again each
     /// time.
-    pub fn output_limit(&self, class: &str) -> OutputLimit {
+    pub(crate) fn output_limit(&self, class: &str) -> OutputLimit {
         let with = |(hard, soft, seconds): OutputLimit, raised: &dyn Fn(usize) -> usize| {
             let raised = |bytes| if bytes == 0 { 0 } else { raised(bytes) };
             (raised(hard), raised(soft), seconds)

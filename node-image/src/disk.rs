@@ -9,23 +9,23 @@
 //! This file defines the requests to the disk thread and the file paths.
 //! [`crate::engine::persistence`] decides what to write. `holdfast-store` has the file formats.
 
-pub mod aof_files;
-pub mod batch_writer;
-pub mod encoder;
+pub(crate) mod aof_files;
+pub(crate) mod batch_writer;
+pub(crate) mod encoder;
 pub(crate) mod graph_files;
 #[deny(clippy::indexing_slicing)]
-pub mod journal;
+pub(crate) mod journal;
 #[deny(clippy::indexing_slicing)]
 pub mod load;
-pub mod lock;
-pub mod log_reader;
-pub mod nodes_conf;
+pub(crate) mod lock;
+pub(crate) mod log_reader;
+pub(crate) mod nodes_conf;
 mod page_cache;
-pub mod snapshot_format;
-pub mod spool;
+pub(crate) mod snapshot_format;
+pub(crate) mod spool;
 pub(crate) mod start;
-pub mod status;
-pub mod thread;
+pub(crate) mod status;
+pub(crate) mod thread;
 
 use std::path::PathBuf;
 use std::sync::mpsc::Sender;
@@ -50,7 +50,7 @@ pub enum Fsync {
 
 impl Fsync {
     /// The policy in force.
-    pub fn of(config: &Config) -> Self {
+    pub(crate) fn of(config: &Config) -> Self {
         match config.text(Name::Appendfsync) {
             "always" => Fsync::Always,
             "no" => Fsync::No,
@@ -149,12 +149,12 @@ pub enum ToDisk {
 }
 
 /// A path below `dir`.
-pub fn path_in_dir(config: &Config, name: &str) -> PathBuf {
+pub(crate) fn path_in_dir(config: &Config, name: &str) -> PathBuf {
     PathBuf::from(config.text(Name::Dir)).join(name)
 }
 
 /// Path of the snapshot file.
-pub fn snapshot_path(config: &Config) -> PathBuf {
+pub(crate) fn snapshot_path(config: &Config) -> PathBuf {
     path_in_dir(config, config.text(Name::Dbfilename))
 }
 
@@ -162,12 +162,12 @@ pub fn snapshot_path(config: &Config) -> PathBuf {
 pub(crate) const TRUNCATED_MARK: &str = "truncated";
 
 /// Path of the `has-data` mark, beside nodes.conf.
-pub fn mark_path(config: &Config) -> PathBuf {
+pub(crate) fn mark_path(config: &Config) -> PathBuf {
     let nodes_conf = path_in_dir(config, config.text(Name::ClusterConfigFile));
     nodes_conf.with_file_name("has-data")
 }
 
 /// Path of the highest fencing token, beside nodes.conf.
-pub fn fence_path(config: &Config) -> PathBuf {
+pub(crate) fn fence_path(config: &Config) -> PathBuf {
     mark_path(config).with_file_name("fence-token")
 }

@@ -22,7 +22,7 @@
 //! | [`stats`] | Latency, slow log, and statistics per command and slot |
 
 pub mod acl;
-pub mod clients;
+pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod config_reload;
 pub mod core;
@@ -32,16 +32,16 @@ pub(crate) mod durability;
 pub(crate) mod gateway;
 pub(crate) mod idle;
 pub mod keyspace;
-pub mod migration;
-pub mod oom_score;
-pub mod persistence;
-pub mod reconfigure;
-pub mod replication;
+pub(crate) mod migration;
+pub(crate) mod oom_score;
+pub(crate) mod persistence;
+pub(crate) mod reconfigure;
+pub(crate) mod replication;
 pub(crate) mod runtime_catalog;
 pub mod scripting;
 pub(crate) mod search;
-pub mod shutdown;
+pub(crate) mod shutdown;
 pub(crate) mod standalone;
 pub(crate) mod standby;
-pub mod stats;
+pub(crate) mod stats;
 pub(crate) mod time_budget;

@@ -28,10 +28,12 @@
 //!
 //! `docs/development/code-tour.md` follows a SET through them.
 
+#![warn(unreachable_pub)]
+
 pub mod admin;
 pub mod base;
 pub mod cli;
-pub mod cluster_bus;
+mod cluster_bus;
 pub mod commands;
 pub mod config;
 pub mod disk;
@@ -47,10 +49,10 @@ pub use cli::start::main_with_args;
 pub use config::allocator::Allocator;
 
 /// The version of Redis whose dialect is spoken; clients choose features by it.
-pub const REDIS_VERSION: &str = "8.8.0";
+pub(crate) const REDIS_VERSION: &str = "8.8.0";
 
 /// The version of Valkey whose dialect is spoken where Redis has none.
 pub const VALKEY_VERSION: &str = "9.1.0";
 
 /// The version of this program.
-pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -4,13 +4,13 @@
 //! mailbox. Sending never blocks. An answer arrives as a message of its own.
 
 pub mod bus;
-pub mod cluster_reply;
+pub(crate) mod cluster_reply;
 pub mod disk;
 pub(crate) mod gateway;
-pub mod migration;
-pub mod mounted;
+pub(crate) mod migration;
+pub(crate) mod mounted;
 pub(crate) mod pubsub;
-pub mod reply;
+pub(crate) mod reply;
 pub mod shared;
 
 use std::sync::atomic::{AtomicBool, Ordering, fence};
@@ -23,7 +23,7 @@ use holdfast_wire::resp::ReplyBuf;
 use reply::{AnswerToken, CommandError};
 
 /// Writes a deferred reply in the client's RESP version.
-pub type WriteReply = Box<dyn FnOnce(&mut ReplyBuf) + Send>;
+pub(crate) type WriteReply = Box<dyn FnOnce(&mut ReplyBuf) + Send>;
 
 /// A message to the command thread.
 pub enum ToCore {
@@ -72,7 +72,7 @@ impl<T> Clone for Outbox<T> {
 
 impl<T> Outbox<T> {
     /// Sends a message. A closed mailbox is ignored: its thread has ended, so the process exits.
-    pub fn send(&self, message: T) {
+    pub(crate) fn send(&self, message: T) {
         if self.sender.send(message).is_ok() {
             fence(Ordering::SeqCst);
             self.receiver.thread.get().into_iter().for_each(Thread::unpark);

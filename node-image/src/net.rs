@@ -7,11 +7,11 @@
 pub(crate) mod buffered;
 pub(crate) mod io_threads;
 pub mod key_commands;
-pub mod listen;
+pub(crate) mod listen;
 pub(crate) mod peer;
 pub(crate) mod relay;
-pub mod resolver;
+pub(crate) mod resolver;
 pub(crate) mod restore;
 pub mod tls;
-pub mod tokens;
-pub mod transport;
+pub(crate) mod tokens;
+pub(crate) mod transport;

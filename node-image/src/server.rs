@@ -101,7 +101,7 @@ impl EventLoop {
     }
 
     /// Runs until the node shuts down. Returns the exit code.
-    pub fn run(&mut self, core: &mut Core) -> u8 {
+    pub(crate) fn run(&mut self, core: &mut Core) -> u8 {
         loop {
             self.turn(core, None);
             if let Some(message) = self.await_write(core) {

@@ -22,7 +22,7 @@ pub(super) enum Effect<'a> {
 
 /// A command to a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NodeCommand {
+pub(crate) struct NodeCommand {
     /// The node that gets the command.
     pub at: Address,
     /// The command name and its arguments.

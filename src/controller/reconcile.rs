@@ -16,7 +16,7 @@ use crate::validate::validate_partially;
 
 /// Why a reconcile ended early. Completed steps stay, and the next reconcile continues from there.
 #[derive(Debug, thiserror::Error)]
-pub enum ReconcileError {
+pub(crate) enum ReconcileError {
     /// The cluster could not be observed.
     #[error(transparent)]
     Observe(#[from] ObserveError),

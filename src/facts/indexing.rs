@@ -56,7 +56,7 @@ impl Observed {
 pub(crate) fn building(state: &NodeState) -> Option<&SearchState> {
     let has_data =
         state.boot == BootState::Ready && (state.role == NodeRole::Primary || state.link_up);
-    let search = Some(&state.search).filter(|_| has_data)?;
+    let search = has_data.then_some(&state.search)?;
     (search.backfills > 0 || search.inherited_backlog > BACKLOG_TOLERATED).then_some(search)
 }
 

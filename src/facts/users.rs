@@ -23,6 +23,7 @@ pub struct UserFacts {
 /// What has the name of a RedisUser's Secret.
 #[derive(Clone, Debug, PartialEq)]
 pub enum UserSecret {
+    /// Nothing has that name.
     Missing,
     /// It has another owner, no operator has written it, or it is immutable.
     Foreign,
@@ -32,7 +33,7 @@ pub enum UserSecret {
 
 impl UserFacts {
     /// The most RedisUsers of one cluster.
-    pub const MAX: usize = 64;
+    pub(crate) const MAX: usize = 64;
 
     /// The facts without Secrets and digests.
     pub fn listed(mut objects: Vec<Arc<RedisUser>>, accounts: &[Account]) -> Self {

@@ -68,7 +68,7 @@ impl Credentials {
 }
 
 /// Random bytes as hexadecimal digits.
-pub fn random_hex(bytes: usize) -> Result<String, getrandom::Error> {
+pub(crate) fn random_hex(bytes: usize) -> Result<String, getrandom::Error> {
     let mut random = vec![0; bytes];
     getrandom::fill(&mut random)?;
     let mut digits = String::new();
@@ -80,7 +80,7 @@ pub fn random_hex(bytes: usize) -> Result<String, getrandom::Error> {
 }
 
 /// Atomically writes a file that only its owner can read.
-pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
+pub(crate) fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
     let new = path.with_extension("new");
     // An interrupted earlier write may have left its file.
     let _ = fs::remove_file(&new);

@@ -30,13 +30,13 @@ use tokio::task::JoinSet;
 use super::api::Api;
 
 /// Name of the one Node.
-pub const NODE: &str = "local";
+pub(crate) const NODE: &str = "local";
 
 const KUBELET: &str = "kubelet";
 
 /// What the kubelet is started with.
 #[derive(Debug, Clone)]
-pub struct Settings {
+pub(crate) struct Settings {
     /// Program and first arguments that stand for the node image's entrypoint.
     pub node_program: Vec<PathBuf>,
     /// Folder for volumes and logs.
@@ -45,7 +45,7 @@ pub struct Settings {
 
 impl Settings {
     /// Folder of the containers' logs.
-    pub fn logs(&self) -> PathBuf {
+    pub(crate) fn logs(&self) -> PathBuf {
         self.folder.join("logs")
     }
 }
@@ -58,7 +58,7 @@ struct Kubelet {
 }
 
 /// Runs pods until `stopped` turns true and every child has ended.
-pub async fn run(api: Api, settings: Settings, mut stopped: watch::Receiver<bool>) {
+pub(crate) async fn run(api: Api, settings: Settings, mut stopped: watch::Receiver<bool>) {
     let kubelet = Arc::new(Kubelet {
         api: api.clone(),
         settings,

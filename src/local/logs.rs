@@ -19,7 +19,7 @@ use super::api::Api;
 const FOLLOW_PERIOD: Duration = Duration::from_millis(200);
 
 /// The path of a container's log. `previous` selects the previous run.
-pub fn file(folder: &Path, pod: &Value, container: &str, previous: bool) -> PathBuf {
+pub(crate) fn file(folder: &Path, pod: &Value, container: &str, previous: bool) -> PathBuf {
     let name = format!(
         "{}_{}_{}_{container}{}.log",
         object::namespace(pod),
@@ -32,7 +32,7 @@ pub fn file(folder: &Path, pod: &Value, container: &str, previous: bool) -> Path
 }
 
 /// The last `tail` lines of a log, or all of it; a log that is not there is empty.
-pub fn read(file: &Path, tail: Option<usize>) -> Vec<u8> {
+pub(crate) fn read(file: &Path, tail: Option<usize>) -> Vec<u8> {
     let all = fs::read(file).unwrap_or_default();
     let Some(lines) = tail else { return all };
     let starts = all.split_inclusive(|byte| *byte == b'\n').collect::<Vec<_>>();
@@ -48,7 +48,7 @@ struct Follow {
 }
 
 /// The log as it grows, until the pod is gone.
-pub fn follow(
+pub(crate) fn follow(
     file: PathBuf,
     tail: Option<usize>,
     api: Api,

@@ -15,7 +15,7 @@ const BAR_WIDTH: i64 = 24;
 
 /// The progress of all clusters.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Progress {
+pub(crate) struct Progress {
     /// One line for all clusters.
     pub line: String,
     /// True when every cluster is Ready.
@@ -58,7 +58,7 @@ pub(super) fn has_bootstrap(api: &Api) -> bool {
 }
 
 /// The current progress of all clusters.
-pub fn current(api: &Api) -> Progress {
+pub(crate) fn current(api: &Api) -> Progress {
     let all = clusters(api);
     let lines: Vec<String> = all.iter().map(|cluster| one_line(cluster)).collect();
     Progress { line: lines.join("   "), ready: all.iter().all(|cluster| is_ready(api, cluster)) }
@@ -103,7 +103,7 @@ fn obstacle(cluster: &Value) -> Option<&str> {
 }
 
 /// Instructions for using the running clusters.
-pub fn usage(api: &Api, kubeconfig: &Path) -> String {
+pub(crate) fn usage(api: &Api, kubeconfig: &Path) -> String {
     let mut out = format!(
         "\n  export KUBECONFIG={}\n  kubectl get rediscluster -w\n  kubectl get pods -o wide\n",
         kubeconfig.display()

@@ -24,10 +24,10 @@ const CONTROLLER: &str = "kube-controller-manager";
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The one StorageClass, and what a claim without a class gets.
-pub const STORAGE_CLASS: &str = "standard";
+pub(crate) const STORAGE_CLASS: &str = "standard";
 
 /// Reconciles on every change until the task is dropped.
-pub async fn run(api: Api) {
+pub(crate) async fn run(api: Api) {
     let mut changes = api.changes();
     loop {
         changes.mark_unchanged();
@@ -45,7 +45,7 @@ pub async fn run(api: Api) {
 }
 
 /// Brings every StatefulSet, Deployment, claim and budget one step closer to its spec.
-pub fn step(store: &mut ApiStore, now_ms: i64) {
+pub(crate) fn step(store: &mut ApiStore, now_ms: i64) {
     let context = Context::new(now_ms, CONTROLLER);
     let all = |store: &ApiStore, of: &TypeId| store.all(of).cloned().collect::<Vec<_>>();
     for set in all(store, &TypeId::new("apps", "statefulsets")) {

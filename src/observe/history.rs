@@ -61,7 +61,7 @@ impl LateAnswers {
 
 /// What is remembered of one cluster.
 #[derive(Default)]
-pub struct ClusterHistory {
+pub(crate) struct ClusterHistory {
     /// Uid of the object.
     owner: String,
     silent_since: BTreeMap<String, Instant>,
@@ -113,7 +113,7 @@ impl ClusterHistory {
 
     /// True while an incarnation is known but not yet bound to its container. The next reconcile
     /// should then come soon.
-    pub fn is_settling(&self) -> bool {
+    pub(crate) fn is_settling(&self) -> bool {
         self.settling
     }
 

@@ -37,7 +37,7 @@ const FULL_PODS_MAX: usize = 16;
 type Answer = Result<NodeState, LinkError>;
 
 /// Where the control port of a pod is; `None` while the pod has no address.
-pub fn endpoint(cluster: &ClusterKey, pod: &PodFact) -> Option<Endpoint> {
+pub(crate) fn endpoint(cluster: &ClusterKey, pod: &PodFact) -> Option<Endpoint> {
     let address: IpAddr = pod.ip.parse().ok()?;
     let (cluster, pod_uid) = (cluster.clone(), pod.uid.clone());
     Some(Endpoint { cluster, pod_uid, address, port: CONTROL_PORT })

@@ -163,7 +163,7 @@ fn consequence(cause: Cause) -> &'static str {
         Cause::AllShardsInScript => "of a script that needs all shards will fail or see only one",
         Cause::NoClusterFlag => "of a script with the flag no-cluster will be refused",
         Cause::SortPattern => "with BY or GET will be refused",
-        _ => "will be refused",
+        Cause::Unsupported => "will be refused",
     }
 }
 

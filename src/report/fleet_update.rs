@@ -60,7 +60,7 @@ impl Fleet {
     }
 
     /// Ends the turns of deleted clusters.
-    pub fn retain(&mut self, exists: impl Fn(&str, &str) -> bool) {
+    pub(crate) fn retain(&mut self, exists: impl Fn(&str, &str) -> bool) {
         self.turns.retain(|(namespace, name), _| exists(namespace, name));
     }
 

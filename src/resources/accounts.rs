@@ -28,6 +28,7 @@ pub(crate) const ANNOTATION_VERSION: &str = "holdfast.dev/password-version";
 pub struct Account {
     /// Of the RedisUser. Empty while the nodes have yet to remove a former one.
     pub uid: String,
+    /// The name with which clients log in.
     pub username: String,
     /// The value of `spec.rules` that is in force. Without one, the nodes do not have the user.
     pub rules: Option<String>,
@@ -45,10 +46,13 @@ pub struct Account {
     pub previous: Vec<Password>,
 }
 
+/// One password of an account.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Password {
+    /// Counts the account's passwords.
     pub version: i64,
+    /// Its SHA-256, as the nodes get it.
     pub digest: String,
     /// The highest `spec.rotation.request` when it was made.
     pub request: i64,

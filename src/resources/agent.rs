@@ -24,13 +24,13 @@ use job::Mounts;
 pub(super) const APP_NAME: &str = "holdfast-agent";
 
 /// The agent's program in the node's image.
-pub const AGENT_PROGRAM: &str = "/holdfast-backup";
+pub(crate) const AGENT_PROGRAM: &str = "/holdfast-backup";
 
 /// On SIGTERM, the agent of `spec.backup` spends up to 20 s on finishing its archive.
 const GRACE_SECONDS: u32 = 30;
 
 /// The names of the StatefulSets for `spec.bootstrap` and for `spec.backup`.
-pub fn agent_names(cluster: &str) -> [String; 2] {
+pub(crate) fn agent_names(cluster: &str) -> [String; 2] {
     [format!("{cluster}-bootstrap"), format!("{cluster}-backup")]
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn agent_name_with_nodes(cluster: &ValidatedCluster) -> Option<String
 }
 
 /// A cluster's directory in its store. A cluster that is created again gets another.
-pub fn backup_directory(cluster: &ValidatedCluster, cluster_id: &str) -> String {
+pub(crate) fn backup_directory(cluster: &ValidatedCluster, cluster_id: &str) -> String {
     format!("{}.{}.{cluster_id:.8}", cluster.name, cluster.namespace)
 }
 

@@ -37,7 +37,7 @@ const ARGUMENTS: [(&str, &str); 12] = [
 ];
 
 /// Name of the arbiters' StatefulSet, budget and NetworkPolicy.
-pub fn arbiters_name(cluster: &str) -> String {
+pub(crate) fn arbiters_name(cluster: &str) -> String {
     format!("{cluster}-arbiter")
 }
 
@@ -54,7 +54,7 @@ pub fn arbiter_revision(cluster: &ValidatedCluster, cluster_id: ClusterId) -> St
 }
 
 /// The arbiters' objects, with the StatefulSet last.
-pub fn arbiter_objects(cluster: &ValidatedCluster, cluster_id: ClusterId) -> Vec<Object> {
+pub(crate) fn arbiter_objects(cluster: &ValidatedCluster, cluster_id: ClusterId) -> Vec<Object> {
     let name = arbiters_name(&cluster.name);
     let own = metadata(cluster, &name, &labels(cluster));
     let selector = json!({"matchLabels": as_arbiter(selector_labels(cluster))});

@@ -91,7 +91,7 @@ pub(crate) fn directive_in(live: &Value, name: &str) -> Option<String> {
 }
 
 /// True when an object is a cluster's ConfigMap, and has no port for TLS.
-pub fn lacks_tls(live: &Value) -> bool {
+pub(crate) fn lacks_tls(live: &Value) -> bool {
     live["data"][KEY].is_string() && directive_in(live, "tls-port").is_none()
 }
 

@@ -25,12 +25,12 @@ pub struct Connection {
 }
 
 /// Name of the connection Secret.
-pub fn connection_name(cluster: &str) -> String {
+pub(crate) fn connection_name(cluster: &str) -> String {
     format!("{cluster}-connection")
 }
 
 /// The desired connection Secret. `None` while its password's Secret is missing.
-pub fn connection(
+pub(crate) fn connection(
     cluster: &ValidatedCluster,
     passwords: &BTreeMap<SecretKey, PasswordDigest>,
     ca_digest: &str,

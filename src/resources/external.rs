@@ -18,12 +18,12 @@ use crate::validate::ValidatedCluster;
 pub(super) const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 
 /// Name of a pod's Service.
-pub fn service_name(pod: &str) -> String {
+pub(crate) fn service_name(pod: &str) -> String {
     format!("{pod}-external")
 }
 
 /// The pod of such a Service; `None` for any other Service.
-pub fn pod_of(service: &str) -> Option<&str> {
+pub(crate) fn pod_of(service: &str) -> Option<&str> {
     service.strip_suffix("-external")
 }
 

@@ -33,7 +33,7 @@ pub enum Kind {
 
 impl Kind {
     /// `apiVersion` of the kind.
-    pub fn api_version(self) -> &'static str {
+    pub(crate) fn api_version(self) -> &'static str {
         match self {
             Self::ServiceAccount | Self::Secret | Self::ConfigMap | Self::Service => "v1",
             Self::NetworkPolicy => "networking.k8s.io/v1",
@@ -61,7 +61,7 @@ impl Kind {
     }
 
     /// The add-on that provides this kind, or `None` for a built-in kind.
-    pub fn comes_with(self) -> Option<&'static str> {
+    pub(crate) fn comes_with(self) -> Option<&'static str> {
         match self {
             Self::Certificate => Some("cert-manager"),
             Self::PodMonitor => Some("the Prometheus operator"),
@@ -70,14 +70,14 @@ impl Kind {
     }
 
     /// The `ApiResource` for requests about this kind.
-    pub fn resource(self) -> ApiResource {
+    pub(crate) fn resource(self) -> ApiResource {
         let (group, version) = self.api_version().split_once('/').unwrap_or(("", "v1"));
         let gvk = GroupVersionKind::gvk(group, version, self.as_str());
         ApiResource::from_gvk_with_plural(&gvk, self.plural())
     }
 
     /// The plural in a path of the API.
-    pub fn plural(self) -> &'static str {
+    pub(crate) fn plural(self) -> &'static str {
         match self {
             Self::ServiceAccount => "serviceaccounts",
             Self::Secret => "secrets",

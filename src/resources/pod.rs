@@ -23,7 +23,7 @@ use crate::api::{
 use crate::validate::ValidatedCluster;
 
 /// How long a deleted pod has to switch over and exit before the kubelet kills it, by default.
-pub const GRACE_SECONDS: u64 = 60;
+pub(crate) const GRACE_SECONDS: u64 = 60;
 
 /// The desired pod revision of this cluster, as 16 hexadecimal digits. Settings that a running node
 /// can apply are not part of it.

@@ -15,7 +15,7 @@ use crate::validate::ValidatedCluster;
 
 /// The name of the headless Service, which is the nodes' DNS subdomain. Other objects that apply to
 /// all nodes have the same name.
-pub fn nodes_name(cluster: &str) -> String {
+pub(crate) fn nodes_name(cluster: &str) -> String {
     format!("{cluster}-nodes")
 }
 
@@ -95,7 +95,7 @@ pub(super) fn sentinel(cluster: &ValidatedCluster) -> Option<Object> {
 }
 
 /// The name of the Service that serves reads from replicas.
-pub fn replicas_name(cluster: &str) -> String {
+pub(crate) fn replicas_name(cluster: &str) -> String {
     format!("{cluster}-replicas")
 }
 

@@ -17,7 +17,7 @@ use crate::validate::{PasswordSource, ValidatedCluster};
 
 /// The SHA-256 of a password in 64 hexadecimal digits, as the node's ACL stores it. A password that
 /// ends in a line break has two, separated by a space: without the line break, then with it.
-pub type PasswordDigest = String;
+pub(crate) type PasswordDigest = String;
 
 /// Its key.
 pub(super) const KEY: &str = "users.acl";
@@ -48,7 +48,7 @@ impl PasswordRecord {
     }
 
     /// Whether the list has the password with this digest, expired or not.
-    pub fn lists(&self, digest: &str) -> bool {
+    pub(crate) fn lists(&self, digest: &str) -> bool {
         self.list.default_user.iter().any(|password| password.digest() == digest)
     }
 
@@ -65,7 +65,7 @@ pub(crate) fn users_in(live: &Value) -> &str {
 }
 
 /// Name of the Secret.
-pub fn users_name(cluster: &str) -> String {
+pub(crate) fn users_name(cluster: &str) -> String {
     format!("{cluster}-users")
 }
 
@@ -73,7 +73,7 @@ pub fn users_name(cluster: &str) -> String {
 ///
 /// # Errors
 /// The first reference to a password that is not there.
-pub fn users_text(
+pub(crate) fn users_text(
     cluster: &ValidatedCluster,
     passwords: &BTreeMap<SecretKey, PasswordDigest>,
 ) -> Result<(String, String), SecretKey> {
@@ -117,11 +117,6 @@ pub(crate) fn with_former_digests(
         return text.to_owned();
     }
     format!("# revision {}\n{lines}", hash(&json!(lines)))
-}
-
-/// The Secret with these users.
-pub fn users(cluster: &ValidatedCluster, text: &str) -> Object {
-    secret_of(cluster, &json!({ KEY: text }))
 }
 
 /// The Secret with these users and this password list.

@@ -40,7 +40,7 @@ const LOG: &str = "holdfast::observe::watch";
 
 /// Which cluster: namespace and name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ClusterKey {
+pub(crate) struct ClusterKey {
     /// Its namespace.
     pub namespace: String,
     /// Its name.
@@ -48,7 +48,7 @@ pub struct ClusterKey {
 }
 
 /// The objects of one kind, by cluster and name.
-pub struct Cache<K> {
+pub(crate) struct Cache<K> {
     held: Mutex<Contents<K>>,
 }
 
@@ -76,7 +76,7 @@ impl<K> Default for Cache<K> {
 
 impl<K: Cacheable> Cache<K> {
     /// All objects of a cluster, ordered by name.
-    pub fn of(&self, cluster: &ClusterKey) -> Vec<Arc<K>> {
+    pub(crate) fn of(&self, cluster: &ClusterKey) -> Vec<Arc<K>> {
         let entries: Vec<_> = self
             .lock()
             .current
@@ -89,7 +89,7 @@ impl<K: Cacheable> Cache<K> {
     }
 
     /// One object of a cluster.
-    pub fn get(&self, cluster: &ClusterKey, name: &str) -> Option<Arc<K>> {
+    pub(crate) fn get(&self, cluster: &ClusterKey, name: &str) -> Option<Arc<K>> {
         let entry = Arc::clone(self.lock().current.get(cluster)?.get(name)?);
         entry.object()
     }
@@ -99,13 +99,13 @@ impl<K: Cacheable> Cache<K> {
     }
 
     /// Clusters that have an object here.
-    pub fn clusters(&self) -> Vec<ClusterKey> {
+    pub(crate) fn clusters(&self) -> Vec<ClusterKey> {
         self.lock().current.keys().cloned().collect()
     }
 
     /// Caches an object from an API response, unless the watch has reported a later deletion. That
     /// deletion may be this object's, and would not be reported again.
-    pub fn put(&self, cluster: &ClusterKey, object: K) {
+    pub(crate) fn put(&self, cluster: &ClusterKey, object: K) {
         let mut held = self.lock();
         let deleted =
             held.deleted.get(&Some(cluster.namespace.clone())).or(held.deleted.get(&None));
@@ -185,7 +185,7 @@ fn keep_newer<K: Cacheable>(by_name: &mut ByName<K>, object: K) -> bool {
 
 /// Everything that is watched.
 #[derive(Default)]
-pub struct Caches {
+pub(crate) struct Caches {
     /// The RedisClusters.
     pub clusters: Cache<RedisCluster>,
     /// The RedisClusters that cannot be parsed, with the field at fault.
@@ -233,7 +233,7 @@ const ENDED_PODS_MAX: usize = 64;
 
 impl Caches {
     /// The field that keeps a RedisCluster from being parsed. Its cached spec is a placeholder.
-    pub fn fault_of(&self, key: &ClusterKey) -> Option<InvalidSpec> {
+    pub(crate) fn fault_of(&self, key: &ClusterKey) -> Option<InvalidSpec> {
         self.faults.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
     }
 
@@ -254,18 +254,18 @@ impl Caches {
     }
 
     /// Records that the operator has written an unwatched object of this cluster.
-    pub fn note_written(&self, key: &ClusterKey) {
+    pub(crate) fn note_written(&self, key: &ClusterKey) {
         let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
         written.insert(key.clone());
     }
 
     /// Whether such a write was recorded since the last call.
-    pub fn take_written(&self, key: &ClusterKey) -> bool {
+    pub(crate) fn take_written(&self, key: &ClusterKey) -> bool {
         self.written.lock().unwrap_or_else(PoisonError::into_inner).remove(key)
     }
 
     /// Takes the pods of a cluster that have gone since this was last asked.
-    pub fn take_ended(&self, key: &ClusterKey) -> Vec<Arc<Pod>> {
+    pub(crate) fn take_ended(&self, key: &ClusterKey) -> Vec<Arc<Pod>> {
         let mut ended = self.ended_pods.lock().unwrap_or_else(PoisonError::into_inner);
         ended.remove(key).unwrap_or_default()
     }
@@ -276,7 +276,7 @@ const FIRST_LIST_DEADLINE: Duration = Duration::from_secs(3);
 
 /// Signals that the initial lists of one namespace, or of all, are complete.
 #[derive(Clone)]
-pub struct FirstLists {
+pub(crate) struct FirstLists {
     namespace: Option<String>,
     /// The lists that must be complete before any reconcile.
     needed: Vec<watch::Receiver<bool>>,
@@ -287,12 +287,12 @@ pub struct FirstLists {
 
 impl FirstLists {
     /// Whether these lists include the objects of this cluster.
-    pub fn cover(&self, key: &ClusterKey) -> bool {
+    pub(crate) fn cover(&self, key: &ClusterKey) -> bool {
         self.namespace.as_ref().is_none_or(|namespace| *namespace == key.namespace)
     }
 
     /// Waits until the lists are complete. Never returns if a required watch ends first.
-    pub async fn complete(self) {
+    pub(crate) async fn complete(self) {
         for mut list in self.needed {
             if list.wait_for(|complete| *complete).await.is_err() {
                 std::future::pending::<()>().await;
@@ -309,7 +309,7 @@ impl FirstLists {
 }
 
 /// Starts all watches of one namespace, or of all. They end when the tasks in `tasks` are dropped.
-pub fn start(
+pub(crate) fn start(
     client: &Client,
     namespace: Option<&str>,
     caches: &Arc<Caches>,

@@ -37,7 +37,7 @@ struct Series {
 }
 
 /// What has been published lately.
-pub struct Events {
+pub(crate) struct Events {
     instance: String,
     series: Mutex<BTreeMap<SeriesKey, Series>>,
     sweeps: Sweeps,
@@ -53,7 +53,7 @@ enum Write {
 
 impl Events {
     /// Nothing published yet. `instance` names this process.
-    pub fn new(instance: String) -> Self {
+    pub(crate) fn new(instance: String) -> Self {
         Self { instance, series: Mutex::new(BTreeMap::new()), sweeps: Sweeps::default() }
     }
 

@@ -234,7 +234,7 @@ impl Leadership {
 
     /// False once the last renewal is older than the deadline. From then on this leader must not
     /// change anything.
-    pub fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         let renewed = Duration::from_millis(self.renewed_after_ms.load(Ordering::Acquire));
         self.started.elapsed() < renewed + self.settings.renew_deadline
     }
@@ -263,7 +263,7 @@ impl Leadership {
     }
 
     /// Renews the Lease until it is lost, and returns the reason.
-    pub async fn keep(&self) -> LeaseError {
+    pub(crate) async fn keep(&self) -> LeaseError {
         let mut last_attempt = self.started;
         loop {
             // A slow attempt has waited long enough.
@@ -311,7 +311,7 @@ impl Leadership {
     }
 
     /// Releases the Lease, so that the next leader does not have to wait.
-    pub async fn release(&self) -> Result<(), LeaseError> {
+    pub(crate) async fn release(&self) -> Result<(), LeaseError> {
         let mut lease = self.lease.lock().await;
         let mut desired = lease.clone();
         if let Some(spec) = desired.spec.as_mut() {

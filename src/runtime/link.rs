@@ -24,7 +24,7 @@ use crate::runtime::cache::ClusterKey;
 use crate::runtime::sweeps::Sweeps;
 
 /// Longest time that one exchange with a node takes, connecting included.
-pub const DEADLINE: Duration = Duration::from_secs(1);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(1);
 
 /// The user that the control port knows.
 pub(crate) const CONTROL_USER: &str = "holdfast";
@@ -37,7 +37,7 @@ const WAKE_AGE_MIN: Duration = Duration::from_secs(1);
 
 /// Where a node's control port is, and which incarnation is meant.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     /// Cluster of the pod.
     pub cluster: ClusterKey,
     /// Uid of the pod.
@@ -56,7 +56,7 @@ impl Endpoint {
 
 /// Why an exchange with a node failed.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
-pub enum LinkError {
+pub(crate) enum LinkError {
     /// Nothing came back in time. Whether the command was carried out is not known.
     #[error("no reply from {0} within 1 second")]
     Deadline(SocketAddr),
@@ -103,7 +103,7 @@ struct Link {
 }
 
 /// All connections of this operator.
-pub struct Links {
+pub(crate) struct Links {
     open: Mutex<HashMap<Endpoint, Link>>,
     sweeps: Sweeps,
     broken: UnboundedSender<ClusterKey>,
@@ -111,12 +111,17 @@ pub struct Links {
 
 impl Links {
     /// No connections yet. The cluster of a connection that breaks is sent to `broken`.
-    pub fn new(broken: UnboundedSender<ClusterKey>) -> Self {
+    pub(crate) fn new(broken: UnboundedSender<ClusterKey>) -> Self {
         Self { open: Mutex::new(HashMap::new()), sweeps: Sweeps::default(), broken }
     }
 
     /// Sends a command that changes nothing, and gives the reply.
-    pub async fn ask(&self, at: &Endpoint, password: &str, cmd: &Cmd) -> Result<Value, LinkError> {
+    pub(crate) async fn ask(
+        &self,
+        at: &Endpoint,
+        password: &str,
+        cmd: &Cmd,
+    ) -> Result<Value, LinkError> {
         let ask = async {
             if let Some(kept) = self.kept(at, password) {
                 match send(&kept, at, cmd).await {
@@ -133,17 +138,7 @@ impl Links {
 
     /// Sends a command under the fencing token, if the node with this id answers there, and gives
     /// the reply. An error other than [`LinkError::Refused`] leaves open whether it was done.
-    pub async fn order(
-        &self,
-        at: &Endpoint,
-        password: &str,
-        token: u64,
-        node_id: &str,
-        cmd: &Cmd,
-    ) -> Result<Value, LinkError> {
-        self.send_to_process(at, password, token, (node_id, None), cmd).await
-    }
-
+    ///
     /// With a boot ID, only that process of the node gets the command. A later one may have less
     /// data than the one for which the command was planned.
     pub(crate) async fn send_to_process(

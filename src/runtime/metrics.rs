@@ -220,6 +220,7 @@ impl Metrics {
         registry.register("fleet_update", help, self.fleet_update.clone());
     }
 
+    /// Sets the cluster's state in a fleet update. `None` means that it takes part in none.
     pub fn set_fleet_update(&self, cluster: &ClusterLabels, current: Option<FleetUpdateState>) {
         use FleetUpdateState::{Failed, Skipped, Starting, Updated, Updating, Waiting};
         for state in [Skipped, Waiting, Starting, Updating, Failed, Updated] {
@@ -265,7 +266,7 @@ impl Metrics {
     }
 
     /// Removes the clusters' state metrics, because this process no longer reconciles them.
-    pub fn forget_all(&self) {
+    pub(crate) fn forget_all(&self) {
         self.silent_nodes.clear();
         self.slots_assigned.clear();
         self.data_losses.clear();
@@ -281,7 +282,7 @@ impl Metrics {
     }
 
     /// Drops what belongs to a cluster that is gone.
-    pub fn forget(&self, cluster: &ClusterLabels) {
+    pub(crate) fn forget(&self, cluster: &ClusterLabels) {
         self.reconciles.remove(cluster);
         self.set_fleet_update(cluster, None);
         self.reconcile_errors.remove(cluster);

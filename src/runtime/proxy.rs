@@ -23,7 +23,7 @@ use tower::{BoxError, Service, ServiceBuilder};
 ///
 /// # Errors
 /// When the configuration is unusable, or the proxy's scheme is not supported.
-pub fn client(mut config: Config) -> Result<Client, Error> {
+pub(crate) fn client(mut config: Config) -> Result<Client, Error> {
     // kube uses the default provider. This fails only if there is one already.
     let _ = holdfast_pki::provider().install_default();
     let is_from_environment =

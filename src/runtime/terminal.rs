@@ -16,13 +16,13 @@ pub fn exit_code(program: &str, done: Result<(), String>) -> ExitCode {
 
 /// Prints progress lines: in place on a terminal, one below the other elsewhere.
 #[derive(Debug, Default)]
-pub struct Printer {
+pub(crate) struct Printer {
     last: String,
 }
 
 impl Printer {
     /// Shows a line unless it is the last one again.
-    pub fn show(&mut self, line: &str) {
+    pub(crate) fn show(&mut self, line: &str) {
         if self.last == line {
             return;
         }
@@ -37,7 +37,7 @@ impl Printer {
     }
 
     /// Ends the line on a terminal.
-    pub fn finish(&mut self) {
+    pub(crate) fn finish(&mut self) {
         if io::stderr().is_terminal() && !self.last.is_empty() {
             eprintln!();
         }

@@ -3,7 +3,8 @@
 use super::backup::Schedule;
 use crate::api::Backup;
 
-// The flags `--fleet-*`. A doc comment would replace the help of the commands that have them.
+// The flags `--fleet-*`.
+#[allow(missing_docs, reason = "it would replace the help of the commands that have them")]
 #[derive(Clone, Debug)]
 #[cfg_attr(feature = "client", derive(clap::Args))]
 pub struct FleetSettings {

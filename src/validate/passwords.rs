@@ -24,7 +24,7 @@ pub enum PasswordSource {
 
 impl PasswordSource {
     /// The source that a spec asks for.
-    pub fn of(user: &DefaultUser) -> Self {
+    pub(crate) fn of(user: &DefaultUser) -> Self {
         match (&user.secret_ref, &user.password_file) {
             (Some(key), _) => Self::Secret(key.clone()),
             (None, Some(path)) => Self::File(path.clone()),
@@ -35,7 +35,7 @@ impl PasswordSource {
     }
 
     /// The Secret and key, for a cluster of this name. `None` if the source is not a Secret.
-    pub fn secret(&self, cluster: &str) -> Option<SecretKey> {
+    pub(crate) fn secret(&self, cluster: &str) -> Option<SecretKey> {
         let own = |purpose: SecretPurpose| {
             Some(SecretKey { name: purpose.secret_name(cluster), key: purpose.key().to_owned() })
         };

@@ -13,6 +13,8 @@
 //! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
 //! in `holdfast::api` are meant for other programs.
 
+#![warn(unreachable_pub)]
+
 mod agent;
 mod archive;
 mod backup;

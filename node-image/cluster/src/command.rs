@@ -241,15 +241,7 @@ pub struct LinkLine {
     pub link: crate::event::LinkId,
 }
 
-impl SlotChange {
-    /// The other node that the change names.
-    pub fn node(&self) -> Option<NodeId> {
-        match self {
-            Self::Migrating(node) | Self::Importing(node) | Self::Node(node) => Some(*node),
-            Self::Stable => None,
-        }
-    }
-}
+impl SlotChange {}
 
 impl ClusterCommand {
     /// The slots whose keys the shell must count for [`crate::CommandFacts::keys_in_slots`].

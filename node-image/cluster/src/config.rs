@@ -28,19 +28,19 @@ pub struct Ports {
 impl Ports {
     /// Converts from the order in bus packets. `first` is the TLS port if the bus uses TLS, and
     /// `second` is the other port.
-    pub fn from_bus(first: u16, second: u16, tls_cluster: bool) -> Self {
+    pub(crate) fn from_bus(first: u16, second: u16, tls_cluster: bool) -> Self {
         let (plain, tls) = if tls_cluster { (second, first) } else { (first, second) };
         Self { plain, tls }
     }
 
     /// Both ports, in the order used in bus packets.
-    pub fn for_bus(self, tls_cluster: bool) -> (u16, u16) {
+    pub(crate) fn for_bus(self, tls_cluster: bool) -> (u16, u16) {
         if tls_cluster { (self.tls, self.plain) } else { (self.plain, self.tls) }
     }
 
     /// The port that matches the client's listener (TLS or plaintext), or the other port if that
     /// one is not set.
-    pub fn like(self, listener: ClientListener) -> u16 {
+    pub(crate) fn like(self, listener: ClientListener) -> u16 {
         let Self { plain, tls } = self;
         let (desired, other) = if listener.secured { (tls, plain) } else { (plain, tls) };
         if desired == 0 { other } else { desired }

@@ -41,7 +41,7 @@ impl Epochs {
 
 impl Node {
     /// The highest epoch that it saw.
-    pub fn current_epoch(&self) -> u64 {
+    pub(crate) fn current_epoch(&self) -> u64 {
         self.epochs.current
     }
 

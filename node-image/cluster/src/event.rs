@@ -53,11 +53,6 @@ impl LinkId {
     pub fn is_inbound(self) -> bool {
         self.0 & Self::INBOUND != 0
     }
-
-    /// The id as a number, unique across inbound and outbound links.
-    pub fn as_u64(self) -> u64 {
-        self.0
-    }
 }
 
 /// Sequence number of a persist request. When one is durable, so are all earlier ones.

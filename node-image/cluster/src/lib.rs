@@ -23,19 +23,21 @@
 //! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
 //! in `holdfast::api` are meant for other programs.
 
+#![warn(unreachable_pub)]
+
 mod claims;
 #[deny(clippy::indexing_slicing)]
 mod client_ports;
 #[deny(clippy::indexing_slicing)]
 pub mod command;
 pub mod commit;
-pub mod config;
-pub mod counters;
+mod config;
+mod counters;
 mod durability_gate;
 mod election;
 mod electorate;
 mod epochs;
-pub mod event;
+mod event;
 mod execute;
 mod failure;
 mod failure_detector;
@@ -50,12 +52,12 @@ mod in_sync;
 mod inbox;
 mod incarnations;
 mod large;
-pub mod lease;
+mod lease;
 mod links;
 mod manual_failover;
 mod migration_outcome;
 pub mod mutant;
-pub mod node;
+mod node;
 #[deny(clippy::indexing_slicing)]
 pub mod nodes_conf;
 mod open_slots;
@@ -65,25 +67,25 @@ mod pubsub;
 mod quiet;
 pub mod ready;
 mod refusal;
-pub mod replica_data;
+mod replica_data;
 mod replica_migration;
 mod retention;
 mod rng;
 mod role;
-pub mod route;
+mod route;
 pub mod shard_view;
 pub mod slot_handoff;
 mod sorted_map;
 #[cfg(test)]
 mod tests;
-pub mod transit;
+mod transit;
 mod view;
 mod votes;
 mod witness;
 
 pub use command::{ClusterCommand, FailoverKind, Reply, SlotChange};
 pub use config::{ClientListener, Config, EndpointType, Ports, host_and_port};
-pub use counters::{Counters, PacketCounters};
+pub use counters::PacketCounters;
 pub use event::{CommandFacts, Event, LinkId, Millis, ReplicationFacts, Ticket, Token};
 pub use lease::Lease;
 pub use node::Node;
@@ -92,5 +94,5 @@ pub use ready::{
     Send, SwitchoverResult,
 };
 pub use replica_data::{DataCopy, SyncRecord};
-pub use route::{Access, Down, Presence, Route, RoutedNode, SlotMap};
+pub use route::{Access, Down, Presence, Route, SlotMap};
 pub use transit::{Leaving, Transit, TransitChange};

@@ -53,7 +53,7 @@ impl Role {
 
 impl Node {
     /// True when this node is a primary.
-    pub fn is_primary(&self) -> bool {
+    pub(crate) fn is_primary(&self) -> bool {
         self.primary().is_none()
     }
 

@@ -38,7 +38,7 @@ pub struct RoutedNode {
 
 impl RoutedNode {
     /// The `host:port` in a redirect for a client on this listener.
-    pub fn address(&self, listener: ClientListener) -> String {
+    pub(crate) fn address(&self, listener: ClientListener) -> String {
         match listener.outer(&self.external) {
             Some((host, port)) => format!("{host}:{port}"),
             None => format!("{}:{}", self.host, self.ports.like(listener)),

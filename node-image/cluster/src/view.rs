@@ -2,7 +2,7 @@
 
 use holdfast_wire::gateway;
 use holdfast_wire::id::NodeId;
-use holdfast_wire::slot::{SLOTS, Slot};
+use holdfast_wire::slot::SLOTS;
 use holdfast_wire::state::{BootState, NodeRole, NodeState, PeerState};
 use holdfast_wire::voters::VotingState;
 
@@ -442,7 +442,8 @@ impl Node {
     }
 
     /// The owner of a slot, in this node's own view.
-    pub fn owner(&self, slot: Slot) -> Option<NodeId> {
+    #[cfg(test)]
+    pub(crate) fn owner(&self, slot: holdfast_wire::slot::Slot) -> Option<NodeId> {
         self.slots.owner(slot)
     }
 }

@@ -50,7 +50,7 @@ impl Ballot {
 
 impl Node {
     /// The epoch of the last vote, which may not be durable yet.
-    pub fn last_vote_epoch(&self) -> u64 {
+    pub(crate) fn last_vote_epoch(&self) -> u64 {
         self.ballot.epoch
     }
 

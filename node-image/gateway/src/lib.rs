@@ -20,6 +20,7 @@
 //! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
 //! in `holdfast::api` are meant for other programs.
 
+#![warn(unreachable_pub)]
 #![deny(clippy::indexing_slicing)]
 
 mod budget;

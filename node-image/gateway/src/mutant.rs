@@ -29,7 +29,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// False in a build that ships, which therefore has none of these bugs in its code.
-    pub const ARE_COMPILED: bool = cfg!(any(debug_assertions, feature = "mutants"));
+    pub(crate) const ARE_COMPILED: bool = cfg!(any(debug_assertions, feature = "mutants"));
 }
 
 impl Settings {

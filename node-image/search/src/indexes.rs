@@ -248,11 +248,6 @@ impl Indexes {
         !self.built.is_empty()
     }
 
-    /// Whether vectors wait for a graph.
-    pub fn has_backlog(&self) -> bool {
-        self.backlogged().any(|built| built.index.backlog() > 0)
-    }
-
     /// The same for the indexes without a backfill.
     pub fn has_urgent_backlog(&self) -> bool {
         self.backlogged().any(|it| it.is_whole(&self.backfills) && it.index.backlog() > 0)

@@ -9,6 +9,7 @@
 //! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
 //! in `holdfast::api` are meant for other programs.
 
+#![warn(unreachable_pub)]
 #![deny(clippy::indexing_slicing)]
 
 mod aggregate;
@@ -30,18 +31,13 @@ mod shape;
 mod task;
 mod text;
 
-pub use catalog::Catalog;
-pub use cluster::harness;
+pub use catalog::{Catalog, Exchanged, Section};
 pub use cluster::{
     Call, Cluster, Job, Limits, MayAccess, Node, Request, Response, SharedCursors, Step,
-    coordinate, spread, too_large,
+    coordinate, harness, serve_cursor, spread, too_large,
 };
 pub use command::{COMMANDS, CommandInfo, MANUAL};
 pub use foreign::{Definitions, Replayed};
-pub use holdfast_vectors::Worker;
-pub use indexes::{Indexes, Summary};
+pub use indexes::{IndexGraph, Indexes, Summary};
 
-pub use catalog::{Exchanged, Section};
-pub use cluster::serve_cursor;
 pub use index::{Append, Contents};
-pub use indexes::IndexGraph;

@@ -46,11 +46,11 @@ pub struct Health {
 }
 
 /// Fine, or the reason why not.
-pub type Verdict = Result<(), String>;
+pub(crate) type Verdict = Result<(), String>;
 
 impl Health {
     /// Startup: the data is loaded. A node that restarted without data passes, but cannot serve.
-    pub fn started(&self) -> Verdict {
+    pub(crate) fn started(&self) -> Verdict {
         match self.boot {
             BootState::Loading => {
                 Err(format!("loading the dataset from disk: {} %", self.loaded_percent))
@@ -60,7 +60,7 @@ impl Health {
     }
 
     /// Liveness: the bus and command threads are making progress.
-    pub fn alive(&self) -> Verdict {
+    pub(crate) fn alive(&self) -> Verdict {
         if self.bus_idle_ms > BUS_STUCK_MS {
             return Err(format!(
                 "the cluster bus thread has been unresponsive for {} ms",
@@ -81,7 +81,7 @@ impl Health {
     /// A new node is ready as soon as it serves, for tools that wait for that before joining it.
     /// Under the operator it is not: a PodDisruptionBudget would count it as a copy of its shard,
     /// and allow the eviction of the only real one.
-    pub fn ready(&self) -> Verdict {
+    pub(crate) fn ready(&self) -> Verdict {
         self.started()?;
         match self.boot {
             BootState::Lame => {
@@ -118,19 +118,19 @@ impl Health {
     /// What is wrong with the disk. It does not fail [`Health::ready`]: the volumes of a cluster
     /// fill up at about the same time, so its Service would lose every endpoint while the nodes can
     /// still serve reads.
-    pub fn degraded(&self) -> Option<String> {
+    pub(crate) fn degraded(&self) -> Option<String> {
         let fault = self.disk_fault.as_ref()?;
         let effect = if fault.refuses_writes { "writes are refused; " } else { "" };
         Some(format!("{effect}{}", fault.message))
     }
 
     /// True while write commands fail because of the disk.
-    pub fn refuses_writes(&self) -> bool {
+    pub(crate) fn refuses_writes(&self) -> bool {
         self.disk_fault.as_ref().is_some_and(|fault| fault.refuses_writes)
     }
 
     /// The node is ready, and its disk accepts writes.
-    pub fn ready_for_writes(&self) -> Verdict {
+    pub(crate) fn ready_for_writes(&self) -> Verdict {
         self.ready()?;
         self.degraded().filter(|_| self.refuses_writes()).map_or(Ok(()), Err)
     }

@@ -99,10 +99,8 @@ mod tests {
     }
 
     fn summary(percent: u8, vector_backlog: usize) -> Summary {
-        let mut summary = Summary::default();
-        summary.backfills = usize::from(percent < 100);
-        (summary.backfill_percent, summary.vector_backlog) = (percent, vector_backlog);
-        summary
+        let backfills = usize::from(percent < 100);
+        Summary { backfills, backfill_percent: percent, vector_backlog, ..Summary::default() }
     }
 
     #[test]

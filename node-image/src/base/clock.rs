@@ -10,7 +10,7 @@ pub fn unix_ms() -> u64 {
 }
 
 /// Unix time in microseconds.
-pub fn unix_us() -> u64 {
+pub(crate) fn unix_us() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
 }
@@ -38,7 +38,7 @@ impl Default for SteadyClock {
 
 impl SteadyClock {
     /// Now.
-    pub fn now_ms(&self) -> u64 {
+    pub(crate) fn now_ms(&self) -> u64 {
         self.wall_ms + up_ms().saturating_sub(self.since_ms)
     }
 }

@@ -7,13 +7,13 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 /// Makes `path` hold `bytes`, durably.
-pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = prepare(path, bytes)?;
     publish(&temporary, path).inspect_err(|_| _ = fs::remove_file(&temporary))
 }
 
 /// Writes and syncs a file next to `path`, for [`publish`]. A failure leaves no partial file.
-pub fn prepare(path: &Path, bytes: &[u8]) -> io::Result<PathBuf> {
+pub(crate) fn prepare(path: &Path, bytes: &[u8]) -> io::Result<PathBuf> {
     let temporary = temporary_beside(path);
     let mut file = File::create(&temporary)?;
     let written = file.write_all(bytes).and_then(|()| file.sync_all());
@@ -25,13 +25,13 @@ pub fn prepare(path: &Path, bytes: &[u8]) -> io::Result<PathBuf> {
 }
 
 /// Renames a file that is already synced, and makes the name durable.
-pub fn publish(temporary: &Path, path: &Path) -> io::Result<()> {
+pub(crate) fn publish(temporary: &Path, path: &Path) -> io::Result<()> {
     fs::rename(temporary, path)?;
     sync_directory_of(path)
 }
 
 /// Removes a file durably. A missing file is not an error.
-pub fn remove(path: &Path) -> io::Result<()> {
+pub(crate) fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         result => result?,
@@ -40,7 +40,7 @@ pub fn remove(path: &Path) -> io::Result<()> {
 }
 
 /// Makes the names in the directory of `path` durable.
-pub fn sync_directory_of(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_directory_of(path: &Path) -> io::Result<()> {
     let directory = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
@@ -49,14 +49,14 @@ pub fn sync_directory_of(path: &Path) -> io::Result<()> {
 }
 
 /// A temporary file name next to `path`.
-pub fn temporary_beside(path: &Path) -> PathBuf {
+pub(crate) fn temporary_beside(path: &Path) -> PathBuf {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     path.with_file_name(format!("temp-{}-{name}", std::process::id()))
 }
 
 /// Returns the final name of a [`temporary_beside`] file whose writer has exited. Our own PID
 /// counts as a previous process's, as happens in a container, so call this only at startup.
-pub fn abandoned(name: &str) -> Option<&str> {
+pub(crate) fn abandoned(name: &str) -> Option<&str> {
     let (writer, wanted) = name.strip_prefix("temp-")?.split_once('-')?;
     let writer: u32 = writer.parse().ok()?;
     let is_gone = writer == std::process::id() || !Path::new(&format!("/proc/{writer}")).exists();
@@ -64,7 +64,7 @@ pub fn abandoned(name: &str) -> Option<&str> {
 }
 
 /// Removes the files of a directory whose names match `left`, on a best-effort basis.
-pub fn clean(directory: &Path, left: impl Fn(&str) -> bool) {
+pub(crate) fn clean(directory: &Path, left: impl Fn(&str) -> bool) {
     let removed = fs::read_dir(directory).and_then(|entries| {
         for entry in entries {
             let entry = entry?;

@@ -24,7 +24,7 @@ use holdfast_wire::slot::Slot;
 
 /// What an entry of the log is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum EntryKind {
+pub(crate) enum EntryKind {
     /// A change.
     Effect,
     /// `SELECT`, put in by the log when the database changes.
@@ -37,7 +37,7 @@ pub enum EntryKind {
 
 /// One entry of this turn.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Mark {
+pub(crate) struct Mark {
     /// What it is.
     pub kind: EntryKind,
     /// Its database.
@@ -50,7 +50,7 @@ pub struct Mark {
 
 /// One change on its way into the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Effect {
+pub(crate) struct Effect {
     /// Its database.
     pub db: usize,
     /// Its slot, in cluster mode.
@@ -65,7 +65,7 @@ pub struct Effect {
 
 /// A position in a [`Unit`].
 #[derive(Debug, Clone, Copy)]
-pub struct UnitMark {
+pub(crate) struct UnitMark {
     effects: usize,
     /// All effects before it are loose.
     loose: bool,
@@ -101,7 +101,7 @@ pub(crate) struct Growth {
 impl Unit {
     /// Adds an effect that is independent of the others, such as the deletion of an expired key. A
     /// unit with only such effects needs no transaction.
-    pub fn push_loose<A: AsRef<[u8]>>(&mut self, db: usize, slot: Option<Slot>, args: &[A]) {
+    pub(crate) fn push_loose<A: AsRef<[u8]>>(&mut self, db: usize, slot: Option<Slot>, args: &[A]) {
         let loose = self.loose || self.is_empty();
         self.push(db, slot, args);
         self.loose = loose;
@@ -111,13 +111,13 @@ impl Unit {
     }
 
     /// Adds an effect.
-    pub fn push<A: AsRef<[u8]>>(&mut self, db: usize, slot: Option<Slot>, args: &[A]) {
+    pub(crate) fn push<A: AsRef<[u8]>>(&mut self, db: usize, slot: Option<Slot>, args: &[A]) {
         self.loose = false;
         self.add(db, slot, true, args);
     }
 
     /// Adds a published message: replicas run it, but it changes nothing.
-    pub fn push_message<A: AsRef<[u8]>>(&mut self, db: usize, args: &[A]) {
+    pub(crate) fn push_message<A: AsRef<[u8]>>(&mut self, db: usize, args: &[A]) {
         self.add(db, None, false, args);
     }
 
@@ -131,7 +131,7 @@ impl Unit {
     }
 
     /// Reserves space for this many bytes of effects, if memory allows.
-    pub fn reserve(&mut self, bytes: usize) {
+    pub(crate) fn reserve(&mut self, bytes: usize) {
         let _ = self.bytes.try_reserve(bytes);
     }
 
@@ -148,13 +148,13 @@ impl Unit {
     }
 
     /// The current position, for [`Unit::forget_since`].
-    pub fn mark(&self) -> UnitMark {
+    pub(crate) fn mark(&self) -> UnitMark {
         UnitMark { effects: self.effects.len(), loose: self.loose }
     }
 
     /// Drops the effects added since the mark, except loose ones. Even if a script disables
     /// replication, an expired key must be deleted on replicas too.
-    pub fn forget_since(&mut self, mark: UnitMark) {
+    pub(crate) fn forget_since(&mut self, mark: UnitMark) {
         let Some(first) = self.effects.get(mark.effects) else { return };
         let begin = first.bytes.start;
         self.is_partial = true;
@@ -208,17 +208,17 @@ impl Unit {
     }
 
     /// Keeps the whole unit out of the log, including effects added later.
-    pub fn make_void(&mut self) {
+    pub(crate) fn make_void(&mut self) {
         self.is_void = true;
     }
 
     /// True when nothing has changed.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.effects.is_empty()
     }
 
     /// Number of effects.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.effects.len()
     }
 }
@@ -242,7 +242,7 @@ fn room(backlog_bytes_max: usize) -> usize {
 
 impl EffectLog {
     /// An empty log that keeps this many bytes.
-    pub fn new(backlog_bytes_max: usize) -> Self {
+    pub(crate) fn new(backlog_bytes_max: usize) -> Self {
         let mut log = EffectLog {
             ring: VecDeque::new(),
             end: 0,
@@ -264,42 +264,43 @@ impl EffectLog {
     }
 
     /// The offset after the last entry.
-    pub fn end(&self) -> u64 {
+    pub(crate) fn end(&self) -> u64 {
         self.end
     }
 
     /// Offset of the oldest byte that is still here.
-    pub fn start(&self) -> u64 {
+    pub(crate) fn start(&self) -> u64 {
         self.end - self.ring.len() as u64
     }
 
     /// The number of bytes retained.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.ring.len()
     }
 
     /// True if no bytes are retained.
-    pub fn is_empty(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
         self.ring.is_empty()
     }
 
     /// How many bytes are kept for replicas that reconnect.
-    pub fn backlog_bytes_max(&self) -> usize {
+    pub(crate) fn backlog_bytes_max(&self) -> usize {
         self.backlog_bytes_max
     }
 
     /// The ring's heap size, unless a single turn writes more than that.
-    pub fn room_bytes(&self) -> usize {
+    pub(crate) fn room_bytes(&self) -> usize {
         room(self.backlog_bytes_max)
     }
 
     /// Capacity allocated beyond that.
-    pub fn surplus_bytes(&self) -> usize {
+    pub(crate) fn surplus_bytes(&self) -> usize {
         self.ring.capacity().saturating_sub(self.room_bytes())
     }
 
     /// Frees the extra capacity left by a large turn. Called a few times a second.
-    pub fn trim(&mut self) {
+    pub(crate) fn trim(&mut self) {
         let room = self.room_bytes();
         if self.ring.capacity() > room && self.ring.len() <= room {
             self.ring.shrink_to(room);
@@ -307,18 +308,18 @@ impl EffectLog {
     }
 
     /// Changes how many bytes are kept; takes effect when the turn ends.
-    pub fn set_backlog_bytes_max(&mut self, bytes: usize) {
+    pub(crate) fn set_backlog_bytes_max(&mut self, bytes: usize) {
         self.backlog_bytes_max = bytes;
         self.take_room();
     }
 
     /// Entries of this turn, in order.
-    pub fn turn(&self) -> &[Mark] {
+    pub(crate) fn turn(&self) -> &[Mark] {
         &self.turn
     }
 
     /// Appends the effects of one unit, wrapped in MULTI and EXEC when there are several.
-    pub fn append_unit(&mut self, unit: &mut Unit) {
+    pub(crate) fn append_unit(&mut self, unit: &mut Unit) {
         if unit.is_void {
             *unit = Unit::default();
             return;
@@ -360,13 +361,19 @@ impl EffectLog {
 
     /// Appends bytes of the primary's stream as they came, so that offsets stay the same all along
     /// a chain of replicas.
-    pub fn append_raw(&mut self, kind: EntryKind, db: usize, slot: Option<Slot>, bytes: &[u8]) {
+    pub(crate) fn append_raw(
+        &mut self,
+        kind: EntryKind,
+        db: usize,
+        slot: Option<Slot>,
+        bytes: &[u8],
+    ) {
         self.selected_db = None;
         self.append(kind, db, slot, bytes);
     }
 
     /// Advances the offset past bytes that no reader needs, and discards everything before them.
-    pub fn pass(&mut self, bytes: usize) {
+    pub(crate) fn pass(&mut self, bytes: usize) {
         if !self.ring.is_empty() || !self.turn.is_empty() {
             self.ring.clear();
             self.turn.clear();
@@ -405,17 +412,17 @@ impl EffectLog {
 
     /// The database that a reader has selected at the end of the log. 0 if the next effect will be
     /// preceded by a SELECT.
-    pub fn selected_db(&self) -> usize {
+    pub(crate) fn selected_db(&self) -> usize {
         self.selected_db.unwrap_or(0)
     }
 
     /// Makes the next effect be preceded by a SELECT, for a reader that begins there.
-    pub fn forget_selected_db(&mut self) {
+    pub(crate) fn forget_selected_db(&mut self) {
         self.selected_db = None;
     }
 
     /// Copies a part of the log to the end of `out`; false when it is no longer (or not yet) here.
-    pub fn copy(&self, range: Range<u64>, out: &mut Vec<u8>) -> bool {
+    pub(crate) fn copy(&self, range: Range<u64>, out: &mut Vec<u8>) -> bool {
         let Some([older, newer]) = self.slices(range) else { return false };
         out.reserve(older.len() + newer.len());
         out.extend_from_slice(older);
@@ -434,14 +441,14 @@ impl EffectLog {
     }
 
     /// Closes the turn once readers have seen it. Only the event loop calls this.
-    pub fn end_turn(&mut self) {
+    pub(crate) fn end_turn(&mut self) {
         self.turn.clear();
         let surplus = self.ring.len().saturating_sub(self.backlog_bytes_max);
         self.ring.drain(..surplus);
     }
 
     /// Discards all bytes and continues from `offset`, as a replica does after a full sync.
-    pub fn restart_at(&mut self, offset: u64) {
+    pub(crate) fn restart_at(&mut self, offset: u64) {
         self.ring.clear();
         self.turn.clear();
         self.end = offset;
@@ -450,7 +457,7 @@ impl EffectLog {
     }
 
     /// Restores a part of the log from a file. If it leaves a gap, earlier bytes are discarded.
-    pub fn restore(&mut self, begin: u64, bytes: &[u8]) {
+    pub(crate) fn restore(&mut self, begin: u64, bytes: &[u8]) {
         if self.end != begin {
             self.restart_at(begin);
         }
@@ -462,22 +469,22 @@ impl EffectLog {
     }
 
     /// True while replies wait for [`EffectLog::release`] (an append-only file is open).
-    pub fn holds_replies(&self) -> bool {
+    pub(crate) fn holds_replies(&self) -> bool {
         self.holds_replies
     }
 
     /// Turns the holding of replies on or off. Off releases all of them.
-    pub fn hold_replies(&mut self, on: bool) {
+    pub(crate) fn hold_replies(&mut self, on: bool) {
         self.holds_replies = on;
     }
 
     /// Replies that depend on offsets up to this one may be sent.
-    pub fn released(&self) -> u64 {
+    pub(crate) fn released(&self) -> u64 {
         if self.holds_replies { self.released } else { u64::MAX }
     }
 
     /// The log is safe up to `offset`.
-    pub fn release(&mut self, offset: u64) {
+    pub(crate) fn release(&mut self, offset: u64) {
         self.released = self.released.max(offset);
     }
 }

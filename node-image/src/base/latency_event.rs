@@ -25,7 +25,7 @@ pub enum Event {
 
 impl Event {
     /// All of them, in the order in which they are shown.
-    pub const ALL: [Event; 9] = [
+    pub(crate) const ALL: [Event; 9] = [
         Event::AofFsync,
         Event::AofWrite,
         Event::Command,
@@ -38,7 +38,7 @@ impl Event {
     ];
 
     /// Its name.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Event::Command => "command",
             Event::FastCommand => "fast-command",
@@ -53,7 +53,7 @@ impl Event {
     }
 
     /// The event of that name, in any case.
-    pub fn find(name: &[u8]) -> Option<Event> {
+    pub(crate) fn find(name: &[u8]) -> Option<Event> {
         Self::ALL.into_iter().find(|event| name.eq_ignore_ascii_case(event.name().as_bytes()))
     }
 }

@@ -16,17 +16,17 @@ pub struct Counter(AtomicU64);
 
 impl Counter {
     /// Adds. Only for the command thread, because concurrent additions may be lost.
-    pub fn add(&self, n: u64) {
+    pub(crate) fn add(&self, n: u64) {
         self.0.store(self.0.load(Relaxed).wrapping_add(n), Relaxed);
     }
 
     /// Reads.
-    pub fn get(&self) -> u64 {
+    pub(crate) fn get(&self) -> u64 {
         self.0.load(Relaxed)
     }
 
     /// Back to zero.
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         self.0.store(0, Relaxed);
     }
 }
@@ -53,22 +53,22 @@ pub struct Gauge(AtomicI64);
 
 impl Gauge {
     /// Sets.
-    pub fn set(&self, n: i64) {
+    pub(crate) fn set(&self, n: i64) {
         self.0.store(n, Relaxed);
     }
 
     /// Reads.
-    pub fn get(&self) -> i64 {
+    pub(crate) fn get(&self) -> i64 {
         self.0.load(Relaxed)
     }
 
     /// Adds, or takes away.
-    pub fn add(&self, n: i64) {
+    pub(crate) fn add(&self, n: i64) {
         self.0.fetch_add(n, Relaxed);
     }
 
     /// Sets when larger.
-    pub fn max(&self, n: i64) {
+    pub(crate) fn max(&self, n: i64) {
         self.0.fetch_max(n, Relaxed);
     }
 }
@@ -196,7 +196,7 @@ impl Stats {
     }
 
     /// CONFIG RESETSTAT.
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         let counters = [
             &self.connections,
             &self.rejected_connections,

@@ -68,7 +68,7 @@ fn at(path: &Path) -> impl Fn(io::Error) -> CheckError {
 }
 
 /// Runs a check when the first argument names one.
-pub fn run(args: &[String]) -> Option<ExitCode> {
+pub(crate) fn run(args: &[String]) -> Option<ExitCode> {
     let (kind, rest) = args.split_first()?;
     let check = match kind.as_str() {
         "check-aof" => check_aof,

@@ -70,7 +70,7 @@ enum CliError {
 }
 
 /// Runs the client when the first argument asks for it.
-pub fn run(args: &[String]) -> Option<ExitCode> {
+pub(crate) fn run(args: &[String]) -> Option<ExitCode> {
     let (kind, rest) = args.split_first()?;
     if kind != "cli" {
         return None;

@@ -9,7 +9,7 @@
 //!
 //! A connection's requests run one at a time (`control_commands.rs`).
 
-pub mod request;
+pub(crate) mod request;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;

@@ -29,7 +29,7 @@ use crate::net::resolver::{Answer, Resolver};
 
 /// Why the bus thread cannot start.
 #[derive(Debug, thiserror::Error)]
-pub enum StartError {
+pub(crate) enum StartError {
     /// A port is taken.
     #[error("{0}")]
     Listen(#[from] ListenError),
@@ -65,7 +65,7 @@ fn system(what: &'static str) -> impl Fn(std::io::Error) -> StartError {
 }
 
 /// Sockets and mailbox of a bus thread that does not run yet.
-pub struct Parts {
+pub(crate) struct Parts {
     poll: Poll,
     outbox: Outbox<ToBus>,
     inbox: Receiver<ToBus>,
@@ -75,13 +75,13 @@ pub struct Parts {
 
 impl Parts {
     /// The sending end of the thread's mailbox.
-    pub fn outbox(&self) -> Outbox<ToBus> {
+    pub(crate) fn outbox(&self) -> Outbox<ToBus> {
         self.outbox.clone()
     }
 }
 
 /// Opens the sockets. Outside a cluster there are none, and nobody reads the mailbox.
-pub fn open(config: &Config) -> Result<Parts, StartError> {
+pub(crate) fn open(config: &Config) -> Result<Parts, StartError> {
     let poll = Poll::new().map_err(system("create the poller"))?;
     let waker = mio::Waker::new(poll.registry(), WAKE).map_err(system("create a waker"))?;
     let (outbox, inbox) = mailbox(Some(Arc::new(waker)));
@@ -103,7 +103,7 @@ pub fn open(config: &Config) -> Result<Parts, StartError> {
 
 /// Starts the thread in cluster mode. The first routing is in the command thread's mailbox when
 /// this returns.
-pub fn start(
+pub(crate) fn start(
     parts: Parts,
     shared: &Arc<Shared>,
     to_core: Outbox<ToCore>,

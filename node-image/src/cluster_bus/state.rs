@@ -100,16 +100,16 @@ impl Bus {
 }
 
 fn search_state(summary: &Summary) -> SearchState {
-    let mut state = SearchState::default();
-    state.indexes = summary.indexes as u64;
-    state.documents = summary.documents as u64;
-    state.used_bytes = summary.heap_bytes as u64;
-    state.backfills = summary.backfills as u64;
-    state.backfill_percent = if summary.backfills > 0 { summary.backfill_percent } else { 100 };
-    state.lacks_memory = summary.lacks_memory;
-    state.vector_backlog = summary.vector_backlog as u64;
-    state.inherited_backlog = summary.inherited_backlog as u64;
-    state
+    SearchState {
+        indexes: summary.indexes as u64,
+        documents: summary.documents as u64,
+        used_bytes: summary.heap_bytes as u64,
+        backfills: summary.backfills as u64,
+        backfill_percent: if summary.backfills > 0 { summary.backfill_percent } else { 100 },
+        lacks_memory: summary.lacks_memory,
+        vector_backlog: summary.vector_backlog as u64,
+        inherited_backlog: summary.inherited_backlog as u64,
+    }
 }
 
 fn total(counters: &PacketCounters) -> u64 {

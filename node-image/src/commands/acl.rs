@@ -12,7 +12,7 @@ use crate::engine::acl::{self, User};
 use crate::engine::dispatch::command_table;
 use crate::engine::runtime_catalog::users;
 
-pub use table::COMMANDS;
+pub(crate) use table::COMMANDS;
 
 fn setuser(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let name = args.get(2).copied().unwrap_or_default();

@@ -11,7 +11,7 @@ use crate::engine::dispatch::spec::KeyUse;
 const BITMAP: Command = Command { group: Group::Bitmap, ..Command::BLANK };
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "bitcount",
         arity: -2,

@@ -25,7 +25,7 @@ const SUB: Command = Command {
 };
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[Command {
+pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "client",
     arity: -2,
     flags: Flags::NONE,

@@ -54,7 +54,7 @@ const fn sub(
 }
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "cluster",
         arity: -2,

@@ -27,7 +27,7 @@ const SUB: Command = Command {
 };
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[Command {
+pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "command",
     arity: -1,
     flags: COMMON,

@@ -19,7 +19,7 @@ const BASE: Command = Command {
 };
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[Command {
+pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "commandlog",
     arity: -2,
     since: "8.1.0",

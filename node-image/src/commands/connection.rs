@@ -19,7 +19,7 @@ const COMMON: Flags = Flags::LOADING.and(Flags::STALE).and(Flags::FAST);
 const GREETING: Flags = COMMON.and(Flags::NOSCRIPT).and(Flags::NO_AUTH).and(Flags::ALLOW_BUSY);
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "auth",
         arity: -2,
@@ -258,7 +258,7 @@ fn hello(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 }
 
 /// This node's replication role.
-pub fn role(core: &Core) -> NodeRole {
+pub(crate) fn role(core: &Core) -> NodeRole {
     if core.replication.is_replica() { NodeRole::Replica } else { NodeRole::Primary }
 }
 

@@ -12,7 +12,7 @@ use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::Class;
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "expire",
         arity: -3,

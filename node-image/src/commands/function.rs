@@ -38,7 +38,7 @@ const ADD: Command = Command { arity: -3, flags: CHANGE.flags.and(Flags::DENYOOM
 const WATCH: Command = Command { arity: 2, flags: Flags::NOSCRIPT.and(Flags::ALLOW_BUSY), ..SUB };
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "fcall",
         since: "7.0.0",

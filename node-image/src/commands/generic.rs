@@ -13,7 +13,7 @@ use crate::engine::dispatch::spec::KeyUse;
 pub(super) use scan::{ScanOptions, inspect_keys};
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "copy",
         arity: -3,

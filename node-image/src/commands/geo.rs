@@ -17,7 +17,7 @@ const fn store_key(keyword: &'static str, from: i32) -> KeySpec {
 }
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "geoadd",
         arity: -5,

@@ -28,7 +28,7 @@ const SUB: Command = Command {
 };
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[Command {
+pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "holdfast",
     arity: -2,
     summary: "A container for Holdfast's internal and diagnostic commands.",

@@ -17,7 +17,7 @@ use crate::engine::persistence;
 const HYPERLOGLOG: Command = Command { group: Group::HyperLogLog, ..Command::BLANK };
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "pfadd",
         arity: -2,

@@ -19,7 +19,7 @@ use crate::net::tls;
 use crate::{REDIS_VERSION, VERSION};
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[Command {
+pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "info",
     arity: -1,
     flags: Flags::LOADING.and(Flags::STALE),

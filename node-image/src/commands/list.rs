@@ -8,7 +8,7 @@ use super::{Command, Flags, Group, KeySpec, blocking_list};
 use crate::engine::dispatch::spec::KeyUse;
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "blmove",
         arity: 6,

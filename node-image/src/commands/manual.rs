@@ -15,7 +15,7 @@
 //!
 //! Anything that affects the node's behaviour belongs in the table ([`super::table`]), never here.
 
-pub mod syntax;
+pub(crate) mod syntax;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -25,7 +25,7 @@ use syntax::Argument;
 
 /// What the manual says about one command.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Page {
+pub(crate) struct Page {
     /// Its arguments.
     pub arguments: Vec<Argument>,
     /// Hints for clients and proxies.
@@ -59,7 +59,7 @@ type Pages = BTreeMap<&'static str, Page>;
 static PAGES: LazyLock<Pages> = LazyLock::new(|| read(|_| ()));
 
 /// The page of a command; an empty one where there is none.
-pub fn page(command: &Command) -> &'static Page {
+pub(crate) fn page(command: &Command) -> &'static Page {
     PAGES.get(crate::engine::acl::commands::full_name(command).as_str()).unwrap_or(&NO_PAGE)
 }
 

@@ -15,7 +15,7 @@ use crate::engine::keyspace::memory::{Usage, kernel_bytes};
 const SUB: Command = Command { container: "memory", since: "4.0.0", arity: 2, ..SERVER };
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[Command {
+pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "memory",
     arity: -2,
     since: "4.0.0",

@@ -17,7 +17,7 @@ use crate::net::peer::Credentials;
 
 /// The commands of this file. With KEYS, the third argument is an empty string and not a key. Key
 /// specifications cannot express that, so [`find_keys`] does.
-pub const COMMANDS: &[Command] = &[Command {
+pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "migrate",
     arity: -6,
     flags: Flags::WRITE.and(Flags::MOVABLEKEYS).and(Flags::NO_MULTI).and(Flags::NOSCRIPT),

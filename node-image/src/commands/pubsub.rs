@@ -25,7 +25,7 @@ const BLANK: Command = Command { group: Group::PubSub, flags: SUBSCRIBING, ..Com
 const SUB: Command = Command { container: "pubsub", flags: COMMON, ..BLANK };
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "psubscribe",
         arity: -2,

@@ -28,7 +28,7 @@ const REPLICAOF: Command = Command {
 };
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "psync",
         arity: -3,

@@ -41,7 +41,7 @@ const SUB: Command = Command {
 };
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command { name: "eval", summary: "Runs a Lua script.", handler: eval, ..CALL },
     Command {
         name: "eval_ro",

@@ -18,7 +18,7 @@ pub(super) const SERVER: Command = Command { group: Group::Server, ..Command::BL
 const ADMIN: Flags = Flags::ADMIN.and(Flags::LOADING).and(Flags::STALE);
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "dbsize",
         arity: 1,

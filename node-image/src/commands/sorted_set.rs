@@ -12,7 +12,7 @@ use super::{Command, Flags, Group, KeySpec};
 use crate::engine::dispatch::spec::KeyUse;
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "bzmpop",
         arity: -5,

@@ -50,7 +50,7 @@ const HELP: Command = Command {
 };
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "xack",
         arity: -4,

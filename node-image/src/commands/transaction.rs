@@ -21,7 +21,7 @@ const AT_MEMORY_LIMIT: &str = "OOM The transaction has reached the memory limit 
                                less in one transaction.";
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "multi",
         arity: 1,

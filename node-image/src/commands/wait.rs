@@ -8,7 +8,7 @@ use crate::engine::dispatch::write_lease;
 use crate::engine::replication::wait::{self, WaitTarget};
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "wait",
         arity: 3,

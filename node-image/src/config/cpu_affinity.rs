@@ -12,7 +12,7 @@ const _: () = assert!(kinds::CPUS_MAX <= CpuSet::MAX_CPU);
 
 /// Pins this thread to the CPUs that a directive lists. An empty list changes nothing. CPUs that
 /// the host lacks cause only a warning.
-pub fn bind(config: &Config, directive: Name) {
+pub(crate) fn bind(config: &Config, directive: Name) {
     let list = config.text(directive);
     if list.is_empty() {
         return;

@@ -37,7 +37,7 @@ pub struct ConfigError {
 
 /// A configuration whose file could not be rewritten or read.
 #[derive(Debug, thiserror::Error)]
-pub enum FileError {
+pub(crate) enum FileError {
     /// It was started without a file.
     #[error("The server is running without a config file")]
     NoFile,
@@ -92,7 +92,7 @@ struct Reader<'a> {
 
 /// Reads the command line (without the program's name): an optional file, or `-` for standard
 /// input, then `--name value`.
-pub fn read(args: &[String], commands: Lookup<'_>) -> Result<Config, ConfigError> {
+pub(crate) fn read(args: &[String], commands: Lookup<'_>) -> Result<Config, ConfigError> {
     let mut reader = Reader { commands, config: Config::default(), save_seen: false };
     let mut rest = args;
     if let Some((first, others)) = args.split_first()
@@ -317,7 +317,7 @@ pub fn read_secret(path: &Path) -> std::io::Result<String> {
 }
 
 /// A text without one trailing LF, CRLF or CR.
-pub fn without_line_break(text: &str) -> &str {
+pub(crate) fn without_line_break(text: &str) -> &str {
     let text = text.strip_suffix('\n').unwrap_or(text);
     text.strip_suffix('\r').unwrap_or(text)
 }
@@ -325,7 +325,11 @@ pub fn without_line_break(text: &str) -> &str {
 /// CONFIG REWRITE: keeps the file's comments and order, updates the lines of changed directives,
 /// and adds missing ones that differ from the default. The file's `user` lines are replaced by
 /// `users`.
-pub fn rewrite(config: &Config, users: &[Vec<u8>], force_all: bool) -> Result<(), FileError> {
+pub(crate) fn rewrite(
+    config: &Config,
+    users: &[Vec<u8>],
+    force_all: bool,
+) -> Result<(), FileError> {
     let path = config.path.as_ref().ok_or(FileError::NoFile)?;
     let old = match std::fs::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),

@@ -39,7 +39,7 @@ pub struct Log {
 
 impl Log {
     /// `loglevel`.
-    pub fn set_level(&self, level: &str) {
+    pub(crate) fn set_level(&self, level: &str) {
         if let Some(handle) = &self.level
             && let Err(error) = handle.reload(filter(level))
         {

@@ -18,7 +18,7 @@ fn current() -> u64 {
 }
 
 /// Raises the limit to fit `clients`, as far as the system allows. Returns how many fit.
-pub fn make_room_for(clients: u64) -> u64 {
+pub(crate) fn make_room_for(clients: u64) -> u64 {
     let wanted = clients.saturating_add(RESERVED + BUS_LINKS);
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let reachable = maximum.map_or(wanted, |maximum| maximum.min(wanted));
@@ -45,7 +45,7 @@ pub(crate) fn spare(clients: usize) -> usize {
 }
 
 /// At startup, lowers `maxclients` to what the system allows, if necessary.
-pub fn fit(config: &mut Config) -> Result<(), String> {
+pub(crate) fn fit(config: &mut Config) -> Result<(), String> {
     let wanted = config.size(Name::Maxclients) as u64;
     let fitting = make_room_for(wanted);
     if fitting >= wanted {

@@ -6,11 +6,11 @@
 
 /// Finds a command by name, in any case. Returns its own name, and whether it is a plain command,
 /// which can take the fast path.
-pub type Lookup<'a> = &'a dyn Fn(&[u8]) -> Option<(&'static str, bool)>;
+pub(crate) type Lookup<'a> = &'a dyn Fn(&[u8]) -> Option<(&'static str, bool)>;
 
 /// What a request's command name refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Meaning {
+pub(crate) enum Meaning {
     /// The name is not affected by a rename.
     Itself,
     /// The command of this name.
@@ -29,7 +29,7 @@ pub struct Renamed {
 
 impl Renamed {
     /// Applies the arguments of a `rename-command` line.
-    pub fn rename(&mut self, args: &[&str], find: Lookup<'_>) -> Result<(), String> {
+    pub(crate) fn rename(&mut self, args: &[&str], find: Lookup<'_>) -> Result<(), String> {
         let [old, new] = args else { return Err("wrong number of arguments".into()) };
         let name = match self.meaning(old.as_bytes()) {
             Meaning::Itself => find(old.as_bytes()).map(|(name, _)| name),
@@ -52,12 +52,12 @@ impl Renamed {
     }
 
     /// True if a plain command, which can take the fast path, is renamed.
-    pub fn concerns_plain(&self) -> bool {
+    pub(crate) fn concerns_plain(&self) -> bool {
         self.concerns_plain
     }
 
     /// Resolves a command name, ignoring case.
-    pub fn meaning(&self, arg: &[u8]) -> Meaning {
+    pub(crate) fn meaning(&self, arg: &[u8]) -> Meaning {
         if self.pairs.is_empty() || arg.is_empty() {
             return Meaning::Itself;
         }
@@ -71,7 +71,7 @@ impl Renamed {
 
     /// Returns the request with the command's original name, or `None` if it needs no change. Fails
     /// if the name was renamed away or disabled.
-    pub fn translated<'a>(
+    pub(crate) fn translated<'a>(
         &self,
         args: &[&'a [u8]],
     ) -> Result<Option<Vec<&'a [u8]>>, DisabledCommand> {
@@ -86,7 +86,7 @@ impl Renamed {
 
 /// The request uses a command name that was renamed away or disabled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DisabledCommand;
+pub(crate) struct DisabledCommand;
 
 #[cfg(test)]
 mod tests {

@@ -32,7 +32,7 @@ use thiserror::Error;
 
 use crate::base::durable;
 
-pub use leftovers::retire;
+pub(crate) use leftovers::retire;
 pub(crate) use sync::BackgroundSync;
 
 /// The location and file names of an AOF file set.
@@ -52,7 +52,7 @@ pub struct AofNames {
 
 impl AofNames {
     /// The path of a file of the set.
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.join(&self.directory).join(name)
     }
 
@@ -73,7 +73,7 @@ impl AofNames {
 
 /// Why a set cannot be used.
 #[derive(Debug, Error)]
-pub enum AofError {
+pub(crate) enum AofError {
     /// An I/O operation failed.
     #[error("failed to access {path}: {error}")]
     Io {
@@ -117,18 +117,18 @@ pub enum AofError {
 
 impl AofError {
     /// True if the state on disk is unknown, so that nothing more may be appended.
-    pub fn is_final(&self) -> bool {
+    pub(crate) fn is_final(&self) -> bool {
         matches!(self, AofError::NotSynced { .. })
     }
 }
 
 /// True if a set exists on disk.
-pub fn exists(names: &AofNames) -> bool {
+pub(crate) fn exists(names: &AofNames) -> bool {
     names.manifest().is_file()
 }
 
 /// True if a set exists, even an invalidated one. An RDB file next to it is older.
-pub fn outdates_snapshot(names: &AofNames) -> bool {
+pub(crate) fn outdates_snapshot(names: &AofNames) -> bool {
     exists(names) || names.invalidated().exists()
 }
 
@@ -143,7 +143,7 @@ fn synced<T>(path: &Path, result: io::Result<T>) -> Result<T, AofError> {
 /// Invalidates the set, because the node's data was replaced and it may soon hold the only copy.
 /// Until the new base is complete, a restart finds no data instead of the old data. This needs no
 /// disk space, and only the next manifest undoes it.
-pub fn condemn(names: &AofNames) -> Result<(), AofError> {
+pub(crate) fn condemn(names: &AofNames) -> Result<(), AofError> {
     let (path, invalidated) = (names.manifest(), names.invalidated());
     match fs::rename(&path, &invalidated) {
         Err(error) if error.kind() == io::ErrorKind::NotFound && !invalidated.exists() => Ok(()),
@@ -154,7 +154,7 @@ pub fn condemn(names: &AofNames) -> Result<(), AofError> {
 }
 
 /// Removes the leftovers of an interrupted first base when startup loads no set.
-pub fn tidy(names: &AofNames) -> Result<(), AofError> {
+pub(crate) fn tidy(names: &AofNames) -> Result<(), AofError> {
     if let Some(invalidated) = read(names.invalidated())? {
         leftovers::remove(names, &invalidated);
     }
@@ -162,7 +162,7 @@ pub fn tidy(names: &AofNames) -> Result<(), AofError> {
 }
 
 /// Reads the manifest; `None` when there is none.
-pub fn read_manifest(names: &AofNames) -> Result<Option<Manifest>, AofError> {
+pub(crate) fn read_manifest(names: &AofNames) -> Result<Option<Manifest>, AofError> {
     read(names.manifest())
 }
 
@@ -179,7 +179,7 @@ fn read(path: PathBuf) -> Result<Option<Manifest>, AofError> {
 /// Finds the set on disk, or returns `None`. A legacy single-file AOF in `dir`, or an RDB file
 /// without a set, is first converted to a set. So enabling the AOF over existing data never starts
 /// empty.
-pub fn find(names: &AofNames) -> Result<Option<Manifest>, AofError> {
+pub(crate) fn find(names: &AofNames) -> Result<Option<Manifest>, AofError> {
     let Some(manifest) = read_manifest(names)? else {
         return if names.invalidated().exists() { Ok(None) } else { adopt(names) };
     };
@@ -264,7 +264,7 @@ pub struct AofSet {
 impl AofSet {
     /// Opens the set for appending. Without a manifest it starts empty, which is correct only if
     /// the keyspace is empty too.
-    pub fn open(names: AofNames, manifest: Option<Manifest>) -> Result<Self, AofError> {
+    pub(crate) fn open(names: AofNames, manifest: Option<Manifest>) -> Result<Self, AofError> {
         let directory = names.path("");
         at(&directory, fs::create_dir_all(&directory))?;
         at(&directory, durable::sync_directory_of(&directory))?;
@@ -293,7 +293,7 @@ impl AofSet {
     }
 
     /// Starts a set whose manifest is written only once its base is complete.
-    pub fn open_without_base(names: AofNames) -> Result<Self, AofError> {
+    pub(crate) fn open_without_base(names: AofNames) -> Result<Self, AofError> {
         let directory = names.path("");
         at(&directory, fs::create_dir_all(&directory))?;
         let old = match find(&names) {
@@ -314,7 +314,7 @@ impl AofSet {
     }
 
     /// Closes the set. If it never got a base, its incremental file is deleted.
-    pub fn end(self) {
+    pub(crate) fn end(self) {
         if !self.is_named
             && let Some(begun) = self.manifest.increments.last()
         {
@@ -323,7 +323,7 @@ impl AofSet {
     }
 
     /// Appends to the last incremental file. An error includes the number of bytes written.
-    pub fn append(&mut self, bytes: &[u8]) -> Result<(), (usize, io::Error)> {
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<(), (usize, io::Error)> {
         let mut written = 0;
         while let Some(rest) = bytes.get(written..).filter(|rest| !rest.is_empty()) {
             match syscalls::write(&self.open, rest) {
@@ -340,7 +340,7 @@ impl AofSet {
     }
 
     /// Appends all of it or nothing.
-    pub fn append_whole(&mut self, bytes: &[u8]) -> Result<(), AofError> {
+    pub(crate) fn append_whole(&mut self, bytes: &[u8]) -> Result<(), AofError> {
         let Err((written, error)) = self.append(bytes) else { return Ok(()) };
         let path = self.open_path();
         self.open_bytes -= written as u64;
@@ -353,12 +353,12 @@ impl AofSet {
     }
 
     /// True if a restart would load this set.
-    pub fn is_named(&self) -> bool {
+    pub(crate) fn is_named(&self) -> bool {
         self.is_named
     }
 
     /// Step 1 of a rewrite: syncs the current incremental file and switches to a new one.
-    pub fn next_increment(&mut self) -> Result<(), AofError> {
+    pub(crate) fn next_increment(&mut self) -> Result<(), AofError> {
         if !self.is_named {
             // The old base and the new data would become one set.
             return Err(AofError::WithoutBase);
@@ -372,19 +372,24 @@ impl AofSet {
     }
 
     /// The sequence number of the current incremental file.
-    pub fn increment(&self) -> u64 {
+    pub(crate) fn increment(&self) -> u64 {
         self.manifest.increments.last().map_or(0, |file| file.seq)
     }
 
     /// Where the base of a rewrite is to be written, before [`AofSet::adopt_base`].
-    pub fn temporary_base(&self) -> PathBuf {
+    #[cfg(test)]
+    pub(crate) fn temporary_base(&self) -> PathBuf {
         let base = self.manifest.next_base(&self.names.stem, "rdb");
         durable::temporary_beside(&self.names.path(&base.name))
     }
 
     /// Step 3 of a rewrite: makes the synced file at `temporary` the base. Its extension gives its
     /// format. `first_increment` is the first incremental file to keep.
-    pub fn adopt_base(&mut self, temporary: &Path, first_increment: u64) -> Result<(), AofError> {
+    pub(crate) fn adopt_base(
+        &mut self,
+        temporary: &Path,
+        first_increment: u64,
+    ) -> Result<(), AofError> {
         let form = temporary.extension().and_then(OsStr::to_str).unwrap_or("rdb");
         let base = self.manifest.next_base(&self.names.stem, form);
         let path = self.names.path(&base.name);
@@ -413,7 +418,7 @@ impl AofSet {
     }
 
     /// Total bytes of the base and incremental files now, and after the last rewrite.
-    pub fn sizes(&self) -> (u64, u64) {
+    pub(crate) fn sizes(&self) -> (u64, u64) {
         (self.bytes(), self.base_bytes)
     }
 

@@ -48,13 +48,13 @@ pub(crate) struct BatchWriter {
 
 impl BatchWriter {
     /// A file begins at this offset of the log.
-    pub fn begin(&mut self, offset: u64) {
+    pub(crate) fn begin(&mut self, offset: u64) {
         *self = BatchWriter { at: offset, ..BatchWriter::default() };
     }
 
     /// Adds an entry, with its own SELECT if needed. A replica's log has its primary's SELECTs,
     /// which may precede the start of the file.
-    pub fn write(&mut self, log: &EffectLog, entry: &Entry) {
+    pub(crate) fn write(&mut self, log: &EffectLog, entry: &Entry) {
         if entry.range.end <= self.at {
             return;
         }
@@ -100,7 +100,7 @@ impl BatchWriter {
     /// `aof-timestamp-enabled`: writes at most one timestamp line a second, for point-in-time
     /// truncation (redis-check-aof --truncate-to-timestamp). It goes between two batches, so that
     /// truncating there never splits one.
-    pub fn stamp(&mut self, now_s: i64) {
+    pub(crate) fn stamp(&mut self, now_s: i64) {
         if !self.bytes.is_empty() && self.stamped_s != now_s {
             self.stamped_s = now_s;
             self.time_s = Some(now_s);
@@ -108,7 +108,7 @@ impl BatchWriter {
     }
 
     /// Takes the batch, unless it is empty.
-    pub fn take(&mut self, names: StreamNames) -> Option<Batch> {
+    pub(crate) fn take(&mut self, names: StreamNames) -> Option<Batch> {
         let bytes = std::mem::take(&mut self.bytes);
         (!bytes.is_empty()).then_some(Batch {
             bytes,
@@ -120,7 +120,7 @@ impl BatchWriter {
     }
 
     /// The last batch of a log that ends at `end`; none when a transaction is half written.
-    pub fn finish(&mut self, names: StreamNames, end: u64) -> Option<Batch> {
+    pub(crate) fn finish(&mut self, names: StreamNames, end: u64) -> Option<Batch> {
         if !self.bytes.is_empty() {
             return None;
         }

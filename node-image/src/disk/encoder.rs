@@ -29,7 +29,7 @@ const STREAM_NICENESS: i32 = 5;
 
 /// The header of a snapshot.
 #[derive(Debug)]
-pub struct Head {
+pub(crate) struct Head {
     /// The RDB auxiliary fields, in order.
     pub aux: Vec<(&'static str, String)>,
     /// The source code of the function libraries.
@@ -43,16 +43,16 @@ pub struct Head {
 }
 
 /// `rdb-key-save-delay`, with which tests slow snapshots down. A change applies immediately.
-pub struct KeyDelay(Arc<Shared>);
+pub(crate) struct KeyDelay(Arc<Shared>);
 
 impl KeyDelay {
     /// Creates a delay that follows the current configuration.
-    pub fn new(shared: Arc<Shared>) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
         KeyDelay(shared)
     }
 
     /// Sleeps for the configured delay after a key.
-    pub fn after_key(&self) {
+    pub(crate) fn after_key(&self) {
         self.sleep_unless(|| false);
     }
 
@@ -72,7 +72,7 @@ impl KeyDelay {
 
 impl Head {
     /// Starts an RDB snapshot with this header.
-    pub fn writer(&self) -> Writer {
+    pub(crate) fn writer(&self) -> Writer {
         let mut writer = Writer::new(self.options);
         for (key, value) in &self.aux {
             writer.aux(key, value);
@@ -84,7 +84,7 @@ impl Head {
 
 /// Where the bytes go.
 #[derive(Debug)]
-pub enum Target {
+pub(crate) enum Target {
     /// A new file, synced at the end.
     File(PathBuf),
     /// Back to the command thread, in chunks.
@@ -99,14 +99,14 @@ enum Request {
 /// The command thread's handle to an encoder. Dropping it aborts the snapshot, which still ends
 /// with [`FromDisk::SnapshotEnded`], once the thread holds no values.
 #[derive(Debug)]
-pub struct Encoder {
+pub(crate) struct Encoder {
     requests: Sender<Request>,
     permit: Sender<()>,
 }
 
 impl Encoder {
     /// Starts the thread for run `run`, on the CPUs that the `processors` directive lists.
-    pub fn start(
+    pub(crate) fn start(
         run: u64,
         head: Head,
         target: Target,
@@ -137,18 +137,18 @@ impl Encoder {
     }
 
     /// Sends entries, answered by [`FromDisk::SnapshotPiece`]. The flag has no effect.
-    pub fn batch(&self, entries: Vec<SnapshotEntry>, _rests: bool) {
+    pub(crate) fn batch(&self, entries: Vec<SnapshotEntry>, _rests: bool) {
         // An encoder that has ended has sent its error.
         let _ = self.requests.send(Request::Batch(entries));
     }
 
     /// Signals the end of the entries. Answered by [`FromDisk::SnapshotEnded`].
-    pub fn finish(&self) {
+    pub(crate) fn finish(&self) {
         let _ = self.requests.send(Request::Finish);
     }
 
     /// Lets the encoder continue a large value after a partial chunk.
-    pub fn go_on(&self) {
+    pub(crate) fn go_on(&self) {
         let _ = self.permit.send(());
     }
 }

@@ -26,7 +26,7 @@ const HALF_MIN: usize = 64 * 1024;
 
 /// The file, open for writing.
 #[derive(Debug)]
-pub struct Journal {
+pub(crate) struct Journal {
     file: File,
     half: usize,
     /// The half that the next text goes to.
@@ -35,7 +35,7 @@ pub struct Journal {
 
 impl Journal {
     /// Creates a blank journal, replacing any old one, with room for twice `text_len`.
-    pub fn create(path: &Path, text_len: usize) -> io::Result<Self> {
+    pub(crate) fn create(path: &Path, text_len: usize) -> io::Result<Self> {
         let half = (2 * text_len + HEAD).next_power_of_two().max(HALF_MIN);
         let temporary = durable::temporary_beside(path);
         let mut file = File::create(&temporary)?;
@@ -47,12 +47,12 @@ impl Journal {
     }
 
     /// True if a text of this length fits.
-    pub fn fits(&self, text_len: usize) -> bool {
+    pub(crate) fn fits(&self, text_len: usize) -> bool {
         HEAD + text_len <= self.half
     }
 
     /// Makes a text durable. The previous one stays intact until then.
-    pub fn write(&mut self, edition: u64, text: &str) -> io::Result<()> {
+    pub(crate) fn write(&mut self, edition: u64, text: &str) -> io::Result<()> {
         let mut record = Vec::with_capacity(HEAD + text.len());
         record.extend_from_slice(MAGIC);
         record.extend_from_slice(&edition.to_le_bytes());
@@ -74,7 +74,7 @@ impl Journal {
 
 /// Returns the journal's newest intact text, or `None` if there is no text or no journal. The text
 /// is durable on return, even if its writer crashed before syncing.
-pub fn read(path: &Path) -> io::Result<Option<String>> {
+pub(crate) fn read(path: &Path) -> io::Result<Option<String>> {
     let mut file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         result => result?,
@@ -100,7 +100,7 @@ fn parse(half: &[u8]) -> Option<(u64, String)> {
 }
 
 /// The path of a file's journal.
-pub fn path_of(file: &Path) -> PathBuf {
+pub(crate) fn path_of(file: &Path) -> PathBuf {
     let mut name = file.file_name().unwrap_or_default().to_owned();
     name.push(".journal");
     file.with_file_name(name)

@@ -30,7 +30,7 @@ use holdfast_store::{Limits, Usage, Value};
 use super::aof_files::AofNames;
 use batches::{Chain, Found, Running};
 
-pub use batches::LogEnd;
+pub(crate) use batches::LogEnd;
 pub use error::LoadError;
 
 const CHUNK_BYTES: usize = 256 << 10;
@@ -69,7 +69,7 @@ pub enum Loaded {
 
 /// The result of one step.
 #[derive(Debug)]
-pub enum Progress {
+pub(crate) enum Progress {
     /// An item is complete.
     Loaded(Loaded),
     /// No item yet. Call again.
@@ -135,13 +135,13 @@ pub struct Loader {
 
 impl Loader {
     /// Reads the files of a set.
-    pub fn of_set(names: &AofNames, manifest: &Manifest, options: LoadOptions) -> Self {
+    pub(crate) fn of_set(names: &AofNames, manifest: &Manifest, options: LoadOptions) -> Self {
         let files = manifest.base.iter().chain(&manifest.increments);
         Self::of(files.map(|file| names.path(&file.name)).collect(), options)
     }
 
     /// Reads one snapshot file.
-    pub fn of_snapshot(path: PathBuf, limits: Limits) -> Self {
+    pub(crate) fn of_snapshot(path: PathBuf, limits: Limits) -> Self {
         Self::of(VecDeque::from([path]), LoadOptions { cut_torn_tail: false, limits })
     }
 
@@ -154,18 +154,18 @@ impl Loader {
     }
 
     /// Bytes read so far and bytes in all.
-    pub fn progress(&self) -> (u64, u64) {
+    pub(crate) fn progress(&self) -> (u64, u64) {
         (self.read_bytes, self.total_bytes)
     }
 
     /// The last file, once it is being read, and the offset after the last returned item.
-    pub fn place_in_last(&self) -> Option<(&Path, u64)> {
+    pub(crate) fn place_in_last(&self) -> Option<(&Path, u64)> {
         let open = self.open.as_ref().filter(|_| self.files.is_empty());
         open.map(|open| (open.path.as_path(), open.offset))
     }
 
     /// Where the effect log of the loaded data ends, if known.
-    pub fn log_end(&self) -> Option<LogEnd> {
+    pub(crate) fn log_end(&self) -> Option<LogEnd> {
         self.chain.end()
     }
 
@@ -181,7 +181,7 @@ impl Loader {
     }
 
     /// Takes one step, which reads at most one chunk of a file.
-    pub fn go_on(&mut self) -> Result<Progress, LoadError> {
+    pub(crate) fn go_on(&mut self) -> Result<Progress, LoadError> {
         let Some(open) = &mut self.open else {
             let Some(path) = self.files.pop_front() else { return Ok(Progress::Done) };
             self.open = Some(Open::new(path, self.options.limits)?);

@@ -16,7 +16,7 @@ use crate::config::{Config, Name};
     "the data directory {directory} is in use: another process holds the lock on {nodes_conf}; \
      stop that process, or give this one its own `dir`"
 )]
-pub struct LockError {
+pub(crate) struct LockError {
     directory: String,
     nodes_conf: String,
 }
@@ -26,7 +26,7 @@ pub struct LockError {
 ///
 /// # Errors
 /// Another process holds the lock.
-pub fn take(config: &Config) -> Result<Option<File>, LockError> {
+pub(crate) fn take(config: &Config) -> Result<Option<File>, LockError> {
     if !config.cluster_enabled() {
         return Ok(None);
     }

@@ -32,7 +32,7 @@ const RESTS_MAX: u32 = 200;
 
 /// The command thread's handle to a reader. Dropping it ends the thread.
 #[derive(Debug)]
-pub struct LogReader {
+pub(crate) struct LogReader {
     go_on: Sender<()>,
 }
 
@@ -56,7 +56,7 @@ impl LogReader {
     }
 
     /// Requests the next chunk.
-    pub fn go_on(&self) {
+    pub(crate) fn go_on(&self) {
         // A reader that has ended has sent its error.
         let _ = self.go_on.send(());
     }

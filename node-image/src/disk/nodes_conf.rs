@@ -36,7 +36,7 @@ const CREATION_POLL: Duration = Duration::from_millis(10);
 const IDLE: Duration = Duration::from_mins(1);
 
 /// A request to the nodes.conf writer.
-pub enum ToNodesConf {
+pub(crate) enum ToNodesConf {
     /// Make this text durable; answered to the bus by `Persisted` or `PersistFailed`.
     Keep(Persist),
     /// Write nothing for this long, to simulate a slow disk (DEBUG MIGRATION-HOLD 4).
@@ -54,7 +54,7 @@ pub enum ToNodesConf {
 ///
 /// # Errors
 /// One of the files exists but cannot be read, or the journal cannot be parsed.
-pub fn read(nodes_conf: &Path) -> io::Result<Option<String>> {
+pub(crate) fn read(nodes_conf: &Path) -> io::Result<Option<String>> {
     let path = journal::path_of(nodes_conf);
     let file = match std::fs::read_to_string(nodes_conf) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {

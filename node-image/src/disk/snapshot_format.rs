@@ -16,7 +16,7 @@ use crate::messages::disk::SnapshotEntry;
 
 /// How commands are written.
 #[derive(Debug, Clone, Copy)]
-pub struct Plain {
+pub(crate) struct Plain {
     /// The thresholds for compact encodings.
     pub limits: Limits,
     /// Unix time in seconds for the first line, if AOF timestamps are enabled.

@@ -47,7 +47,7 @@ enum Done {
 
 /// The data after some position.
 #[derive(Debug)]
-pub enum Next {
+pub(crate) enum Next {
     /// All the rest.
     Rest(Vec<u8>),
     /// Some of it. The command thread is woken to ask for more.
@@ -57,7 +57,7 @@ pub enum Next {
 }
 
 /// A byte queue that spills to disk. See the module documentation.
-pub struct Spool {
+pub(crate) struct Spool {
     directory: PathBuf,
     config: Arc<Config>,
     core: Outbox<ToCore>,
@@ -83,7 +83,7 @@ impl std::fmt::Debug for Spool {
 
 impl Spool {
     /// Creates an empty spool whose file, if needed, goes in this directory.
-    pub fn new(directory: PathBuf, config: Arc<Config>, core: Outbox<ToCore>) -> Self {
+    pub(crate) fn new(directory: PathBuf, config: Arc<Config>, core: Outbox<ToCore>) -> Self {
         let (chunks, last, read) = Default::default();
         let (thread, is_full, leaving) = (None, false, (0, 0));
         Self {
@@ -102,17 +102,17 @@ impl Spool {
     }
 
     /// Total bytes added.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
     /// Bytes held in memory.
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         (self.bytes - self.written) as usize
     }
 
     /// Lets `write` add bytes at the end.
-    pub fn add(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn add(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
         let before = self.last.len();
         write(&mut self.last);
         self.bytes += (self.last.len() - before) as u64;
@@ -136,7 +136,7 @@ impl Spool {
     }
 
     /// Declares that the first `at` bytes will not be read again.
-    pub fn forget(&mut self, at: u64) {
+    pub(crate) fn forget(&mut self, at: u64) {
         // While the file is usable, chunks leave memory by being written to it.
         while self.is_full
             && let Some(end) = self.chunks.front().map(|chunk| self.written + chunk.len() as u64)
@@ -151,7 +151,7 @@ impl Spool {
     ///
     /// # Errors
     /// The file cannot be read.
-    pub fn behind(&mut self, at: u64) -> io::Result<Next> {
+    pub(crate) fn behind(&mut self, at: u64) -> io::Result<Next> {
         self.hear();
         if at >= self.written {
             let mut end = self.written;

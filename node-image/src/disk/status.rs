@@ -15,7 +15,7 @@ use crate::messages::shared::Shared;
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 
 /// Starts the thread that measures the file system of `dir`, and releases its cached files.
-pub fn start(shared: &Arc<Shared>) -> std::io::Result<()> {
+pub(crate) fn start(shared: &Arc<Shared>) -> std::io::Result<()> {
     let shared = Arc::clone(shared);
     let run = move || {
         loop {

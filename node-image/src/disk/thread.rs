@@ -44,7 +44,7 @@ const IDLE: Duration = Duration::from_mins(1);
 const SETTLE: Duration = Duration::from_secs(1);
 
 /// What the thread is given when it starts.
-pub struct Setup {
+pub(crate) struct Setup {
     /// Full path of the `has-data` mark.
     pub mark: PathBuf,
     /// Full path of the highest fencing token.

@@ -13,14 +13,14 @@
 //! The operator's user exists only on the control port and is never listed.
 
 pub mod absent;
-pub mod certificate;
+pub(crate) mod certificate;
 pub mod commands;
 mod databases;
 mod denial;
 #[deny(clippy::indexing_slicing)]
 mod file;
 mod log;
-pub mod mounted;
+pub(crate) mod mounted;
 mod password_list;
 mod reach;
 mod rule;
@@ -39,20 +39,18 @@ use crate::engine::dispatch::spec::Command;
 use crate::engine::gateway::permissions;
 use crate::messages::reply::CommandError;
 
-pub use denial::refusal_at_exec;
-pub(crate) use denial::{explain, refusal_for};
-pub(crate) use file::from_rules;
-pub use file::{FileError, load, load_at_start, save};
-pub use log::{AclLog, Entry};
+pub(crate) use denial::{explain, refusal_at_exec, refusal_for};
+pub(crate) use file::{FileError, from_rules, load, load_at_start, save};
+pub(crate) use log::{AclLog, Entry};
 pub use rule::RuleError;
-pub use selector::{Denied, Selector};
+pub(crate) use selector::{Denied, Selector};
 pub use user::User;
 
 /// The user of connections that have not authenticated.
-pub const DEFAULT: &[u8] = b"default";
+pub(crate) const DEFAULT: &[u8] = b"default";
 
 /// A user with all permissions, for the internal pseudo-clients.
-pub fn anybody() -> Arc<User> {
+pub(crate) fn anybody() -> Arc<User> {
     static ANYBODY: LazyLock<Arc<User>> = LazyLock::new(|| Arc::new(User::default_user()));
     Arc::clone(&ANYBODY)
 }
@@ -91,12 +89,12 @@ impl Acl {
     }
 
     /// True when new connections need not log in.
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.default.enabled && self.default.no_password
     }
 
     /// The user of that name.
-    pub fn find(&self, name: &[u8]) -> Option<&Arc<User>> {
+    pub(crate) fn find(&self, name: &[u8]) -> Option<&Arc<User>> {
         self.users.get(name)
     }
 
@@ -106,13 +104,13 @@ impl Acl {
     }
 
     /// All users by name.
-    pub fn users(&self) -> impl ExactSizeIterator<Item = &Arc<User>> {
+    pub(crate) fn users(&self) -> impl ExactSizeIterator<Item = &Arc<User>> {
         self.users.values()
     }
 
     /// Returns the user if the password is valid. The password is hashed and compared even for an
     /// unknown name, so that timing does not reveal which users exist.
-    pub fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
+    pub(crate) fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
         let hash = secrets::hash(password);
         let found = self.users.get(name);
         let user = found.unwrap_or(&self.default);
@@ -123,7 +121,7 @@ impl Acl {
     }
 
     /// Makes the next `requirepass` apply even if its value is unchanged.
-    pub fn forget_requirepass(&mut self) {
+    pub(crate) fn forget_requirepass(&mut self) {
         self.password = None;
         self.mounted.forget_former();
     }
@@ -137,7 +135,7 @@ impl Acl {
 }
 
 /// Whether users begin with all channels (`acl-pubsub-default`).
-pub fn begins_with_all_channels(config: &Config) -> bool {
+pub(crate) fn begins_with_all_channels(config: &Config) -> bool {
     config.text(Name::AclPubsubDefault) == "allchannels"
 }
 
@@ -169,7 +167,7 @@ pub fn put(core: &mut Core, user: User) {
 }
 
 /// Removes a user and ends its connections; false when there is none.
-pub fn remove(core: &mut Core, name: &[u8]) -> bool {
+pub(crate) fn remove(core: &mut Core, name: &[u8]) -> bool {
     if core.acl.users.remove(name).is_none() {
         return false;
     }
@@ -196,7 +194,7 @@ fn end(core: &mut Core, clients: &[ClientId]) {
 
 /// `requirepass` is the default user's password. Called when the configuration has changed; does
 /// nothing while `requirepass` itself stays.
-pub fn follow_requirepass(core: &mut Core) {
+pub(crate) fn follow_requirepass(core: &mut Core) {
     let password = core.config.text(Name::Requirepass);
     if core.acl.password.as_deref() == Some(password) {
         return;
@@ -212,7 +210,7 @@ pub fn follow_requirepass(core: &mut Core) {
 }
 
 /// Whether a client's request may run. A refusal is logged.
-pub fn check(
+pub(crate) fn check(
     core: &mut Core,
     id: ClientId,
     command: &Command,
@@ -257,7 +255,7 @@ pub(crate) fn check_implied(core: &mut Core, id: ClientId, name: &str) -> Result
 }
 
 /// Adds a refusal to ACL LOG.
-pub fn log_refusal(
+pub(crate) fn log_refusal(
     core: &mut Core,
     id: ClientId,
     reason: &'static str,
@@ -272,7 +270,7 @@ pub fn log_refusal(
 }
 
 /// Whether a client's request may read keys that its arguments do not name (SORT BY and GET).
-pub fn reads_all_keys(core: &Core, id: ClientId, command: &Command, args: &[&[u8]]) -> bool {
+pub(crate) fn reads_all_keys(core: &Core, id: ClientId, command: &Command, args: &[&[u8]]) -> bool {
     core.clients.get(id).is_none_or(|client| {
         client.user.is_unrestricted() || client.user.reads_all_keys_in(client.db, command, args)
     })
@@ -293,7 +291,7 @@ pub(crate) fn reads_key(
 
 /// The users as lines of the configuration file. Empty if they are kept in an ACL file, or if there
 /// is only the default user as `requirepass` defines it.
-pub fn config_lines(core: &Core) -> Vec<Vec<u8>> {
+pub(crate) fn config_lines(core: &Core) -> Vec<Vec<u8>> {
     let as_configured = {
         let mut user = User::default_user();
         let password = core.config.text(Name::Requirepass);
@@ -337,7 +335,7 @@ pub fn joined_selectors(args: &[&[u8]]) -> Result<Vec<Vec<u8>>, Vec<u8>> {
 }
 
 /// Whether this is a valid user name.
-pub fn is_name(name: &[u8]) -> bool {
+pub(crate) fn is_name(name: &[u8]) -> bool {
     !name.iter().any(|byte| byte.is_ascii_whitespace() || *byte == 0 || *byte == 0x0b)
 }
 

@@ -3,21 +3,21 @@
 //! Clients are stored in a slab. A [`ClientId`] holds the slab index and a serial number, so the id
 //! of a closed client never matches a new one.
 
-pub mod blocked;
+pub(crate) mod blocked;
 pub(crate) mod connection_memory;
 pub(crate) mod description;
 pub(crate) mod listeners;
-pub mod memory;
-pub mod monitor;
-pub mod output;
+pub(crate) mod memory;
+pub(crate) mod monitor;
+pub(crate) mod output;
 pub(crate) mod output_limit;
-pub mod pause;
+pub(crate) mod pause;
 pub(crate) mod peers;
-pub mod pubsub;
-pub mod tracking;
+pub(crate) mod pubsub;
+pub(crate) mod tracking;
 pub(crate) mod turns;
 pub(crate) mod unix_socket;
-pub mod watch;
+pub(crate) mod watch;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -38,11 +38,11 @@ use output::Output;
 use pubsub::Subscriptions;
 use tracking::Tracking;
 
-pub use crate::base::client_id::ClientId;
+pub(crate) use crate::base::client_id::ClientId;
 
 /// The role of a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum ClientKind {
+pub(crate) enum ClientKind {
     /// An ordinary one.
     #[default]
     Normal,
@@ -57,14 +57,14 @@ pub enum ClientKind {
 impl ClientKind {
     /// True for the internal pseudo-clients. They run the node's own work, and are neither checked
     /// nor redirected.
-    pub fn is_own(self) -> bool {
+    pub(crate) fn is_own(self) -> bool {
         matches!(self, ClientKind::Primary | ClientKind::Loader)
     }
 }
 
 /// CLIENT REPLY.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum ReplyMode {
+pub(crate) enum ReplyMode {
     /// Replies are sent.
     #[default]
     On,
@@ -76,7 +76,7 @@ pub enum ReplyMode {
 
 /// A transaction between MULTI and EXEC.
 #[derive(Debug, Default)]
-pub struct Multi {
+pub(crate) struct Multi {
     /// Requests so far.
     pub queued: Vec<(&'static Command, Vec<Vec<u8>>)>,
     /// A request was refused: EXEC fails.
@@ -93,7 +93,7 @@ pub struct Multi {
 
 impl Multi {
     /// Queues a request and records its flags.
-    pub fn push(&mut self, command: &'static Command, flags: Flags, args: Vec<Vec<u8>>) {
+    pub(crate) fn push(&mut self, command: &'static Command, flags: Flags, args: Vec<Vec<u8>>) {
         // The queue doubles as it grows, so count twice the size of an entry.
         let entry_bytes = 2 * size_of::<(&Command, Vec<Vec<u8>>)>();
         self.bytes += entry_bytes + memory::arguments_bytes(&args);
@@ -108,7 +108,7 @@ impl Multi {
 
 /// A command that waits for keys.
 #[derive(Debug)]
-pub struct Blocked {
+pub(crate) struct Blocked {
     /// The keys and the deadline that it waits for.
     pub block: Block,
     /// Its database.
@@ -121,7 +121,7 @@ pub struct Blocked {
 
 /// One client.
 #[derive(Debug)]
-pub struct Client {
+pub(crate) struct Client {
     /// Its id.
     pub id: ClientId,
     /// Its role.
@@ -258,7 +258,7 @@ pub struct Client {
 
 impl Client {
     /// A newly connected client.
-    pub fn new(id: ClientId, kind: ClientKind, socket: Option<Socket>, now_ms: i64) -> Self {
+    pub(crate) fn new(id: ClientId, kind: ClientKind, socket: Option<Socket>, now_ms: i64) -> Self {
         Client {
             id,
             kind,
@@ -358,22 +358,22 @@ impl Client {
     }
 
     /// True if the client connected through the Unix socket.
-    pub fn is_local(&self) -> bool {
+    pub(crate) fn is_local(&self) -> bool {
         matches!(self.socket, Some(Socket::Local(_)))
     }
 
     /// True if the client connected with TLS.
-    pub fn is_secured(&self) -> bool {
+    pub(crate) fn is_secured(&self) -> bool {
         self.socket.as_ref().is_some_and(Socket::is_secured)
     }
 
     /// The listener that it connected to.
-    pub fn door(&self) -> ClientListener {
+    pub(crate) fn door(&self) -> ClientListener {
         ClientListener { secured: self.is_secured(), external: self.is_external }
     }
 
     /// True while requests that have arrived must wait.
-    pub fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         self.blocked.is_some() || self.promised > 0 || self.paused
     }
 }
@@ -404,7 +404,12 @@ pub struct Clients {
 
 impl Clients {
     /// Adds a client and returns its id.
-    pub fn add(&mut self, kind: ClientKind, socket: Option<Socket>, now_ms: i64) -> ClientId {
+    pub(crate) fn add(
+        &mut self,
+        kind: ClientKind,
+        socket: Option<Socket>,
+        now_ms: i64,
+    ) -> ClientId {
         self.next_serial += 1;
         let index = self.free.pop().unwrap_or(self.entries.len());
         let id = ClientId { place: index, serial: self.next_serial };
@@ -422,7 +427,7 @@ impl Clients {
     }
 
     /// Gives a client its socket.
-    pub fn attach(&mut self, id: ClientId, socket: Socket) {
+    pub(crate) fn attach(&mut self, id: ClientId, socket: Socket) {
         if let Some(client) = self.get_mut(id)
             && client.socket.replace(socket).is_none()
         {
@@ -431,7 +436,7 @@ impl Clients {
     }
 
     /// Removes a client.
-    pub fn remove(&mut self, id: ClientId) -> Option<Box<Client>> {
+    pub(crate) fn remove(&mut self, id: ClientId) -> Option<Box<Client>> {
         self.get(id)?;
         let client = self.entries.get_mut(id.place)?.take()?;
         self.free.push(id.place);
@@ -447,51 +452,46 @@ impl Clients {
     }
 
     /// The client, if it still exists.
-    pub fn get(&self, id: ClientId) -> Option<&Client> {
+    pub(crate) fn get(&self, id: ClientId) -> Option<&Client> {
         let client = self.entries.get(id.place)?.as_deref()?;
         (client.id == id).then_some(client)
     }
 
     /// The client, mutably.
-    pub fn get_mut(&mut self, id: ClientId) -> Option<&mut Client> {
+    pub(crate) fn get_mut(&mut self, id: ClientId) -> Option<&mut Client> {
         let client = self.entries.get_mut(id.place)?.as_deref_mut()?;
         (client.id == id).then_some(client)
     }
 
     /// The id of the client at a slab index, as named by a poll event.
-    pub fn at(&self, index: usize) -> Option<ClientId> {
+    pub(crate) fn at(&self, index: usize) -> Option<ClientId> {
         self.entries.get(index)?.as_ref().map(|client| client.id)
     }
 
     /// The length of the slab, including empty entries.
-    pub fn place_count(&self) -> usize {
+    pub(crate) fn place_count(&self) -> usize {
         self.entries.len()
     }
 
     /// Id of the client with that serial number.
-    pub fn by_serial(&self, serial: u64) -> Option<ClientId> {
+    pub(crate) fn by_serial(&self, serial: u64) -> Option<ClientId> {
         let client = self.get(*self.serials.get(&serial)?)?;
         client.socket.is_some().then_some(client.id)
     }
 
     /// All clients with a socket or a stream.
-    pub fn iter(&self) -> impl Iterator<Item = &Client> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Client> {
         self.entries.iter().filter_map(Option::as_deref).filter(|client| client.is_connected())
     }
 
     /// The same, mutably.
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Client> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Client> {
         let all = self.entries.iter_mut().filter_map(Option::as_deref_mut);
         all.filter(|client| client.is_connected())
     }
 
     /// Number of clients with a socket.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.connected
-    }
-
-    /// True when nobody is connected.
-    pub fn is_empty(&self) -> bool {
-        self.connected == 0
     }
 }

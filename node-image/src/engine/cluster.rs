@@ -24,7 +24,7 @@ use crate::engine::{
 use crate::messages::bus::{FromBus, ToBus};
 
 /// Handles a message from the bus thread.
-pub fn on_message(core: &mut Core, message: FromBus) {
+pub(crate) fn on_message(core: &mut Core, message: FromBus) {
     match message {
         FromBus::Routing(map) => on_routing(core, map),
         FromBus::Leave { is_needed } => write_lease::on_news(core, is_needed),

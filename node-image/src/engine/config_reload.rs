@@ -28,7 +28,7 @@ pub struct ConfigReload {
 
 impl ConfigReload {
     /// Starts from the configuration that the node started with.
-    pub fn new(at_start: &Config) -> Self {
+    pub(crate) fn new(at_start: &Config) -> Self {
         ConfigReload { last: at_start.clone(), waiting: None, due_ms: 0 }
     }
 
@@ -38,7 +38,7 @@ impl ConfigReload {
 }
 
 /// Applies the file's new contents. `revision` is the revision named in the file.
-pub fn on_change(core: &mut Core, revision: String, fresh: Box<Config>) {
+pub(crate) fn on_change(core: &mut Core, revision: String, fresh: Box<Config>) {
     (core.followed.waiting, core.followed.due_ms) = (None, 0);
     if core.shared.stats.loading.get() != 0 {
         core.followed.waiting = Some((revision, fresh));
@@ -91,7 +91,7 @@ pub fn on_change(core: &mut Core, revision: String, fresh: Box<Config>) {
 }
 
 /// Applies a change that was waiting for loading to end, or retries one that failed.
-pub fn cron(core: &mut Core) {
+pub(crate) fn cron(core: &mut Core) {
     if core.shared.stats.loading.get() == 0
         && core.now_ms >= core.followed.due_ms
         && let Some((revision, fresh)) = core.followed.waiting.take()

@@ -286,12 +286,12 @@ impl Core {
     }
 
     /// True if this node runs the cluster protocol. See also [`Core::is_sharded`].
-    pub fn is_cluster(&self) -> bool {
+    pub(crate) fn is_cluster(&self) -> bool {
         self.config.cluster_enabled()
     }
 
     /// Publishes a new configuration and applies it to everything that caches a part of it.
-    pub fn set_config(&mut self, config: Config) {
+    pub(crate) fn set_config(&mut self, config: Config) {
         self.config = Arc::new(config);
         self.shared.config.store(Arc::clone(&self.config));
         self.apply_config();
@@ -341,7 +341,7 @@ impl Core {
     // ---- what commands change -------------------------------------------------------------
 
     /// See [`crate::engine::dispatch::context::Ctx::effect`].
-    pub fn record_effect<A: AsRef<[u8]>>(&mut self, origin: Origin, db: usize, args: &[A]) {
+    pub(crate) fn record_effect<A: AsRef<[u8]>>(&mut self, origin: Origin, db: usize, args: &[A]) {
         // What expired before this change must be gone on replicas before they run it.
         self.collect_expired();
         self.note_change();
@@ -363,7 +363,7 @@ impl Core {
 
     /// Records a published message, so that replicas outside cluster mode publish it too. It
     /// changes no data and is not persisted.
-    pub fn record_message<A: AsRef<[u8]>>(&mut self, origin: Origin, db: usize, args: &[A]) {
+    pub(crate) fn record_message<A: AsRef<[u8]>>(&mut self, origin: Origin, db: usize, args: &[A]) {
         let follows = self.replication.is_replica();
         if origin == Origin::Client && !follows && !self.replication.feed.is_empty() {
             self.unit.push_message(db, args);
@@ -372,7 +372,7 @@ impl Core {
 
     /// Records an effect that no command caused: an expired key, a lost slot or an eviction.
     /// Outside a command, the caller must end the unit itself.
-    pub fn record_own_effect<A: AsRef<[u8]>>(&mut self, db: usize, key: &[u8], args: &[A]) {
+    pub(crate) fn record_own_effect<A: AsRef<[u8]>>(&mut self, db: usize, key: &[u8], args: &[A]) {
         self.note_change();
         if self.effects_unread {
             return self.log.pass(request::encoded_len(args));
@@ -382,20 +382,20 @@ impl Core {
     }
 
     /// Records a flush of all keys that no command requested.
-    pub fn record_own_flush(&mut self) {
+    pub(crate) fn record_own_flush(&mut self) {
         self.note_change();
         self.unit.push_loose(0, None, &["FLUSHALL"]);
     }
 
     /// See [`crate::engine::dispatch::context::Ctx::touched`].
-    pub fn touched(&mut self, db: usize, key: &[u8]) {
+    pub(crate) fn touched(&mut self, db: usize, key: &[u8]) {
         self.invalidate(key, self.executing.id);
         self.watched.touched(db, key, &mut self.clients);
         self.touched_inside(db, key);
     }
 
     /// See [`crate::engine::dispatch::context::Ctx::touched_inside`].
-    pub fn touched_inside(&mut self, db: usize, key: &[u8]) {
+    pub(crate) fn touched_inside(&mut self, db: usize, key: &[u8]) {
         self.blocked.touched(db, key);
         self.migrations.locks.touched(db, key);
     }
@@ -413,7 +413,7 @@ impl Core {
     /// All keys of a database are about to be removed or replaced (FLUSHDB, a new snapshot), or
     /// have just arrived (SWAPDB). `None` means all databases. A missing key has not changed. An
     /// expired key counts as present: WATCH removes expired keys, so it expired after the WATCH.
-    pub fn touched_all(&mut self, db: Option<usize>) {
+    pub(crate) fn touched_all(&mut self, db: Option<usize>) {
         self.migrations.locks.touched_all(db);
         if db.is_none() {
             self.replication.own_keys = local_writes::LocalWrites::default();
@@ -433,7 +433,7 @@ impl Core {
 
     /// Removes watched keys that arrived in a database already expired (SWAPDB). They did not exist
     /// before and do not exist now, so their watchers are not notified.
-    pub fn drop_stale_watched(&mut self, db: usize) {
+    pub(crate) fn drop_stale_watched(&mut self, db: usize) {
         for (db, key) in self.watched.keys(Some(db)) {
             self.store.contains(db, &key, self.now_ms);
         }
@@ -441,7 +441,7 @@ impl Core {
     }
 
     /// Ends the unit of work: its effects enter the log.
-    pub fn end_unit(&mut self) {
+    pub(crate) fn end_unit(&mut self) {
         self.collect_expired();
         if !self.unit.is_empty() {
             replication::marks::before_effects(self);
@@ -454,7 +454,7 @@ impl Core {
     /// Chooses how the store treats expired keys. A replica hides them until its primary sends DEL.
     /// They are also only hidden while writes are paused, while the node is unsure of its role, and
     /// while data is being loaded or follows another cluster.
-    pub fn choose_expiry_rule(&mut self) {
+    pub(crate) fn choose_expiry_rule(&mut self) {
         let hides = self.replication.is_replica()
             || self.pauses.writes_paused(self.now_ms)
             || boot::is_loading(self)

@@ -9,14 +9,14 @@
 //! `replay`. Requests from scripts have their own rules in [`from_script`].
 
 mod accounting;
-pub mod backpressure;
+pub(crate) mod backpressure;
 mod carried;
 mod checks;
-pub mod command_table;
-pub mod context;
+pub(crate) mod command_table;
+pub(crate) mod context;
 mod exhaustion;
 mod fast_path;
-pub mod from_script;
+pub(crate) mod from_script;
 mod input;
 pub mod keys;
 pub(crate) mod large_unit;
@@ -28,7 +28,7 @@ mod script_flags;
 pub mod spec;
 mod stream;
 pub(crate) mod unblock;
-pub mod write_lease;
+pub(crate) mod write_lease;
 
 use std::time::{Duration, Instant};
 
@@ -45,6 +45,7 @@ use crate::engine::migration;
 use crate::engine::replication::feed;
 use crate::engine::standalone::traffic;
 use crate::engine::stats::latency;
+use crate::engine::stats::latency::Latency;
 use crate::messages::reply::{AnswerToken, CommandError};
 use context::{Ctx, Origin, Outcome, TimeoutReply};
 use spec::{Command, Flags};
@@ -53,8 +54,9 @@ pub(crate) use checks::{find, is_admitted};
 pub(crate) use input::{go_on, go_on_with, let_go_on};
 pub(crate) use replay::{replay, replay_checked, replay_imported, replay_with};
 pub(crate) use stream::Stream;
-pub use unblock::{count_waiting, expire_blocked, serve_touched, unblock};
-pub(crate) use unblock::{forget, redirect_blocked};
+pub(crate) use unblock::{
+    count_waiting, expire_blocked, forget, redirect_blocked, serve_touched, unblock,
+};
 
 /// How a request ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -328,7 +330,7 @@ fn register_block(core: &mut Core, id: ClientId, mut blocked: Blocked, request: 
 
 /// A command about to run.
 #[derive(Clone, Copy)]
-pub struct Call {
+pub(crate) struct Call {
     /// The client that sent it.
     pub id: ClientId,
     /// The database that it runs in.
@@ -344,7 +346,7 @@ pub struct Call {
 }
 
 /// Runs a handler, updates the statistics, and writes the error reply if it fails.
-pub fn run(core: &mut Core, call: Call, args: &[&[u8]], reply: &mut ReplyBuf) -> Outcome {
+pub(crate) fn run(core: &mut Core, call: Call, args: &[&[u8]], reply: &mut ReplyBuf) -> Outcome {
     let (started, work_began) = (Instant::now(), core.latency.work_time());
     let mark = reply.mark();
     let reply_before = reply.len();
@@ -356,7 +358,7 @@ pub fn run(core: &mut Core, call: Call, args: &[&[u8]], reply: &mut ReplyBuf) ->
         args,
     );
     core.collect_expired();
-    let took = core.latency.took(work_began, started.elapsed());
+    let took = Latency::took(work_began, started.elapsed());
     let outcome = settle(core, call, args, result, took, (mark, reply_before), reply);
     if in_exec && let Some(client) = core.clients.get_mut(id) {
         client.commands += 1;
@@ -427,7 +429,12 @@ fn settle(
 }
 
 /// Reserves a position in the client's output for a deferred reply.
-pub fn place_promise(core: &mut Core, id: ClientId, token: AnswerToken, reply: &mut ReplyBuf) {
+pub(crate) fn place_promise(
+    core: &mut Core,
+    id: ClientId,
+    token: AnswerToken,
+    reply: &mut ReplyBuf,
+) {
     let after = reply_turn(core, id);
     let Some(client) = core.clients.get_mut(id) else { return };
     let (bytes, values) = reply.take_parts();
@@ -437,7 +444,7 @@ pub fn place_promise(core: &mut Core, id: ClientId, token: AnswerToken, reply: &
 }
 
 /// Writes the reply of a blocking command that timed out or is not allowed to block.
-pub fn write_timeout_reply(kind: TimeoutReply, reply: &mut ReplyBuf) {
+pub(crate) fn write_timeout_reply(kind: TimeoutReply, reply: &mut ReplyBuf) {
     match kind {
         TimeoutReply::Null => reply.null(),
         TimeoutReply::NullArray => reply.null_array(),

@@ -1,8 +1,8 @@
 //! The keyspace: typed access for handlers, expiry, eviction, memory accounting and notifications.
 
 pub(crate) mod access;
-pub mod defrag;
-pub mod eviction;
+pub(crate) mod defrag;
+pub(crate) mod eviction;
 mod expiry;
 pub mod memory;
-pub mod notify;
+pub(crate) mod notify;

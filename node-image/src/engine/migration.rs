@@ -67,12 +67,11 @@ use crate::messages::reply::CommandError;
 use crate::net::restore::PackedKey;
 use key_mover::KeyMovers;
 
-pub use keys::Locks;
-pub(crate) use keys::take_named;
+pub(crate) use keys::{Locks, take_named};
 
 /// Keys that are locked until [`KeyRequest::Delivered`] names their lock.
 #[derive(Debug, Default)]
-pub struct Batch {
+pub(crate) struct Batch {
     /// Number of the lock.
     pub lock: u64,
     /// The keys.
@@ -154,7 +153,7 @@ pub(crate) fn recheck_ms(core: &Core) -> i64 {
 }
 
 /// True when there is work for another turn at once.
-pub fn wants_turn(core: &Core) -> bool {
+pub(crate) fn wants_turn(core: &Core) -> bool {
     lost_slots::wants_turn(core) || export::wants_turn(core)
 }
 
@@ -178,7 +177,7 @@ pub(crate) fn on_effects(core: &mut Core, watch: &Stopwatch) {
 }
 
 /// Periodic work: closes idle connections, and handles keys that do not belong to this node.
-pub fn cron(core: &mut Core) {
+pub(crate) fn cron(core: &mut Core) {
     core.migrations.movers.cron();
     import::cron(core);
     clear_strays(core);
@@ -269,7 +268,12 @@ fn clear_strays(core: &mut Core) {
 
 /// True if a command must wait, because it would change a key that is being migrated, or uses slots
 /// whose ownership is being transferred.
-pub fn must_wait(core: &Core, id: ClientId, command: &'static Command, args: &[&[u8]]) -> bool {
+pub(crate) fn must_wait(
+    core: &Core,
+    id: ClientId,
+    command: &'static Command,
+    args: &[&[u8]],
+) -> bool {
     (is_transferring(core) && runs_any(core, id, command, changes_all))
         || (core.migrations.exports.closes_any() && runs_any(core, id, command, changes_libraries))
         || (!core.migrations.locks.is_empty() && keys::writes_locked(core, id, command, args))
@@ -310,7 +314,7 @@ pub(crate) fn before_flush(core: &mut Core) -> Result<(), CommandError> {
 }
 
 /// Called before a command runs. Locked keys that it writes without having waited become dirty.
-pub fn before_run(core: &mut Core, db: usize, command: &Command, args: &[&[u8]]) {
+pub(crate) fn before_run(core: &mut Core, db: usize, command: &Command, args: &[&[u8]]) {
     export::before_run(core, db, command, args);
     let locks = &mut core.migrations.locks;
     if locks.is_empty() || !command.is_write() {

@@ -13,13 +13,13 @@ const MAX: i32 = 1000;
 
 /// The saved original OOM score.
 #[derive(Debug, Default)]
-pub struct OomScore {
+pub(crate) struct OomScore {
     /// The score before we changed it; none while we have not.
     base: Option<i32>,
 }
 
 /// Sets the score that the configuration and the role ask for.
-pub fn apply(core: &mut Core, config: &Config) -> std::io::Result<()> {
+pub(crate) fn apply(core: &mut Core, config: &Config) -> std::io::Result<()> {
     let requested = config.text(Name::OomScoreAdj);
     let base = core.oom_score.base;
     if requested == "no" {
@@ -44,7 +44,7 @@ pub fn apply(core: &mut Core, config: &Config) -> std::io::Result<()> {
 }
 
 /// Updates the score after a role change.
-pub fn follow_role(core: &mut Core) {
+pub(crate) fn follow_role(core: &mut Core) {
     let config = std::sync::Arc::clone(&core.config);
     if let Err(error) = apply(core, &config) {
         tracing::warn!("failed to set {FILE}: {error}");

@@ -5,16 +5,16 @@
 //! `appendfsync always` (`held_output.rs`). The first writes also wait until the `has-data` marker
 //! is durable (`data_marker.rs`).
 
-pub mod boot;
-pub mod data_marker;
+pub(crate) mod boot;
+pub(crate) mod data_marker;
 pub(crate) mod disk_events;
 pub(crate) mod faults;
 pub(crate) mod held_output;
 mod info;
 mod reload;
 pub(crate) mod rewrite;
-pub mod save;
-pub mod snapshot;
+pub(crate) mod save;
+pub(crate) mod snapshot;
 
 use std::path::PathBuf;
 
@@ -29,16 +29,15 @@ use held_output::hold;
 use rewrite::{Rewrite, may_rewrite, outgrown, start_rewrite};
 use snapshot::{Purpose, Snapshots};
 
-pub use boot::{await_adoption, load};
-pub(crate) use faults::on_file_written;
-pub use faults::refuse_write;
+pub(crate) use boot::{await_adoption, load};
+pub(crate) use faults::{on_file_written, refuse_write};
 pub(crate) use held_output::{on_synced, on_written};
-pub use info::append_info;
+pub(crate) use info::append_info;
 pub(crate) use reload::want_reload;
-pub use rewrite::{
-    durable_offset, lacks_first_base, owes_base, owes_file, want_rewrite, wants_turn,
+pub(crate) use rewrite::{
+    durable_offset, lacks_first_base, on_base, on_rewrite_ended, owes_base, owes_file,
+    want_rewrite, wants_turn,
 };
-pub(crate) use rewrite::{on_base, on_rewrite_ended};
 pub(crate) use save::{owes_snapshot, soon as save_soon};
 
 /// Limit on the AOF bytes queued for the disk thread. Above it, writes wait
@@ -109,7 +108,7 @@ struct Aof {
 
 impl Persistence {
     /// Creates the initial state, with nothing open or loaded.
-    pub fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Config) -> Self {
         Persistence {
             snapshots: Snapshots::default(),
             save: save::SaveState::default(),
@@ -197,24 +196,24 @@ impl Persistence {
 
     /// True if the AOF contains the current log, at least since its last rewrite. While the first
     /// base is being written, the set on disk belongs to a different log.
-    pub fn keeps_log(&self) -> bool {
+    pub(crate) fn keeps_log(&self) -> bool {
         let is_begun = self.aof.rewrite.as_ref().is_some_and(|rewrite| rewrite.is_first);
         self.aof.open && !is_begun && self.aof.failed.is_none()
     }
 
     /// True after a failed fsync, when no write can be considered durable any more.
-    pub fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         self.aof.failed.is_some()
     }
 
     /// True while a rewrite runs.
-    pub fn is_rewriting(&self) -> bool {
+    pub(crate) fn is_rewriting(&self) -> bool {
         self.aof.rewrite.is_some()
     }
 }
 
 /// Returns the file names of the AOF set.
-pub fn names(config: &Config) -> AofNames {
+pub(crate) fn names(config: &Config) -> AofNames {
     AofNames {
         dir: PathBuf::from(config.text(Name::Dir)),
         directory: config.text(Name::Appenddirname).to_owned(),
@@ -226,7 +225,7 @@ pub fn names(config: &Config) -> AofNames {
 }
 
 /// At the end of a turn: sends its effects to the disk thread and starts any pending rewrite.
-pub fn on_turn(core: &mut Core) {
+pub(crate) fn on_turn(core: &mut Core) {
     if boot::is_loading(core) {
         return;
     }
@@ -284,7 +283,7 @@ fn send(core: &mut Core, batch: Option<batch_writer::Batch>, end: u64) {
 }
 
 /// Records a clean end of the log in the AOF: no replica has more of the log than the file.
-pub fn close_log(core: &mut Core) {
+pub(crate) fn close_log(core: &mut Core) {
     append(core);
     let (end, names) = (core.log.end(), core.replication.history.names());
     // An AOF without its first base is not valid yet.
@@ -308,13 +307,13 @@ fn append_gap(core: &mut Core) {
 }
 
 /// True while the bytes queued for the disk thread exceed their limit.
-pub fn is_backlogged(core: &Core) -> bool {
+pub(crate) fn is_backlogged(core: &Core) -> bool {
     let bytes_max = core.memory.allowance(WAITING_BYTES_MAX as usize);
     core.shared.stats.aof_waiting_bytes.get() > bytes_max as i64
 }
 
 /// True while writers must wait for the AOF.
-pub fn holds_writers(core: &Core) -> bool {
+pub(crate) fn holds_writers(core: &Core) -> bool {
     is_backlogged(core) || rewrite::holds_writers(core)
 }
 
@@ -350,7 +349,7 @@ pub(crate) fn on_vanished(core: &mut Core) {
 /// In cluster mode the old set is invalidated instead: this node may be the primary by then, and
 /// its replicas would copy the stale data. See [`rewrite`] for which writes can be acknowledged in
 /// the meantime.
-pub fn on_new_data(core: &mut Core) {
+pub(crate) fn on_new_data(core: &mut Core) {
     core.memory.has_discarded = false;
     data_marker::on_data(core);
     snapshot::cancel_where(core, |purpose| matches!(purpose, Purpose::Rewrite { .. }));
@@ -413,7 +412,7 @@ pub(crate) fn on_invalidated(core: &mut Core, result: Result<(), String>) {
 }
 
 /// Periodic work, run several times a second.
-pub fn cron(core: &mut Core) {
+pub(crate) fn cron(core: &mut Core) {
     if boot::is_loading(core) {
         return;
     }
@@ -447,7 +446,7 @@ pub fn cron(core: &mut Core) {
 
 /// Handles a configuration change. A newly enabled AOF starts in this turn, so that the next
 /// request can see it.
-pub fn on_config(core: &mut Core) {
+pub(crate) fn on_config(core: &mut Core) {
     let begins = core.config.yes(Name::Appendonly) && !boot::is_loading(core);
     let aof = &mut core.persistence.aof;
     if begins && !aof.open && aof.rewrite.is_none() && !std::mem::replace(&mut aof.wanted, true) {
@@ -474,7 +473,7 @@ fn close(core: &mut Core) {
 
 /// True while a transaction from the primary is only partly received. A snapshot point must not
 /// fall between its MULTI and EXEC in the log.
-pub fn is_inside_transaction(core: &Core) -> bool {
+pub(crate) fn is_inside_transaction(core: &Core) -> bool {
     core.clients.get(core.primary_client).is_some_and(|client| client.multi.is_some())
 }
 

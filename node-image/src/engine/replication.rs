@@ -17,27 +17,27 @@
 //! In cluster mode the bus thread sets the role ([`on_role`]). Otherwise REPLICAOF does, and
 //! `failover` swaps the roles.
 
-pub mod ack;
+pub(crate) mod ack;
 mod apply;
-pub mod failover;
+pub(crate) mod failover;
 pub(crate) mod features;
-pub mod feed;
-pub mod from_file;
+pub(crate) mod feed;
+pub(crate) mod from_file;
 pub(crate) mod handshake;
-pub mod history;
-pub mod info;
-pub mod link;
-pub mod local_writes;
+pub(crate) mod history;
+pub(crate) mod info;
+pub(crate) mod link;
+pub(crate) mod local_writes;
 pub(crate) mod marks;
 pub(crate) mod members;
 pub(crate) mod observers;
-pub mod receive;
+pub(crate) mod receive;
 pub(crate) mod refusal;
-pub mod resume;
+pub(crate) mod resume;
 mod send;
-pub mod sync;
-pub mod unapplied;
-pub mod wait;
+pub(crate) mod sync;
+pub(crate) mod unapplied;
+pub(crate) mod wait;
 
 use holdfast_cluster::{DataCopy, ReplicationFacts, RoleChange, SyncRecord};
 use holdfast_wire::slot::Slot;
@@ -56,17 +56,16 @@ use crate::messages::bus::ToBus;
 use crate::messages::reply::CommandError;
 use history::{History, StreamId};
 
-pub use info::append_info;
-pub(crate) use sync::lent_to_observers;
-pub use sync::{cancel_snapshots, is_congested, on_snapshot_ended, on_snapshot_piece};
-pub use wait::{ask_for_acks, has_lagging, log_lagging};
+pub(crate) use info::append_info;
+pub(crate) use sync::{cancel_snapshots, is_congested, lent_to_observers, on_snapshot_piece};
+pub(crate) use wait::{ask_for_acks, has_lagging, log_lagging};
 
 /// Maximum interval between replication status reports to the bus thread.
 const REPORT_MS: i64 = 100;
 
 /// The address of a primary.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PrimaryAddress {
+pub(crate) struct PrimaryAddress {
     /// A name or an address; empty while the cluster does not know it.
     pub host: String,
     /// Its client port.
@@ -109,13 +108,13 @@ pub struct Replication {
 
 impl Replication {
     /// True while a full sync is being received and clients are served from the previous copy.
-    pub fn serves_old_copy(&self) -> bool {
+    pub(crate) fn serves_old_copy(&self) -> bool {
         let receives = |following: &link::PrimaryLink| following.receiving_bytes().is_some();
         self.held.copy().is_some() && self.following.as_ref().is_some_and(receives)
     }
 
     /// A primary without replicas, at the start of a stream of its own.
-    pub fn new(_config: &Config) -> Self {
+    pub(crate) fn new(_config: &Config) -> Self {
         Replication {
             history: History::new(fresh_id()),
             following: None,
@@ -151,17 +150,17 @@ impl Replication {
     }
 
     /// True if this node is a replica.
-    pub fn is_replica(&self) -> bool {
+    pub(crate) fn is_replica(&self) -> bool {
         self.following.is_some()
     }
 
     /// True on a replica whose link to its primary is not up.
-    pub fn is_stale(&self) -> bool {
+    pub(crate) fn is_stale(&self) -> bool {
         self.following.as_ref().is_some_and(|following| !following.is_streaming())
     }
 
     /// The replication id of this node's stream.
-    pub fn stream_id(&self) -> StreamId {
+    pub(crate) fn stream_id(&self) -> StreamId {
         self.history.id()
     }
 }
@@ -177,7 +176,7 @@ fn fresh_id() -> StreamId {
 }
 
 /// Applies a role change from the cluster protocol.
-pub fn on_role(core: &mut Core, role: RoleChange) {
+pub(crate) fn on_role(core: &mut Core, role: RoleChange) {
     core.replication.is_role_known = true;
     if core.replication.held.take_role(&role, !core.is_empty()) {
         // Anything still arriving on the link is not the new primary's stream.
@@ -194,7 +193,7 @@ pub fn on_role(core: &mut Core, role: RoleChange) {
 
 /// Starts replicating from a primary (REPLICAOF, or a cluster role change). Does nothing if the
 /// address is unchanged.
-pub fn follow(core: &mut Core, address: PrimaryAddress) {
+pub(crate) fn follow(core: &mut Core, address: PrimaryAddress) {
     match &mut core.replication.following {
         Some(following) if following.address == address => return,
         Some(_) => link::drop_link(core),
@@ -251,7 +250,7 @@ fn end_waits_for_keys(core: &mut Core) {
 }
 
 /// Promotes this node to primary. Later writes belong to a new stream.
-pub fn become_primary(core: &mut Core) {
+pub(crate) fn become_primary(core: &mut Core) {
     if core.replication.following.is_none() {
         // Clear `replicaof`, which may be configured but not yet in effect.
         note_in_config(core);
@@ -279,7 +278,7 @@ pub fn become_primary(core: &mut Core) {
 }
 
 /// Why a client's write must be refused, if it must.
-pub fn refuse_write(core: &Core) -> Option<CommandError> {
+pub(crate) fn refuse_write(core: &Core) -> Option<CommandError> {
     if core.replication.standby.is_on() {
         return Some(CommandError::new(standby::READONLY));
     }
@@ -302,29 +301,29 @@ pub(crate) fn refuse_any_write(core: &Core) -> Option<CommandError> {
 }
 
 /// Called when the AOF's durable offset advances.
-pub fn on_durable(core: &mut Core) {
+pub(crate) fn on_durable(core: &mut Core) {
     ack::on_durable(core);
     wait::on_progress(core);
 }
 
 /// A socket of the link is ready.
-pub fn on_ready(core: &mut Core, token: Token, readable: bool, writable: bool) {
+pub(crate) fn on_ready(core: &mut Core, token: Token, readable: bool, writable: bool) {
     link::on_ready(core, token, readable, writable);
 }
 
 /// Reads from the link, up to one turn's budget.
-pub fn read_some(core: &mut Core) {
+pub(crate) fn read_some(core: &mut Core) {
     link::read_some(core);
 }
 
 /// True if the link has input left over from the last turn.
-pub fn wants_turn(core: &Core) -> bool {
+pub(crate) fn wants_turn(core: &Core) -> bool {
     core.replication.following.as_ref().is_some_and(link::PrimaryLink::wants_turn)
         && !link::is_held_back(core)
 }
 
 /// The end of a turn: replicas get what the turn wrote.
-pub fn on_turn(core: &mut Core) {
+pub(crate) fn on_turn(core: &mut Core) {
     ack::on_turn(core);
     sharing::on_turn(core);
     runtime_catalog::on_turn(core);
@@ -346,7 +345,7 @@ pub fn on_turn(core: &mut Core) {
 }
 
 /// Periodic work, run several times a second.
-pub fn cron(core: &mut Core) {
+pub(crate) fn cron(core: &mut Core) {
     if boot::is_loading(core) {
         // Connecting now would mix the primary's data with the data still being loaded.
         return;
@@ -386,7 +385,7 @@ fn begin_configured(core: &mut Core) {
 
 /// True while this node may still turn out to be a replica. Until it knows, it must not change data
 /// on its own, or its primary could no longer continue the stream from that data.
-pub fn may_have_to_follow(core: &Core) -> bool {
+pub(crate) fn may_have_to_follow(core: &Core) -> bool {
     let may = core.is_cluster() || !core.config.text(Name::Replicaof).is_empty();
     may && !core.replication.is_role_known
 }
@@ -414,14 +413,14 @@ pub(crate) fn append_filler(core: &mut Core, request: &[u8]) {
 }
 
 /// Called when a client disconnects.
-pub fn on_client_closed(core: &mut Core, id: ClientId) {
+pub(crate) fn on_client_closed(core: &mut Core, id: ClientId) {
     feed::on_client_closed(core, id);
     core.replication.waits.forget(id);
     standby::on_client_closed(&mut core.replication.standby, id);
 }
 
 /// Reports to the bus thread once the applied offset reaches `offset`.
-pub fn watch_offset(core: &mut Core, offset: u64) {
+pub(crate) fn watch_offset(core: &mut Core, offset: u64) {
     core.replication.watched_offset = Some(offset);
     core.replication.feed.observers.on_switchover(core.now_ms);
 }
@@ -456,7 +455,7 @@ fn has_keys_of_primary(core: &Core) -> bool {
 }
 
 /// Returns the replication state that the cluster protocol needs.
-pub fn facts(core: &Core) -> ReplicationFacts {
+pub(crate) fn facts(core: &Core) -> ReplicationFacts {
     let replication = &core.replication;
     ReplicationFacts {
         offset: core.log.end(),

@@ -17,7 +17,7 @@
 pub(crate) mod budget;
 pub mod functions;
 mod recent;
-pub mod session;
+pub(crate) mod session;
 pub(crate) mod sharing;
 
 use std::cell::Cell;
@@ -37,7 +37,7 @@ use recent::Recent;
 use session::Program;
 
 /// A script that has been compiled.
-pub struct Script {
+pub(crate) struct Script {
     /// Its digest.
     pub sha: Rc<str>,
     /// The flags from its shebang line.
@@ -87,7 +87,7 @@ pub struct Running {
 
 impl Running {
     /// Returns the BUSY error for other clients.
-    pub fn busy_error(&self) -> CommandError {
+    pub(crate) fn busy_error(&self) -> CommandError {
         CommandError::new(if self.is_function {
             "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN \
              NOSAVE."
@@ -136,7 +136,7 @@ impl Scripts {
     }
 
     /// True if a script with this digest (case-insensitive) is cached.
-    pub fn knows(&self, sha: &[u8]) -> bool {
+    pub(crate) fn knows(&self, sha: &[u8]) -> bool {
         std::str::from_utf8(sha)
             .is_ok_and(|sha| self.cache.contains_key(&*sha.to_ascii_lowercase()))
     }
@@ -147,17 +147,17 @@ impl Scripts {
     }
 
     /// Returns the flags of the script with this digest.
-    pub fn flags(&self, sha: &[u8]) -> Option<ScriptFlags> {
+    pub(crate) fn flags(&self, sha: &[u8]) -> Option<ScriptFlags> {
         self.known(sha).map(|script| script.flags)
     }
 
     /// The text of the script of that digest.
-    pub fn text(&self, sha: &[u8]) -> Option<&[u8]> {
+    pub(crate) fn text(&self, sha: &[u8]) -> Option<&[u8]> {
         self.known(sha).map(|script| &*script.text)
     }
 
     /// Looks up a script by its digest (case-insensitive) and prepares it to run.
-    pub fn find(&mut self, sha: &[u8]) -> Result<Option<Rc<Program>>, CommandError> {
+    pub(crate) fn find(&mut self, sha: &[u8]) -> Result<Option<Rc<Program>>, CommandError> {
         self.uses += 1;
         if let Some(program) = self.recent.of_digest(sha, self.uses) {
             return Ok(Some(program));
@@ -167,7 +167,11 @@ impl Scripts {
     }
 
     /// Prepares the script with this body to run, compiling it unless it is cached.
-    pub fn evaluate(&mut self, config: &Config, body: &[u8]) -> Result<Rc<Program>, CommandError> {
+    pub(crate) fn evaluate(
+        &mut self,
+        config: &Config,
+        body: &[u8],
+    ) -> Result<Rc<Program>, CommandError> {
         self.uses += 1;
         if let Some(program) = self.recent.of_body(body, self.uses) {
             return Ok(program);
@@ -188,7 +192,7 @@ impl Scripts {
 
     /// SCRIPT LOAD: caches a script until SCRIPT FLUSH, compiling it if necessary. Returns its
     /// digest.
-    pub fn load(&mut self, config: &Config, body: &[u8]) -> Result<Rc<str>, CommandError> {
+    pub(crate) fn load(&mut self, config: &Config, body: &[u8]) -> Result<Rc<str>, CommandError> {
         let sha = sha1_hex(body);
         let script = match self.cache.get(&*sha) {
             Some(script) => Rc::clone(script),
@@ -265,7 +269,7 @@ impl Scripts {
     }
 
     /// Removes all scripts and discards their Lua state.
-    pub fn flush(&mut self) {
+    pub(crate) fn flush(&mut self) {
         self.cache.clear();
         self.cached_bytes = 0;
         self.sharing.flush();
@@ -275,27 +279,22 @@ impl Scripts {
     }
 
     /// Number of known scripts.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.cache.len()
     }
 
-    /// True when no script is known.
-    pub fn is_empty(&self) -> bool {
-        self.cache.is_empty()
-    }
-
     /// Bytes of known scripts.
-    pub fn cached_bytes(&self) -> usize {
+    pub(crate) fn cached_bytes(&self) -> usize {
         self.cached_bytes
     }
 
     /// Bytes that Lua holds.
-    pub fn lua_bytes(&self) -> usize {
+    pub(crate) fn lua_bytes(&self) -> usize {
         self.engine.as_ref().map_or(0, |engine| engine.used_bytes())
     }
 
     /// Runs a full Lua garbage collection.
-    pub fn collect_garbage(&self) {
+    pub(crate) fn collect_garbage(&self) {
         if let Some(engine) = &self.engine
             && let Err(error) = engine.lua().gc_collect()
         {
@@ -304,12 +303,12 @@ impl Scripts {
     }
 
     /// Returns the BUSY error if the running script has exceeded its time limit.
-    pub fn busy_error(&self) -> Option<CommandError> {
+    pub(crate) fn busy_error(&self) -> Option<CommandError> {
         self.running.as_ref().filter(|running| running.is_busy).map(Running::busy_error)
     }
 
     /// Asks the running script or function to stop. Fails if it has already written.
-    pub fn kill(&mut self, function: bool) -> Result<(), CommandError> {
+    pub(crate) fn kill(&mut self, function: bool) -> Result<(), CommandError> {
         let Some(running) = &mut self.running else {
             return Err(CommandError::new("NOTBUSY No scripts in execution right now."));
         };
@@ -328,7 +327,7 @@ impl Scripts {
     }
 
     /// The running script has run a command that may write.
-    pub fn note_write(&mut self) {
+    pub(crate) fn note_write(&mut self) {
         if let Some(running) = &mut self.running {
             running.wrote = true;
         }

@@ -31,7 +31,7 @@ use crate::engine::search::graph_cache;
 use crate::engine::{gateway, migration, persistence, replication};
 use crate::messages::bus::ToBus;
 use crate::messages::reply::{AnswerToken, CommandError};
-pub use options::{ShutdownOptions, Snapshot};
+pub(crate) use options::{ShutdownOptions, Snapshot};
 
 /// Timeout for the switchover.
 pub(crate) const SWITCHOVER_MS: u64 = 5000;
@@ -102,13 +102,13 @@ pub struct Shutdown {
 
 impl Shutdown {
     /// True from the moment a shutdown is requested.
-    pub fn is_under_way(&self) -> bool {
+    pub(crate) fn is_under_way(&self) -> bool {
         // A running script must see the request before the end of the turn, which handles it.
         self.requested.is_some() || !matches!(self.phase, Phase::Serving)
     }
 
     /// True once the data files get no more writes, so anything accepted now would be lost.
-    pub fn has_closed(&self) -> bool {
+    pub(crate) fn has_closed(&self) -> bool {
         use Phase::{AwaitingObservers, Draining, Flushing};
         matches!(self.phase, Draining { .. } | Flushing { .. } | AwaitingObservers { .. })
     }
@@ -124,12 +124,12 @@ impl Shutdown {
     }
 
     /// Returns the number of clients waiting in SHUTDOWN.
-    pub fn asked(&self) -> usize {
+    pub(crate) fn asked(&self) -> usize {
         self.asked.len()
     }
 
     /// Returns the time left for replicas to catch up, if the node is waiting for them.
-    pub fn remaining_ms(&self, now_ms: i64) -> Option<i64> {
+    pub(crate) fn remaining_ms(&self, now_ms: i64) -> Option<i64> {
         match self.phase {
             Phase::AwaitingReplicas { until_ms, .. } => Some((until_ms - now_ms).max(0)),
             _ => None,
@@ -138,7 +138,7 @@ impl Shutdown {
 }
 
 /// Records SIGTERM or SIGINT. It is handled at the end of the turn, or when a paused cron resumes.
-pub fn on_signal(core: &mut Core, is_interrupt: bool) {
+pub(crate) fn on_signal(core: &mut Core, is_interrupt: bool) {
     let name = if is_interrupt { Name::ShutdownOnSigint } else { Name::ShutdownOnSigterm };
     let how = ShutdownOptions::by_signal(core, name);
     // Relayed clients reconnect at once. The Service must have dropped this pod by then.
@@ -149,7 +149,7 @@ pub fn on_signal(core: &mut Core, is_interrupt: bool) {
 
 /// Handles SHUTDOWN. On exit the connection closes without a reply. If the shutdown is cancelled,
 /// the token is answered with an error.
-pub fn request(core: &mut Core, how: ShutdownOptions, token: AnswerToken) {
+pub(crate) fn request(core: &mut Core, how: ShutdownOptions, token: AnswerToken) {
     // Deferred, because the token can be answered only once its client is waiting for it.
     core.shutdown.asked.push(token);
     core.shutdown.requested = Some(how);
@@ -176,7 +176,7 @@ fn obey(core: &mut Core) {
 }
 
 /// SHUTDOWN ABORT.
-pub fn abort(core: &mut Core) -> Result<(), CommandError> {
+pub(crate) fn abort(core: &mut Core) -> Result<(), CommandError> {
     if core.shutdown.is_final {
         return Err(CommandError::new(
             "ERR The shutdown cannot be aborted, because it has already killed a script.",
@@ -287,7 +287,7 @@ pub(crate) fn give_way(core: &mut Core) {
 }
 
 /// At the end of a turn: advances the shutdown to its next phase when that is due.
-pub fn on_turn(core: &mut Core) {
+pub(crate) fn on_turn(core: &mut Core) {
     obey(core);
     if core.shutdown.has_closed() || core.shutdown.has_paused() {
         // An election can still promote this node, and a pause can outlast the backup agent.

@@ -119,7 +119,7 @@ impl Standalone {
 
 impl Core {
     /// True if clients see a Redis Cluster, with slots and redirects.
-    pub fn is_sharded(&self) -> bool {
+    pub(crate) fn is_sharded(&self) -> bool {
         self.is_cluster() && !self.standalone.is_on()
     }
 }

@@ -29,7 +29,7 @@ pub(super) fn failure(text: &str) -> mlua::Error {
 }
 
 /// Converts a host error for a script: a table for a failed command, otherwise the text.
-pub fn unwrap(lua: &Lua, value: Value) -> mlua::Result<Value> {
+pub(crate) fn unwrap(lua: &Lua, value: Value) -> mlua::Result<Value> {
     let Value::Error(error) = &value else { return Ok(value) };
     match innermost(error) {
         mlua::Error::ExternalError(inner) => match inner.downcast_ref::<Failure>() {
@@ -48,7 +48,7 @@ fn innermost(error: &mlua::Error) -> &mlua::Error {
 }
 
 /// One line that says what went wrong, without the stack.
-pub fn error_text(error: &mlua::Error) -> String {
+pub(crate) fn error_text(error: &mlua::Error) -> String {
     match innermost(error) {
         // Clients do not need the Lua stack trace.
         mlua::Error::RuntimeError(text) => {
@@ -60,7 +60,7 @@ pub fn error_text(error: &mlua::Error) -> String {
 }
 
 /// The text of a script's error value.
-pub fn value_text(error: &Value) -> String {
+pub(crate) fn value_text(error: &Value) -> String {
     match error {
         Value::Table(table) => match table.raw_get::<Value>("err") {
             Ok(Value::String(text)) => message(&text.as_bytes()),
@@ -78,7 +78,7 @@ pub(crate) fn message(bytes: &[u8]) -> String {
 }
 
 /// The Lua table that represents an error.
-pub fn error_table(lua: &Lua, text: &[u8], counted: bool) -> mlua::Result<Table> {
+pub(crate) fn error_table(lua: &Lua, text: &[u8], counted: bool) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     table.raw_set("err", lua.create_string(text)?)?;
     if counted {
@@ -91,7 +91,7 @@ pub fn error_table(lua: &Lua, text: &[u8], counted: bool) -> mlua::Result<Table>
 pub(crate) const SHA1_DIGITS: usize = 40;
 
 /// The name of a script: 40 hexadecimal digits.
-pub fn sha1_hex(text: &[u8]) -> String {
+pub(crate) fn sha1_hex(text: &[u8]) -> String {
     let mut name = String::with_capacity(40);
     for byte in Sha1::digest(text) {
         for digit in [byte >> 4, byte & 15] {
@@ -108,7 +108,7 @@ fn ask<R>(question: impl FnOnce(&mut dyn Host) -> R) -> mlua::Result<R> {
 }
 
 /// The part of the `redis` table shared by scripts and by libraries that register functions.
-pub fn common(lua: &Lua) -> mlua::Result<Table> {
+pub(crate) fn common(lua: &Lua) -> mlua::Result<Table> {
     let redis = lua.create_table()?;
     for (name, number) in
         [("LOG_DEBUG", 0), ("LOG_VERBOSE", 1), ("LOG_NOTICE", 2), ("LOG_WARNING", 3)]
@@ -127,7 +127,7 @@ pub fn common(lua: &Lua) -> mlua::Result<Table> {
 }
 
 /// The `redis` table for scripts or for functions.
-pub fn table(lua: &Lua, functions: bool) -> mlua::Result<Table> {
+pub(crate) fn table(lua: &Lua, functions: bool) -> mlua::Result<Table> {
     let redis = common(lua)?;
     for (name, number) in
         [("REPL_NONE", 0), ("REPL_AOF", 1), ("REPL_SLAVE", 2), ("REPL_REPLICA", 2), ("REPL_ALL", 3)]

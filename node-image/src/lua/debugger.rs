@@ -36,7 +36,7 @@ In the script, redis.debug(...) shows values and redis.breakpoint() stops.";
 
 /// One session.
 #[derive(Debug)]
-pub struct Debugger {
+pub(crate) struct Debugger {
     source: Vec<String>,
     globals: Table,
     /// The script stops at its next line.

@@ -12,11 +12,11 @@ use crate::messages::reply::CommandError;
 scoped_thread_local!(static mut HOST: for<'a> &'a mut (dyn Host + 'a));
 
 /// The error for calling a saved `redis` function while no script is running.
-pub const OUTSIDE: &str = "ERR redis.call can only be called inside a script invocation";
+pub(crate) const OUTSIDE: &str = "ERR redis.call can only be called inside a script invocation";
 
 /// The services available to running Lua code. A library that is registering its functions gets
 /// only the periodic `tick`.
-pub trait Host {
+pub(crate) trait Host {
     /// Runs a command: its reply, or why it was refused.
     fn command(&mut self, _args: &[&[u8]]) -> Result<ReplyBuf, CommandError> {
         Err(CommandError::new(OUTSIDE))
@@ -51,12 +51,12 @@ pub trait Host {
 }
 
 /// Makes the host available while `run` executes.
-pub fn lend<R>(host: &mut (dyn Host + '_), run: impl FnOnce() -> R) -> R {
+pub(crate) fn lend<R>(host: &mut (dyn Host + '_), run: impl FnOnce() -> R) -> R {
     HOST.set(host, run)
 }
 
 /// Calls the host. `None` if there is none or it is already in a call.
-pub fn ask<R>(question: impl FnOnce(&mut dyn Host) -> R) -> Option<R> {
+pub(crate) fn ask<R>(question: impl FnOnce(&mut dyn Host) -> R) -> Option<R> {
     HOST.is_set().then(|| HOST.with(|host| question(host)))
 }
 

@@ -21,7 +21,7 @@ use mlua::{Lua, MultiValue, Table, Value};
 use super::runtime;
 
 /// Puts the libraries into a table, by name.
-pub fn add(lua: &Lua, libraries: &Table) -> mlua::Result<()> {
+pub(crate) fn add(lua: &Lua, libraries: &Table) -> mlua::Result<()> {
     libraries.set("bit", bit::table(lua)?)?;
     libraries.set("cjson", cjson::table(lua)?)?;
     libraries.set("cmsgpack", cmsgpack::table(lua)?)?;
@@ -43,7 +43,7 @@ fn count_keys(table: &Table) -> mlua::Result<(usize, Option<i64>)> {
 }
 
 /// The replacements for functions of Lua's `string` library.
-pub fn text(lua: &Lua) -> mlua::Result<Table> {
+pub(crate) fn text(lua: &Lua) -> mlua::Result<Table> {
     text::table(lua)
 }
 

@@ -12,7 +12,7 @@ use super::shebang::ScriptFlags;
 
 /// A function of a library.
 #[derive(Debug)]
-pub struct Registered {
+pub(crate) struct Registered {
     /// Its name.
     pub name: String,
     /// Its description.
@@ -45,7 +45,7 @@ struct Registering {
 }
 
 /// The `redis` table that a library's source sees.
-pub fn table(lua: &Lua) -> mlua::Result<Table> {
+pub(crate) fn table(lua: &Lua) -> mlua::Result<Table> {
     let redis = api::common(lua)?;
     redis.set("register_function", lua.create_function(register_function)?)?;
     Ok(redis)
@@ -74,7 +74,7 @@ pub(super) fn begin(lua: &Lua, kept: &Table, next: u64, budget: usize) {
 }
 
 /// What was registered, and the next number that is free.
-pub fn end(lua: &Lua) -> (Vec<Registered>, u64) {
+pub(crate) fn end(lua: &Lua) -> (Vec<Registered>, u64) {
     let registering = lua.remove_app_data::<Registering>();
     registering.map_or((Vec::new(), 0), |registering| (registering.functions, registering.next))
 }

@@ -33,7 +33,7 @@ const VALUE_BYTES: usize = 16;
 const READ_DEPTH_MAX: usize = 64;
 
 /// The first reply in the bytes, which a command of ours has written.
-pub fn read(lua: &Lua, bytes: &[u8]) -> mlua::Result<Value> {
+pub(crate) fn read(lua: &Lua, bytes: &[u8]) -> mlua::Result<Value> {
     bulk::decode(lua, bytes, || Reader { lua, rest: bytes }.value(READ_DEPTH_MAX))
 }
 
@@ -137,7 +137,7 @@ impl<'a> Reader<'a> {
 ///
 /// A script can nest tables arbitrarily deep, so open tables are kept in a list and not on the
 /// thread's stack.
-pub fn write(
+pub(crate) fn write(
     lua: &Lua,
     reply: &mut ReplyBuf,
     value: Value,
@@ -324,7 +324,7 @@ fn one_line(bytes: &[u8]) -> String {
 }
 
 /// Writes arbitrary bytes as an error line. Line breaks become spaces, except at the ends.
-pub fn write_error_line(reply: &mut ReplyBuf, text: &[u8]) {
+pub(crate) fn write_error_line(reply: &mut ReplyBuf, text: &[u8]) {
     let is_break = |byte: &u8| matches!(byte, b'\r' | b'\n');
     let start = text.iter().take_while(|byte| is_break(byte)).count();
     let text = text.get(start..).unwrap_or_default();

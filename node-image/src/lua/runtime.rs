@@ -26,7 +26,7 @@ use super::{api, bulk, libraries};
 use crate::messages::reply::CommandError;
 
 /// Memory that scripts may hold, all together, unless `holdfast-lua-memory-limit` is set.
-pub const LUA_BYTES_MAX: usize = 256 * 1024 * 1024;
+pub(crate) const LUA_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Instructions between two clock checks: usually far below a millisecond. But one instruction may
 /// concatenate or compare strings of many megabytes.
@@ -39,7 +39,7 @@ const SLOW_INSTRUCTIONS_PER_CHECK: u32 = 10;
 const SLOW_AFTER: Duration = Duration::from_millis(100);
 
 /// How often the host is polled while a script runs.
-pub const LOOK_EVERY: Duration = Duration::from_millis(10);
+pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 const NOT_REGISTERED: &str = "Error registering functions: ";
 
@@ -54,7 +54,7 @@ impl Host for Deadline {
 
 /// Tracks when to check on the running script, and whether it must stop.
 #[derive(Debug, Default)]
-pub struct Watch {
+pub(crate) struct Watch {
     /// When the host is next polled.
     check_at: Cell<Option<Instant>>,
     /// When the clock was last checked.
@@ -73,7 +73,7 @@ pub struct Watch {
 
 /// A line of a script.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub(crate) struct Place {
     /// The name of the script's text, with its `@`.
     pub source: String,
     /// From 1.
@@ -81,7 +81,7 @@ pub struct Place {
 }
 
 /// How a script ended.
-pub enum Ended {
+pub(crate) enum Ended {
     /// With this value.
     Well(Value),
     /// With a table: `err`, and `source` and `line` when they are known.
@@ -93,7 +93,7 @@ pub enum Ended {
 }
 
 /// A Lua state with the complete environment for scripts.
-pub struct Engine {
+pub(crate) struct Engine {
     lua: Lua,
     /// See [`Watch`].
     pub watch: Rc<Watch>,
@@ -118,7 +118,7 @@ pub struct Engine {
 impl Engine {
     /// A new state for scripts or for functions. `seed` seeds `math.random`. `deprecated` adds the
     /// API that the directive `lua-enable-deprecated-api` enables.
-    pub fn new(seed: u32, deprecated: bool, functions: bool) -> mlua::Result<Self> {
+    pub(crate) fn new(seed: u32, deprecated: bool, functions: bool) -> mlua::Result<Self> {
         let own = StdLib::TABLE | StdLib::STRING | StdLib::MATH;
         let lua = Lua::new_with(own, LuaOptions::default())?;
         lua.set_memory_limit(LUA_BYTES_MAX)?;
@@ -168,7 +168,7 @@ impl Engine {
     }
 
     /// The state itself.
-    pub fn lua(&self) -> &Lua {
+    pub(crate) fn lua(&self) -> &Lua {
         &self.lua
     }
 
@@ -181,18 +181,18 @@ impl Engine {
 
     /// Compiles source text and stores the function under a digest. Bytecode is rejected. The error
     /// is the compiler's message.
-    pub fn keep(&self, sha: &str, source: &[u8]) -> Result<(), String> {
+    pub(crate) fn keep(&self, sha: &str, source: &[u8]) -> Result<(), String> {
         let function = compile(&self.lua, source, "@user_script", self.stand_in.clone())?;
         self.kept.raw_set(sha, function).map_err(|error| error.to_string())
     }
 
     /// The function that is kept under a digest.
-    pub fn kept(&self, sha: &str) -> mlua::Result<Function> {
+    pub(crate) fn kept(&self, sha: &str) -> mlua::Result<Function> {
         self.kept.raw_get(sha)
     }
 
     /// Drops the function that is stored under a digest.
-    pub fn forget(&self, sha: &str) -> mlua::Result<()> {
+    pub(crate) fn forget(&self, sha: &str) -> mlua::Result<()> {
         self.kept.raw_set(sha, Value::Nil)
     }
 
@@ -238,7 +238,7 @@ impl Engine {
     }
 
     /// Lists of the keys and of the other arguments.
-    pub fn lists(&self, keys: &[&[u8]], argv: &[&[u8]]) -> mlua::Result<(Table, Table)> {
+    pub(crate) fn lists(&self, keys: &[&[u8]], argv: &[&[u8]]) -> mlua::Result<(Table, Table)> {
         let list = |args: &[&[u8]]| {
             self.lua.create_sequence_from(args.iter().map(|arg| LuaString::wrap(*arg)))
         };
@@ -247,7 +247,7 @@ impl Engine {
     }
 
     /// Calls a function with the host available. The host is polled from `check_at` on.
-    pub fn invoke(
+    pub(crate) fn invoke(
         &self,
         host: &mut (dyn Host + '_),
         function: &Function,
@@ -285,7 +285,7 @@ impl Engine {
 }
 
 /// How a function gets its keys and its other arguments.
-pub enum Arguments {
+pub(crate) enum Arguments {
     /// It has none.
     None,
     /// As arguments.
@@ -295,7 +295,7 @@ pub enum Arguments {
 }
 
 /// Checks the clock. For host functions that run long.
-pub fn look(lua: &Lua) -> mlua::Result<()> {
+pub(crate) fn look(lua: &Lua) -> mlua::Result<()> {
     let watch = lua.app_data_ref::<Rc<Watch>>().map(|watch| Rc::clone(&watch));
     watch.map_or(Ok(()), |watch| watch.check_limits(lua))
 }

@@ -4,25 +4,25 @@ use crate::messages::reply::CommandError;
 
 /// The flags that a script or a function declares.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct ScriptFlags(pub u8);
+pub(crate) struct ScriptFlags(pub u8);
 
 impl ScriptFlags {
     /// It writes nothing.
-    pub const NO_WRITES: ScriptFlags = ScriptFlags(1);
+    pub(crate) const NO_WRITES: ScriptFlags = ScriptFlags(1);
     /// It may run when out of memory.
-    pub const ALLOW_OOM: ScriptFlags = ScriptFlags(1 << 1);
+    pub(crate) const ALLOW_OOM: ScriptFlags = ScriptFlags(1 << 1);
     /// It runs on a replica that has lost its primary.
-    pub const ALLOW_STALE: ScriptFlags = ScriptFlags(1 << 2);
+    pub(crate) const ALLOW_STALE: ScriptFlags = ScriptFlags(1 << 2);
     /// It does not run in a cluster.
-    pub const NO_CLUSTER: ScriptFlags = ScriptFlags(1 << 3);
+    pub(crate) const NO_CLUSTER: ScriptFlags = ScriptFlags(1 << 3);
     /// It may touch keys of several slots.
-    pub const CROSS_SLOTS: ScriptFlags = ScriptFlags(1 << 4);
+    pub(crate) const CROSS_SLOTS: ScriptFlags = ScriptFlags(1 << 4);
     /// It declares no flags, like scripts from before flags existed. Each of its commands is
     /// checked individually.
-    pub const UNSAID: ScriptFlags = ScriptFlags(1 << 5);
+    pub(crate) const UNSAID: ScriptFlags = ScriptFlags(1 << 5);
 
     /// The flags and their names.
-    pub const NAMES: &'static [(ScriptFlags, &'static str)] = &[
+    pub(crate) const NAMES: &'static [(ScriptFlags, &'static str)] = &[
         (ScriptFlags::NO_WRITES, "no-writes"),
         (ScriptFlags::ALLOW_OOM, "allow-oom"),
         (ScriptFlags::ALLOW_STALE, "allow-stale"),
@@ -31,19 +31,19 @@ impl ScriptFlags {
     ];
 
     /// The flag of that name.
-    pub fn named(name: &[u8]) -> Option<ScriptFlags> {
+    pub(crate) fn named(name: &[u8]) -> Option<ScriptFlags> {
         Self::NAMES.iter().find(|(_, keyword)| keyword.as_bytes() == name).map(|(flag, _)| *flag)
     }
 
     /// True when all of `other` hold.
-    pub const fn has(self, other: ScriptFlags) -> bool {
+    pub(crate) const fn has(self, other: ScriptFlags) -> bool {
         self.0 & other.0 == other.0
     }
 }
 
 /// A script's parsed shebang line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Head {
+pub(crate) struct Head {
     /// The flags.
     pub flags: ScriptFlags,
     /// The line's length without its newline, which stays so that line numbers remain correct.
@@ -51,7 +51,7 @@ pub struct Head {
 }
 
 /// Reads the first line of a script for EVAL.
-pub fn of_script(body: &[u8]) -> Result<Head, CommandError> {
+pub(crate) fn of_script(body: &[u8]) -> Result<Head, CommandError> {
     if !body.starts_with(b"#!") {
         return Ok(Head { flags: ScriptFlags::UNSAID, skip: 0 });
     }

@@ -7,12 +7,12 @@ use holdfast_wire::resp::ReplyBuf;
 use crate::messages::WriteReply;
 
 /// Wraps a reply for the thread that owns the client.
-pub fn writer(reply: Reply) -> WriteReply {
+pub(crate) fn writer(reply: Reply) -> WriteReply {
     Box::new(move |out: &mut ReplyBuf| write(&reply, out))
 }
 
 /// Writes a reply in the buffer's RESP version.
-pub fn write(reply: &Reply, out: &mut ReplyBuf) {
+pub(crate) fn write(reply: &Reply, out: &mut ReplyBuf) {
     match reply {
         Reply::Ok => out.ok(),
         Reply::Status(text) => out.simple(text),

@@ -36,7 +36,7 @@ pub enum MigrationCommand {
 
 impl MigrationCommand {
     /// Parses the arguments after `CLUSTER`. `None` for any other subcommand.
-    pub fn parse(args: &[&[u8]]) -> Option<Result<Self, String>> {
+    pub(crate) fn parse(args: &[&[u8]]) -> Option<Result<Self, String>> {
         let (name, rest) = args.split_first()?;
         let alone = |command: Self, name: &str| match rest {
             [] => Ok(command),

@@ -14,20 +14,22 @@ pub struct CommandError(pub Cow<'static, str>);
 
 impl CommandError {
     /// The key holds another type.
-    pub const WRONG_TYPE: Self =
+    pub(crate) const WRONG_TYPE: Self =
         Self::new("WRONGTYPE Operation against a key holding the wrong kind of value");
     /// Memory use exceeds `maxmemory`, and nothing can be evicted.
-    pub const OOM: Self = Self::new("OOM command not allowed when used memory > 'maxmemory'.");
+    pub(crate) const OOM: Self =
+        Self::new("OOM command not allowed when used memory > 'maxmemory'.");
     /// An invalid combination of arguments.
-    pub const SYNTAX: Self = Self::new("ERR syntax error");
+    pub(crate) const SYNTAX: Self = Self::new("ERR syntax error");
     /// Not a number, or one beyond 64 bits.
-    pub const NOT_AN_INTEGER: Self = Self::new("ERR value is not an integer or out of range");
+    pub(crate) const NOT_AN_INTEGER: Self =
+        Self::new("ERR value is not an integer or out of range");
     /// Not a floating point number.
-    pub const NOT_A_FLOAT: Self = Self::new("ERR value is not a valid float");
+    pub(crate) const NOT_A_FLOAT: Self = Self::new("ERR value is not a valid float");
     /// RENAME, OBJECT or LSET on a missing key.
-    pub const NO_SUCH_KEY: Self = Self::new("ERR no such key");
+    pub(crate) const NO_SUCH_KEY: Self = Self::new("ERR no such key");
     /// The list has no such index.
-    pub const INDEX_OUT_OF_RANGE: Self = Self::new("ERR index out of range");
+    pub(crate) const INDEX_OUT_OF_RANGE: Self = Self::new("ERR index out of range");
     /// This node has no such database.
     pub(crate) const DB_OUT_OF_RANGE: Self = Self::new("ERR DB index is out of range");
     /// A DUMP payload has an unknown version or a wrong checksum.
@@ -40,17 +42,17 @@ impl CommandError {
         Self::new("ERR unsupported unit provided. please use M, KM, FT, MI");
 
     /// An error with a fixed text.
-    pub const fn new(text: &'static str) -> Self {
+    pub(crate) const fn new(text: &'static str) -> Self {
         CommandError(Cow::Borrowed(text))
     }
 
     /// An error with a text built at run time.
-    pub fn text(text: impl Into<String>) -> Self {
+    pub(crate) fn text(text: impl Into<String>) -> Self {
         CommandError(Cow::Owned(text.into()))
     }
 
     /// `ERR wrong number of arguments for 'name' command`; a subcommand is `container|name`.
-    pub fn wrong_arity(name: &str) -> Self {
+    pub(crate) fn wrong_arity(name: &str) -> Self {
         Self::text(format!("ERR wrong number of arguments for '{name}' command"))
     }
 

@@ -6,7 +6,7 @@ pub(crate) mod bus_view;
 pub(crate) mod idle;
 pub(crate) mod lease;
 pub(crate) mod peers;
-pub mod report;
+pub(crate) mod report;
 pub(crate) mod resharding;
 pub(crate) mod runtime_catalog;
 pub(crate) mod search;
@@ -120,7 +120,7 @@ impl Shared {
     }
 
     /// The current boot state.
-    pub fn boot(&self) -> BootState {
+    pub(crate) fn boot(&self) -> BootState {
         match self.boot.load(Relaxed) {
             0 => BootState::Loading,
             1 => BootState::Ready,

@@ -19,9 +19,8 @@ use std::time::Duration;
 
 use mio::{Events, Poll, Registry, Token, Waker};
 
-pub(crate) use channel::BUFFER_BYTES;
 use channel::ReadAhead;
-pub use channel::{Channel, Connection};
+pub(crate) use channel::{BUFFER_BYTES, Channel, Connection};
 
 use super::transport::Socket;
 

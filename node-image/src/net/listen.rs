@@ -12,7 +12,7 @@ use crate::config::{Config, Name};
 /// A port that cannot be listened on.
 #[derive(Debug, thiserror::Error)]
 #[error("Could not create server TCP listening socket {address}: bind: {source}")]
-pub struct ListenError {
+pub(crate) struct ListenError {
     address: String,
     source: io::Error,
 }
@@ -51,17 +51,17 @@ fn bind_addresses(
 type Resolve<'a> = &'a dyn Fn(&str) -> Result<IpAddr, String>;
 
 /// Opens the sockets that the configuration names, for the client port.
-pub fn listen(config: &Config) -> Result<Vec<TcpListener>, ListenError> {
+pub(crate) fn listen(config: &Config) -> Result<Vec<TcpListener>, ListenError> {
     listen_at(config, config.int(Name::Port) as u16)
 }
 
 /// Opens the sockets of `tls-port`.
-pub fn listen_secured(config: &Config) -> Result<Vec<TcpListener>, ListenError> {
+pub(crate) fn listen_secured(config: &Config) -> Result<Vec<TcpListener>, ListenError> {
     listen_at(config, config.int(Name::TlsPort) as u16)
 }
 
 /// Opens the sockets of `external-port`, which speak TLS where there is a `tls-port`.
-pub fn listen_external(config: &Config) -> Result<Vec<TcpListener>, ListenError> {
+pub(crate) fn listen_external(config: &Config) -> Result<Vec<TcpListener>, ListenError> {
     listen_at(config, config.int(Name::ExternalPort) as u16)
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn read_port(config: &Config, secured: bool) -> u16 {
 }
 
 /// Opens sockets at the addresses of `bind`, for any port; none for port 0.
-pub fn listen_at(config: &Config, port: u16) -> Result<Vec<TcpListener>, ListenError> {
+pub(crate) fn listen_at(config: &Config, port: u16) -> Result<Vec<TcpListener>, ListenError> {
     let mut listeners = Vec::new();
     for one in endpoints_at(config, port, false, &resolver::first_address)? {
         listeners.extend(one.open(config)?.map(|(listener, _)| listener));

@@ -16,11 +16,10 @@ use std::time::{Duration, Instant};
 
 use holdfast_wire::id::NodeId;
 
-pub use lookups::Lookups;
-pub(crate) use lookups::first_address;
+pub(crate) use lookups::{Lookups, first_address};
 
 /// Timeout of a lookup.
-pub const PATIENCE_MS: u64 = 1000;
+pub(crate) const PATIENCE_MS: u64 = 1000;
 
 /// Threads that may hang in the system's resolver at the same time.
 const WORKERS: usize = 4;
@@ -40,7 +39,7 @@ struct Queue {
 
 /// The addresses of a name, or none when the lookup failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answer {
+pub(crate) struct Answer {
     /// Whose announced name was looked up.
     pub node: NodeId,
     /// The address to use; none when the name has none.
@@ -48,7 +47,7 @@ pub struct Answer {
 }
 
 /// The bus thread's handle. It starts lookups and tracks their timeouts.
-pub struct Resolver {
+pub(crate) struct Resolver {
     queue: Arc<Mutex<Queue>>,
     prefer_ipv6: bool,
     open: BTreeMap<NodeId, u64>,
@@ -58,7 +57,7 @@ impl Resolver {
     /// Creates the handle. `deliver` is called on another thread for each answer.
     ///
     /// `prefer_ipv6` chooses among the addresses of a name that has both kinds.
-    pub fn start<F>(prefer_ipv6: bool, deliver: F) -> std::io::Result<Self>
+    pub(crate) fn start<F>(prefer_ipv6: bool, deliver: F) -> std::io::Result<Self>
     where
         F: Fn(Answer) + Send + Clone + 'static,
     {
@@ -68,7 +67,7 @@ impl Resolver {
 
     /// Starts a lookup of `name`, unless one is pending for this node. Each ends with an answer
     /// or a timeout, which the caller may be waiting for.
-    pub fn ask(&mut self, now_ms: u64, node: NodeId, name: &str) {
+    pub(crate) fn ask(&mut self, now_ms: u64, node: NodeId, name: &str) {
         if self.open.contains_key(&node) {
             return;
         }
@@ -89,12 +88,12 @@ impl Resolver {
     }
 
     /// Notes that an answer came.
-    pub fn answered(&mut self, node: &NodeId) {
+    pub(crate) fn answered(&mut self, node: &NodeId) {
         self.open.remove(node);
     }
 
     /// Nodes whose lookup has timed out. Each is returned once, and may be looked up again.
-    pub fn overdue(&mut self, now_ms: u64) -> Vec<NodeId> {
+    pub(crate) fn overdue(&mut self, now_ms: u64) -> Vec<NodeId> {
         let late: Vec<NodeId> =
             self.open.iter().filter(|(_, due)| **due <= now_ms).map(|(node, _)| *node).collect();
         for node in &late {
@@ -104,7 +103,7 @@ impl Resolver {
     }
 
     /// When the next lookup times out in [`Resolver::overdue`].
-    pub fn next_due_ms(&self) -> Option<u64> {
+    pub(crate) fn next_due_ms(&self) -> Option<u64> {
         self.open.values().min().copied()
     }
 }

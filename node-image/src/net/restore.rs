@@ -12,7 +12,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 /// A key to send. The value is a clone that shares its large parts. Serialising it can be slow, so
 /// the sending thread does that.
 #[derive(Debug, Clone)]
-pub struct PackedKey {
+pub(crate) struct PackedKey {
     /// The key.
     pub key: Vec<u8>,
     /// Its remaining TTL in milliseconds, or 0 for none.
@@ -25,12 +25,12 @@ pub struct PackedKey {
 
 impl PackedKey {
     /// About how many bytes it has.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.key.len() + self.value.heap_bytes()
     }
 
     /// The value as DUMP gives it.
-    pub fn payload(&self) -> Vec<u8> {
+    pub(crate) fn payload(&self) -> Vec<u8> {
         dump_payload(&self.value, &self.limits)
     }
 }

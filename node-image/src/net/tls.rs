@@ -193,7 +193,7 @@ pub struct Tls {
 }
 
 /// True if any listener or connection of this node uses TLS.
-pub fn is_wanted(config: &Config) -> bool {
+pub(crate) fn is_wanted(config: &Config) -> bool {
     config.int(Name::TlsPort) != 0
         || config.yes(Name::TlsReplication)
         || config.yes(Name::TlsCluster)
@@ -205,13 +205,13 @@ fn is_accepted_on_bus(config: &Config) -> bool {
 }
 
 /// True when a change of this directive changes the contexts.
-pub fn concerns(directive: &Directive) -> bool {
+pub(crate) fn concerns(directive: &Directive) -> bool {
     directive.name.starts_with("tls-")
 }
 
 /// The name against which another node's certificate is verified: its announced host name, or else
 /// its IP address, which disables the name check.
-pub fn server_name(hostname: &str, ip: IpAddr) -> ServerName<'static> {
+pub(crate) fn server_name(hostname: &str, ip: IpAddr) -> ServerName<'static> {
     ServerName::try_from(hostname.to_owned()).unwrap_or_else(|_| ServerName::from(ip))
 }
 
@@ -222,12 +222,12 @@ impl Tls {
     }
 
     /// What is wrong with the files as they are now; empty when nothing is.
-    pub fn fault(&self) -> String {
+    pub(crate) fn fault(&self) -> String {
         self.fault.load().as_deref().cloned().unwrap_or_default()
     }
 
     /// How often contexts were applied: 1 after startup, and one more for each reload.
-    pub fn revision(&self) -> u64 {
+    pub(crate) fn revision(&self) -> u64 {
         self.revision.load(Relaxed)
     }
 

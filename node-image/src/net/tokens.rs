@@ -5,13 +5,13 @@ use std::ops::Range;
 use mio::Token;
 
 /// Token of the mailbox's waker.
-pub const MAILBOX: Token = Token(0);
+pub(crate) const MAILBOX: Token = Token(0);
 
 /// Tokens of listeners.
 pub(crate) const LISTENERS: Range<usize> = 1..0x100;
 
 /// Tokens that [`crate::engine::replication`] may use; their events go to `replication::on_ready`.
-pub const REPLICATION_TOKENS: Range<usize> = 0x100..0x200;
+pub(crate) const REPLICATION_TOKENS: Range<usize> = 0x100..0x200;
 
 /// Tokens of the links of gateways.
 pub(crate) const GATEWAY_TOKENS: Range<usize> = 0x200..0x800;

@@ -46,7 +46,7 @@ thread_local! {
 
 /// A connection. See the module documentation.
 #[derive(Debug)]
-pub enum Socket {
+pub(crate) enum Socket {
     /// Plaintext TCP.
     Plain(TcpStream),
     /// A Unix socket.
@@ -59,7 +59,7 @@ pub enum Socket {
 
 /// A connection with a TLS session over it.
 #[derive(Debug)]
-pub struct Secured {
+pub(crate) struct Secured {
     socket: TcpStream,
     session: Connection,
     /// The peer's certificate has already been taken.
@@ -78,13 +78,13 @@ pub struct Secured {
 
 impl Socket {
     /// The server end of a TLS connection. The handshake happens within reads and writes.
-    pub fn accepted(socket: TcpStream, config: Arc<ServerConfig>) -> io::Result<Self> {
+    pub(crate) fn accepted(socket: TcpStream, config: Arc<ServerConfig>) -> io::Result<Self> {
         let session = ServerConnection::new(config).map_err(io::Error::other)?;
         Ok(Self::secured(socket, session.into()))
     }
 
     /// The client end of a TLS connection. The peer's certificate is verified against `name`.
-    pub fn opened(
+    pub(crate) fn opened(
         socket: TcpStream,
         config: Arc<ClientConfig>,
         name: ServerName<'static>,
@@ -136,12 +136,12 @@ impl Socket {
     }
 
     /// True when a read of `count` bytes into room for `room` shows that the kernel has no more.
-    pub fn is_drained_by(&self, count: usize, room: usize) -> bool {
+    pub(crate) fn is_drained_by(&self, count: usize, room: usize) -> bool {
         count < room && !matches!(self, Self::Secured(secured) if !secured.is_drained)
     }
 
     /// True while TLS records are pending that the kernel has not accepted.
-    pub fn holds_back(&self) -> bool {
+    pub(crate) fn holds_back(&self) -> bool {
         match self {
             Self::Plain(_) | Self::Local(_) => false,
             Self::Secured(secured) => secured.session.wants_write(),
@@ -159,7 +159,7 @@ impl Socket {
     }
 
     /// Retries writing pending TLS records. Call when the socket becomes writable.
-    pub fn push(&mut self) -> io::Result<()> {
+    pub(crate) fn push(&mut self) -> io::Result<()> {
         match self {
             Self::Plain(_) | Self::Local(_) => Ok(()),
             Self::Secured(secured) => secured.push(),
@@ -168,7 +168,7 @@ impl Socket {
     }
 
     /// Sends a TLS `close_notify`, on a best-effort basis.
-    pub fn say_goodbye(&mut self) {
+    pub(crate) fn say_goodbye(&mut self) {
         if let Self::Threaded(channel) = self {
             let _ = channel.bypass(|socket| {
                 socket.say_goodbye();
@@ -192,7 +192,7 @@ impl Socket {
     }
 
     /// True until the TLS handshake has finished.
-    pub fn is_opening(&self) -> bool {
+    pub(crate) fn is_opening(&self) -> bool {
         if let Self::Threaded(channel) = self {
             return channel.is_secured && channel.with_socket(|socket| socket.is_opening());
         }
@@ -201,7 +201,7 @@ impl Socket {
 
     /// The certificate that the peer presented, if any. It is returned only once, after the
     /// handshake.
-    pub fn take_certificate(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn take_certificate(&mut self) -> Option<Vec<u8>> {
         if let Self::Threaded(channel) = self {
             return channel.with_socket(Self::take_certificate);
         }
@@ -214,7 +214,7 @@ impl Socket {
     }
 
     /// The error with which a connect or the connection ended, if it did.
-    pub fn take_error(&self) -> io::Result<Option<io::Error>> {
+    pub(crate) fn take_error(&self) -> io::Result<Option<io::Error>> {
         match self {
             Self::Local(socket) => socket.take_error(),
             _ => self.tcp().map_or(Ok(None), TcpStream::take_error),
@@ -222,17 +222,17 @@ impl Socket {
     }
 
     /// The other side's address.
-    pub fn peer_addr(&self) -> io::Result<SocketAddr> {
+    pub(crate) fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.tcp().map_or_else(no_address, TcpStream::peer_addr)
     }
 
     /// This side's address.
-    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+    pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         self.tcp().map_or_else(no_address, TcpStream::local_addr)
     }
 
     /// Sets `TCP_NODELAY`.
-    pub fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
+    pub(crate) fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
         self.tcp().map_or(Ok(()), |socket| socket.set_nodelay(nodelay))
     }
 
@@ -411,7 +411,7 @@ fn no_address() -> io::Result<SocketAddr> {
 }
 
 /// Starts a non-blocking connect to `address`, bound to `source` if possible.
-pub fn connect_from(address: SocketAddr, source: Option<IpAddr>) -> io::Result<TcpStream> {
+pub(crate) fn connect_from(address: SocketAddr, source: Option<IpAddr>) -> io::Result<TcpStream> {
     // A source that cannot reach the peer is worse than the kernel's choice.
     let source = source.filter(|ip| {
         ip.is_ipv4() == address.is_ipv4() && ip.is_loopback() == address.ip().is_loopback()

@@ -25,7 +25,7 @@ const HOLD_MS: i64 = 3000;
 
 impl EventLoop {
     /// Registers listeners, which accept from the next turn on. `secured` means TLS.
-    pub fn serve(
+    pub(crate) fn serve(
         &mut self,
         core: &mut Core,
         listeners: Vec<TcpListener>,

@@ -13,7 +13,7 @@
 
 mod field;
 
-pub use field::{FieldType, Overflow, Written};
+pub use field::{FieldType, Overflow};
 
 const WORD_BYTES: usize = 8;
 

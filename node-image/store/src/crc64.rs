@@ -37,7 +37,7 @@ const fn tables() -> [[u64; 256]; 16] {
 /// Continues the checksum `crc` (0 at the start) over `bytes`.
 ///
 /// `crc64(crc64(0, a), b)` equals the checksum of `a` followed by `b`.
-pub fn crc64(crc: u64, bytes: &[u8]) -> u64 {
+pub(crate) fn crc64(crc: u64, bytes: &[u8]) -> u64 {
     let mut crc = crc;
     let (words, rest) = bytes.as_chunks::<16>();
     for word in words {

@@ -32,7 +32,7 @@ fn expiry_of(field: &Field) -> Option<i64> {
 }
 
 /// A field, its value, and when it expires in milliseconds of Unix time.
-pub type Timed<'a> = (Text<'a>, Text<'a>, Option<i64>);
+pub(crate) type Timed<'a> = (Text<'a>, Text<'a>, Option<i64>);
 
 #[derive(Clone, Debug)]
 struct Large {
@@ -130,12 +130,12 @@ impl Hash {
     }
 
     /// Whether it has none.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// The encoding that OBJECT ENCODING reports.
-    pub fn encoding(&self) -> Encoding {
+    pub(crate) fn encoding(&self) -> Encoding {
         match self.form.get() {
             Form::Small(packed) if !packed.is_marked() => Encoding::Listpack,
             _ => Encoding::Hashtable,
@@ -215,7 +215,7 @@ impl Hash {
     }
 
     /// A lower bound of the deadlines of all fields; `i64::MAX` without any.
-    pub fn earliest_ms(&self) -> i64 {
+    pub(crate) fn earliest_ms(&self) -> i64 {
         match self.form.get() {
             Form::Small(_) => NEVER,
             Form::Timed(block) => block.earliest_ms(),
@@ -265,7 +265,7 @@ impl Hash {
 
     /// Removes expired fields and returns their names: at least one if any has expired, and at most
     /// about `wanted`.
-    pub fn take_due(&mut self, now_ms: i64, wanted: usize) -> Vec<Box<[u8]>> {
+    pub(crate) fn take_due(&mut self, now_ms: i64, wanted: usize) -> Vec<Box<[u8]>> {
         let mut due: Vec<Box<[u8]>> = Vec::new();
         match self.form.get_mut() {
             Form::Small(_) => {}
@@ -403,7 +403,7 @@ impl Hash {
     /// Visits the fields at the cursor with their expiry, including expired ones, and returns the
     /// next cursor, or 0 at the end. A small hash is visited in one call. Every field that exists
     /// throughout the scan is visited at least once.
-    pub fn scan(&self, cursor: u64, mut show: impl FnMut(Timed<'_>)) -> u64 {
+    pub(crate) fn scan(&self, cursor: u64, mut show: impl FnMut(Timed<'_>)) -> u64 {
         match self.form.get() {
             Form::Small(_) | Form::Timed(_) => {
                 self.iter_timed().for_each(show);
@@ -433,7 +433,7 @@ impl Hash {
 
     /// A uniformly random field with its value and expiry. `random` must return a new number on
     /// each call.
-    pub fn random(&self, mut random: impl FnMut() -> u64) -> Option<Timed<'_>> {
+    pub(crate) fn random(&self, mut random: impl FnMut() -> u64) -> Option<Timed<'_>> {
         match self.form.get() {
             Form::Small(packed) => {
                 let offset = random() as usize % (packed.count() / 2).max(1);

@@ -40,7 +40,7 @@ const SPARSE: u8 = 1;
 const STALE: u8 = 0x80;
 
 /// All registers, a byte each.
-pub type Registers = [u8; REGISTERS];
+pub(crate) type Registers = [u8; REGISTERS];
 
 /// The string is not a HyperLogLog at all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -15,11 +15,11 @@ const HEADER_BYTES: usize = 8;
 /// A block that is not an intset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("failed to read an intset: {0}")]
-pub struct Damaged(&'static str);
+pub(crate) struct Damaged(&'static str);
 
 /// An intset in its serialised form. See the module documentation.
 #[derive(Clone, Debug)]
-pub struct IntSet {
+pub(crate) struct IntSet {
     bytes: Vec<u8>,
 }
 
@@ -53,7 +53,7 @@ impl IntSet {
     }
 
     /// Validates and copies an intset from untrusted input.
-    pub fn read(bytes: &[u8]) -> Result<Self, Damaged> {
+    pub(crate) fn read(bytes: &[u8]) -> Result<Self, Damaged> {
         let (header, numbers) =
             bytes.split_first_chunk::<HEADER_BYTES>().ok_or(Damaged("no header"))?;
         let [w0, w1, w2, w3, n0, n1, n2, n3] = *header;
@@ -78,7 +78,7 @@ impl IntSet {
     }
 
     /// The block itself.
-    pub fn as_bytes(&self) -> &[u8] {
+    pub(crate) fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
 
@@ -87,13 +87,8 @@ impl IntSet {
     }
 
     /// How many numbers it has.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         (self.bytes.len() - HEADER_BYTES) / self.width()
-    }
-
-    /// Whether it has none.
-    pub fn is_empty(&self) -> bool {
-        self.bytes.len() == HEADER_BYTES
     }
 
     /// Bytes on the heap.
@@ -102,13 +97,13 @@ impl IntSet {
     }
 
     /// The numbers, in ascending order.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = i64> + ExactSizeIterator + '_ {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = i64> + ExactSizeIterator + '_ {
         let numbers = self.bytes.get(HEADER_BYTES..).unwrap_or_default();
         numbers.chunks_exact(self.width()).map(decode)
     }
 
     /// The number at an index.
-    pub fn get(&self, index: usize) -> Option<i64> {
+    pub(crate) fn get(&self, index: usize) -> Option<i64> {
         let width = self.width();
         let start = index.checked_mul(width)?.checked_add(HEADER_BYTES)?;
         self.bytes.get(start..start + width).map(decode)
@@ -129,12 +124,12 @@ impl IntSet {
     }
 
     /// Whether it has a number.
-    pub fn contains(&self, number: i64) -> bool {
+    pub(crate) fn contains(&self, number: i64) -> bool {
         self.search(number).is_ok()
     }
 
     /// Adds a number; false when it was there.
-    pub fn insert(&mut self, number: i64) -> bool {
+    pub(crate) fn insert(&mut self, number: i64) -> bool {
         let Err(index) = self.search(number) else { return false };
         let wide = width_of(number);
         if wide > self.width() {
@@ -150,7 +145,7 @@ impl IntSet {
     }
 
     /// Removes a number; false when it was not there.
-    pub fn remove(&mut self, number: i64) -> bool {
+    pub(crate) fn remove(&mut self, number: i64) -> bool {
         let Ok(index) = self.search(number) else { return false };
         let width = self.width();
         let start = HEADER_BYTES + index * width;

@@ -3,11 +3,13 @@
 //! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
 //! in `holdfast::api` are meant for other programs.
 
-pub mod access;
+#![warn(unreachable_pub)]
+
+mod access;
 #[deny(clippy::indexing_slicing)]
 pub mod aof;
 pub mod bits;
-pub mod crc64;
+mod crc64;
 mod entry;
 mod exact_buf;
 pub mod float;
@@ -16,7 +18,7 @@ pub mod hash;
 pub mod heap;
 pub mod hyperloglog;
 #[deny(clippy::indexing_slicing)]
-pub mod intset;
+mod intset;
 pub mod limits;
 pub mod list;
 #[deny(clippy::indexing_slicing)]
@@ -42,8 +44,6 @@ use holdfast_types::unshared;
 pub use holdfast_types::{glob, random};
 pub use limits::{HashSeed, Limits};
 pub use snapshot::{SnapshotEntry, SnapshotFilter, SnapshotId, SnapshotProgress};
-pub use store::{
-    EvictBy, Eviction, ExpireProgress, ExpiryRule, KeyView, Store, StoreConfig, ValueMut, Victim,
-};
+pub use store::{EvictBy, Eviction, ExpiryRule, KeyView, Store, StoreConfig, Victim};
 pub use string::StringValue;
-pub use value::{Encoding, Value, ValueType};
+pub use value::Value;

@@ -70,7 +70,7 @@ impl List {
     }
 
     /// Whether it has none.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
@@ -214,7 +214,8 @@ impl List {
     }
 
     /// The element at an index.
-    pub fn get(&self, index: usize) -> Option<Cow<'_, [u8]>> {
+    #[cfg(test)]
+    pub(crate) fn get(&self, index: usize) -> Option<Cow<'_, [u8]>> {
         if index >= self.len {
             return None;
         }
@@ -389,7 +390,10 @@ impl List {
     }
 
     /// The elements node by node.
-    pub fn nodes(&self) -> impl Iterator<Item = impl ExactSizeIterator<Item = Cow<'_, [u8]>>> {
+    #[cfg(test)]
+    pub(crate) fn nodes(
+        &self,
+    ) -> impl Iterator<Item = impl ExactSizeIterator<Item = Cow<'_, [u8]>>> {
         self.stored_nodes().map(|node| node.map(Stored::into_text))
     }
 

@@ -37,7 +37,7 @@ pub enum Element<'a> {
 
 impl<'a> Element<'a> {
     /// Picks the stored form of a string.
-    pub fn of(bytes: &'a [u8]) -> Self {
+    pub(crate) fn of(bytes: &'a [u8]) -> Self {
         canonical_integer(bytes).map_or(Element::Bytes(bytes), Element::Integer)
     }
 
@@ -56,7 +56,7 @@ impl<'a> Element<'a> {
 }
 
 /// The integer that `bytes` spells canonically: no plus sign, no leading zero, no `-0`.
-pub fn canonical_integer(bytes: &[u8]) -> Option<i64> {
+pub(crate) fn canonical_integer(bytes: &[u8]) -> Option<i64> {
     let digits = bytes.strip_prefix(b"-").unwrap_or(bytes);
     let first = *digits.first()?;
     if digits.len() > 19 || !digits.iter().all(u8::is_ascii_digit) {
@@ -88,13 +88,13 @@ impl Builder {
     }
 
     /// Appends an element that is already in its stored form.
-    pub fn push_element(&mut self, element: Element<'_>) {
+    pub(crate) fn push_element(&mut self, element: Element<'_>) {
         write_entry(&mut self.bytes, element);
         self.count += 1;
     }
 
     /// Number of elements so far.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.count
     }
 

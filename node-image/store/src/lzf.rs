@@ -113,13 +113,13 @@ fn push_copy(out: &mut Vec<u8>, offset: usize, length: usize) {
 /// A compressed string that is corrupt or does not have its declared length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("failed to decompress an LZF string")]
-pub struct Damaged;
+pub(crate) struct Damaged;
 
 /// Decompresses `input`, which must produce exactly `length` bytes.
 ///
 /// Memory grows with the actual output, never with the declared length alone. The result has no
 /// spare capacity, which would count against `maxmemory` for as long as a value keeps it.
-pub fn decompress(input: &[u8], length: usize) -> Result<Vec<u8>, Damaged> {
+pub(crate) fn decompress(input: &[u8], length: usize) -> Result<Vec<u8>, Damaged> {
     if length > input.len().saturating_mul(GROWTH_MAX) {
         return Err(Damaged);
     }

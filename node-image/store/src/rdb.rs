@@ -41,14 +41,16 @@ pub use payload::{
     restore_payload_within, saved_len, seal_payload, with_right_sum,
 };
 pub use reader::{Item, Reader};
-pub use writer::{COMPRESS_UP_TO_BYTES, PIECE_BYTES, Rest, Writer, WriterOptions};
+#[cfg(test)]
+pub(crate) use writer::PIECE_BYTES;
+pub use writer::{COMPRESS_UP_TO_BYTES, Rest, Writer, WriterOptions};
 
 /// The version that we write unless the data needs a newer one.
-pub const VERSION_WRITTEN: u16 = 10;
+pub(crate) const VERSION_WRITTEN: u16 = 10;
 /// The newest version of Redis' dialect in which an unknown record can only be damage.
-pub const VERSION_READ_MAX: u16 = 14;
+pub(crate) const VERSION_READ_MAX: u16 = 14;
 /// The version of Valkey's own variant, identified by the magic `VALKEY`.
-pub const VERSION_VALKEY: u16 = 80;
+pub(crate) const VERSION_VALKEY: u16 = 80;
 /// The key of an [`Item::Aux`] whose value tells the user what the reader has skipped.
 pub const AUX_SKIPPED: &[u8] = b"holdfast-skipped";
 /// The key of an [`Item::Aux`] whose value is a [`ModuleAux`].

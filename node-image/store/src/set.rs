@@ -78,12 +78,12 @@ impl Set {
     }
 
     /// Whether it has none.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// The encoding that OBJECT ENCODING reports.
-    pub fn encoding(&self) -> Encoding {
+    pub(crate) fn encoding(&self) -> Encoding {
         match &self.form {
             Form::Numbers(_) => Encoding::Intset,
             Form::Small(packed) if !packed.is_marked() => Encoding::Listpack,
@@ -92,7 +92,7 @@ impl Set {
     }
 
     /// The block of an intset, as RDB files hold it.
-    pub fn as_intset(&self) -> Option<&IntSet> {
+    pub(crate) fn as_intset(&self) -> Option<&IntSet> {
         match &self.form {
             Form::Numbers(numbers) => Some(numbers),
             _ => None,

@@ -471,7 +471,8 @@ impl Store {
     }
 
     /// The number of running snapshots.
-    pub fn running_cuts(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn running_cuts(&self) -> usize {
         self.snapshots.running.len()
     }
 }

@@ -132,12 +132,12 @@ impl SortedSet {
     }
 
     /// Whether it has none.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// The encoding that OBJECT ENCODING reports.
-    pub fn encoding(&self) -> Encoding {
+    pub(crate) fn encoding(&self) -> Encoding {
         match self.form {
             Form::Small(_) => Encoding::Listpack,
             Form::Large(_) => Encoding::Skiplist,

@@ -49,14 +49,15 @@ pub use change_feed::Change;
 use db::Db;
 pub use defrag::Defrag;
 pub use evict::{EvictBy, Eviction, Victim};
-pub use expire::{ExpireProgress, Expired};
+pub use expire::Expired;
 use flush::LazyFreeQueue;
 pub use key_location::LOOK_AHEAD_MAX;
 use key_location::LocationCache;
-pub use read::NoString;
+#[cfg(test)]
+pub(crate) use read::NoString;
 pub use scan::KeyView;
 use value_mut::Held;
-pub use value_mut::ValueMut;
+pub(crate) use value_mut::ValueMut;
 
 /// The shape of a store. Only the number of databases can grow later.
 #[derive(Clone, Copy, Debug)]

@@ -32,11 +32,12 @@ mod node;
 mod producers;
 mod trim;
 
-pub use group::{Consumer, Group, Groups, Pending};
+pub(crate) use group::Groups;
+pub use group::{Consumer, Group, Pending};
 pub use id::StreamId;
-pub use id_map::IdMap;
-pub(crate) use node::BadNode;
-pub use node::{Entry, Node};
+pub(crate) use id_map::IdMap;
+pub use node::Entry;
+pub(crate) use node::{BadNode, Node};
 pub use producers::{Producers, Window};
 pub use trim::{References, Trim};
 
@@ -72,7 +73,7 @@ impl Stream {
     }
 
     /// The units of work needed to free the stream.
-    pub fn pieces(&self) -> usize {
+    pub(crate) fn pieces(&self) -> usize {
         1 + self.log.nodes.len() + self.groups.pending()
     }
 

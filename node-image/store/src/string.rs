@@ -33,7 +33,7 @@ pub enum StringValue {
 
 /// The encoding that OBJECT ENCODING reports for a string that is not an integer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TextForm {
+pub(crate) enum TextForm {
     /// Short, and not changed since it was set.
     Embstr,
     /// Any other.
@@ -142,11 +142,6 @@ impl StringValue {
         }
     }
 
-    /// Whether it has no bytes.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
     /// Its number, if it is one in the strict syntax.
     pub fn as_i64(&self) -> Option<i64> {
         match self {
@@ -168,7 +163,7 @@ impl StringValue {
     }
 
     /// The encoding that OBJECT ENCODING reports.
-    pub fn encoding(&self) -> Encoding {
+    pub(crate) fn encoding(&self) -> Encoding {
         match self {
             Self::Int(_) => Encoding::Int,
             Self::Embstr(_) => Encoding::Embstr,
@@ -177,7 +172,7 @@ impl StringValue {
     }
 
     /// An estimate of the heap size, excluding the `StringValue` itself.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         match self {
             Self::Int(_) => 0,
             Self::Embstr(bytes) => bytes.len(),

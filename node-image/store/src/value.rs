@@ -13,7 +13,7 @@ use crate::{
 
 /// The encoding that OBJECT ENCODING reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Encoding {
+pub(crate) enum Encoding {
     /// A string that is kept as a number.
     Int,
     /// A short string that has never been changed in place.
@@ -36,7 +36,7 @@ pub enum Encoding {
 
 impl Encoding {
     /// The name in replies.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Int => "int",
             Self::Embstr => "embstr",
@@ -53,7 +53,7 @@ impl Encoding {
 
 /// The type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ValueType {
+pub(crate) enum ValueType {
     /// Bytes or a number.
     String,
     /// A sequence of strings.
@@ -73,7 +73,7 @@ pub enum ValueType {
 impl ValueType {
     /// The name in replies of TYPE and in SCAN's TYPE option. For an object, that is
     /// [`Value::type_name`].
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::String => "string",
             Self::List => "list",
@@ -110,7 +110,7 @@ const _: () = assert!(size_of::<Value>() == 24);
 
 impl Value {
     /// Its type.
-    pub fn value_type(&self) -> ValueType {
+    pub(crate) fn value_type(&self) -> ValueType {
         match self {
             Self::String(_) => ValueType::String,
             Self::List(_) => ValueType::List,
@@ -140,7 +140,7 @@ impl Value {
     }
 
     /// The encoding, as Redis 7.0 names it.
-    pub fn encoding(&self) -> Encoding {
+    pub(crate) fn encoding(&self) -> Encoding {
         match self {
             Self::String(string) => string.encoding(),
             Self::List(_) => Encoding::Quicklist,
@@ -203,7 +203,7 @@ impl Value {
     }
 
     /// Units of work to free the value: 1 for a string, else proportional to its number of parts.
-    pub fn pieces(&self) -> usize {
+    pub(crate) fn pieces(&self) -> usize {
         match self {
             Self::String(_) => 1,
             Self::List(list) => list.len(),

@@ -171,7 +171,7 @@ impl Fields {
     }
 
     /// Whether all fields have been read.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 

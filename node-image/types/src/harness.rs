@@ -145,7 +145,7 @@ impl Keyspace for Memory {
 }
 
 /// Decodes a value from all of its fields.
-pub fn decode(
+pub(crate) fn decode(
     format: &Format,
     version: u16,
     fields: Fields,
@@ -154,7 +154,7 @@ pub fn decode(
 }
 
 /// The value that a snapshot of this one loads as.
-pub fn reloaded(object: &dyn Object) -> Box<dyn Object> {
+pub(crate) fn reloaded(object: &dyn Object) -> Box<dyn Object> {
     let format = object.data_type().formats.first().unwrap();
     let version = format.module().map_or(0, |(_, version)| version);
     let mut fields = Fields::default();

@@ -7,6 +7,7 @@
 //! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
 //! in `holdfast::api` are meant for other programs.
 
+#![warn(unreachable_pub)]
 #![deny(clippy::indexing_slicing)]
 
 mod array;
@@ -36,7 +37,7 @@ pub use command::{Access, Command, Error, KeyArgs, KeyUse};
 pub use format::{DecodeError, Decoder, Field, Fields, Format, Input};
 pub use json::json_path;
 pub use keyspace::Keyspace;
-pub use object::{DataType, Emit, Module, Object};
+pub use object::{DataType, Module, Object};
 pub use time_series::{GroupMember, Links, RuleDefinition, reduce_groups};
 
 pub use pages::promised_bytes;

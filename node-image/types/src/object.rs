@@ -32,7 +32,7 @@ impl Module {
 pub(crate) type Arrived = fn(&mut dyn Keyspace, &[u8], Option<&[u8]>);
 
 /// Receives commands in order.
-pub type Emit<'a> = dyn FnMut(&[&[u8]]) + 'a;
+pub(crate) type Emit<'a> = dyn FnMut(&[&[u8]]) + 'a;
 
 /// The description of a type.
 #[derive(Debug)]

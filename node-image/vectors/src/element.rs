@@ -21,7 +21,7 @@ pub enum Element {
 
 impl Element {
     /// The size of one element.
-    pub const fn bytes(self) -> usize {
+    pub(crate) const fn bytes(self) -> usize {
         match self {
             Self::Float64 => 8,
             Self::Float32 => 4,

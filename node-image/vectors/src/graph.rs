@@ -34,8 +34,8 @@ mod tests;
 
 pub(crate) use edit::Change;
 use links::Links;
-pub use restore::{GraphError, Restoring, SavedNode};
-pub use search::Found;
+pub use restore::{Restoring, SavedNode};
+pub(crate) use search::Found;
 
 use crate::pages::Pages;
 use crate::space::{Space, Vector};
@@ -81,7 +81,7 @@ pub struct Graph {
 
 impl Graph {
     /// The highest level of a node, as in Redis.
-    pub const LEVEL_MAX: usize = 16;
+    pub(crate) const LEVEL_MAX: usize = 16;
 
     /// An empty graph. `m` is brought into the range from 2 to 4096.
     pub fn new(space: Space, m: usize) -> Self {
@@ -115,7 +115,7 @@ impl Graph {
     }
 
     /// Whether it has no node.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 

@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 pub use reader::Reader;
 use worker::Shared;
-pub use worker::{GraphProgress, Worker};
+pub use worker::Worker;
 
 use crate::heap;
 use crate::space::{Space, Vector};
@@ -93,11 +93,6 @@ impl VectorIndex {
     /// The number of live vectors.
     pub fn len(&self) -> usize {
         self.vectors.len()
-    }
-
-    /// Whether it has no live vector.
-    pub fn is_empty(&self) -> bool {
-        self.vectors.is_empty()
     }
 
     /// An estimate of its memory once the worker has caught up.

@@ -7,6 +7,8 @@
 //! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
 //! in `holdfast::api` are meant for other programs.
 
+#![warn(unreachable_pub)]
+
 mod cpu;
 mod element;
 mod graph;
@@ -19,9 +21,8 @@ mod space;
 mod testing;
 
 pub use element::Element;
-pub use graph::{Found, Graph, GraphError, NodeId, Restoring, SavedNode};
+pub use graph::{Graph, NodeId, Restoring, SavedNode};
 pub use index::{Handle, Reader, VectorIndex, Worker};
 pub use space::{Metric, Space, Storage, Vector, VectorError};
 
 pub use cpu::prefetch;
-pub use index::GraphProgress;

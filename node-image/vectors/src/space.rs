@@ -150,19 +150,9 @@ impl Space {
         Self { layout: Layout::Int8, is_quantized: true, ..self }
     }
 
-    /// The type of the elements that [`Self::from_bytes`] reads.
-    pub fn element(&self) -> Element {
-        self.element
-    }
-
     /// The number of dimensions.
     pub fn dimensions(&self) -> usize {
         self.dimensions
-    }
-
-    /// The metric.
-    pub fn metric(&self) -> Metric {
-        self.metric
     }
 
     /// The memory of one vector.
@@ -206,7 +196,7 @@ impl Space {
 
     /// The distance between two vectors of this space. It has the precision of an `f32`, unless the
     /// elements are `Float64`.
-    pub fn distance(&self, a: &Vector, b: &Vector) -> f64 {
+    pub(crate) fn distance(&self, a: &Vector, b: &Vector) -> f64 {
         let (a, b) = (&*a.0, &*b.0);
         let sum = self.cpu.sum(self.layout, self.term(), &a.blocks, &b.blocks);
         let unit = |vector: &Stored| if self.is_quantized { vector.extra / STEPS } else { 1.0 };

@@ -28,25 +28,27 @@ use crate::voters::Announcement;
 
 pub mod decode;
 pub mod encode;
-pub mod extension;
+pub(crate) mod extension;
 pub mod in_sync;
 pub mod lease;
 pub mod light;
 pub mod outcome;
 
-pub use decode::{DecodeError, FrameError, decode, frame_len, frame_type, is_published};
+#[cfg(test)]
+pub(crate) use decode::FrameError;
+pub use decode::{decode, frame_len, frame_type, is_published};
 pub use encode::encode;
 
 /// Bytes of a header.
 pub const HEADER_BYTES: usize = 2256;
 /// Bytes that every frame begins with: signature, length, version, port, type and count.
-pub const PREFIX_BYTES: usize = 16;
+pub(crate) const PREFIX_BYTES: usize = 16;
 /// Bytes of a gossip entry.
-pub const GOSSIP_BYTES: usize = 104;
+pub(crate) const GOSSIP_BYTES: usize = 104;
 /// The largest frame that is accepted from a peer.
-pub const FRAME_BYTES_MAX: usize = 64 << 20;
+pub(crate) const FRAME_BYTES_MAX: usize = 64 << 20;
 /// What Holdfast nodes write at byte 2216 of each header. The last byte is the extension version.
-pub const MARK: [u8; 5] = *b"HFST\x01";
+pub(crate) const MARK: [u8; 5] = *b"HFST\x01";
 
 /// Bits of a node's flags, in headers and in gossip.
 pub mod flags {
@@ -64,14 +66,10 @@ pub mod flags {
     pub const HANDSHAKE: u16 = 1 << 5;
     /// Its address is not known.
     pub const NO_ADDRESS: u16 = 1 << 6;
-    /// A MEET is still to be sent.
-    pub const MEET: u16 = 1 << 7;
     /// A primary that is eligible to receive a replica by replica migration.
     pub const MIGRATE_TO: u16 = 1 << 8;
     /// A replica that does not stand for election.
     pub const NO_FAILOVER: u16 = 1 << 9;
-    /// Understands extensions.
-    pub const EXTENSIONS: u16 = 1 << 10;
     /// Understands published messages without a header, see [`super::light`].
     pub const LIGHT: u16 = 1 << 11;
     /// Votes but holds no data. Only Holdfast nodes set it.

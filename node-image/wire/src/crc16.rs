@@ -42,7 +42,7 @@ const fn tables() -> [[u16; 256]; LANES] {
 }
 
 /// The checksum of `bytes`.
-pub fn crc16(bytes: &[u8]) -> u16 {
+pub(crate) fn crc16(bytes: &[u8]) -> u16 {
     let (eights, rest) = bytes.as_chunks::<LANES>();
     let mut crc: u16 = 0;
     for [a, b, c, d, e, f, g, h] in eights {

@@ -74,8 +74,6 @@ macro_rules! id {
         }
 
         impl $name {
-            /// Bytes of the id; it prints as twice as many digits.
-            pub const BYTES: usize = $bytes;
 
             /// The id's bytes.
             pub fn as_bytes(&self) -> &[u8; $bytes] {
@@ -88,7 +86,7 @@ macro_rules! id {
             }
 
             /// The hexadecimal form used in packets and files.
-            pub fn to_ascii(&self) -> [u8; $bytes * 2] {
+            pub(crate) fn to_ascii(self) -> [u8; $bytes * 2] {
                 let mut digits = [0; $bytes * 2];
                 for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(self.0) {
                     *pair = [digit(byte >> 4), digit(byte & 15)];
@@ -169,7 +167,7 @@ mod tests {
     #[test]
     fn ids_are_ordered_by_their_bytes() {
         let id = |first, eighth, last| {
-            let mut bytes = [7; NodeId::BYTES];
+            let mut bytes = [7; 20];
             (bytes[0], bytes[7], bytes[19]) = (first, eighth, last);
             NodeId(bytes)
         };

@@ -5,10 +5,12 @@
 //! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
 //! in `holdfast::api` are meant for other programs.
 
+#![warn(unreachable_pub)]
+
 #[deny(clippy::indexing_slicing)]
 pub mod backup_agent;
 pub mod bus;
-pub mod crc16;
+mod crc16;
 pub mod durability;
 #[deny(clippy::indexing_slicing)]
 pub mod gateway;

@@ -90,15 +90,13 @@ pub(super) fn job(
 }
 
 pub(super) fn standby(spec: &Standby, delay_ms: i64, mounts: &mut Mounts) -> StandbyJob {
-    let mut job = StandbyJob::default();
-    job.source = spec.source.as_ref().map(|source| server(source, mounts));
-    job.archive = spec.archive.as_ref().map(|archive| RecoveryJob {
+    let source = spec.source.as_ref().map(|source| server(source, mounts));
+    let archive = spec.archive.as_ref().map(|archive| RecoveryJob {
         location: mounts.store(&archive.source, true),
         cluster: archive.cluster.clone(),
         ..RecoveryJob::default()
     });
-    job.delay_ms = delay_ms;
-    job
+    StandbyJob { source, archive, delay_ms }
 }
 
 /// Whether the job has a setting of revision 1 of the protocol. Every supported agent has that, but

@@ -31,7 +31,7 @@ use crate::resources::PASSWORD_VOLUME;
 pub(crate) const RESIZE_CONDITIONS: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
 
 /// A kind of object that can be cached.
-pub trait Cacheable: ResourceExt + Serialize + DeserializeOwned {
+pub(crate) trait Cacheable: ResourceExt + Serialize + DeserializeOwned {
     /// False for a kind that is read too often to be parsed each time.
     const IS_PACKED: bool = true;
 

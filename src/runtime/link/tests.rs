@@ -97,7 +97,10 @@ fn command(line: &str) -> Cmd {
 async fn a_command_comes_after_the_token_and_after_the_node_has_said_who_it_is() {
     let (at, heard) = node(good).await;
     let links = links();
-    links.order(&at, "secret", 7, NODE, &command("CLUSTER BUMPEPOCH")).await.unwrap();
+    links
+        .send_to_process(&at, "secret", 7, (NODE, None), &command("CLUSTER BUMPEPOCH"))
+        .await
+        .unwrap();
     let heard = heard.lock().unwrap().clone();
     let expected =
         ["AUTH holdfast secret", "HOLDFAST FENCE 7", "CLUSTER MYID", "CLUSTER BUMPEPOCH"];
@@ -109,7 +112,7 @@ async fn nothing_is_requested_from_another_node_than_the_one_that_was_meant() {
     let (at, heard) = node(good).await;
     let other = "b".repeat(40);
     let request = command("CLUSTER BUMPEPOCH");
-    let error = links().order(&at, "s", 7, &other, &request).await.unwrap_err();
+    let error = links().send_to_process(&at, "s", 7, (&other, None), &request).await.unwrap_err();
     assert!(matches!(error, LinkError::OtherNode { .. }), "{error}");
     assert!(!heard.lock().unwrap().contains(&"CLUSTER BUMPEPOCH".to_owned()));
 }
@@ -134,7 +137,7 @@ async fn nothing_is_requested_once_a_later_operator_was_seen() {
     };
     let (at, heard) = node(fenced).await;
     let request = command("CLUSTER BUMPEPOCH");
-    let error = links().order(&at, "s", 7, NODE, &request).await.unwrap_err();
+    let error = links().send_to_process(&at, "s", 7, (NODE, None), &request).await.unwrap_err();
     assert!(matches!(error, LinkError::Fenced { .. }), "{error}");
     assert!(!heard.lock().unwrap().contains(&"CLUSTER BUMPEPOCH".to_owned()));
 }

@@ -234,7 +234,7 @@ fn a_user_that_moves_to_files_keeps_its_password_until_every_node_has_read_them(
         json!({"name": "app", "rules": "+get", "passwordFiles": ["/a"]});
     settle(&mut world);
     assert!(has_digest(&world) && world.users_secret_without_times().contains("+get"));
-    world.mounts = Default::default();
+    world.mounts = <_>::default();
     converge(&mut world);
     assert!(!has_digest(&world));
     assert_eq!(reason(&mut world, "CredentialsApplied"), "NodesAgree");

@@ -21,7 +21,7 @@ const COUNT: usize = SAMPLES.len();
 
 /// The lists of one host.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Lists {
+pub(crate) struct Lists {
     /// Elements in memory.
     now: [u32; COUNT],
     /// The longest that each list has ever been here, not counting writes lost in a failover.
@@ -32,27 +32,27 @@ pub struct Lists {
 
 impl Lists {
     /// The data is gone.
-    pub fn lose(&mut self) {
+    pub(crate) fn lose(&mut self) {
         (self.now, self.is_early_copy) = ([0; COUNT], false);
     }
 
     /// Deletes the lists of these slots, which now belong to other nodes.
-    pub fn delete(&mut self, slots: u16) {
+    pub(crate) fn delete(&mut self, slots: u16) {
         bits(slots).for_each(|at| self.now[at] = 0);
     }
 
     /// Copies one slot's list from the source of a migration.
-    pub fn take_in(&mut self, at: usize, source: &Self) {
+    pub(crate) fn take_in(&mut self, at: usize, source: &Self) {
         self.now[at] = source.now[at];
     }
 
     /// True if that slot's list is not empty.
-    pub fn has(&self, at: usize) -> bool {
+    pub(crate) fn has(&self, at: usize) -> bool {
         self.now[at] > 0
     }
 
     /// Copies the primary's lists to this replica.
-    pub fn copy(&mut self, primary: &Self) {
+    pub(crate) fn copy(&mut self, primary: &Self) {
         (self.now, self.is_early_copy) = (primary.now, primary.held == [0; COUNT]);
         for (at, held) in self.held.iter_mut().enumerate() {
             // What a replaced primary appends until its lease expires is already counted as lost.
@@ -63,7 +63,7 @@ impl Lists {
 
 /// The writes that were acknowledged.
 #[derive(Debug, Clone, Default)]
-pub struct Acknowledged {
+pub(crate) struct Acknowledged {
     /// Elements, by slot.
     acknowledged: [u32; COUNT],
     /// The host that last took over each slot, and its config epoch.
@@ -76,7 +76,7 @@ pub struct Acknowledged {
 
 impl Acknowledged {
     /// This host acknowledged an element in each of these slots.
-    pub fn append(&mut self, host: HostId, host_state: &mut Host, slots: u16) {
+    pub(crate) fn append(&mut self, host: HostId, host_state: &mut Host, slots: u16) {
         for at in bits(slots) {
             host_state.lists.now[at] += 1;
             if self.owner[at].is_some_and(|(owner, _)| owner == host) {
@@ -93,7 +93,7 @@ impl Acknowledged {
     ///
     /// # Errors
     /// It is about to serve a list that has lost elements (R1 or M1).
-    pub fn take_over(
+    pub(crate) fn take_over(
         &mut self,
         host: HostId,
         epoch: u64,
@@ -132,7 +132,7 @@ impl Acknowledged {
 }
 
 /// The numbers of the bits that are set.
-pub fn bits(mask: u16) -> impl Iterator<Item = usize> {
+pub(crate) fn bits(mask: u16) -> impl Iterator<Item = usize> {
     (0..COUNT).filter(move |at| mask >> at & 1 == 1)
 }
 

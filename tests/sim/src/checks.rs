@@ -25,7 +25,7 @@ const FLAG_PRIMARY: u16 = 1;
 
 /// The fields that the checks read from a frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seen {
+pub(crate) struct Seen {
     /// Type of the frame.
     pub kind: u16,
     /// `currentEpoch` of the sender.
@@ -39,7 +39,7 @@ pub struct Seen {
 }
 
 /// Reads a frame; `None` when it is too short to have a header.
-pub fn see(frame: &[u8]) -> Option<Seen> {
+pub(crate) fn see(frame: &[u8]) -> Option<Seen> {
     let half = |at: usize| Some(u16::from_be_bytes(frame.get(at..at + 2)?.try_into().ok()?));
     let whole = |at: usize| Some(u64::from_be_bytes(frame.get(at..at + 8)?.try_into().ok()?));
     let slots = frame.get(80..2128)?;
@@ -55,14 +55,14 @@ pub fn see(frame: &[u8]) -> Option<Seen> {
 
 impl Seen {
     /// True for a vote.
-    pub fn is_vote(&self) -> bool {
+    pub(crate) fn is_vote(&self) -> bool {
         self.kind == TYPE_VOTE
     }
 }
 
 /// The epochs in a nodes.conf.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct DiskEpochs {
+pub(crate) struct DiskEpochs {
     /// `currentEpoch`.
     pub current: u64,
     /// `lastVoteEpoch`.
@@ -70,7 +70,7 @@ pub struct DiskEpochs {
 }
 
 /// Reads the last line of a nodes.conf.
-pub fn disk_epochs(text: &str) -> Option<DiskEpochs> {
+pub(crate) fn disk_epochs(text: &str) -> Option<DiskEpochs> {
     let vars = text.lines().find_map(|line| line.strip_prefix("vars "))?;
     let tokens: Vec<&str> = vars.split_whitespace().take(4).collect();
     let after = |name: &str| {
@@ -82,7 +82,7 @@ pub fn disk_epochs(text: &str) -> Option<DiskEpochs> {
 
 /// What has been seen so far.
 #[derive(Debug, Default)]
-pub struct Checks {
+pub(crate) struct Checks {
     votes: BTreeMap<(HostId, u64), HostId>,
     claims: BTreeMap<u64, ([u8; 40], HostId)>,
     disk: BTreeMap<HostId, DiskEpochs>,
@@ -104,7 +104,7 @@ impl Checks {
     ///
     /// # Errors
     /// A description of the violated invariant.
-    pub fn frame(
+    pub(crate) fn frame(
         &mut self,
         from: HostId,
         to: HostId,
@@ -166,7 +166,7 @@ impl Checks {
     ///
     /// # Errors
     /// An epoch decreased.
-    pub fn persisted(&mut self, host: HostId, text: &str) -> Result<(), String> {
+    pub(crate) fn persisted(&mut self, host: HostId, text: &str) -> Result<(), String> {
         let Some(now) = disk_epochs(text) else {
             return Err(format!("C3: host {host} saved a nodes.conf without epochs"));
         };
@@ -184,7 +184,7 @@ impl Checks {
 
     /// Restarts the overlap timers during a partition that follows a TAKEOVER. The shard then has a
     /// vote on both sides, so each may find a majority. That time does not count toward the bound.
-    pub fn excuse_overlap(&mut self, now: u64) {
+    pub(crate) fn excuse_overlap(&mut self, now: u64) {
         for since in self.overlap_since.iter_mut().flatten() {
             *since = now;
         }
@@ -194,7 +194,7 @@ impl Checks {
     ///
     /// # Errors
     /// The overlap lasted longer than the bound.
-    pub fn acceptors(&mut self, now: u64, twice: u16, bound_ms: u64) -> Result<(), String> {
+    pub(crate) fn acceptors(&mut self, now: u64, twice: u16, bound_ms: u64) -> Result<(), String> {
         if twice == 0 && self.overlaps == 0 {
             return Ok(());
         }

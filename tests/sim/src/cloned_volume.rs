@@ -11,7 +11,7 @@ use crate::world::World;
 ///
 /// # Errors
 /// An invariant was violated, or the original may no longer acknowledge writes.
-pub fn copied(world: &mut World) -> Result<(), String> {
+pub(crate) fn copied(world: &mut World) -> Result<(), String> {
     let twin = world.hosts.len();
     let primaries: Vec<HostId> = (0..twin).filter(|host| world.hosts[*host].owns != 0).collect();
     let Some(origin) = world.dice.one_of(&primaries).copied() else { return Ok(()) };

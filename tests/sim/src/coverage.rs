@@ -46,7 +46,7 @@ pub struct Coverage {
 
 impl Coverage {
     /// Counts a fault.
-    pub fn fault(&mut self, kind: &'static str) {
+    pub(crate) fn fault(&mut self, kind: &'static str) {
         *self.faults.entry(kind).or_insert(0) += 1;
     }
 

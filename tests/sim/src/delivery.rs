@@ -112,7 +112,7 @@ impl World {
     }
 
     /// Breaks a connection from outside. Both ends are notified.
-    pub fn break_conn(&mut self, conn_id: ConnId) {
+    pub(crate) fn break_conn(&mut self, conn_id: ConnId) {
         let Some(conn) = self.network.close(conn_id) else { return };
         for end in conn.ends {
             self.after(1, Due::Hangup(end));
@@ -120,7 +120,7 @@ impl World {
     }
 
     /// Ends all network faults and delivers the frames that were held back.
-    pub fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         self.network.heal();
         self.latency_ms_max = 3;
         self.loss = 0;

@@ -12,7 +12,7 @@ use crate::world::{Due, World};
 
 /// A kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// One process dies and starts again later.
     Crash,
     /// Two processes die at once.
@@ -63,7 +63,7 @@ const KINDS: [Kind; 14] = [
 
 /// A planned fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Fault {
+pub(crate) struct Fault {
     /// The kind of fault.
     pub kind: Kind,
     /// How long it lasts, milliseconds.
@@ -71,7 +71,7 @@ pub struct Fault {
 }
 
 /// Plans the faults of a safety phase, each with its start in milliseconds from now.
-pub fn plan(dice: &mut SimRng, phase_ms: u64, lasts_ms_max: u64) -> Vec<(u64, Fault)> {
+pub(crate) fn plan(dice: &mut SimRng, phase_ms: u64, lasts_ms_max: u64) -> Vec<(u64, Fault)> {
     let mut on: Vec<Kind> = KINDS.iter().copied().filter(|_| dice.percent(45)).collect();
     if on.is_empty() {
         on.push(Kind::CrashTwo);
@@ -103,7 +103,7 @@ impl Fault {
     ///
     /// # Errors
     /// An invariant was violated.
-    pub fn strike(self, world: &mut World) -> Result<(), String> {
+    pub(crate) fn strike(self, world: &mut World) -> Result<(), String> {
         let hosts = world.hosts.len();
         let active: Vec<HostId> = (0..hosts).filter(|at| !world.hosts[*at].is_retired).collect();
         let victim = active[world.dice.index(active.len())];

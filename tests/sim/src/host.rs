@@ -20,7 +20,7 @@ use crate::network::ConnId;
 
 /// A frame that waits for the disk.
 #[derive(Debug, Clone)]
-pub struct Held {
+pub(crate) struct Held {
     /// What must be durable first.
     pub after: Ticket,
     /// The link to send it on.
@@ -31,7 +31,7 @@ pub struct Held {
 
 /// The slot migration state that a primary's replication stream carries.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TransitRecord {
+pub(crate) struct TransitRecord {
     /// Its slots that may be claimed, by target.
     pub leaving: BTreeMap<NodeId, Leaving>,
     /// It has keys of slots that are not its own.
@@ -40,7 +40,7 @@ pub struct TransitRecord {
 
 /// A simulated host.
 #[derive(Debug)]
-pub struct Host {
+pub(crate) struct Host {
     /// The process; none while it is dead.
     pub node: Option<Node>,
     /// Its id, once it had one.
@@ -125,7 +125,7 @@ pub struct Host {
 
 impl Host {
     /// A host that never ran.
-    pub fn new(number: usize) -> Self {
+    pub(crate) fn new(number: usize) -> Self {
         Self {
             node: None,
             id: NodeId::default(),
@@ -171,23 +171,23 @@ impl Host {
     }
 
     /// True while the process runs and is not stopped.
-    pub fn runs(&self, now: u64) -> bool {
+    pub(crate) fn runs(&self, now: u64) -> bool {
         self.node.is_some() && self.stopped_until <= now
     }
 
     /// What its clock shows at a moment of virtual time.
-    pub fn local(&self, now: u64) -> Millis {
+    pub(crate) fn local(&self, now: u64) -> Millis {
         Millis(now + self.clock_ms)
     }
 
     /// The sample slots for which a write would be acknowledged now.
-    pub fn accepts(&self, now: u64) -> u16 {
+    pub(crate) fn accepts(&self, now: u64) -> u16 {
         let may = self.booted && self.runs(now) && self.paused_until <= now;
         if may && self.lease.allows(self.local(now)) { self.serves & !self.closed } else { 0 }
     }
 
     /// Deletes all data.
-    pub fn flush(&mut self) {
+    pub(crate) fn flush(&mut self) {
         self.keys = 0;
         self.lists.lose();
         self.copy_of = None;
@@ -195,7 +195,7 @@ impl Host {
     }
 
     /// Forgets what only the process knew. `keeps_data`: its data is on disk.
-    pub fn crash(&mut self, keeps_data: bool) {
+    pub(crate) fn crash(&mut self, keeps_data: bool) {
         self.node = None;
         self.held.clear();
         self.held_answers.clear();
@@ -227,6 +227,6 @@ impl Host {
 }
 
 /// A host's address after `moves` address changes.
-pub fn address(number: usize, moves: u8) -> IpAddr {
+pub(crate) fn address(number: usize, moves: u8) -> IpAddr {
     IpAddr::V4(Ipv4Addr::new(10, 0, moves, number as u8 + 1))
 }

@@ -5,28 +5,30 @@
 //! must recover within a stated bound. A failure prints its seed, which reproduces it exactly. See
 //! `docs/development/simulator.md`.
 
-pub mod acked_writes;
-pub mod checks;
-pub mod cloned_volume;
-pub mod coverage;
+#![warn(unreachable_pub)]
+
+mod acked_writes;
+mod checks;
+mod cloned_volume;
+mod coverage;
 mod delivery;
 mod durable;
 mod event_queue;
-pub mod faults;
+mod faults;
 mod gateway;
-pub mod host;
-pub mod liveness;
-pub mod migration;
-pub mod network;
+mod host;
+mod liveness;
+mod migration;
+mod network;
 mod process;
 mod quiet;
-pub mod replication;
-pub mod rng;
+mod replication;
+mod rng;
 pub mod scale;
-pub mod scenario;
-pub mod small_cluster;
-pub mod voter_checks;
-pub mod world;
+mod scenario;
+mod small_cluster;
+mod voter_checks;
+mod world;
 
 pub use coverage::Coverage;
 pub use durable::{simulate_durable, simulate_rollback};

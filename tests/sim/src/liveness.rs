@@ -20,7 +20,7 @@ pub(crate) fn silence_ms(world: &World) -> u64 {
 ///
 /// # Errors
 /// A primary was replaced.
-pub fn calm(world: &mut World) -> Result<(), String> {
+pub(crate) fn calm(world: &mut World) -> Result<(), String> {
     false_alarms(world)?;
     world.run_until(world.now + 2 * world.config.lease_ms + 1000)?;
     whole(world)
@@ -86,7 +86,7 @@ fn cut_pair(world: &mut World) -> Result<(), String> {
 ///
 /// # Errors
 /// An invariant was violated.
-pub fn usurped(world: &mut World) -> Result<(), String> {
+pub(crate) fn usurped(world: &mut World) -> Result<(), String> {
     let hosts = world.hosts.len();
     let primaries: Vec<HostId> = (0..hosts).filter(|host| has_successor(world, *host)).collect();
     let Some(primary) = world.dice.one_of(&primaries).copied() else { return Ok(()) };
@@ -129,7 +129,7 @@ pub fn usurped(world: &mut World) -> Result<(), String> {
 ///
 /// # Errors
 /// An invariant was violated.
-pub fn recruited(world: &mut World) -> Result<(), String> {
+pub(crate) fn recruited(world: &mut World) -> Result<(), String> {
     let hosts = world.hosts.len();
     let Some(primary) = (0..hosts)
         .filter(|host| world.hosts[*host].owns != 0)
@@ -170,7 +170,7 @@ const LOSSES: [&str; 5] = ["killed", "stopped", "isolated", "unable to receive",
 ///
 /// # Errors
 /// A slot is not served in time.
-pub fn minority_lost(world: &mut World) -> Result<(), String> {
+pub(crate) fn minority_lost(world: &mut World) -> Result<(), String> {
     let Some(kind) = world.dice.one_of(&LOSSES).copied() else { return Ok(()) };
     let voters = world.hosts.iter().filter(|host| host.owns != 0).count();
     let mut victims: Vec<HostId> =

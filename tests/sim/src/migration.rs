@@ -73,7 +73,7 @@ struct Move {
 ///
 /// # Errors
 /// An invariant was violated, or the source waits forever.
-pub fn moved(world: &mut World) -> Result<(), String> {
+pub(crate) fn moved(world: &mut World) -> Result<(), String> {
     let mut primaries: Vec<HostId> =
         (0..world.hosts.len()).filter(|host| world.hosts[*host].owns != 0).collect();
     if primaries.len() < 2 {

@@ -58,7 +58,7 @@ impl World {
     }
 
     /// Kills a process; its peers' connections are reset.
-    pub fn crash(&mut self, host: HostId, keeps_data: bool) {
+    pub(crate) fn crash(&mut self, host: HostId, keeps_data: bool) {
         if self.hosts[host].node.is_none() {
             return;
         }
@@ -80,7 +80,7 @@ impl World {
     ///
     /// # Errors
     /// An invariant was violated, or the node failed to start.
-    pub fn start(&mut self, host: HostId) -> Result<(), String> {
+    pub(crate) fn start(&mut self, host: HostId) -> Result<(), String> {
         if self.hosts[host].node.is_some() || self.hosts[host].is_retired {
             return Ok(());
         }
@@ -122,7 +122,7 @@ impl World {
     }
 
     /// Gives a dead host another address.
-    pub fn move_host(&mut self, host: HostId) {
+    pub(crate) fn move_host(&mut self, host: HostId) {
         let moves = self.dice.between(1, 200) as u8;
         self.hosts[host].ip = address(host, moves);
     }

@@ -14,7 +14,7 @@ use crate::network::HostId;
 use crate::world::World;
 
 /// The sample slots: one from each sixteenth of the slot range represents the rest.
-pub const SAMPLES: [u16; 16] = [
+pub(crate) const SAMPLES: [u16; 16] = [
     3, 1030, 2055, 3080, 4100, 5130, 6150, 7180, 8200, 9230, 10250, 11270, 12300, 13320, 14340,
     15370,
 ];
@@ -35,7 +35,7 @@ fn mask(fits: impl Fn(Slot) -> bool) -> u16 {
 }
 
 /// Bitmask of the sample slots in a set.
-pub fn samples_in(slots: &SlotSet) -> u16 {
+pub(crate) fn samples_in(slots: &SlotSet) -> u16 {
     mask(|slot| slots.contains(slot))
 }
 
@@ -43,7 +43,7 @@ pub fn samples_in(slots: &SlotSet) -> u16 {
 ///
 /// # Errors
 /// It now owns a slot of which it has lost elements (R1).
-pub fn observe_routing(world: &mut World, host: HostId) -> Result<(), String> {
+pub(crate) fn observe_routing(world: &mut World, host: HostId) -> Result<(), String> {
     let host_state = &mut world.hosts[host];
     let Some(routing) = host_state.routing.as_ref().filter(|_| host_state.booted) else {
         return Ok(());
@@ -68,7 +68,7 @@ pub fn observe_routing(world: &mut World, host: HostId) -> Result<(), String> {
 ///
 /// # Errors
 /// Two owners for longer than the bound.
-pub fn check_owners(world: &mut World) -> Result<(), String> {
+pub(crate) fn check_owners(world: &mut World) -> Result<(), String> {
     if world.durable.is_simulated {
         // That scenario checks the replies themselves.
         return Ok(());
@@ -95,7 +95,7 @@ pub fn check_owners(world: &mut World) -> Result<(), String> {
 ///
 /// # Errors
 /// An invariant was violated.
-pub fn flow(world: &mut World) -> Result<(), String> {
+pub(crate) fn flow(world: &mut World) -> Result<(), String> {
     for host in 0..world.hosts.len() {
         let host_state = &mut world.hosts[host];
         let slots = host_state.accepts(world.now);

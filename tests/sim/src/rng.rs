@@ -5,36 +5,36 @@ use rand_pcg::Pcg64Mcg;
 
 /// A generator whose every draw follows from the seed.
 #[derive(Debug, Clone)]
-pub struct SimRng(Pcg64Mcg);
+pub(crate) struct SimRng(Pcg64Mcg);
 
 impl SimRng {
     /// Creates the generator for a seed.
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self(Pcg64Mcg::seed_from_u64(seed))
     }
 
     /// Any number.
-    pub fn any(&mut self) -> u64 {
+    pub(crate) fn any(&mut self) -> u64 {
         self.0.next_u64()
     }
 
     /// A number from `low` to `high`, both included.
-    pub fn between(&mut self, low: u64, high: u64) -> u64 {
+    pub(crate) fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.any() % (high - low + 1)
     }
 
     /// An index below `len`; 0 for an empty range.
-    pub fn index(&mut self, len: usize) -> usize {
+    pub(crate) fn index(&mut self, len: usize) -> usize {
         if len == 0 { 0 } else { (self.any() % len as u64) as usize }
     }
 
     /// True in `percent` of 100 draws.
-    pub fn percent(&mut self, percent: u64) -> bool {
+    pub(crate) fn percent(&mut self, percent: u64) -> bool {
         self.any() % 100 < percent
     }
 
     /// One of these.
-    pub fn one_of<'a, T>(&mut self, choices: &'a [T]) -> Option<&'a T> {
+    pub(crate) fn one_of<'a, T>(&mut self, choices: &'a [T]) -> Option<&'a T> {
         let index = self.index(choices.len());
         choices.get(index)
     }

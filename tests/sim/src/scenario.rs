@@ -21,10 +21,10 @@ use crate::rng::SimRng;
 use crate::world::{Due, START_MS, World};
 
 /// The length of the fault phase in an ordinary run, in virtual milliseconds.
-pub const SAFETY_PHASE_MS: u64 = 20_000;
+pub(crate) const SAFETY_PHASE_MS: u64 = 20_000;
 
 /// C4's bound: the cluster recovers within this many node timeouts after the last fault.
-pub const HEAL_TIMEOUTS_MAX: u64 = 20;
+pub(crate) const HEAL_TIMEOUTS_MAX: u64 = 20;
 
 /// A violated invariant, with the seed that reproduces it.
 #[derive(Debug, Clone, PartialEq, Eq)]

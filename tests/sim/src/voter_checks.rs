@@ -28,7 +28,7 @@ const GRANT: [u8; 4] = [0x48, 0x46, 0, 1];
 
 /// What has been seen so far.
 #[derive(Debug, Default)]
-pub struct VoterChecks {
+pub(crate) struct VoterChecks {
     /// Each candidacy by host and epoch: the sets that it began with, and who voted.
     elections: BTreeMap<(HostId, u64), (Voters, Vec<NodeId>)>,
     /// The newest set to which any node has completed a change.
@@ -51,7 +51,12 @@ fn is_majority(set: &VoterSet, world: &World, has: impl Fn(&Host) -> bool) -> bo
 ///
 /// # Errors
 /// V1 was violated.
-pub fn frame(world: &mut World, from: HostId, to: HostId, frame: &[u8]) -> Result<(), String> {
+pub(crate) fn frame(
+    world: &mut World,
+    from: HostId,
+    to: HostId,
+    frame: &[u8],
+) -> Result<(), String> {
     let Some(voters) = voters_of(&world.hosts[from]) else { return Ok(()) };
     if frame.get(12..16) == Some(&GRANT) {
         let is_behind = voters_of(&world.hosts[to]).is_some_and(|theirs| !theirs.covers(voters));
@@ -86,7 +91,7 @@ pub fn frame(world: &mut World, from: HostId, to: HostId, frame: &[u8]) -> Resul
 ///
 /// # Errors
 /// V1 was violated.
-pub fn turn(world: &mut World, host: HostId, before: &Voters) -> Result<(), String> {
+pub(crate) fn turn(world: &mut World, host: HostId, before: &Voters) -> Result<(), String> {
     let Some(voters) = voters_of(&world.hosts[host]).cloned() else { return Ok(()) };
     if voters.oldest() > world.voter_checks.completed {
         world.voter_checks.completed = voters.oldest();

@@ -26,11 +26,11 @@ use crate::rng::SimRng;
 use crate::voter_checks::{self, VoterChecks};
 
 /// The start of virtual time, as a plausible Unix timestamp.
-pub const START_MS: u64 = 1_700_000_000_000;
+pub(crate) const START_MS: u64 = 1_700_000_000_000;
 
 /// A scheduled event.
 #[derive(Debug, Clone)]
-pub enum Due {
+pub(crate) enum Due {
     /// A node's wake-up.
     Wake(HostId, u32),
     /// A stopped process resumes.
@@ -57,7 +57,7 @@ pub enum Due {
 
 /// The whole state of a simulation.
 #[derive(Debug)]
-pub struct World {
+pub(crate) struct World {
     /// Virtual time, milliseconds.
     pub now: u64,
     /// The hosts.
@@ -102,7 +102,7 @@ pub struct World {
 
 impl World {
     /// `hosts` hosts that never ran, at the start of time.
-    pub fn new(seed: u64, dice: SimRng, hosts: usize, mut config: Config) -> Self {
+    pub(crate) fn new(seed: u64, dice: SimRng, hosts: usize, mut config: Config) -> Self {
         // The rules for large clusters must pass the same checks.
         if seed.is_multiple_of(5) {
             config.large_shards = 1;
@@ -136,7 +136,7 @@ impl World {
     }
 
     /// Schedules an event `ms` milliseconds from now.
-    pub fn after(&mut self, ms: u64, due: Due) {
+    pub(crate) fn after(&mut self, ms: u64, due: Due) {
         self.queue.put(self.now, ms, due);
     }
 
@@ -144,7 +144,7 @@ impl World {
     ///
     /// # Errors
     /// A description of the violated invariant.
-    pub fn run_until(&mut self, until: u64) -> Result<(), String> {
+    pub(crate) fn run_until(&mut self, until: u64) -> Result<(), String> {
         while let Some((at, due)) = self.queue.take(self.now, until) {
             self.now = at;
             self.happen(due)?;
@@ -201,7 +201,7 @@ impl World {
     }
 
     /// Stops a process for a while. Its events are queued meanwhile.
-    pub fn stop(&mut self, host: HostId, ms: u64) {
+    pub(crate) fn stop(&mut self, host: HostId, ms: u64) {
         let incarnation = self.hosts[host].incarnation;
         // Otherwise a dead host's next process would start stopped, and count as up before it has
         // checked its data.
@@ -216,7 +216,7 @@ impl World {
     ///
     /// # Errors
     /// An invariant was violated.
-    pub fn go_on(&mut self, host: HostId, incarnation: u32) -> Result<(), String> {
+    pub(crate) fn go_on(&mut self, host: HostId, incarnation: u32) -> Result<(), String> {
         let host_state = &mut self.hosts[host];
         if host_state.incarnation != incarnation || host_state.stopped_until > self.now {
             return Ok(());
@@ -231,7 +231,12 @@ impl World {
     }
 
     /// Delivers an event to a host's node, if it is still that incarnation.
-    pub fn give(&mut self, host: HostId, incarnation: u32, event: Event) -> Result<(), String> {
+    pub(crate) fn give(
+        &mut self,
+        host: HostId,
+        incarnation: u32,
+        event: Event,
+    ) -> Result<(), String> {
         if self.idle.omits(host, incarnation, &event) {
             return Ok(());
         }
@@ -380,7 +385,11 @@ impl World {
     ///
     /// # Errors
     /// The reply is an error, or none came.
-    pub fn command(&mut self, host: HostId, command: ClusterCommand) -> Result<Reply, String> {
+    pub(crate) fn command(
+        &mut self,
+        host: HostId,
+        command: ClusterCommand,
+    ) -> Result<Reply, String> {
         let text = format!("{command:?}");
         let token = self.submit(host, command)?;
         self.run_until(self.now + 100)?;
@@ -397,7 +406,7 @@ impl World {
     ///
     /// # Errors
     /// An invariant was violated.
-    pub fn submit(&mut self, host: HostId, command: ClusterCommand) -> Result<u64, String> {
+    pub(crate) fn submit(&mut self, host: HostId, command: ClusterCommand) -> Result<u64, String> {
         self.number += 1;
         let token = Token(self.number);
         let facts = CommandFacts { keys: self.hosts[host].keys, ..CommandFacts::default() };
@@ -407,7 +416,7 @@ impl World {
     }
 
     /// The routing of a host, while it runs.
-    pub fn routing(&self, host: HostId) -> Option<Arc<holdfast_cluster::SlotMap>> {
+    pub(crate) fn routing(&self, host: HostId) -> Option<Arc<holdfast_cluster::SlotMap>> {
         let host_state = &self.hosts[host];
         host_state.node.as_ref()?;
         host_state.routing.clone()

@@ -334,6 +334,6 @@ fn bad_vector(error: VectorError) -> Failure {
         VectorError::Dimensions { expected, found } => {
             format!("Invalid vector length. Expected {expected}, got {found}")
         }
-        error => format!("Could not add vector: {error}"),
+        error @ VectorError::OutOfRange(_) => format!("Could not add vector: {error}"),
     }
 }

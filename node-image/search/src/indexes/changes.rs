@@ -38,7 +38,7 @@ impl Indexes {
                 Change::Swapped(left, right) => replaced.extend([left, right]),
                 Change::Flushed(db, _) => _ = replaced.insert(db),
                 Change::Visibility(_) => self.note_moved_keys(),
-                _ => replaced.extend(self.built.iter().map(|built| built.name.db)),
+                Change::All => replaced.extend(self.built.iter().map(|built| built.name.db)),
             }
         }
         keys.extend(self.arriving.take_if(|(db, key)| !is_arriving(store, *db, key)));

@@ -29,13 +29,13 @@ pub struct DiskStatus {
 
 impl DiskStatus {
     /// None until the first measurement, and while the data directory cannot be measured.
-    pub fn volume(&self) -> Option<VolumeState> {
+    pub(crate) fn volume(&self) -> Option<VolumeState> {
         let rewrite_bytes = self.rewrite_bytes.load(Relaxed);
         self.space.load().as_deref().map(|space| VolumeState { rewrite_bytes, ..*space })
     }
 
     /// A fault of the data files comes first: only that kind refuses writes.
-    pub fn fault(&self) -> Option<DiskFault> {
+    pub(crate) fn fault(&self) -> Option<DiskFault> {
         let fault = self.data_fault.load_full().or_else(|| self.nodes_conf_fault.load_full());
         fault.as_deref().cloned()
     }

@@ -11,7 +11,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Loads the TLS contexts and reloads them whenever their files change. That includes files that
 /// CONFIG SET names later.
-pub fn start(shared: &Arc<Shared>) -> Result<(), TlsError> {
+pub(crate) fn start(shared: &Arc<Shared>) -> Result<(), TlsError> {
     shared.tls.apply(&shared.config.load())?;
     let watched = Arc::clone(shared);
     let watch = move || {

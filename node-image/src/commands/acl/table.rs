@@ -19,7 +19,7 @@ const ADMIN: Command = Command {
 };
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = &[Command {
+pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "acl",
     arity: -2,
     since: "6.0.0",

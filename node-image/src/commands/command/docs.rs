@@ -8,7 +8,7 @@ use crate::commands::manual::{self, Page};
 use crate::commands::{Command, CommandError, Ctx, Outcome, table};
 
 /// `COMMAND DOCS [command-name ...]`. Unknown names are skipped.
-pub fn docs(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
+pub(crate) fn docs(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let names = args.get(2..).unwrap_or_default();
     let wanted: Vec<&'static Command> = if names.is_empty() {
         table::all().to_vec()

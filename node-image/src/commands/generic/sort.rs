@@ -21,7 +21,7 @@ use crate::engine::keyspace::notify::Class;
 
 /// Finds the source key and the key after the last STORE. Keys read through BY and GET are not
 /// reported, because they depend on the elements.
-pub fn find_keys(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)) -> bool {
+pub(crate) fn find_keys(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)) -> bool {
     let mut store = None;
     let mut at = 2;
     while let Some(arg) = args.get(at) {
@@ -41,7 +41,7 @@ pub fn find_keys(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)) -> bool {
 }
 
 /// Finds the source key.
-pub fn find_keys_ro(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)) -> bool {
+pub(crate) fn find_keys_ro(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)) -> bool {
     if args.len() > 1 {
         visit(1, KeyUse::Read);
     }

@@ -17,7 +17,7 @@ use std::borrow::Cow;
 
 /// The type of an argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Any bytes.
     String,
     /// A whole number.
@@ -43,7 +43,7 @@ impl Kind {
         [Kind::String, Kind::Integer, Kind::Double, Kind::Key, Kind::Pattern, Kind::UnixTime];
 
     /// As COMMAND DOCS names it.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Kind::String => "string",
             Kind::Integer => "integer",
@@ -64,7 +64,7 @@ impl Kind {
 
 /// One argument with its parts.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Argument {
+pub(crate) struct Argument {
     /// What it is called.
     pub name: Cow<'static, str>,
     /// Its type.
@@ -88,7 +88,7 @@ pub struct Argument {
 }
 
 /// Parses a line of arguments. The error names the problem and the unparsed rest of the line.
-pub fn parse(line: &'static str) -> Result<Vec<Argument>, String> {
+pub(crate) fn parse(line: &'static str) -> Result<Vec<Argument>, String> {
     let mut reader = Reader { rest: line, keys: 0 };
     let arguments = reader.sequence().map_err(|error| error.to_string())?;
     match reader.rest {
@@ -281,10 +281,12 @@ fn blank(name: Cow<'static, str>, kind: Kind, token: &'static str) -> Argument {
 }
 
 /// The arguments as a person reads them: `key value [NX | XX] [EX seconds]`.
-pub fn shown(arguments: &[Argument]) -> String {
+#[cfg(test)]
+pub(crate) fn shown(arguments: &[Argument]) -> String {
     arguments.iter().map(shown_one).collect::<Vec<_>>().join(" ")
 }
 
+#[cfg(test)]
 fn shown_one(argument: &Argument) -> String {
     let parts = || argument.parts.iter().map(shown_one).collect::<Vec<_>>();
     let token = argument.token.map(|token| if token.is_empty() { "\"\"" } else { token });

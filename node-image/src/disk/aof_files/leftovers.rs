@@ -70,7 +70,7 @@ pub(super) fn set_aside_except(names: &AofNames, set: Option<&Manifest>) -> Resu
 
 /// Removes the set, even an invalidated one, because the RDB file holds newer data. The manifest
 /// goes first: from then on startup loads the RDB file, whatever else remains.
-pub fn retire(names: &AofNames) -> Result<(), AofError> {
+pub(crate) fn retire(names: &AofNames) -> Result<(), AofError> {
     for path in [names.manifest(), names.invalidated()] {
         // An unreadable manifest lists no files, but must still be removed.
         let set = read(path.clone()).ok().flatten().unwrap_or_default();

@@ -29,7 +29,7 @@ impl BackgroundSync {
 
 impl AofSet {
     /// Makes everything appended so far durable.
-    pub fn sync(&mut self) -> Result<(), AofError> {
+    pub(crate) fn sync(&mut self) -> Result<(), AofError> {
         let synced = super::syscalls::sync(&self.open);
         synced.map_err(|error| AofError::NotSynced { path: self.open_path(), error })
     }
@@ -55,7 +55,7 @@ impl AofSet {
 
     /// True if the current incremental file was deleted, so that its content is lost when the
     /// process exits.
-    pub fn has_vanished(&self) -> bool {
+    pub(crate) fn has_vanished(&self) -> bool {
         self.open.metadata().is_ok_and(|found| found.nlink() == 0)
     }
 

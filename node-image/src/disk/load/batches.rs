@@ -33,7 +33,7 @@ pub(crate) enum BatchError {
 
 /// Where the log of the files ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LogEnd {
+pub(crate) struct LogEnd {
     /// The log's replication IDs.
     pub names: StreamNames,
     /// The offset.
@@ -56,7 +56,7 @@ pub(super) struct Chain {
 
 impl Chain {
     /// Where the log ends, unless the data includes commands that are not in it.
-    pub fn end(&self) -> Option<LogEnd> {
+    pub(crate) fn end(&self) -> Option<LogEnd> {
         self.end.filter(|_| !self.has_foreign_commands)
     }
 
@@ -66,23 +66,23 @@ impl Chain {
         !self.has_foreign_commands && (self.end.is_some() || (self.has_snapshot && !self.has_aux))
     }
 
-    pub fn on_snapshot(&mut self) {
+    pub(crate) fn on_snapshot(&mut self) {
         self.has_snapshot = true;
     }
 
-    pub fn on_foreign_command(&mut self) {
+    pub(crate) fn on_foreign_command(&mut self) {
         self.has_foreign_commands = true;
     }
 
     /// Records that the tail was truncated.
-    pub fn on_torn(&mut self) {
+    pub(crate) fn on_torn(&mut self) {
         if let Some(end) = &mut self.end {
             end.is_orderly = false;
         }
     }
 
     /// Reads a snapshot's replication ID and offset from its auxiliary fields.
-    pub fn on_aux(&mut self, key: &[u8], value: &[u8]) {
+    pub(crate) fn on_aux(&mut self, key: &[u8], value: &[u8]) {
         self.has_aux = true;
         match key {
             b"repl-id" => self.id = value.try_into().ok(),
@@ -98,7 +98,7 @@ impl Chain {
     }
 
     /// Records a batch that covers `log_bytes` of the log.
-    pub fn on_batch(&mut self, line: &BatchLine, log_bytes: u64) -> Result<(), BatchError> {
+    pub(crate) fn on_batch(&mut self, line: &BatchLine, log_bytes: u64) -> Result<(), BatchError> {
         let before = self.end.map(|end| end.names);
         let names = line.names.or(before).ok_or(BatchError::NoId)?;
         let begin = line.end.checked_sub(log_bytes).ok_or(BatchError::TooLong)?;
@@ -132,7 +132,7 @@ pub(super) struct Running {
 
 impl Running {
     /// The log had bytes here that change nothing.
-    pub fn gap(&mut self, bytes: u64) {
+    pub(crate) fn gap(&mut self, bytes: u64) {
         /// Longer gaps are not needed, and a length in the file must not cause a large allocation.
         const KEPT_BYTES_MAX: u64 = 64 << 10;
         if bytes <= KEPT_BYTES_MAX {
@@ -145,7 +145,7 @@ impl Running {
     }
 
     /// Adds a command or an annotation to the reconstructed log.
-    pub fn note(&mut self, raw: &[u8], is_command: bool) {
+    pub(crate) fn note(&mut self, raw: &[u8], is_command: bool) {
         if is_command {
             if !std::mem::take(&mut self.skips) {
                 self.log.extend_from_slice(raw);

@@ -15,7 +15,7 @@ const LOADED_MAX: usize = 1024;
 
 /// Consecutive items of one file.
 #[derive(Debug, Default)]
-pub struct Part {
+pub(crate) struct Part {
     /// Each item with its end offset, if it is in the last file.
     pub loaded: Vec<(Loaded, Option<u64>)>,
     /// Bytes read so far and bytes in all.
@@ -26,7 +26,7 @@ pub struct Part {
 
 /// The command thread's handle. Dropping it ends the thread.
 #[derive(Debug)]
-pub struct ReadAhead {
+pub(crate) struct ReadAhead {
     /// The parts, in order.
     pub parts: Receiver<Part>,
     last_file: Option<PathBuf>,
@@ -34,7 +34,7 @@ pub struct ReadAhead {
 
 impl ReadAhead {
     /// Begins to read.
-    pub fn start(mut loader: Loader) -> io::Result<Self> {
+    pub(crate) fn start(mut loader: Loader) -> io::Result<Self> {
         let last_file = loader.files.back().cloned();
         let (sender, parts) = sync_channel(PARTS_MAX);
         std::thread::Builder::new().name("load".to_owned()).spawn(move || {
@@ -50,7 +50,7 @@ impl ReadAhead {
     }
 
     /// The last of the files.
-    pub fn last_file(&self) -> Option<&Path> {
+    pub(crate) fn last_file(&self) -> Option<&Path> {
         self.last_file.as_deref()
     }
 }

@@ -28,7 +28,7 @@ const SYNC_EVERY: Duration = Duration::from_secs(1);
 const AHEAD_BYTES_MAX: u64 = 64 << 20;
 
 /// Work for the background thread.
-pub type Job = Box<dyn FnOnce() + Send>;
+pub(crate) type Job = Box<dyn FnOnce() + Send>;
 
 /// A background fsync, and the offset of the log that it covers.
 pub(super) struct Syncing {

@@ -27,7 +27,7 @@ fn names(certificate: &[u8], field: &str) -> Vec<String> {
 }
 
 /// Authenticates a client after its TLS handshake, if its certificate names a user.
-pub fn greet(core: &mut Core, id: ClientId) {
+pub(crate) fn greet(core: &mut Core, id: ClientId) {
     let Some(client) = core.clients.get_mut(id) else { return };
     let Some(certificate) = client.socket.as_mut().and_then(|s| s.take_certificate()) else {
         return;

@@ -18,7 +18,7 @@ use crate::engine::dispatch::command_table::{self, COMMANDS_MAX, CommandTable};
 use crate::engine::dispatch::spec::{Command, Flags};
 
 /// The categories of the node's own commands, in the order of ACL CAT.
-pub const CATEGORIES: [&str; 21] = [
+pub(crate) const CATEGORIES: [&str; 21] = [
     "keyspace",
     "read",
     "write",
@@ -60,7 +60,7 @@ pub fn full_name(command: &Command) -> String {
 
 /// A set of commands.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CommandSet {
+pub(crate) struct CommandSet {
     /// Every command, also those of later versions.
     all: bool,
     allowed: Vec<u64>,
@@ -78,12 +78,12 @@ impl Default for CommandSet {
 
 impl CommandSet {
     /// True when nothing is forbidden.
-    pub fn is_all(&self) -> bool {
+    pub(crate) fn is_all(&self) -> bool {
         self.all
     }
 
     /// Whether a request may run. Commands such as AUTH are always allowed.
-    pub fn allows(&self, command: &Command, args: &[&[u8]]) -> bool {
+    pub(crate) fn allows(&self, command: &Command, args: &[&[u8]]) -> bool {
         if self.all || command.flags.has(Flags::NO_AUTH) {
             return true;
         }
@@ -101,7 +101,7 @@ impl CommandSet {
     }
 
     /// The rules as ACL LIST shows them.
-    pub fn shown(&self) -> String {
+    pub(crate) fn shown(&self) -> String {
         self.rules.join(" ")
     }
 
@@ -117,7 +117,7 @@ impl CommandSet {
 
     /// Applies `+what` or `-what`: a command, a subcommand, a command with a first argument, or a
     /// category with its `@`.
-    pub fn apply(
+    pub(crate) fn apply(
         &mut self,
         table: &CommandTable,
         allow: bool,

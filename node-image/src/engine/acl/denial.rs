@@ -40,7 +40,7 @@ pub(crate) fn refusal_for(
 }
 
 /// The error for a request that was allowed when queued, but is denied at EXEC.
-pub fn refusal_at_exec(denied: Denied) -> CommandError {
+pub(crate) fn refusal_at_exec(denied: Denied) -> CommandError {
     let reason = match denied {
         Denied::Database => "no permission to access the database",
         Denied::Command => "no permission to execute the command or subcommand",

@@ -14,7 +14,7 @@ use crate::engine::dispatch::command_table::CommandTable;
 
 /// An error in loading or saving users.
 #[derive(Debug, thiserror::Error)]
-pub enum FileError {
+pub(crate) enum FileError {
     /// No `aclfile` is configured.
     #[error(
         "This Redis instance is not configured to use an ACL file. You may want to specify users \
@@ -64,7 +64,7 @@ fn path(config: &Config) -> Option<PathBuf> {
 }
 
 /// Loads the users from the configuration or the ACL file at startup.
-pub fn load_at_start(core: &mut Core) -> Result<(), FileError> {
+pub(crate) fn load_at_start(core: &mut Core) -> Result<(), FileError> {
     super::follow_requirepass(core);
     super::mounted::load_at_start(core).map_err(|source| FileError::Read {
         path: core.config.text(Name::UsersFile).into(),
@@ -113,7 +113,7 @@ pub(crate) fn from_rules(
 
 /// Loads the ACL file. Connections get their user's new permissions, and those of removed users are
 /// closed. If any line is invalid, nothing changes.
-pub fn load(core: &mut Core) -> Result<(), FileError> {
+pub(crate) fn load(core: &mut Core) -> Result<(), FileError> {
     let path = path(&core.config).ok_or(FileError::NotConfigured)?;
     let text =
         std::fs::read(&path).map_err(|source| FileError::Read { path: path.clone(), source })?;
@@ -169,7 +169,7 @@ pub(super) fn parse(
 }
 
 /// Replaces the ACL file atomically. The new file is durable once this returns.
-pub fn save(core: &Core) -> Result<(), FileError> {
+pub(crate) fn save(core: &Core) -> Result<(), FileError> {
     let path = path(&core.config).ok_or(FileError::NotConfigured)?;
     let mut text = Vec::new();
     for user in core.acl.users() {

@@ -12,7 +12,7 @@ const COMPARED_MAX: usize = 10;
 
 /// One refusal, or several alike.
 #[derive(Debug, Clone)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// How often.
     pub count: u64,
     /// `command`, `key`, `channel`, `database`, `auth` or `tls-cert`.
@@ -54,7 +54,7 @@ pub struct AclLog {
 
 impl AclLog {
     /// Adds a refusal, and forgets the oldest beyond `entries_max`.
-    pub fn add(&mut self, entry: Entry, entries_max: usize) {
+    pub(crate) fn add(&mut self, entry: Entry, entries_max: usize) {
         let client = String::from_utf8_lossy(&logged(entry.client.as_bytes())).into_owned();
         let (object, username) = (logged(&entry.object), logged(&entry.username));
         let entry = Entry { object, username, client, ..entry };
@@ -69,7 +69,8 @@ impl AclLog {
     }
 
     /// The newest first.
-    pub fn entries(&self) -> impl ExactSizeIterator<Item = &Entry> {
+    #[cfg(test)]
+    pub(crate) fn entries(&self) -> impl ExactSizeIterator<Item = &Entry> {
         self.identified().map(|(_, entry)| entry)
     }
 
@@ -87,7 +88,7 @@ impl AclLog {
     }
 
     /// Forgets all.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.entries.clear();
     }
 }

@@ -49,7 +49,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state derived from mounted files, including password rotations in progress.
 #[derive(Debug, Clone, Default)]
-pub struct Mounted {
+pub(crate) struct Mounted {
     /// Previous passwords of the default user, each with the time when it was replaced.
     former: Vec<(String, i64)>,
     /// The next password to send to other nodes, and when it was first seen.
@@ -103,7 +103,7 @@ impl Mounted {
 
 /// Returns the default user if a node authenticates as it with the peer password. The passwords of
 /// the previous and next periods are accepted too, because clocks differ.
-pub fn authenticate_peer(core: &Core, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
+pub(crate) fn authenticate_peer(core: &Core, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
     let times_ms = [-1, 0, 1].map(|periods| core.now_ms + periods * PEER_PERIOD_MS);
     let mut good = times_ms.into_iter().filter_map(|at_ms| peer_password(&core.config, at_ms));
     let is_right = good.any(|good| same_without_telling(good.as_bytes(), password));
@@ -131,7 +131,7 @@ fn add_alias(core: &mut Core, exact: &str) {
 }
 
 /// Reads `users-file`, the password list and the exact form of the default user's password.
-pub fn load_at_start(core: &mut Core) -> std::io::Result<()> {
+pub(crate) fn load_at_start(core: &mut Core) -> std::io::Result<()> {
     add_alias(core, &exact_password(&core.config));
     let path = PathBuf::from(core.config.text(Name::UsersFile));
     if !path.as_os_str().is_empty() {
@@ -152,7 +152,7 @@ pub fn load_at_start(core: &mut Core) -> std::io::Result<()> {
 
 /// Starts a thread that watches the files, if there are any, until the process ends. `args` is the
 /// command line, which overrides the configuration file.
-pub fn watch(
+pub(crate) fn watch(
     shared: &Arc<Shared>,
     to_core: Outbox<ToCore>,
     args: Vec<String>,
@@ -268,7 +268,7 @@ impl Watched {
 }
 
 /// A file has changed.
-pub fn on_change(core: &mut Core, change: FileChange) {
+pub(crate) fn on_change(core: &mut Core, change: FileChange) {
     let now_ms = core.now_ms;
     match change {
         FileChange::Accepted(exact) => {
@@ -336,7 +336,7 @@ fn advance_listed(core: &mut Core) {
 }
 
 /// Advances password rotations whose time has come, and publishes the users.
-pub fn cron(core: &mut Core) {
+pub(crate) fn cron(core: &mut Core) {
     advance_listed(core);
     let (now_ms, grace_ms) = (core.now_ms, core.config.int(Name::PasswordFileGrace) * 1000);
     let mounted = &mut core.acl.mounted;

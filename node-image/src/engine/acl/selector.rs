@@ -38,7 +38,7 @@ pub enum Denied {
 
 /// One selector.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Selector {
+pub(crate) struct Selector {
     /// `None` allows all.
     databases: Option<Databases>,
     commands: CommandSet,
@@ -63,7 +63,7 @@ impl Hashes {
 
 impl Selector {
     /// A selector that allows nothing but, where that is the default, all channels.
-    pub fn new(all_channels: bool) -> Self {
+    pub(crate) fn new(all_channels: bool) -> Self {
         Selector { all_channels, ..Selector::default() }
     }
 
@@ -75,12 +75,12 @@ impl Selector {
     }
 
     /// True when it allows everything.
-    pub fn is_unrestricted(&self) -> bool {
+    pub(crate) fn is_unrestricted(&self) -> bool {
         self.all_keys && self.all_channels && self.commands.is_all() && self.databases.is_none()
     }
 
     /// Applies a rule.
-    pub fn apply(&mut self, table: &CommandTable, rule: &[u8]) -> Result<(), RuleError> {
+    pub(crate) fn apply(&mut self, table: &CommandTable, rule: &[u8]) -> Result<(), RuleError> {
         match rule.to_ascii_lowercase().as_slice() {
             b"allkeys" | b"~*" => {
                 self.all_keys = true;
@@ -177,7 +177,7 @@ impl Selector {
     }
 
     /// Whether a request may run, apart from its databases.
-    pub fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), Denied> {
+    pub(crate) fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), Denied> {
         if !self.commands.allows(command, args) || command.keys.is_empty() && !self.covers(command)
         {
             return Err(Denied::Command);
@@ -235,7 +235,7 @@ impl Selector {
     }
 
     /// Whether a channel may be used. A PSUBSCRIBE pattern must equal an allowed pattern exactly.
-    pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
+    pub(crate) fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         self.all_channels
             || self.channels.iter().any(|known| {
                 if is_pattern { known == channel } else { glob::matches(known, channel) }
@@ -243,7 +243,7 @@ impl Selector {
     }
 
     /// Whether a request may run if it reads keys that its arguments do not name.
-    pub fn reads_all_keys(&self, command: &Command, args: &[&[u8]]) -> bool {
+    pub(crate) fn reads_all_keys(&self, command: &Command, args: &[&[u8]]) -> bool {
         let any = |known: &KeyPattern| known.reads && known.pattern == b"*";
         (self.all_keys || self.keys.iter().any(any)) && self.check(command, args).is_ok()
     }
@@ -268,12 +268,12 @@ impl Selector {
     }
 
     /// Its commands as rules.
-    pub fn shown_commands(&self) -> String {
+    pub(crate) fn shown_commands(&self) -> String {
         self.commands.shown()
     }
 
     /// Its keys as rules.
-    pub fn shown_keys(&self) -> Vec<u8> {
+    pub(crate) fn shown_keys(&self) -> Vec<u8> {
         if self.all_keys {
             return b"~*".to_vec();
         }
@@ -291,7 +291,7 @@ impl Selector {
     }
 
     /// Its channels as rules.
-    pub fn shown_channels(&self) -> Vec<u8> {
+    pub(crate) fn shown_channels(&self) -> Vec<u8> {
         if self.all_channels {
             return b"&*".to_vec();
         }
@@ -300,7 +300,7 @@ impl Selector {
     }
 
     /// The rules that recreate this selector.
-    pub fn shown(&self) -> Vec<u8> {
+    pub(crate) fn shown(&self) -> Vec<u8> {
         let reset: &[u8] = if self.all_channels { b"" } else { b"resetchannels" };
         let commands = self.shown_commands().into_bytes();
         let databases = self.shown_databases().unwrap_or_default().into_bytes();

@@ -42,7 +42,7 @@ impl User {
     }
 
     /// The user of every new connection, with all permissions and no password.
-    pub fn default_user() -> Self {
+    pub(crate) fn default_user() -> Self {
         let mut user = User::new(b"default", true);
         user.enabled = true;
         user.no_password = true;
@@ -52,7 +52,7 @@ impl User {
     }
 
     /// True when every request may run; such a user costs nothing to check.
-    pub fn is_unrestricted(&self) -> bool {
+    pub(crate) fn is_unrestricted(&self) -> bool {
         self.unrestricted
     }
 
@@ -133,7 +133,7 @@ impl User {
 
     /// Whether a password's hash authenticates the user. The time taken does not depend on which
     /// password matches, or on whether any does.
-    pub fn lets_in(&self, hash: &str) -> bool {
+    pub(crate) fn lets_in(&self, hash: &str) -> bool {
         let mut right = false;
         for password in &self.passwords {
             right |= same_without_telling(password.as_bytes(), hash.as_bytes());
@@ -200,12 +200,12 @@ impl User {
     }
 
     /// The rules outside of parentheses.
-    pub fn root(&self) -> &Selector {
+    pub(crate) fn root(&self) -> &Selector {
         &self.root
     }
 
     /// The rules in parentheses.
-    pub fn more(&self) -> &[Selector] {
+    pub(crate) fn more(&self) -> &[Selector] {
         &self.more
     }
 
@@ -215,7 +215,7 @@ impl User {
     }
 
     /// Its flags in the order of ACL GETUSER.
-    pub fn flags(&self) -> Vec<&'static str> {
+    pub(crate) fn flags(&self) -> Vec<&'static str> {
         let mut flags = vec![if self.enabled { "on" } else { "off" }];
         if self.no_password {
             flags.push("nopass");

@@ -72,22 +72,28 @@ pub struct BlockedClients {
 
 impl BlockedClients {
     /// Number of clients that wait.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.positions.len()
     }
 
     /// True when nobody waits.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.positions.is_empty()
     }
 
     /// The client waits for these lists of a database.
-    pub fn add(&mut self, id: ClientId, db: usize, keys: &[Vec<u8>], deadline_ms: Option<i64>) {
+    pub(crate) fn add(
+        &mut self,
+        id: ClientId,
+        db: usize,
+        keys: &[Vec<u8>],
+        deadline_ms: Option<i64>,
+    ) {
         self.insert(id, db, keys, deadline_ms, 1, |_| (Demand::List, StreamId::MIN));
     }
 
     /// The client waits for what this command needs.
-    pub fn add_command(&mut self, id: ClientId, blocked: &Blocked) {
+    pub(crate) fn add_command(&mut self, id: ClientId, blocked: &Blocked) {
         let (lane, block) = (Demand::of(blocked), &blocked.block);
         if matches!(lane, Demand::Group(_, Some(_))) {
             self.claimers.insert(id);
@@ -150,7 +156,13 @@ impl BlockedClients {
     }
 
     /// The client no longer waits for the keys with which it was added.
-    pub fn remove(&mut self, id: ClientId, db: usize, keys: &[Vec<u8>], deadline_ms: Option<i64>) {
+    pub(crate) fn remove(
+        &mut self,
+        id: ClientId,
+        db: usize,
+        keys: &[Vec<u8>],
+        deadline_ms: Option<i64>,
+    ) {
         self.claimers.remove(&id);
         self.suspended.remove(&id);
         for (position, key) in self.positions.remove(&id).into_iter().flatten().zip(keys) {
@@ -168,7 +180,7 @@ impl BlockedClients {
     }
 
     /// Remembers the key when somebody waits for it.
-    pub fn touched(&mut self, db: usize, key: &[u8]) {
+    pub(crate) fn touched(&mut self, db: usize, key: &[u8]) {
         if self.queues.is_empty() {
             return;
         }
@@ -181,7 +193,7 @@ impl BlockedClients {
     }
 
     /// True when a key was touched that somebody waits for.
-    pub fn has_touched(&self) -> bool {
+    pub(crate) fn has_touched(&self) -> bool {
         !self.touched.is_empty()
     }
 
@@ -195,7 +207,8 @@ impl BlockedClients {
     }
 
     /// The database of the next touched key, and all its waiters, lane by lane.
-    pub fn next_touched(&mut self) -> Option<(usize, Vec<ClientId>)> {
+    #[cfg(test)]
+    pub(crate) fn next_touched(&mut self) -> Option<(usize, Vec<ClientId>)> {
         let key = self.pop_touched()?;
         Some((key.0, self.waiters_of(&key, None).map(|(_, id)| id).collect()))
     }
@@ -250,18 +263,18 @@ impl BlockedClients {
     }
 
     /// A client whose deadline has passed.
-    pub fn next_expired(&self, now_ms: i64) -> Option<ClientId> {
+    pub(crate) fn next_expired(&self, now_ms: i64) -> Option<ClientId> {
         let (deadline_ms, id) = self.deadlines.first()?;
         (*deadline_ms <= now_ms).then_some(*id)
     }
 
     /// The earliest deadline.
-    pub fn next_deadline_ms(&self) -> Option<i64> {
+    pub(crate) fn next_deadline_ms(&self) -> Option<i64> {
         self.deadlines.first().map(|(deadline_ms, _)| *deadline_ms)
     }
 
     /// Number of waits with a deadline.
-    pub fn deadlines(&self) -> usize {
+    pub(crate) fn deadlines(&self) -> usize {
         self.deadlines.len()
     }
 
@@ -272,7 +285,7 @@ impl BlockedClients {
     }
 
     /// The database and name of each key that has waiters.
-    pub fn keys(&self) -> impl Iterator<Item = (usize, &[u8])> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = (usize, &[u8])> {
         self.queues.keys().map(|(db, key)| (*db, key.as_slice()))
     }
 }

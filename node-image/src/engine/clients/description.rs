@@ -10,7 +10,7 @@ use crate::engine::dispatch::command_table;
 use crate::engine::gateway::listener_of;
 
 /// A client as CLIENT LIST shows it; empty when it has gone.
-pub fn described(core: &Core, id: ClientId) -> String {
+pub(crate) fn described(core: &Core, id: ClientId) -> String {
     let mut text = String::new();
     if let Some(client) = core.clients.get(id) {
         describe(&mut text, core, client);

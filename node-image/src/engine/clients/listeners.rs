@@ -41,7 +41,7 @@ pub(crate) fn awaits_lookup<A: AsRef<[u8]>>(core: &Core, command: &Command, args
 }
 
 /// Listens on exactly the addresses in `config`. On an error, restores the previous listeners.
-pub fn listen_anew(core: &mut Core, config: &Config) -> Result<(), ListenError> {
+pub(crate) fn listen_anew(core: &mut Core, config: &Config) -> Result<(), ListenError> {
     let resolve = |name: &str| match core.lookups.poll(name, core.now_ms) {
         Poll::Ready(answer) => answer,
         Poll::Pending => Err("the host name is still being resolved; try again".to_owned()),

@@ -53,14 +53,14 @@ const WATCHED_KEY_BYTES: usize = 160;
 
 /// The keys that a client watches, each with its database, and their memory use.
 #[derive(Debug, Default, Clone)]
-pub struct Watching {
+pub(crate) struct Watching {
     keys: Vec<(usize, Vec<u8>)>,
     bytes: usize,
 }
 
 impl Watching {
     /// Adds a key. Its name is kept twice: here and in the table.
-    pub fn push(&mut self, watched: (usize, Vec<u8>)) {
+    pub(crate) fn push(&mut self, watched: (usize, Vec<u8>)) {
         self.bytes += WATCHED_KEY_BYTES + 2 * heap::block(watched.1.len());
         self.keys.push(watched);
     }
@@ -115,18 +115,18 @@ fn blocked_bytes(blocked: &Blocked) -> usize {
 impl Client {
     /// Bytes of requests that were received but not yet processed. Once the header of a large
     /// argument is parsed, the bytes before that argument are not counted.
-    pub fn query_bytes(&self) -> usize {
+    pub(crate) fn query_bytes(&self) -> usize {
         let waiting = self.input.len() - self.input_start + self.running_bytes;
         waiting.saturating_sub(self.parser.passed_bytes())
     }
 
     /// Bytes of the commands queued in MULTI.
-    pub fn multi_bytes(&self) -> usize {
+    pub(crate) fn multi_bytes(&self) -> usize {
         self.multi.as_ref().map_or(0, |multi| multi.bytes)
     }
 
     /// The total memory use of the connection.
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.buffer_bytes() + self.transport_bytes()
     }
 
@@ -165,7 +165,7 @@ impl Client {
     /// The connection's memory use once the argument being received is complete. The argument
     /// counts in full as soon as its length is known, although memory for it is allocated only as
     /// it arrives.
-    pub fn claimed_bytes(&self) -> usize {
+    pub(crate) fn claimed_bytes(&self) -> usize {
         self.memory_bytes() + self.announced_bytes()
     }
 
@@ -197,7 +197,7 @@ impl Client {
     }
 
     /// The class of `client-output-buffer-limit` that it belongs to.
-    pub fn output_class(&self) -> &'static str {
+    pub(crate) fn output_class(&self) -> &'static str {
         match self.kind {
             _ if self.is_unlimited() => "",
             ClientKind::Normal if !self.subscriptions.is_empty() => "pubsub",
@@ -254,12 +254,12 @@ impl Client {
     }
 
     /// The capacity of the reply buffer, even while a request runs.
-    pub fn reply_room(&self) -> usize {
+    pub(crate) fn reply_room(&self) -> usize {
         self.output.open_capacity() + self.taken_bytes.1
     }
 
     /// The unused capacity of `input`, even while a request runs.
-    pub fn query_room(&self) -> usize {
+    pub(crate) fn query_room(&self) -> usize {
         let held = self.input.len() + self.running_bytes;
         (self.input.capacity() + self.taken_bytes.0).saturating_sub(held)
     }
@@ -327,7 +327,7 @@ pub(crate) fn tidy_some(core: &mut Core, next: &mut usize) {
 
 impl Core {
     /// Releases all unused buffer capacity (MEMORY PURGE).
-    pub fn give_back_buffers(&mut self) {
+    pub(crate) fn give_back_buffers(&mut self) {
         for client in self.clients.iter_mut() {
             client.input.shrink_to_fit();
             client.parser.give_back();
@@ -360,7 +360,7 @@ impl Core {
     }
 
     /// Measures a client's memory again.
-    pub fn count_client(&mut self, id: ClientId) {
+    pub(crate) fn count_client(&mut self, id: ClientId) {
         if !self.counts_clients() {
             return;
         }
@@ -391,7 +391,7 @@ impl Core {
     }
 
     /// Measures all clients again, for example after the limit has changed.
-    pub fn count_clients(&mut self) {
+    pub(crate) fn count_clients(&mut self) {
         let all: Vec<ClientId> = self.clients.iter().map(|client| client.id).collect();
         all.into_iter().for_each(|id| self.count_client(id));
     }

@@ -12,7 +12,7 @@ use crate::engine::stats::latency;
 
 /// The origin of a command, as shown in a MONITOR line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Source {
+pub(crate) enum Source {
     /// A client, by its address.
     Client(ClientId),
     /// A script or a function.
@@ -21,7 +21,7 @@ pub enum Source {
 
 impl Core {
     /// Sends an executed command to all monitoring clients, unless its flags hide it.
-    pub fn show_to_monitors(
+    pub(crate) fn show_to_monitors(
         &mut self,
         source: Source,
         db: usize,
@@ -35,7 +35,7 @@ impl Core {
     }
 
     /// Sends a command regardless of its flags, so that a script appears before its commands.
-    pub fn show_in_any_case(
+    pub(crate) fn show_in_any_case(
         &mut self,
         source: Source,
         db: usize,
@@ -70,7 +70,7 @@ impl Core {
     }
 
     /// Takes the client out of MONITOR mode.
-    pub fn stop_monitoring(&mut self, id: ClientId) {
+    pub(crate) fn stop_monitoring(&mut self, id: ClientId) {
         self.monitors.retain(|monitor| *monitor != id);
     }
 }

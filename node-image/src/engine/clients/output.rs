@@ -71,7 +71,7 @@ enum Segment {
 
 /// The queue.
 #[derive(Debug, Default)]
-pub struct Output {
+pub(crate) struct Output {
     sealed: VecDeque<Segment>,
     open: Vec<u8>,
     open_after: u64,
@@ -100,7 +100,7 @@ impl Output {
     /// Takes the open buffer, with a capacity of at least `room`, to append replies to it. Replies
     /// in it that depend on a turn other than `after` are sealed first, so that they do not wait
     /// longer than necessary.
-    pub fn take_open(&mut self, after: u64, room: usize) -> Vec<u8> {
+    pub(crate) fn take_open(&mut self, after: u64, room: usize) -> Vec<u8> {
         if !self.open.is_empty() && self.open_after != after {
             self.seal();
         }
@@ -115,13 +115,18 @@ impl Output {
     }
 
     /// Puts the open buffer back; all of it depends on `after` now.
-    pub fn put_open(&mut self, bytes: Vec<u8>, after: u64) {
+    pub(crate) fn put_open(&mut self, bytes: Vec<u8>, after: u64) {
         self.open = bytes;
         self.open_after = after;
     }
 
     /// Like `put_open`, with large values inserted, each before the byte at its offset.
-    pub fn put_open_with(&mut self, mut bytes: Vec<u8>, values: Vec<LargeValue>, after: u64) {
+    pub(crate) fn put_open_with(
+        &mut self,
+        mut bytes: Vec<u8>,
+        values: Vec<LargeValue>,
+        after: u64,
+    ) {
         let mut values = values.into_iter();
         let Some((first, value)) = values.next() else { return self.put_open(bytes, after) };
         let first = first.min(bytes.len());
@@ -147,7 +152,7 @@ impl Output {
     }
 
     /// Adds bytes that depend on `after`.
-    pub fn push(&mut self, bytes: &[u8], after: u64) {
+    pub(crate) fn push(&mut self, bytes: &[u8], after: u64) {
         // A backlog grows in chunks: one buffer would double, and be copied, at any size.
         let is_full = self.open.len() + bytes.len() > self.open.capacity();
         if is_full && self.open.capacity() >= KEPT_BYTES_MAX && !self.open.is_empty() {
@@ -162,21 +167,21 @@ impl Output {
     }
 
     /// Adds a large buffer without a copy.
-    pub fn push_owned(&mut self, bytes: Vec<u8>, after: u64) {
+    pub(crate) fn push_owned(&mut self, bytes: Vec<u8>, after: u64) {
         self.seal();
         self.push_sealed(Bytes::Own(bytes), after);
         self.pushed_after = self.pushed_after.max(after);
     }
 
     /// Adds a buffer that is shared with other clients, without a copy.
-    pub fn push_shared(&mut self, bytes: Arc<Vec<u8>>, after: u64) {
+    pub(crate) fn push_shared(&mut self, bytes: Arc<Vec<u8>>, after: u64) {
         self.seal();
         self.push_sealed(Bytes::Shared(bytes.into()), after);
         self.pushed_after = self.pushed_after.max(after);
     }
 
     /// True when a push was added that depends on a later turn than this one.
-    pub fn has_push_after(&self, turn: u64) -> bool {
+    pub(crate) fn has_push_after(&self, turn: u64) -> bool {
         self.pushed_after > turn
     }
 
@@ -197,13 +202,13 @@ impl Output {
     }
 
     /// Reserves a position for a deferred reply.
-    pub fn promise(&mut self, token: AnswerToken) {
+    pub(crate) fn promise(&mut self, token: AnswerToken) {
         self.seal();
         self.sealed.push_back(Segment::Promised(token));
     }
 
     /// Fills a reserved position, or removes it if `bytes` is empty. False if there is none.
-    pub fn keep_promise(&mut self, token: AnswerToken, bytes: Vec<u8>, after: u64) -> bool {
+    pub(crate) fn keep_promise(&mut self, token: AnswerToken, bytes: Vec<u8>, after: u64) -> bool {
         let is_placeholder =
             |segment: &Segment| matches!(segment, Segment::Promised(waiting) if *waiting == token);
         let Some(at) = self.sealed.iter().position(is_placeholder) else { return false };
@@ -219,7 +224,7 @@ impl Output {
     }
 
     /// Makes all pending output depend on this turn at the latest.
-    pub fn wait_at_most(&mut self, turn: u64) {
+    pub(crate) fn wait_at_most(&mut self, turn: u64) {
         self.open_after = self.open_after.min(turn);
         for segment in &mut self.sealed {
             if let Segment::Bytes { after, .. } = segment {
@@ -242,12 +247,12 @@ impl Output {
     }
 
     /// Pending bytes.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.sealed_bytes - self.written + self.open.len()
     }
 
     /// True when nothing waits, not even for a promised reply.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.sealed.is_empty() && self.open.is_empty()
     }
 
@@ -257,12 +262,12 @@ impl Output {
     }
 
     /// Pending segments.
-    pub fn segments(&self) -> usize {
+    pub(crate) fn segments(&self) -> usize {
         self.sealed.len() + usize::from(!self.open.is_empty())
     }
 
     /// True if some output can be sent now.
-    pub fn can_write(&self, released: u64) -> bool {
+    pub(crate) fn can_write(&self, released: u64) -> bool {
         match self.sealed.front() {
             Some(Segment::Bytes { after, .. }) => *after <= released,
             Some(Segment::Promised(_)) => false,
@@ -271,7 +276,7 @@ impl Output {
     }
 
     /// Writes the released output until the socket is full. Returns the number of bytes written.
-    pub fn write_to(&mut self, socket: &mut impl Write, released: u64) -> io::Result<usize> {
+    pub(crate) fn write_to(&mut self, socket: &mut impl Write, released: u64) -> io::Result<usize> {
         let mut total = 0;
         while self.can_write(released) {
             let written = match self.write_some(socket, released) {
@@ -350,7 +355,7 @@ impl Output {
 
     /// Releases the open buffer if it is empty and has grown large. One that is needed repeatedly
     /// is kept, up to a limit.
-    pub fn give_back(&mut self) {
+    pub(crate) fn give_back(&mut self) {
         if !self.open.is_empty() {
             return;
         }
@@ -366,7 +371,7 @@ impl Output {
 
     /// Shrinks the open buffer to its recent peak, if that was less than half of its capacity, and
     /// resets the peak.
-    pub fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         let peak = std::mem::replace(&mut self.peak_bytes, self.open.len());
         if peak < self.open.capacity() / 2 {
             self.open.shrink_to(peak.max(OPEN_BYTES));
@@ -380,28 +385,28 @@ impl Output {
     }
 
     /// The recent peak length of the open buffer.
-    pub fn peak_bytes(&self) -> usize {
+    pub(crate) fn peak_bytes(&self) -> usize {
         self.peak_bytes.max(self.open.len())
     }
 
     /// Bytes in the open buffer.
-    pub fn open_len(&self) -> usize {
+    pub(crate) fn open_len(&self) -> usize {
         self.open.len()
     }
 
     /// Its total heap use, including unused capacity.
-    pub fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         let segments = self.sealed.len() * size_of::<Segment>();
         self.sealed_bytes + self.spare_bytes + segments + self.open.capacity()
     }
 
     /// The capacity of the open buffer.
-    pub fn open_capacity(&self) -> usize {
+    pub(crate) fn open_capacity(&self) -> usize {
         self.open.capacity()
     }
 
     /// Discards all pending output.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         *self = Output::default();
     }
 }

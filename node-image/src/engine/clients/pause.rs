@@ -5,7 +5,7 @@
 
 /// What a pause stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum PauseMode {
+pub(crate) enum PauseMode {
     /// Commands that may write.
     Writes,
     /// All commands.
@@ -25,39 +25,39 @@ pub struct Pauses {
 
 impl Pauses {
     /// CLIENT PAUSE. A new pause can only extend or tighten an active one.
-    pub fn pause(&mut self, stops: PauseMode, until_ms: i64, now_ms: i64) {
+    pub(crate) fn pause(&mut self, stops: PauseMode, until_ms: i64, now_ms: i64) {
         let (old_stops, old_until) =
             self.by_client.filter(|(_, until)| *until > now_ms).unwrap_or((stops, until_ms));
         self.by_client = Some((stops.max(old_stops), until_ms.max(old_until)));
     }
 
     /// CLIENT UNPAUSE.
-    pub fn unpause(&mut self) {
+    pub(crate) fn unpause(&mut self) {
         self.by_client = None;
     }
 
     /// Pauses writes for the cluster until this time, or ends that pause with `None`.
-    pub fn set_cluster(&mut self, until_ms: Option<i64>) {
+    pub(crate) fn set_cluster(&mut self, until_ms: Option<i64>) {
         self.by_cluster = until_ms;
     }
 
     /// Records whether a cluster switchover to a replica is in progress.
-    pub fn set_handing_over(&mut self, under_way: bool) {
+    pub(crate) fn set_handing_over(&mut self, under_way: bool) {
         self.is_switchover = under_way;
     }
 
     /// True during a cluster switchover to a replica.
-    pub fn is_handing_over(&self) -> bool {
+    pub(crate) fn is_handing_over(&self) -> bool {
         self.is_switchover
     }
 
     /// Pauses or resumes writes for FAILOVER.
-    pub fn set_failover(&mut self, under_way: bool) {
+    pub(crate) fn set_failover(&mut self, under_way: bool) {
         self.by_failover = under_way;
     }
 
     /// Pauses writes while the write lease is missing. Returns true if the state changed.
-    pub fn set_lease(&mut self, missing: bool) -> bool {
+    pub(crate) fn set_lease(&mut self, missing: bool) -> bool {
         std::mem::replace(&mut self.by_lease, missing) != missing
     }
 
@@ -71,12 +71,12 @@ impl Pauses {
     }
 
     /// No more writes until the process ends.
-    pub fn stop_for_good(&mut self) {
+    pub(crate) fn stop_for_good(&mut self) {
         self.for_good = true;
     }
 
     /// Which commands are paused now.
-    pub fn stops(&self, now_ms: i64) -> Option<PauseMode> {
+    pub(crate) fn stops(&self, now_ms: i64) -> Option<PauseMode> {
         let client = self.by_client.filter(|(_, until)| *until > now_ms).map(|(stops, _)| stops);
         let cluster = self.by_cluster.filter(|until| *until > now_ms).map(|_| PauseMode::Writes);
         let is_stopped = self.by_lease || self.by_failover || self.for_good;
@@ -85,7 +85,7 @@ impl Pauses {
     }
 
     /// True during CLIENT PAUSE. A replica does not apply its primary's stream meanwhile.
-    pub fn is_asked_for(&self, now_ms: i64) -> bool {
+    pub(crate) fn is_asked_for(&self, now_ms: i64) -> bool {
         self.by_client.is_some_and(|(_, until)| until > now_ms)
     }
 
@@ -102,7 +102,7 @@ impl Pauses {
     }
 
     /// True when writes are stopped.
-    pub fn writes_paused(&self, now_ms: i64) -> bool {
+    pub(crate) fn writes_paused(&self, now_ms: i64) -> bool {
         self.stops(now_ms).is_some()
     }
 }

@@ -29,7 +29,7 @@ type Listeners = BTreeSet<ClientId>;
 
 /// The three ways to subscribe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// SUBSCRIBE: by name.
     Channel,
     /// PSUBSCRIBE: by glob.
@@ -40,7 +40,7 @@ pub enum Kind {
 
 impl Kind {
     /// The first element of a subscribe reply.
-    pub const fn joined(self) -> &'static str {
+    pub(crate) const fn joined(self) -> &'static str {
         match self {
             Kind::Channel => "subscribe",
             Kind::Pattern => "psubscribe",
@@ -49,7 +49,7 @@ impl Kind {
     }
 
     /// The first element of an unsubscribe reply.
-    pub const fn left(self) -> &'static str {
+    pub(crate) const fn left(self) -> &'static str {
         match self {
             Kind::Channel => "unsubscribe",
             Kind::Pattern => "punsubscribe",
@@ -67,7 +67,7 @@ pub(crate) enum Publisher {
 
 /// What one client has subscribed to.
 #[derive(Debug, Default)]
-pub struct Subscriptions {
+pub(crate) struct Subscriptions {
     /// Channels.
     pub channels: BTreeSet<Vec<u8>>,
     /// Patterns.
@@ -86,12 +86,12 @@ fn cost(name: &[u8]) -> usize {
 
 impl Subscriptions {
     /// True if there are no subscriptions.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.channels.is_empty() && self.patterns.is_empty() && self.shard.is_empty()
     }
 
     /// Their memory use.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
@@ -108,7 +108,7 @@ impl Subscriptions {
     }
 
     /// The count shown in replies: channels and patterns together, shard channels separately.
-    pub fn count(&self, kind: Kind) -> usize {
+    pub(crate) fn count(&self, kind: Kind) -> usize {
         match kind {
             Kind::Channel | Kind::Pattern => self.channels.len() + self.patterns.len(),
             Kind::Shard => self.shard.len(),
@@ -116,7 +116,7 @@ impl Subscriptions {
     }
 
     /// The names of one kind.
-    pub fn of(&self, kind: Kind) -> &BTreeSet<Vec<u8>> {
+    pub(crate) fn of(&self, kind: Kind) -> &BTreeSet<Vec<u8>> {
         match kind {
             Kind::Channel => &self.channels,
             Kind::Pattern => &self.patterns,
@@ -145,32 +145,32 @@ pub struct PubSub {
 
 impl PubSub {
     /// Channels with at least one subscriber.
-    pub fn channels(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn channels(&self) -> impl Iterator<Item = &[u8]> {
         self.channels.keys().map(Vec::as_slice)
     }
 
     /// Shard channels with at least one subscriber.
-    pub fn shard_channels(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn shard_channels(&self) -> impl Iterator<Item = &[u8]> {
         self.shard.values().flat_map(BTreeMap::keys).map(Vec::as_slice)
     }
 
     /// Number of different patterns.
-    pub fn pattern_count(&self) -> usize {
+    pub(crate) fn pattern_count(&self) -> usize {
         self.patterns.len()
     }
 
     /// Slots with at least one subscribed shard channel.
-    pub fn slots(&self) -> impl Iterator<Item = Slot> {
+    pub(crate) fn slots(&self) -> impl Iterator<Item = Slot> {
         self.shard.keys().copied()
     }
 
     /// The number of a channel's subscribers, excluding patterns.
-    pub fn listener_count(&self, channel: &[u8]) -> usize {
+    pub(crate) fn listener_count(&self, channel: &[u8]) -> usize {
         self.channels.get(channel).map_or(0, BTreeSet::len)
     }
 
     /// The number of a shard channel's subscribers.
-    pub fn shard_listener_count(&self, slot: Slot, channel: &[u8]) -> usize {
+    pub(crate) fn shard_listener_count(&self, slot: Slot, channel: &[u8]) -> usize {
         self.shard.get(&slot).and_then(|of| of.get(channel)).map_or(0, BTreeSet::len)
     }
 
@@ -241,12 +241,12 @@ impl<'a> Encoded<'a> {
 
 impl Core {
     /// The slot of a shard channel. Outside cluster mode it is always 0.
-    pub fn channel_slot(&self, channel: &[u8]) -> Slot {
+    pub(crate) fn channel_slot(&self, channel: &[u8]) -> Slot {
         if self.is_cluster() { key_slot(channel) } else { Slot(0) }
     }
 
     /// Subscribes the client. Returns false if it was already subscribed.
-    pub fn subscribe(&mut self, id: ClientId, kind: Kind, name: &[u8]) -> bool {
+    pub(crate) fn subscribe(&mut self, id: ClientId, kind: Kind, name: &[u8]) -> bool {
         let slot = self.channel_slot(name);
         let Some(client) = self.clients.get_mut(id) else { return false };
         let new = client.subscriptions.insert(kind, name);
@@ -257,7 +257,7 @@ impl Core {
     }
 
     /// Unsubscribes the client.
-    pub fn unsubscribe(&mut self, id: ClientId, kind: Kind, name: &[u8]) {
+    pub(crate) fn unsubscribe(&mut self, id: ClientId, kind: Kind, name: &[u8]) {
         let slot = self.channel_slot(name);
         let Some(client) = self.clients.get_mut(id) else { return };
         if client.subscriptions.remove(kind, name) {
@@ -266,7 +266,7 @@ impl Core {
     }
 
     /// Removes all of the client's subscriptions, without notifying it.
-    pub fn unsubscribe_all(&mut self, id: ClientId) {
+    pub(crate) fn unsubscribe_all(&mut self, id: ClientId) {
         let Some(client) = self.clients.get_mut(id) else { return };
         let all = std::mem::take(&mut client.subscriptions);
         for kind in [Kind::Channel, Kind::Pattern, Kind::Shard] {
@@ -332,7 +332,7 @@ impl Core {
 
     /// Ends subscriptions to shard channels whose slot this shard no longer serves. Each subscriber
     /// gets `sunsubscribe`, so that it can resubscribe at the new owner. Gateways keep theirs.
-    pub fn end_stray_subscriptions(&mut self) {
+    pub(crate) fn end_stray_subscriptions(&mut self) {
         let routing = std::sync::Arc::clone(&self.routing);
         let ours = |slot: &Slot| {
             routing.owner(*slot).is_some_and(|owner| {
@@ -369,7 +369,7 @@ impl Core {
 }
 
 /// Writes the subscribe or unsubscribe reply for one channel.
-pub fn write_change(reply: &mut ReplyBuf, what: &str, channel: Option<&[u8]>, count: usize) {
+pub(crate) fn write_change(reply: &mut ReplyBuf, what: &str, channel: Option<&[u8]>, count: usize) {
     reply.push(3);
     reply.bulk_str(what);
     match channel {

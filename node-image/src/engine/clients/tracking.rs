@@ -45,7 +45,7 @@ const SLOT_BYTES: usize = heap::tree::<Vec<u8>, BTreeSet<ClientId>>(1);
 
 /// One client's CLIENT TRACKING settings.
 #[derive(Debug, Clone, Default)]
-pub struct Tracking {
+pub(crate) struct Tracking {
     /// The serial of the client that gets its invalidations instead (REDIRECT).
     pub redirect: Option<u64>,
     /// The redirect target has disconnected.
@@ -92,7 +92,7 @@ pub struct TrackingTable {
 
 impl TrackingTable {
     /// Keys that somebody has read.
-    pub fn key_count(&self) -> usize {
+    pub(crate) fn key_count(&self) -> usize {
         self.key_count
     }
 
@@ -103,7 +103,7 @@ impl TrackingTable {
     }
 
     /// The approximate memory use of the table.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.key_bytes
             + self.readers.len() * SLOT_BYTES
             + self.key_count * KEY_BYTES
@@ -111,22 +111,22 @@ impl TrackingTable {
     }
 
     /// Pairs of a key and a reader.
-    pub fn reader_count(&self) -> usize {
+    pub(crate) fn reader_count(&self) -> usize {
         self.reader_count
     }
 
     /// Prefixes in broadcast mode.
-    pub fn prefix_count(&self) -> usize {
+    pub(crate) fn prefix_count(&self) -> usize {
         self.prefixes.len()
     }
 
     /// Clients that track.
-    pub fn client_count(&self) -> usize {
+    pub(crate) fn client_count(&self) -> usize {
         self.clients.len()
     }
 
     /// True while the table is over its limit. Each command then evicts some keys from it.
-    pub fn is_too_large(&self) -> bool {
+    pub(crate) fn is_too_large(&self) -> bool {
         self.pressure > 0
     }
 
@@ -205,7 +205,7 @@ impl TrackingTable {
 
 impl Core {
     /// Enables tracking with these settings. Prefixes are added to the client's existing ones.
-    pub fn start_tracking(&mut self, id: ClientId, mut tracking: Tracking) {
+    pub(crate) fn start_tracking(&mut self, id: ClientId, mut tracking: Tracking) {
         let Some(client) = self.clients.get_mut(id) else { return };
         if tracking.broadcast {
             if tracking.prefixes.is_empty() {
@@ -223,7 +223,7 @@ impl Core {
     }
 
     /// Disables tracking for the client.
-    pub fn stop_tracking(&mut self, id: ClientId) {
+    pub(crate) fn stop_tracking(&mut self, id: ClientId) {
         let Some(client) = self.clients.get_mut(id) else { return };
         let Some(tracking) = client.tracking.take() else { return };
         self.tracking.clients.remove(&id);
@@ -235,14 +235,14 @@ impl Core {
 
     /// Records the keys that a command has read. For a script, those are the keys of the commands
     /// that it calls, and not the ones that it declares.
-    pub fn note_read(&mut self, id: ClientId, command: &Command, args: &[&[u8]]) {
+    pub(crate) fn note_read(&mut self, id: ClientId, command: &Command, args: &[&[u8]]) {
         if command.flags.has(Flags::READONLY) && command.group != Group::Scripting {
             self.remember_read(id, command, args);
         }
     }
 
     /// Records the client as a reader of a request's keys, if its tracking mode asks for that.
-    pub fn remember_read(&mut self, id: ClientId, command: &Command, args: &[&[u8]]) {
+    pub(crate) fn remember_read(&mut self, id: ClientId, command: &Command, args: &[&[u8]]) {
         let Some(tracking) = self.clients.get(id).and_then(|c| c.tracking.as_deref()) else {
             return;
         };
@@ -260,7 +260,7 @@ impl Core {
     }
 
     /// Sends invalidations to the readers of a changed key. `by` is the client that changed it.
-    pub fn invalidate(&mut self, key: &[u8], by: Option<ClientId>) {
+    pub(crate) fn invalidate(&mut self, key: &[u8], by: Option<ClientId>) {
         if !self.tracking.is_used() {
             return;
         }
@@ -277,7 +277,7 @@ impl Core {
     }
 
     /// After a flush, invalidates all keys for every tracking client.
-    pub fn invalidate_all(&mut self) {
+    pub(crate) fn invalidate_all(&mut self) {
         self.tracking.readers.clear();
         self.tracking.key_count = 0;
         self.tracking.reader_count = 0;
@@ -288,7 +288,7 @@ impl Core {
     }
 
     /// Sends the keys that changed in this turn to clients in broadcast mode.
-    pub fn broadcast_changes(&mut self) {
+    pub(crate) fn broadcast_changes(&mut self) {
         let mut all = Vec::new();
         for broadcast in self.tracking.prefixes.values_mut() {
             if !broadcast.changed.is_empty() {
@@ -313,7 +313,7 @@ impl Core {
     }
 
     /// Evicts keys while the table is over its limit, and invalidates them for their readers.
-    pub fn bound_tracking_table(&mut self) {
+    pub(crate) fn bound_tracking_table(&mut self) {
         let max = self.tracked_keys_max();
         if self.tracking.key_count <= max {
             self.tracking.pressure = 0;
@@ -424,7 +424,7 @@ impl Core {
 }
 
 /// CLIENT CACHING applies only to the next command or transaction.
-pub fn forget_caching(core: &mut crate::engine::core::Core, id: clients::ClientId) {
+pub(crate) fn forget_caching(core: &mut crate::engine::core::Core, id: clients::ClientId) {
     let Some(client) = core.clients.get_mut(id) else { return };
     let asked = client.last_command.is_some_and(|c| c.container == "client");
     if let (Some(tracking), None, false) = (&mut client.tracking, &client.multi, asked) {

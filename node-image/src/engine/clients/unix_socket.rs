@@ -18,7 +18,7 @@ use crate::net::tokens::LISTENERS;
 
 /// The listener and its socket file.
 #[derive(Debug)]
-pub struct UnixSocket {
+pub(crate) struct UnixSocket {
     pub(crate) listener: UnixListener,
     /// The file, as clients see it in CLIENT LIST.
     pub(crate) path: PathBuf,
@@ -31,7 +31,7 @@ impl Drop for UnixSocket {
 }
 
 /// Listens at the configured path. Returns `None` if no path is configured.
-pub fn listen_unix(config: &Config) -> io::Result<Option<UnixSocket>> {
+pub(crate) fn listen_unix(config: &Config) -> io::Result<Option<UnixSocket>> {
     let name = config.text(Name::Unixsocket);
     if name.is_empty() {
         return Ok(None);
@@ -49,7 +49,7 @@ pub fn listen_unix(config: &Config) -> io::Result<Option<UnixSocket>> {
 }
 
 /// Registers the listener, so that it accepts clients from the next turn on.
-pub fn serve_unix(core: &mut Core, socket: Option<UnixSocket>) -> io::Result<()> {
+pub(crate) fn serve_unix(core: &mut Core, socket: Option<UnixSocket>) -> io::Result<()> {
     let Some(mut socket) = socket else { return Ok(()) };
     let token = Token(LISTENERS.end - 1);
     core.registry.register(&mut socket.listener, token, Interest::READABLE)?;

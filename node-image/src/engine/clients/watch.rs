@@ -29,7 +29,7 @@ impl Watched {
     }
 
     /// The client watches a key. Returns false if it did already.
-    pub fn add(&mut self, id: ClientId, db: usize, key: &[u8]) -> bool {
+    pub(crate) fn add(&mut self, id: ClientId, db: usize, key: &[u8]) -> bool {
         let keys = self.keys.entry(db).or_default();
         if let Some(watchers) = keys.get_mut(key) {
             return watchers.first != id && watchers.others.insert(id);
@@ -39,7 +39,7 @@ impl Watched {
     }
 
     /// The client no longer watches these.
-    pub fn remove(&mut self, id: ClientId, watching: &[(usize, Vec<u8>)]) {
+    pub(crate) fn remove(&mut self, id: ClientId, watching: &[(usize, Vec<u8>)]) {
         for (db, key) in watching {
             let watchers = self.keys.get_mut(db).and_then(|keys| keys.get_mut(key.as_slice()));
             let Some(watchers) = watchers else { continue };
@@ -65,7 +65,7 @@ impl Watched {
     }
 
     /// The key was touched.
-    pub fn touched(&mut self, db: usize, key: &[u8], clients: &mut Clients) {
+    pub(crate) fn touched(&mut self, db: usize, key: &[u8], clients: &mut Clients) {
         if self.keys.is_empty() {
             return;
         }
@@ -78,14 +78,14 @@ impl Watched {
     }
 
     /// The watched keys of a database (of all: `None`).
-    pub fn keys(&self, db: Option<usize>) -> Vec<(usize, Vec<u8>)> {
+    pub(crate) fn keys(&self, db: Option<usize>) -> Vec<(usize, Vec<u8>)> {
         let tables = self.keys.iter().filter(|(of, _)| db.is_none_or(|db| db == **of));
         tables.flat_map(|(db, keys)| keys.keys().map(|key| (*db, key.to_vec()))).collect()
     }
 }
 
 /// Forgets the transaction and what it watches.
-pub fn discard(core: &mut Core, id: ClientId) {
+pub(crate) fn discard(core: &mut Core, id: ClientId) {
     if let Some(client) = core.clients.get_mut(id) {
         client.multi = None;
     }
@@ -93,7 +93,7 @@ pub fn discard(core: &mut Core, id: ClientId) {
 }
 
 /// Forgets what a client watches.
-pub fn unwatch(core: &mut Core, id: ClientId) {
+pub(crate) fn unwatch(core: &mut Core, id: ClientId) {
     let Some(client) = core.clients.get_mut(id) else { return };
     client.watch_failed = false;
     let watching = std::mem::take(&mut client.watching);

@@ -25,7 +25,7 @@ impl Core {
     }
 
     /// Delivers a deferred reply. An unknown token belongs to a client that has disconnected.
-    pub fn answer(&mut self, token: AnswerToken, write: impl FnOnce(&mut ReplyBuf)) {
+    pub(crate) fn answer(&mut self, token: AnswerToken, write: impl FnOnce(&mut ReplyBuf)) {
         let Some(id) = self.answers.clients.remove(&token) else { return };
         // Such a reply exposes no data, unless it follows a write, as that of MIGRATE does.
         let has_written = || {

@@ -14,22 +14,16 @@ use crate::messages::reply::CommandError;
 
 impl Core {
     /// Restarts the log at this offset, after a full sync has replaced the data.
-    pub fn restart_log(&mut self, offset: u64) {
+    pub(crate) fn restart_log(&mut self, offset: u64) {
         self.log.restart_at(offset);
         self.replication.marks.forget();
         held_output::on_log_restarted(self);
     }
 
-    /// Runs one request of the primary's stream. `raw` is the request as received. It is appended
-    /// to this node's log, so that offsets match and sub-replicas can follow. A transaction runs
-    /// when its EXEC arrives, but its bytes are logged as they arrive.
-    pub fn apply_replicated(&mut self, args: &[&[u8]], raw: &[u8]) {
-        // The failure has been logged and counted.
-        let _ = self.try_replicated(args, raw);
-    }
-
-    /// [`Core::apply_replicated`] with its result. A request that fails is not added to the log.
-    pub(crate) fn try_replicated(
+    /// Runs one request of the primary's stream. `raw` is the request as received. Unless it fails,
+    /// it is appended to this node's log, so that offsets match and sub-replicas can follow. A
+    /// transaction runs when its EXEC arrives, but its bytes are logged as they arrive.
+    pub(crate) fn apply_replicated(
         &mut self,
         args: &[&[u8]],
         raw: &[u8],
@@ -66,7 +60,7 @@ impl Core {
     /// Runs one request of a slot import stream, on the connection `id`. It is logged unchanged, so
     /// that replicas and the AOF match this node. Only the source decides which keys expire; the
     /// caller must ensure that.
-    pub fn apply_imported(
+    pub(crate) fn apply_imported(
         &mut self,
         id: ClientId,
         slots: &SlotSet,
@@ -103,14 +97,14 @@ mod tests {
     #[test]
     fn a_command_of_the_primary_that_fails_is_counted_and_ends_a_replica_that_must_not_bear_it() {
         let mut core = core();
-        core.apply_replicated(&[b"SET", b"k", b"v"], b"");
-        core.apply_replicated(&[b"LPUSH", b"k", b"v"], b"");
+        let _ = core.apply_replicated(&[b"SET", b"k", b"v"], b"");
+        let _ = core.apply_replicated(&[b"LPUSH", b"k", b"v"], b"");
         assert_eq!(core.shared.stats.stream_errors.get(), 1);
         assert!(!core.shutdown.is_under_way());
         set(&mut core, "propagation-error-behavior", "panic-on-replicas");
-        core.apply_replicated(&[b"SET", b"l", b"v"], b"");
+        let _ = core.apply_replicated(&[b"SET", b"l", b"v"], b"");
         assert!(!core.shutdown.is_under_way());
-        core.apply_replicated(&[b"LPUSH", b"k", b"v"], b"");
+        let _ = core.apply_replicated(&[b"LPUSH", b"k", b"v"], b"");
         assert!(core.shutdown.is_under_way());
     }
 }

@@ -7,7 +7,7 @@ use crate::engine::keyspace::memory::account;
 impl Core {
     /// Queues bytes for a client, after its pending output. A client that is executing a command
     /// gets them after that command's reply.
-    pub fn push(&mut self, id: ClientId, bytes: &[u8]) {
+    pub(crate) fn push(&mut self, id: ClientId, bytes: &[u8]) {
         if self.executing.id == Some(id) {
             return self.push_to_executing(id, bytes);
         }
@@ -33,7 +33,7 @@ impl Core {
     }
 
     /// Schedules the client's output to be written.
-    pub fn want_flush(&mut self, id: ClientId) {
+    pub(crate) fn want_flush(&mut self, id: ClientId) {
         let Some(client) = self.clients.get_mut(id) else { return };
         client.output.precedes_writes = false;
         if !client.flush_queued {
@@ -43,7 +43,7 @@ impl Core {
     }
 
     /// Closes a connection at the end of this turn, without sending its pending output.
-    pub fn close(&mut self, id: ClientId) {
+    pub(crate) fn close(&mut self, id: ClientId) {
         if let Some(client) = self.clients.get_mut(id)
             && !client.close_now
         {
@@ -53,7 +53,7 @@ impl Core {
     }
 
     /// Closes a connection once its output has been sent.
-    pub fn close_after_reply(&mut self, id: ClientId) {
+    pub(crate) fn close_after_reply(&mut self, id: ClientId) {
         if let Some(client) = self.clients.get_mut(id) {
             client.close_after_reply = true;
             self.want_flush(id);

@@ -30,7 +30,12 @@ use crate::engine::{migration, persistence};
 const CONSUMES: [&str; 5] = ["xreadgroup", "xack", "xnack", "xclaim", "xautoclaim"];
 
 /// True when the command must be tried again later.
-pub fn must_wait(core: &Core, id: ClientId, command: &'static Command, args: &[&[u8]]) -> bool {
+pub(crate) fn must_wait(
+    core: &Core,
+    id: ClientId,
+    command: &'static Command,
+    args: &[&[u8]],
+) -> bool {
     migration::must_wait(core, id, command, args)
         || must_not_add(core, id, command, args)
         || needs_lookup(core, id, command, args)
@@ -47,7 +52,7 @@ fn needs_lookup(core: &Core, id: ClientId, command: &Command, args: &[&[u8]]) ->
 }
 
 /// True when the stream of the primary must not be applied for now.
-pub fn must_stream_wait(core: &Core) -> bool {
+pub(crate) fn must_stream_wait(core: &Core) -> bool {
     persistence::is_backlogged(core) || retained::is_crowded(core) || relief::holds_stream(core)
 }
 
@@ -159,7 +164,7 @@ pub(super) fn changed_string<'a>(command: &Command, args: &[&'a [u8]]) -> Option
 
 /// True if a command would first have to copy a large shared string. The copy is then made
 /// incrementally while the command waits. Scripts and transactions copy it all at once.
-pub fn must_copy(core: &mut Core, db: usize, command: &Command, args: &[&[u8]]) -> bool {
+pub(crate) fn must_copy(core: &mut Core, db: usize, command: &Command, args: &[&[u8]]) -> bool {
     let Some(key) = changed_string(command, args) else { return false };
     // Without memory for the copy, the command goes on and is refused.
     retained::lacks_room_for_copies(core, &[(db, key)])

@@ -27,7 +27,7 @@ pub struct CommandTable {
 impl CommandTable {
     /// Joins and numbers the commands. They are leaked, so that anyone may keep a reference: a
     /// process builds one table.
-    pub fn new(families: &[&[Command]]) -> Self {
+    pub(crate) fn new(families: &[&[Command]]) -> Self {
         let mut all = families.concat();
         all.sort_by_key(|command| command.name);
         let mut next = 0;
@@ -67,7 +67,7 @@ impl CommandTable {
     }
 
     /// Every command, sorted by name.
-    pub fn all(&self) -> &[&'static Command] {
+    pub(crate) fn all(&self) -> &[&'static Command] {
         &self.sorted
     }
 
@@ -77,7 +77,7 @@ impl CommandTable {
     }
 
     /// Looks up a command by name, ignoring case.
-    pub fn find(&self, name: &[u8]) -> Option<&'static Command> {
+    pub(crate) fn find(&self, name: &[u8]) -> Option<&'static Command> {
         const NAME_BYTES_MAX: usize = 32;
         if name.len() > NAME_BYTES_MAX {
             return None;
@@ -93,7 +93,7 @@ impl CommandTable {
     }
 
     /// The command of a full name: `get` or `client|list`.
-    pub fn find_full_name(&self, name: &str) -> Option<&'static Command> {
+    pub(crate) fn find_full_name(&self, name: &str) -> Option<&'static Command> {
         match name.split_once('|') {
             None => self.find(name.as_bytes()),
             Some((container, sub)) => {
@@ -112,12 +112,12 @@ impl CommandTable {
     }
 
     /// The commands and subcommands of an ACL category, which is given without its `@`.
-    pub fn in_category(&self, category: &str) -> impl Iterator<Item = &'static Command> {
+    pub(crate) fn in_category(&self, category: &str) -> impl Iterator<Item = &'static Command> {
         self.by_category.get(category).into_iter().flatten().copied()
     }
 
     /// What `rename-command` needs to know about a name; see [`crate::config::renamed::Lookup`].
-    pub fn for_rename(&self, name: &[u8]) -> Option<(&'static str, bool)> {
+    pub(crate) fn for_rename(&self, name: &[u8]) -> Option<(&'static str, bool)> {
         self.find(name).map(|command| (command.name, command.is_plain))
     }
 }
@@ -172,17 +172,20 @@ fn bucket_of(name: &[u8]) -> usize {
 }
 
 /// The container's name (empty for a command that is no subcommand) and the command's own.
-pub fn full_name(command: &Command) -> (&'static str, &'static str) {
+pub(crate) fn full_name(command: &Command) -> (&'static str, &'static str) {
     (command.container, command.name)
 }
 
 /// Looks up a subcommand by name, ignoring case.
-pub fn find_subcommand(container: &'static Command, name: &[u8]) -> Option<&'static Command> {
+pub(crate) fn find_subcommand(
+    container: &'static Command,
+    name: &[u8],
+) -> Option<&'static Command> {
     container.subcommands.iter().find(|sub| sub.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
 /// The handler of a container whose subcommand is not known.
-pub fn unknown_subcommand(_: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
+pub(crate) fn unknown_subcommand(_: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let name = |at: usize| String::from_utf8_lossy(args.get(at).unwrap_or(&&b""[..]));
     Err(CommandError::text(format!(
         "ERR unknown subcommand '{:.128}'. Try {} HELP.",

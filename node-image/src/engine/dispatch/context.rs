@@ -14,7 +14,7 @@ use crate::engine::replication::local_writes;
 use crate::messages::reply::{AnswerToken, CommandError};
 
 /// A command handler.
-pub type Execute = fn(&mut Ctx<'_>, &[&[u8]]) -> Result<Outcome, CommandError>;
+pub(crate) type Execute = fn(&mut Ctx<'_>, &[&[u8]]) -> Result<Outcome, CommandError>;
 
 /// How a command ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,14 +91,14 @@ pub struct Ctx<'a> {
 
 impl Ctx<'_> {
     /// Replicas run this command as it was sent.
-    pub fn effect_verbatim(&mut self) {
+    pub(crate) fn effect_verbatim(&mut self) {
         let (core, args, db) = (&mut *self.core, self.args, self.db);
         core.record_effect(self.origin, db, args);
     }
 
     /// Replicas run `args` instead: the command's result, with absolute times and no randomness.
     /// May be called several times; the effects of one unit are wrapped in MULTI/EXEC.
-    pub fn effect<A: AsRef<[u8]>>(&mut self, args: &[A]) {
+    pub(crate) fn effect<A: AsRef<[u8]>>(&mut self, args: &[A]) {
         self.core.record_effect(self.origin, self.db, args);
     }
 
@@ -109,12 +109,12 @@ impl Ctx<'_> {
 
     /// Signals that the key was written, deleted or expired. Transactions that watch it fail, and
     /// clients blocked on it are retried when this unit of work ends.
-    pub fn touched(&mut self, key: &[u8]) {
+    pub(crate) fn touched(&mut self, key: &[u8]) {
         self.touched_in(self.db, key);
     }
 
     /// Like [`Ctx::touched`], in another database.
-    pub fn touched_in(&mut self, db: usize, key: &[u8]) {
+    pub(crate) fn touched_in(&mut self, db: usize, key: &[u8]) {
         if self.origin == Origin::Client {
             local_writes::note(self.core, db, key);
         }
@@ -123,7 +123,7 @@ impl Ctx<'_> {
 
     /// Signals a write that readers of the key cannot see: a stream's consumer groups and their
     /// pending entries. As in Redis, WATCH and CLIENT TRACKING are not notified.
-    pub fn touched_inside(&mut self, key: &[u8]) {
+    pub(crate) fn touched_inside(&mut self, key: &[u8]) {
         if self.origin == Origin::Client {
             local_writes::note(self.core, self.db, key);
         }
@@ -149,7 +149,7 @@ impl Ctx<'_> {
     }
 
     /// Publishes the `del` event if the change emptied a collection and so removed its key.
-    pub fn notify_if_gone(&mut self, key: &[u8]) {
+    pub(crate) fn notify_if_gone(&mut self, key: &[u8]) {
         if self.core.events.wants(Class::Generic)
             && self.core.store.entry_bytes(self.db, key).is_none()
         {
@@ -158,17 +158,17 @@ impl Ctx<'_> {
     }
 
     /// Returns a token for a deferred reply; use with [`Outcome::Promised`].
-    pub fn promise(&mut self) -> AnswerToken {
+    pub(crate) fn promise(&mut self) -> AnswerToken {
         self.core.new_answer_token(self.client)
     }
 
     /// The listener that the client connected to.
-    pub fn door(&self) -> holdfast_cluster::ClientListener {
+    pub(crate) fn door(&self) -> holdfast_cluster::ClientListener {
         self.core.clients.get(self.client).map_or_default(clients::Client::door)
     }
 
     /// True for commands from the replication stream or from loading. Keys do not expire then.
-    pub fn is_replay(&self) -> bool {
+    pub(crate) fn is_replay(&self) -> bool {
         self.origin != Origin::Client
     }
 }

@@ -23,6 +23,7 @@ use crate::engine::clients::{Client, ClientId, ClientKind, ReplyMode};
 use crate::engine::core::Core;
 use crate::engine::idle;
 use crate::engine::keyspace::eviction;
+use crate::engine::stats::latency::Latency;
 
 /// What is known about one client's pipeline.
 pub(super) struct FastPath {
@@ -165,7 +166,7 @@ impl FastPath {
         core.effects_unread = false;
         let over = Instant::now();
         let began = self.clock.replace(over).unwrap_or(over);
-        let took = core.latency.took(work_began, over.duration_since(began));
+        let took = Latency::took(work_began, over.duration_since(began));
         let call = Call { id, db, command, origin, in_exec: false, woken: false };
         let outcome = settle(core, call, args, result, took, before, reply);
         let is_done = outcome == Outcome::Done;

@@ -21,7 +21,7 @@ use crate::messages::reply::CommandError;
 
 /// The restrictions on the commands of one script run, and the state that they have built up.
 #[derive(Debug, Clone)]
-pub struct Rules {
+pub(crate) struct Rules {
     /// The client that runs the script.
     pub client: ClientId,
     /// Where the script's own command came from.
@@ -66,7 +66,7 @@ fn find(core: &Core, args: &[&[u8]]) -> Result<&'static Command, CommandError> {
 
 /// Runs a command for a script. A refusal is returned as an error, with no reply written. An error
 /// from the command itself is written to the reply.
-pub fn call(
+pub(crate) fn call(
     core: &mut Core,
     rules: &mut Rules,
     args: &[&[u8]],

@@ -27,7 +27,7 @@ fn says_no_keys(spec: &KeySpec, args: &[&[u8]]) -> bool {
 }
 
 /// Positions of all keys.
-pub fn positions(command: &Command, args: &[&[u8]]) -> Option<Vec<usize>> {
+pub(crate) fn positions(command: &Command, args: &[&[u8]]) -> Option<Vec<usize>> {
     let mut all = Vec::new();
     visit(command, args, |at, _| all.push(at)).then_some(all)
 }

@@ -10,7 +10,8 @@ use holdfast_types::{DataType, Module};
 use super::command_table;
 use super::context::Execute;
 
-pub use key_spec::{Begin, Find, FindKeys, KeySpec, KeyUse};
+pub use key_spec::{Begin, Find, KeyUse};
+pub(crate) use key_spec::{FindKeys, KeySpec};
 
 /// Command flags, as COMMAND INFO lists them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -18,62 +19,62 @@ pub struct Flags(pub u32);
 
 impl Flags {
     /// No flags.
-    pub const NONE: Flags = Flags(0);
+    pub(crate) const NONE: Flags = Flags(0);
     /// May change the keyspace.
-    pub const WRITE: Flags = Flags(1);
+    pub(crate) const WRITE: Flags = Flags(1);
     /// Reads the keyspace only.
-    pub const READONLY: Flags = Flags(1 << 1);
+    pub(crate) const READONLY: Flags = Flags(1 << 1);
     /// May need more memory: refused when there is none.
-    pub const DENYOOM: Flags = Flags(1 << 2);
+    pub(crate) const DENYOOM: Flags = Flags(1 << 2);
     /// Administration.
-    pub const ADMIN: Flags = Flags(1 << 3);
+    pub(crate) const ADMIN: Flags = Flags(1 << 3);
     /// Publish and subscribe.
-    pub const PUBSUB: Flags = Flags(1 << 4);
+    pub(crate) const PUBSUB: Flags = Flags(1 << 4);
     /// Not from scripts.
-    pub const NOSCRIPT: Flags = Flags(1 << 5);
+    pub(crate) const NOSCRIPT: Flags = Flags(1 << 5);
     /// May make its client wait.
-    pub const BLOCKING: Flags = Flags(1 << 6);
+    pub(crate) const BLOCKING: Flags = Flags(1 << 6);
     /// Allowed while the data is read at start.
-    pub const LOADING: Flags = Flags(1 << 7);
+    pub(crate) const LOADING: Flags = Flags(1 << 7);
     /// Allowed on a replica that has lost its primary.
-    pub const STALE: Flags = Flags(1 << 8);
+    pub(crate) const STALE: Flags = Flags(1 << 8);
     /// Not shown to MONITOR.
-    pub const SKIP_MONITOR: Flags = Flags(1 << 9);
+    pub(crate) const SKIP_MONITOR: Flags = Flags(1 << 9);
     /// Not in the slow log.
-    pub const SKIP_SLOWLOG: Flags = Flags(1 << 10);
+    pub(crate) const SKIP_SLOWLOG: Flags = Flags(1 << 10);
     /// Constant or logarithmic time.
-    pub const FAST: Flags = Flags(1 << 11);
+    pub(crate) const FAST: Flags = Flags(1 << 11);
     /// Allowed before authentication.
-    pub const NO_AUTH: Flags = Flags(1 << 12);
+    pub(crate) const NO_AUTH: Flags = Flags(1 << 12);
     /// The key specifications alone are not enough to find the keys.
-    pub const MOVABLEKEYS: Flags = Flags(1 << 13);
+    pub(crate) const MOVABLEKEYS: Flags = Flags(1 << 13);
     /// Not inside MULTI.
-    pub const NO_MULTI: Flags = Flags(1 << 14);
+    pub(crate) const NO_MULTI: Flags = Flags(1 << 14);
     /// Allowed while a script has run too long.
-    pub const ALLOW_BUSY: Flags = Flags(1 << 15);
+    pub(crate) const ALLOW_BUSY: Flags = Flags(1 << 15);
     /// Redis' `no_async_loading` flag. It is only reported by COMMAND INFO, and not enforced.
-    pub const NO_ASYNC_LOADING: Flags = Flags(1 << 16);
+    pub(crate) const NO_ASYNC_LOADING: Flags = Flags(1 << 16);
     /// Served for an IMPORTING slot without a preceding ASKING (RESTORE-ASKING).
-    pub const ASKING: Flags = Flags(1 << 17);
+    pub(crate) const ASKING: Flags = Flags(1 << 17);
 
     /// May produce effects for replicas without being a write (PUBLISH, PFCOUNT, EVAL), so it waits
     /// when writes are paused. Not shown by COMMAND INFO.
-    pub const MAY_REPLICATE: Flags = Flags(1 << 18);
+    pub(crate) const MAY_REPLICATE: Flags = Flags(1 << 18);
     /// May be called without any key, although it has key specifications.
-    pub const NO_MANDATORY_KEYS: Flags = Flags(1 << 19);
+    pub(crate) const NO_MANDATORY_KEYS: Flags = Flags(1 << 19);
 
     /// The union of both sets of flags.
-    pub const fn and(self, other: Flags) -> Flags {
+    pub(crate) const fn and(self, other: Flags) -> Flags {
         Flags(self.0 | other.0)
     }
 
     /// True if all flags of `other` are set.
-    pub const fn has(self, other: Flags) -> bool {
+    pub(crate) const fn has(self, other: Flags) -> bool {
         self.0 & other.0 == other.0
     }
 
     /// Names in the order of COMMAND INFO.
-    pub const NAMES: &'static [(Flags, &'static str)] = &[
+    pub(crate) const NAMES: &'static [(Flags, &'static str)] = &[
         (Flags::WRITE, "write"),
         (Flags::READONLY, "readonly"),
         (Flags::DENYOOM, "denyoom"),
@@ -110,27 +111,27 @@ pub struct Categories(pub u32);
 
 impl Categories {
     /// Nothing beyond what flags and group say.
-    pub const NONE: Categories = Categories(0);
+    pub(crate) const NONE: Categories = Categories(0);
     /// `@keyspace`
-    pub const KEYSPACE: Categories = Categories(1);
+    pub(crate) const KEYSPACE: Categories = Categories(1);
     /// `@dangerous`
-    pub const DANGEROUS: Categories = Categories(1 << 1);
+    pub(crate) const DANGEROUS: Categories = Categories(1 << 1);
     /// `@connection`
-    pub const CONNECTION: Categories = Categories(1 << 2);
+    pub(crate) const CONNECTION: Categories = Categories(1 << 2);
     /// `@admin`, for a command without the `ADMIN` flag: ROLE, LASTSAVE.
-    pub const ADMIN: Categories = Categories(1 << 3);
+    pub(crate) const ADMIN: Categories = Categories(1 << 3);
     /// `@set`, `@sortedset` and `@list` instead of the group's: SORT.
-    pub const COLLECTIONS: Categories = Categories(1 << 4);
+    pub(crate) const COLLECTIONS: Categories = Categories(1 << 4);
     /// `@search`, instead of the group's.
-    pub const SEARCH: Categories = Categories(1 << 5);
+    pub(crate) const SEARCH: Categories = Categories(1 << 5);
 
     /// The union of both sets of categories.
-    pub const fn and(self, other: Categories) -> Categories {
+    pub(crate) const fn and(self, other: Categories) -> Categories {
         Categories(self.0 | other.0)
     }
 
     /// True if all categories of `other` are set.
-    pub const fn has(self, other: Categories) -> bool {
+    pub(crate) const fn has(self, other: Categories) -> bool {
         self.0 & other.0 == other.0
     }
 }
@@ -174,7 +175,7 @@ pub enum Group {
 
 impl Group {
     /// As COMMAND DOCS names it.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Group::Generic => "generic",
             Group::String => "string",
@@ -269,7 +270,7 @@ pub struct Command {
 
 impl Command {
     /// Defaults for `..Command::BLANK`.
-    pub const BLANK: Command = Command {
+    pub(crate) const BLANK: Command = Command {
         name: "",
         container: "",
         arity: 1,
@@ -290,13 +291,13 @@ impl Command {
     };
 
     /// True if `count` arguments, including the name, satisfy the arity.
-    pub fn arity_fits(&self, count: usize) -> bool {
+    pub(crate) fn arity_fits(&self, count: usize) -> bool {
         let wanted = self.arity.unsigned_abs() as usize;
         if self.arity >= 0 { count == wanted } else { count >= wanted }
     }
 
     /// The position of the first key, if the first key specification has a fixed one.
-    pub fn first_key(&self) -> Option<usize> {
+    pub(crate) fn first_key(&self) -> Option<usize> {
         match self.keys.first()?.begin {
             Begin::Index(at) => Some(at),
             Begin::Keyword(..) | Begin::Unknown => None,
@@ -304,7 +305,7 @@ impl Command {
     }
 
     /// True when it has exactly one key, whatever the request.
-    pub fn has_one_key(&self) -> bool {
+    pub(crate) fn has_one_key(&self) -> bool {
         matches!(self.keys, [KeySpec { find: Find::Range { last: 0, .. }, .. }])
     }
 

@@ -34,7 +34,7 @@ const WOKEN_BYTES_MIN: usize = 64 << 10;
 const EXTENSION_MS: i64 = 100;
 
 /// Runs the commands that wait for keys touched so far.
-pub fn serve_touched(core: &mut Core) {
+pub(crate) fn serve_touched(core: &mut Core) {
     if core.blocked.is_empty() {
         return;
     }
@@ -282,7 +282,7 @@ fn run_again(core: &mut Core, id: ClientId) -> bool {
 }
 
 /// Sends the timeout reply to blocked clients whose deadline has passed.
-pub fn expire_blocked(core: &mut Core) {
+pub(crate) fn expire_blocked(core: &mut Core) {
     while let Some(id) = core.blocked.next_expired(core.now_ms) {
         // A reader from `$` would miss the entry that it was deferred for.
         if let Some(blocked) = core.clients.get_mut(id).and_then(|client| client.blocked.as_mut())
@@ -297,12 +297,12 @@ pub fn expire_blocked(core: &mut Core) {
 }
 
 /// Number of clients whose command waits for keys, replicas or files.
-pub fn count_waiting(core: &Core) -> usize {
+pub(crate) fn count_waiting(core: &Core) -> usize {
     core.blocked.len() + core.replication.waits.count()
 }
 
 /// Unblocks a client with an error, or as if it had timed out. Returns false if it was not blocked.
-pub fn unblock(core: &mut Core, id: ClientId, error: Option<&CommandError>) -> bool {
+pub(crate) fn unblock(core: &mut Core, id: ClientId, error: Option<&CommandError>) -> bool {
     if error.is_some_and(|error| ending::instead_of(core, id, error)) {
         return true;
     }

@@ -22,7 +22,7 @@ use crate::engine::{durability, idle};
 
 /// The command thread's state for the write lease.
 #[derive(Debug, Default)]
-pub struct LeaseState {
+pub(crate) struct LeaseState {
     /// Acknowledging a write requires a lease, according to the bus thread's latest message.
     is_needed: bool,
     /// Clients whose replies are withheld until the node holds a lease again.

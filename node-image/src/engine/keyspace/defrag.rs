@@ -41,7 +41,7 @@ pub struct Defragmentation {
 
 impl Defragmentation {
     /// When there is work again, in Unix milliseconds.
-    pub fn due_ms(&self) -> i64 {
+    pub(crate) fn due_ms(&self) -> i64 {
         if self.run.is_some() { self.next_slice_us / 1000 } else { i64::MAX }
     }
 
@@ -88,7 +88,7 @@ impl Defragmentation {
     }
 
     /// Appends its INFO fields.
-    pub fn append_info(&self, out: &mut String) {
+    pub(crate) fn append_info(&self, out: &mut String) {
         let share = if self.run.is_some() { self.share } else { 0 };
         let _ = write!(
             out,

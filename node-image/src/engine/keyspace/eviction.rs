@@ -50,7 +50,7 @@ enum EvictionResult {
 }
 
 /// Called before a command: evicts if necessary. Returns true if no memory can be freed.
-pub fn is_short(core: &mut Core) -> bool {
+pub(crate) fn is_short(core: &mut Core) -> bool {
     if core.memory.limit == 0 {
         return false;
     }
@@ -59,7 +59,7 @@ pub fn is_short(core: &mut Core) -> bool {
 }
 
 /// Called on each turn: continues an eviction cycle that ran out of time.
-pub fn on_turn(core: &mut Core) {
+pub(crate) fn on_turn(core: &mut Core) {
     resident::on_turn(core);
     if core.memory.is_making_room {
         make_room(core);
@@ -67,7 +67,7 @@ pub fn on_turn(core: &mut Core) {
 }
 
 /// The periodic check, which evicts even if no client sends a command.
-pub fn cron(core: &mut Core) {
+pub(crate) fn cron(core: &mut Core) {
     resident::cron(core);
     core.io_threads.bound_input(core.memory.client_bytes_max);
     if core.memory.limit > 0 {
@@ -76,7 +76,7 @@ pub fn cron(core: &mut Core) {
 }
 
 /// True if eviction needs another turn immediately.
-pub fn wants_turn(core: &Core) -> bool {
+pub(crate) fn wants_turn(core: &Core) -> bool {
     core.memory.is_making_room
 }
 
@@ -226,7 +226,7 @@ fn remove(core: &mut Core, db: usize, key: &[u8]) -> bool {
 
 impl Core {
     /// Signals that a key was removed by the node itself, not by a client's command.
-    pub fn gone(&mut self, db: usize, key: &[u8]) {
+    pub(crate) fn gone(&mut self, db: usize, key: &[u8]) {
         self.invalidate(key, None);
         self.watched.touched(db, key, &mut self.clients);
         self.blocked.touched(db, key);
@@ -235,7 +235,7 @@ impl Core {
 
 /// The command that replicates a removal. Redis replicas free a large value immediately for DEL and
 /// lazily for UNLINK, so the directive chooses. Holdfast always frees incrementally.
-pub fn removal_verb(core: &Core, directive: Name) -> &'static str {
+pub(crate) fn removal_verb(core: &Core, directive: Name) -> &'static str {
     if core.config.yes(directive) { "UNLINK" } else { "DEL" }
 }
 

@@ -13,7 +13,7 @@ use crate::engine::core::Core;
 impl Core {
     /// Records an effect for each key that the store has expired, so that it is logged before
     /// whatever happened after the removal.
-    pub fn collect_expired(&mut self) {
+    pub(crate) fn collect_expired(&mut self) {
         if !self.store.has_expired() {
             return;
         }

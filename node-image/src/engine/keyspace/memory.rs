@@ -32,7 +32,7 @@ use crate::engine::core::Core;
 use crate::engine::replication::receive::memory_limit;
 
 pub use crate::base::proc_file::kernel_bytes;
-pub use account::has_room_for;
+pub(crate) use account::has_room_for;
 
 /// Buffers of the event loop.
 const LOOP_BYTES: usize = 64 * 1024 + 1024 * 16;
@@ -108,13 +108,13 @@ impl Default for Memory {
 
 impl Memory {
     /// True if the eviction policy is LRU or LFU.
-    pub fn goes_by_use(&self) -> bool {
+    pub(crate) fn goes_by_use(&self) -> bool {
         let by = self.policy.map(|policy| policy.by);
         matches!(by, Some(EvictBy::Rest | EvictBy::Frequency))
     }
 
     /// True if the eviction policy is LRU or LFU and `maxmemory` is set.
-    pub fn counts_use(&self) -> bool {
+    pub(crate) fn counts_use(&self) -> bool {
         self.limit > 0 && self.goes_by_use()
     }
 
@@ -130,7 +130,7 @@ impl Memory {
     }
 
     /// The size of a buffer that does not count against `maxmemory`, at most `bytes_max`.
-    pub fn allowance(&self, bytes_max: usize) -> usize {
+    pub(crate) fn allowance(&self, bytes_max: usize) -> usize {
         allowance(self.budget().unwrap_or(0), bytes_max)
     }
 
@@ -146,12 +146,12 @@ impl Memory {
     }
 
     /// The minimum capacity of a reply buffer.
-    pub fn reply_bytes_min(&self) -> usize {
+    pub(crate) fn reply_bytes_min(&self) -> usize {
         if self.keeps_reply_buffers { output::KEPT_BYTES } else { output::OPEN_BYTES }
     }
 
     /// Applies the memory directives of the configuration.
-    pub fn configure(&mut self, config: &Config) {
+    pub(crate) fn configure(&mut self, config: &Config) {
         self.limit = config.size(Name::Maxmemory);
         let text = config.text(Name::MaxmemoryPolicy);
         let by = match text.rsplit_once('-').map(|(_, by)| by) {
@@ -188,7 +188,7 @@ fn time_budget(tenacity: i64) -> Option<Duration> {
 
 /// What the memory is used for, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Usage {
+pub(crate) struct Usage {
     /// The baseline, before the first key and the first client.
     pub startup: usize,
     /// Keys, values, and the tables that hold them.
@@ -223,7 +223,7 @@ pub struct Usage {
 
 impl Usage {
     /// Adds up what a core holds now.
-    pub fn of(core: &Core) -> Self {
+    pub(crate) fn of(core: &Core) -> Self {
         let (mut clients, mut replicas) = (0, core.replication.feed.gathered_bytes());
         for client in core.clients.iter() {
             match client.kind {
@@ -252,12 +252,12 @@ impl Usage {
     }
 
     /// All of it.
-    pub fn total(&self) -> usize {
+    pub(crate) fn total(&self) -> usize {
         self.counted() + self.not_counted()
     }
 
     /// The memory that counts against `maxmemory`.
-    pub fn counted(&self) -> usize {
+    pub(crate) fn counted(&self) -> usize {
         self.data
             + self.buried
             + (self.clients - self.clients_exempt)
@@ -266,7 +266,7 @@ impl Usage {
     }
 
     /// The memory that does not count against `maxmemory`.
-    pub fn not_counted(&self) -> usize {
+    pub(crate) fn not_counted(&self) -> usize {
         self.side
             + self.log_surplus
             + self.replicas
@@ -276,7 +276,7 @@ impl Usage {
     }
 
     /// All but the data.
-    pub fn overhead(&self) -> usize {
+    pub(crate) fn overhead(&self) -> usize {
         self.total() - self.data
     }
 
@@ -288,7 +288,7 @@ impl Usage {
 impl Core {
     /// The memory that counts against `maxmemory`, for the check before each command. Parts that
     /// seldom change are taken from the last [`Core::measure_memory`].
-    pub fn counted_bytes(&self) -> usize {
+    pub(crate) fn counted_bytes(&self) -> usize {
         self.store.used_bytes()
             + self.store.buried_bytes()
             + self.search.heap_bytes()
@@ -298,7 +298,7 @@ impl Core {
     }
 
     /// Computes the total, for other threads and for later per-command checks.
-    pub fn measure_memory(&mut self) {
+    pub(crate) fn measure_memory(&mut self) {
         let usage = Usage::of(self);
         self.memory.others = usage.others();
         let total = usage.total() as i64;

@@ -79,7 +79,7 @@ pub struct Events(u16);
 
 impl Events {
     /// Reads the directive's letters.
-    pub fn parse(letters: &str) -> Self {
+    pub(crate) fn parse(letters: &str) -> Self {
         let bits = |letter: char| LETTERS.iter().find(|(known, _)| *known == letter);
         Events(letters.chars().filter_map(bits).fold(0, |all, (_, bits)| all | bits))
     }

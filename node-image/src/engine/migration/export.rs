@@ -116,7 +116,7 @@ pub struct Exports {
 
 impl Exports {
     /// True if any export is running.
-    pub fn is_any(&self) -> bool {
+    pub(crate) fn is_any(&self) -> bool {
         !self.running.is_empty()
     }
 

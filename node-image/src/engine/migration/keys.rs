@@ -40,24 +40,24 @@ pub struct Locks {
 
 impl Locks {
     /// True if no key is locked.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.held.is_empty()
     }
 
     /// True if the key is locked.
-    pub fn holds(&self, db: usize, key: &[u8]) -> bool {
+    pub(crate) fn holds(&self, db: usize, key: &[u8]) -> bool {
         !self.keys.is_empty() && self.keys.contains(&(db, key.to_vec()))
     }
 
     /// Records a change of the key, which makes it dirty if it is locked.
-    pub fn touched(&mut self, db: usize, key: &[u8]) {
+    pub(crate) fn touched(&mut self, db: usize, key: &[u8]) {
         if self.holds(db, key) {
             self.dirty.insert((db, key.to_vec()));
         }
     }
 
     /// All keys of a database have changed; `None`: of all databases.
-    pub fn touched_all(&mut self, db: Option<usize>) {
+    pub(crate) fn touched_all(&mut self, db: Option<usize>) {
         let hit = self.keys.iter().filter(|(of, _)| db.is_none_or(|db| db == *of));
         self.dirty.extend(hit.cloned());
     }
@@ -73,12 +73,12 @@ impl Locks {
     }
 
     /// Clears the suspects, because this node is no longer a primary.
-    pub fn forget_suspects(&mut self) {
+    pub(crate) fn forget_suspects(&mut self) {
         self.suspects.clear();
     }
 
     /// Locks keys and returns the number of the lock.
-    pub fn lock(&mut self, db: usize, keys: impl Iterator<Item = Vec<u8>>) -> u64 {
+    pub(crate) fn lock(&mut self, db: usize, keys: impl Iterator<Item = Vec<u8>>) -> u64 {
         self.next += 1;
         let keys: Vec<(usize, Vec<u8>)> = keys.map(|key| (db, key)).collect();
         self.keys.extend(keys.iter().cloned());

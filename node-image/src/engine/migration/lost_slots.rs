@@ -33,7 +33,7 @@ const TRICKLE_MS: u64 = 1000;
 
 /// Slots whose keys are still to be deleted.
 #[derive(Debug, Default)]
-pub struct LostSlots {
+pub(crate) struct LostSlots {
     slots: SlotSet,
     /// The lowest slot, cached because each turn and each eviction needs it.
     first: Option<Slot>,
@@ -48,7 +48,7 @@ pub struct LostSlots {
 
 impl LostSlots {
     /// True when there is nothing to do.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.first.is_none()
     }
 

@@ -66,7 +66,7 @@ pub(crate) enum LoadTarget {
 
 /// Data files exist but cannot be loaded.
 #[derive(Debug, thiserror::Error)]
-pub enum BootError {
+pub(crate) enum BootError {
     /// The AOF set is incomplete.
     #[error(transparent)]
     Set(#[from] AofError),
@@ -104,7 +104,7 @@ pub(crate) fn begin(core: &mut Core) {
 }
 
 /// Waits while the bus thread reports that the volume belongs to another cluster.
-pub fn await_adoption(core: &mut Core, turn: &mut dyn FnMut(&mut Core)) {
+pub(crate) fn await_adoption(core: &mut Core, turn: &mut dyn FnMut(&mut Core)) {
     begin(core);
     while core.shared.bus.state().stays_out && core.exit_code.is_none() {
         turn(core);
@@ -113,7 +113,7 @@ pub fn await_adoption(core: &mut Core, turn: &mut dyn FnMut(&mut Core)) {
 
 /// Loads the data files. `turn` runs one event loop iteration. After an error the node must not
 /// serve.
-pub fn load(core: &mut Core, turn: &mut dyn FnMut(&mut Core)) -> Result<(), BootError> {
+pub(crate) fn load(core: &mut Core, turn: &mut dyn FnMut(&mut Core)) -> Result<(), BootError> {
     core.persistence.boot.began_ms = core.now_ms;
     core.persistence.save.begin(core.now_ms);
     save::remove_abandoned(&core.config);

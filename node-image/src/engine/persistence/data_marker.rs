@@ -48,13 +48,13 @@ impl DataMarker {
 
     /// True if the node held data before it restarted and has had none since. The bus thread
     /// decides how to recover. Until data arrives, the empty store must not count as a copy.
-    pub fn is_bereft(&self) -> bool {
+    pub(crate) fn is_bereft(&self) -> bool {
         self.state == State::Set && !self.lived
     }
 
     /// True if a clean shutdown of an empty node may remove the marker. A node that restarted
     /// without its data must keep it.
-    pub fn may_be_cleared(&self) -> bool {
+    pub(crate) fn may_be_cleared(&self) -> bool {
         self.state != State::Off && self.lived
     }
 
@@ -64,23 +64,23 @@ impl DataMarker {
     }
 
     /// True if replies to writes may have to wait for the marker.
-    pub fn holds_replies(&self) -> bool {
+    pub(crate) fn holds_replies(&self) -> bool {
         matches!(self.state, State::Unset | State::Pending)
     }
 
     /// True while replies are waiting for the marker.
-    pub fn is_pending(&self) -> bool {
+    pub(crate) fn is_pending(&self) -> bool {
         self.state == State::Pending
     }
 
     /// Returns the error from the last marker update, if it failed.
-    pub fn failure(&self) -> Option<&String> {
+    pub(crate) fn failure(&self) -> Option<&String> {
         self.failure.as_ref()
     }
 }
 
 /// Records that data has arrived, from an effect, a snapshot or the startup load.
-pub fn on_data(core: &mut Core) {
+pub(crate) fn on_data(core: &mut Core) {
     let mark = &mut core.persistence.mark;
     mark.lived = true;
     if mark.state == State::Unset {
@@ -136,7 +136,7 @@ fn was_flushed(core: &Core) -> bool {
 }
 
 /// Called when the disk thread has set or cleared the marker.
-pub fn on_marked(core: &mut Core, has_data: bool) {
+pub(crate) fn on_marked(core: &mut Core, has_data: bool) {
     let mark = &mut core.persistence.mark;
     mark.failure = None;
     if has_data && mark.state == State::Pending {
@@ -146,7 +146,7 @@ pub fn on_marked(core: &mut Core, has_data: bool) {
 }
 
 /// Called when the disk thread failed to update the marker.
-pub fn on_mark_failed(core: &mut Core, error: String) {
+pub(crate) fn on_mark_failed(core: &mut Core, error: String) {
     core.persistence.mark.failure = Some(error);
     core.persistence.mark.retry_at_ms = core.now_ms + RETRY_MS;
 }

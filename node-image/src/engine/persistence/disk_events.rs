@@ -6,7 +6,7 @@ use crate::engine::replication::{self, sync};
 use crate::messages::disk::FromDisk;
 
 /// Handles a message from the disk thread or an encoder.
-pub fn on_message(core: &mut Core, message: FromDisk) {
+pub(crate) fn on_message(core: &mut Core, message: FromDisk) {
     match message {
         FromDisk::Written { offset } => persistence::on_written(core, offset),
         FromDisk::Begun => core.persistence.on_begun(),

@@ -35,7 +35,7 @@ pub(crate) fn on_file_written(core: &mut Core, file_bytes: u64) {
 }
 
 /// Why a write must be refused, if it must.
-pub fn refuse_write(core: &Core) -> Option<CommandError> {
+pub(crate) fn refuse_write(core: &Core) -> Option<CommandError> {
     if let Some(error) = append_error(core) {
         return Some(CommandError::text(format!(
             "MISCONF Errors writing to the AOF file: {error}"

@@ -58,7 +58,7 @@ pub(super) struct HeldOutput {
 
 impl Core {
     /// The turn that output made now must wait for; 0 when it need not wait.
-    pub fn reply_after(&self) -> u64 {
+    pub(crate) fn reply_after(&self) -> u64 {
         let held = &self.persistence.held;
         let waits = self.log.holds_replies() && !is_refused(self) || self.durability.applies();
         if waits && !held.is_busy { self.current_turn() } else { 0 }
@@ -74,12 +74,12 @@ impl Core {
     }
 
     /// The output of turns up to this one may leave.
-    pub fn released_turn(&self) -> u64 {
+    pub(crate) fn released_turn(&self) -> u64 {
         self.persistence.held.released
     }
 
     /// The log is safe up to `offset`: output that waited for it may leave.
-    pub fn release_replies(&mut self, offset: u64) {
+    pub(crate) fn release_replies(&mut self, offset: u64) {
         self.log.release(offset);
         release(self);
     }

@@ -8,7 +8,7 @@ use crate::config::Name;
 use crate::engine::core::Core;
 
 /// INFO's section "persistence".
-pub fn append_info(core: &Core, out: &mut String) {
+pub(crate) fn append_info(core: &Core, out: &mut String) {
     let aof = &core.persistence.aof;
     let status = |ok: bool| if ok { "ok" } else { "err" };
     boot::append_info(core, out);

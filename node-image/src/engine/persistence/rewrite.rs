@@ -47,7 +47,7 @@ pub(super) struct Rewrite {
 
 /// True if the next turn should start immediately. Snapshots do not need this: their encoders'
 /// replies and the sockets of slow replicas wake the event loop.
-pub fn wants_turn(core: &Core) -> bool {
+pub(crate) fn wants_turn(core: &Core) -> bool {
     // Fillers enter the log after the turn's effects were handed over, and replies wait for them.
     let has_more = core.log.holds_replies() && core.persistence.aof.given != core.log.end();
     (has_more && !super::boot::is_loading(core))
@@ -63,7 +63,7 @@ pub(super) fn outgrown(aof: &Aof, config: &Config) -> bool {
 }
 
 /// BGREWRITEAOF: schedules a rewrite for the end of this turn, or after the running BGSAVE.
-pub fn want_rewrite(core: &mut Core) {
+pub(crate) fn want_rewrite(core: &mut Core) {
     core.persistence.aof.wanted = true;
     core.persistence.aof.retry_at_ms = 0;
 }
@@ -138,7 +138,7 @@ pub(super) fn give_up(core: &mut Core) {
 }
 
 /// True while the AOF is enabled but its first base is incomplete: an exit would leave no AOF.
-pub fn lacks_first_base(core: &Core) -> bool {
+pub(crate) fn lacks_first_base(core: &Core) -> bool {
     let aof = &core.persistence.aof;
     let writing = aof.rewrite.as_ref().is_some_and(|rewrite| rewrite.is_first);
     let has_data = !core.persistence.mark.is_bereft();
@@ -147,18 +147,18 @@ pub fn lacks_first_base(core: &Core) -> bool {
 
 /// Returns the log offset up to which a restart from the AOF would restore everything. `None`
 /// without an AOF, or while its first base is being written.
-pub fn durable_offset(core: &Core) -> Option<u64> {
+pub(crate) fn durable_offset(core: &Core) -> Option<u64> {
     let aof = &core.persistence.aof;
     (core.config.yes(Name::Appendonly) && !lacks_first_base(core)).then_some(aof.synced)
 }
 
 /// True while no AOF holds the data, although writers rely on one.
-pub fn owes_file(core: &Core) -> bool {
+pub(crate) fn owes_file(core: &Core) -> bool {
     core.persistence.aof.is_promised && lacks_first_base(core)
 }
 
 /// True while `appendfsync always` applies but writes cannot be durable for lack of a base.
-pub fn owes_base(core: &Core) -> bool {
+pub(crate) fn owes_base(core: &Core) -> bool {
     core.persistence.aof.policy == Fsync::Always && owes_file(core)
 }
 

@@ -32,7 +32,7 @@ const BACKGROUND: &str = "background-";
 
 /// A snapshot that is being written.
 #[derive(Debug)]
-pub struct Save {
+pub(crate) struct Save {
     temporary: PathBuf,
     path: PathBuf,
     /// Changes that the snapshot holds.
@@ -85,12 +85,12 @@ impl Default for SaveState {
 
 impl SaveState {
     /// True while BGSAVE runs.
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.began_ms.is_some()
     }
 
     /// Unix time in seconds of the last successful save, or of startup if there was none.
-    pub fn last_s(&self) -> i64 {
+    pub(crate) fn last_s(&self) -> i64 {
         self.last_ms / 1000
     }
 
@@ -120,7 +120,7 @@ fn temporary_of_save(config: &Config) -> PathBuf {
 }
 
 /// Removes what a SAVE has written so far, when the process ends in the middle of it.
-pub fn remove_temporary(config: &Config) {
+pub(crate) fn remove_temporary(config: &Config) {
     // Usually the file does not exist.
     let _ = std::fs::remove_file(temporary_of_save(config));
 }
@@ -139,14 +139,14 @@ pub(super) fn remove_abandoned(config: &Config) {
 }
 
 /// The empty store of a replica that made room for a full sync must not replace its files.
-pub fn check_has_data(core: &Core) -> Result<(), String> {
+pub(crate) fn check_has_data(core: &Core) -> Result<(), String> {
     const DISCARDED: &str = "this replica has discarded its data for a full synchronization; \
                              try again when that has completed";
     if core.memory.has_discarded { Err(DISCARDED.to_owned()) } else { Ok(()) }
 }
 
 /// Saves synchronously, for SAVE and at shutdown.
-pub fn save_now(core: &mut Core) -> Result<(), String> {
+pub(crate) fn save_now(core: &mut Core) -> Result<(), String> {
     check_has_data(core)?;
     let save = Save { temporary: temporary_of_save(&core.config), ..plan(core) };
     let mut written = write_now(core, &save.temporary);
@@ -227,7 +227,7 @@ pub(super) fn give_up(core: &mut Core) {
 
 /// BGSAVE CANCEL: cancels the background save, or else the snapshots for replicas. Returns false if
 /// there is none. A cancellation does not count as a failure.
-pub fn cancel(core: &mut Core) -> bool {
+pub(crate) fn cancel(core: &mut Core) -> bool {
     if !core.persistence.save.is_running() {
         return replication::cancel_snapshots(core);
     }
@@ -238,7 +238,7 @@ pub fn cancel(core: &mut Core) -> bool {
 
 /// FLUSHALL: cancels a running save. If save points are configured, saves again so that the last
 /// snapshot cannot restore the flushed keys.
-pub fn forget_all(core: &mut Core) {
+pub(crate) fn forget_all(core: &mut Core) {
     give_up(core);
     let is_partial = super::boot::is_loading(core) || core.memory.has_discarded;
     if core.config.save_points().is_empty() || is_partial {
@@ -252,7 +252,7 @@ pub fn forget_all(core: &mut Core) {
 }
 
 /// BGSAVE.
-pub fn begin(core: &mut Core) -> Result<(), String> {
+pub(crate) fn begin(core: &mut Core) -> Result<(), String> {
     check_has_data(core)?;
     let mut save = plan(core);
     // Use a unique name. A SAVE at shutdown may run concurrently, and the thread of a cancelled

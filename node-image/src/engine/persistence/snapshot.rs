@@ -23,6 +23,7 @@ use crate::disk::encoder::{Encoder, Head, KeyDelay, Target};
 use crate::disk::snapshot_format::Plain;
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory::{resident, retained};
+use crate::engine::stats::latency::Latency;
 use crate::engine::stats::latency::Stopwatch;
 use crate::engine::{persistence, replication, standby, time_budget};
 use crate::messages::disk::SnapshotEntry;
@@ -40,7 +41,7 @@ const URGENT_BUDGET: Duration = Duration::from_millis(1);
 
 /// What a snapshot is for.
 #[derive(Debug)]
-pub enum Purpose {
+pub(crate) enum Purpose {
     /// An RDB file.
     Save(Save),
     /// The base of the append-only file.
@@ -54,7 +55,7 @@ pub enum Purpose {
 
 /// What a snapshot holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Parts {
+pub(crate) struct Parts {
     /// The keys.
     pub data: bool,
     /// The function libraries.
@@ -63,7 +64,7 @@ pub struct Parts {
 
 impl Parts {
     /// Keys and functions.
-    pub const ALL: Parts = Parts { data: true, functions: true };
+    pub(crate) const ALL: Parts = Parts { data: true, functions: true };
 }
 
 #[derive(Debug)]
@@ -102,12 +103,12 @@ pub struct Snapshots {
 
 impl Snapshots {
     /// True while a snapshot with such a purpose runs.
-    pub fn any(&self, is: impl Fn(&Purpose) -> bool) -> bool {
+    pub(crate) fn any(&self, is: impl Fn(&Purpose) -> bool) -> bool {
         self.running.iter().any(|running| is(&running.purpose))
     }
 
     /// Returns the number of snapshots started since startup.
-    pub fn begun(&self) -> u64 {
+    pub(crate) fn begun(&self) -> u64 {
         self.begun
     }
 
@@ -123,7 +124,7 @@ impl Snapshots {
 }
 
 /// Builds the header of a snapshot.
-pub fn head(core: &Core, aux: Vec<(&'static str, String)>) -> Head {
+pub(crate) fn head(core: &Core, aux: Vec<(&'static str, String)>) -> Head {
     let databases = core.store.config().databases;
     let sizes = |db| (core.store.len(db) as u64, core.store.expiring(db) as u64);
     let mut facts = vec![
@@ -162,7 +163,7 @@ fn position_in_log(core: &Core) -> Vec<(&'static str, String)> {
 }
 
 /// Returns the RDB writer options of this node.
-pub fn writer_options(core: &Core) -> WriterOptions {
+pub(crate) fn writer_options(core: &Core) -> WriterOptions {
     WriterOptions {
         compress: core.config.yes(Name::Rdbcompression),
         checksum: core.config.yes(Name::Rdbchecksum),
@@ -174,7 +175,7 @@ pub fn writer_options(core: &Core) -> WriterOptions {
 
 /// Returns a function that gives a key's LRU or LFU data for the snapshot, so that the loader does
 /// not treat hot keys as cold.
-pub fn usage_of(core: &Core) -> impl Fn(u32) -> Option<Usage> + use<> {
+pub(crate) fn usage_of(core: &Core) -> impl Fn(u32) -> Option<Usage> + use<> {
     let (tracking, now_ms) = (core.store.tracking(), core.now_ms);
     let is_wanted = core.memory.goes_by_use();
     move |access| is_wanted.then(|| tracking.usage(access, now_ms))
@@ -232,7 +233,7 @@ pub(crate) fn begin(
 }
 
 /// Cancels a snapshot.
-pub fn cancel(core: &mut Core, run: u64) {
+pub(crate) fn cancel(core: &mut Core, run: u64) {
     let running = &mut core.persistence.snapshots.running;
     if let Some(index) = running.iter().position(|running| running.run == run) {
         let gone = running.swap_remove(index);
@@ -248,7 +249,7 @@ fn forget_snapshot(core: &mut Core, snapshot: Option<SnapshotId>) {
 }
 
 /// Cancels every snapshot whose purpose matches.
-pub fn cancel_where(core: &mut Core, is: impl Fn(&Purpose) -> bool) {
+pub(crate) fn cancel_where(core: &mut Core, is: impl Fn(&Purpose) -> bool) {
     let running = &core.persistence.snapshots.running;
     let runs: Vec<u64> = running.iter().filter(|r| is(&r.purpose)).map(|r| r.run).collect();
     for run in runs {
@@ -257,7 +258,7 @@ pub fn cancel_where(core: &mut Core, is: impl Fn(&Purpose) -> bool) {
 }
 
 /// Gives the snapshots their slices of this turn.
-pub fn on_turn(core: &mut Core, watch: &Stopwatch) {
+pub(crate) fn on_turn(core: &mut Core, watch: &Stopwatch) {
     if core.persistence.snapshots.running.is_empty() {
         return;
     }
@@ -283,11 +284,11 @@ pub fn on_turn(core: &mut Core, watch: &Stopwatch) {
     share.spend(spent);
     (snapshots.share, snapshots.has_more) = (share, moved && !budget.is_zero());
     core.latency.note(Event::SnapshotSlice, core.now_ms, spent);
-    core.shared.stats.longest_slice_us.max(core.latency.took(work_began, spent).as_micros() as i64);
+    core.shared.stats.longest_slice_us.max(Latency::took(work_began, spent).as_micros() as i64);
 }
 
 /// True if the next turn should start immediately.
-pub fn wants_turn(core: &Core) -> bool {
+pub(crate) fn wants_turn(core: &Core) -> bool {
     core.persistence.snapshots.has_more && !core.persistence.snapshots.running.is_empty()
 }
 
@@ -297,7 +298,7 @@ pub(crate) fn waits_for_time(core: &Core) -> bool {
 }
 
 /// True while the side buffer of old values exceeds its limit.
-pub fn is_crowded(core: &Core) -> bool {
+pub(crate) fn is_crowded(core: &Core) -> bool {
     retained::is_crowded(core)
 }
 
@@ -348,7 +349,7 @@ fn slice(core: &mut Core, index: usize) -> bool {
 }
 
 /// A batch was encoded, or a part of it.
-pub fn on_piece(core: &mut Core, run: u64, bytes: Vec<u8>, is_part: bool) {
+pub(crate) fn on_piece(core: &mut Core, run: u64, bytes: Vec<u8>, is_part: bool) {
     // The pages of these buffers stay resident until a sample returns them.
     resident::note_written(core, bytes.len());
     let Some(running) = core.persistence.snapshots.get_mut(run) else { return };
@@ -362,7 +363,12 @@ pub fn on_piece(core: &mut Core, run: u64, bytes: Vec<u8>, is_part: bool) {
 }
 
 /// The encoder has ended.
-pub fn on_ended(core: &mut Core, run: u64, result: Result<u64, String>, file: Option<PathBuf>) {
+pub(crate) fn on_ended(
+    core: &mut Core,
+    run: u64,
+    result: Result<u64, String>,
+    file: Option<PathBuf>,
+) {
     let running = &mut core.persistence.snapshots.running;
     let Some(index) = running.iter().position(|running| running.run == run) else {
         core.persistence.snapshots.cancelled.remove(&run);
@@ -383,7 +389,7 @@ pub fn on_ended(core: &mut Core, run: u64, result: Result<u64, String>, file: Op
 
 /// Appends the snapshot fields of INFO. The side buffer is reported as copy-on-write memory,
 /// because it is the equivalent of what Redis copies while a forked child saves.
-pub fn append_info(core: &Core, out: &mut String) {
+pub(crate) fn append_info(core: &Core, out: &mut String) {
     let snapshots = &core.persistence.snapshots;
     let side_bytes = core.store.retained_bytes();
     let oldest = snapshots.running.iter().min_by_key(|running| running.run);

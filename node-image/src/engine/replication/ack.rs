@@ -43,7 +43,7 @@ pub(super) fn send_ack(core: &mut Core) {
 }
 
 /// Handles GETACK. The ACK is sent once this turn's part of the stream is applied.
-pub fn want(core: &mut Core) {
+pub(crate) fn want(core: &mut Core) {
     if let Some(following) = &mut core.replication.following {
         following.acks.is_wanted = true;
     }

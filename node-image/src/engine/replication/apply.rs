@@ -23,7 +23,7 @@ pub(super) fn apply(core: &mut Core) -> Result<(), CommandError> {
             return Err(CommandError::OOM);
         }
         let was_queueing = is_inside_transaction(core);
-        core.try_replicated(args, raw).map_err(|error| {
+        core.apply_replicated(args, raw).map_err(|error| {
             let is_torn = was_queueing && !is_inside_transaction(core);
             refusal::of_request(core, args, &error, is_torn)
         })

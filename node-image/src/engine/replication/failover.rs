@@ -17,7 +17,7 @@ use crate::messages::reply::CommandError;
 
 /// What FAILOVER asks for.
 #[derive(Debug)]
-pub struct FailoverRequest {
+pub(crate) struct FailoverRequest {
     /// Host and port of the replica to promote. By default, the first one that catches up.
     pub target: Option<(String, u16)>,
     /// How long the replica may take to catch up.
@@ -28,7 +28,7 @@ pub struct FailoverRequest {
 
 /// A failover under way.
 #[derive(Debug)]
-pub struct Failover {
+pub(crate) struct Failover {
     request: FailoverRequest,
     until_ms: Option<i64>,
     /// The target is being asked to take over.
@@ -36,7 +36,7 @@ pub struct Failover {
 }
 
 /// Starts a failover, or returns the reason why it cannot start.
-pub fn begin(core: &mut Core, request: FailoverRequest) -> Result<(), CommandError> {
+pub(crate) fn begin(core: &mut Core, request: FailoverRequest) -> Result<(), CommandError> {
     if core.replication.failover.is_some() {
         return Err(CommandError::new("ERR FAILOVER already in progress."));
     }
@@ -75,7 +75,7 @@ pub fn begin(core: &mut Core, request: FailoverRequest) -> Result<(), CommandErr
 }
 
 /// FAILOVER ABORT.
-pub fn abort(core: &mut Core) -> Result<(), CommandError> {
+pub(crate) fn abort(core: &mut Core) -> Result<(), CommandError> {
     if core.replication.failover.is_none() {
         return Err(CommandError::new("ERR No failover in progress."));
     }
@@ -84,7 +84,7 @@ pub fn abort(core: &mut Core) -> Result<(), CommandError> {
 }
 
 /// Returns the value of `master_failover_state` in INFO.
-pub fn state_name(core: &Core) -> &'static str {
+pub(crate) fn state_name(core: &Core) -> &'static str {
     match &core.replication.failover {
         None => "no-failover",
         Some(Failover { asks: false, .. }) => "waiting-for-sync",
@@ -93,7 +93,7 @@ pub fn state_name(core: &Core) -> &'static str {
 }
 
 /// True while this node is asking the target to become the primary.
-pub fn asks(core: &Core) -> bool {
+pub(crate) fn asks(core: &Core) -> bool {
     core.replication.failover.as_ref().is_some_and(|failover| failover.asks)
 }
 
@@ -171,7 +171,7 @@ pub(super) fn says_that_it_is_primary(line: &[u8]) -> bool {
 }
 
 /// Handles PSYNC FAILOVER from this node's primary. `id` must match this node's replication ID.
-pub fn take_over(core: &mut Core, id: &[u8]) -> Result<(), CommandError> {
+pub(crate) fn take_over(core: &mut Core, id: &[u8]) -> Result<(), CommandError> {
     if core.is_cluster() {
         return Err(CommandError::new("ERR PSYNC FAILOVER is not allowed in cluster mode."));
     }

@@ -237,7 +237,7 @@ mod tests {
             let mut core = core();
             let _replicas = ["8.1.0", "9.1.0"].map(|version| follow(&mut core, version, 0));
             let args: Vec<_> = request.split(' ').map(str::as_bytes).collect();
-            core.try_replicated(&args, &holdfast_wire::resp::request::encode(&args)).unwrap();
+            core.apply_replicated(&args, &holdfast_wire::resp::request::encode(&args)).unwrap();
             replication::on_turn(&mut core);
             assert_eq!(core.replication.feed.count_online(), 1, "{request}");
         }
@@ -301,7 +301,7 @@ mod tests {
                 for args in [&request[..], &[&b"DEL"[..], b"k"]] {
                     let bytes = holdfast_wire::resp::request::encode(args);
                     if is_relayed {
-                        core.try_replicated(args, &bytes).unwrap();
+                        core.apply_replicated(args, &bytes).unwrap();
                     } else {
                         core.clients.get_mut(client).unwrap().input.extend(bytes);
                         crate::engine::dispatch::go_on(&mut core, client);

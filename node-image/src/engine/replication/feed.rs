@@ -33,7 +33,7 @@ const NUDGE_MS: i64 = 1000;
 
 /// A replica's stage of synchronization.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stage {
+pub(crate) enum Stage {
     /// Has sent REPLCONF, but no PSYNC or SYNC yet.
     Greeting,
     /// Receiving writes from the AOF that are no longer in the backlog.
@@ -52,7 +52,7 @@ pub enum Stage {
 
 /// One replica.
 #[derive(Debug)]
-pub struct Replica {
+pub(crate) struct Replica {
     /// Its connection.
     pub client: ClientId,
     /// Its stage of synchronization.
@@ -108,7 +108,7 @@ pub struct Replica {
 
 /// All replicas.
 #[derive(Debug, Default)]
-pub struct Feed {
+pub(crate) struct Feed {
     pub(crate) replicas: Vec<Replica>,
     pub(super) groups: Vec<Group>,
     pub(super) from_file: Vec<FromFile>,
@@ -122,17 +122,17 @@ pub struct Feed {
 
 impl Feed {
     /// Returns the number of connections that have requested the stream.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.asked().count()
     }
 
     /// True if no connection has requested the stream.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// Replicas that have asked for the stream, in the order in which they came.
-    pub fn asked(&self) -> impl Iterator<Item = &Replica> {
+    pub(crate) fn asked(&self) -> impl Iterator<Item = &Replica> {
         self.with_observers().filter(|replica| !replica.is_observer)
     }
 
@@ -141,7 +141,7 @@ impl Feed {
     }
 
     /// Returns the replica on this connection, creating it if needed.
-    pub fn of(&mut self, client: ClientId, now_ms: i64) -> &mut Replica {
+    pub(crate) fn of(&mut self, client: ClientId, now_ms: i64) -> &mut Replica {
         let index = self.replicas.iter().position(|replica| replica.client == client);
         let index = index.unwrap_or_else(|| {
             self.replicas.push(Replica {
@@ -181,40 +181,40 @@ impl Feed {
     }
 
     /// Replicas that get the stream.
-    pub fn online(&self) -> impl Iterator<Item = &Replica> {
+    pub(crate) fn online(&self) -> impl Iterator<Item = &Replica> {
         self.asked().filter(|replica| replica.stage == Stage::Online)
     }
 
     /// Online replicas, and those that have a copy and are catching up.
-    pub fn with_copy(&self) -> impl Iterator<Item = &Replica> {
+    pub(crate) fn with_copy(&self) -> impl Iterator<Item = &Replica> {
         let has_copy = |stage| matches!(stage, Stage::Online | Stage::Loaded(_) | Stage::FromFile);
         self.asked().filter(move |replica| has_copy(replica.stage))
     }
 
     /// Number of replicas that get the stream.
-    pub fn count_online(&self) -> usize {
+    pub(crate) fn count_online(&self) -> usize {
         self.online().count()
     }
 
     /// Number of online replicas that have acknowledged within `lag_ms_max`.
-    pub fn count_good(&self, now_ms: i64, lag_ms_max: i64) -> usize {
+    pub(crate) fn count_good(&self, now_ms: i64, lag_ms_max: i64) -> usize {
         self.online().filter(|replica| now_ms - replica.acked_ms <= lag_ms_max).count()
     }
 
     /// Number of online replicas that have acknowledged this offset.
-    pub fn count_acked(&self, offset: u64) -> usize {
+    pub(crate) fn count_acked(&self, offset: u64) -> usize {
         self.online().filter(|replica| replica.acked >= offset).count()
     }
 
     /// The Holdfast replicas that are in sync, with their acknowledged offsets.
-    pub fn synced(&self) -> Vec<(NodeId, u64)> {
+    pub(crate) fn synced(&self) -> Vec<(NodeId, u64)> {
         self.online().filter_map(|replica| Some((replica.node_id?, replica.acked))).collect()
     }
 }
 
 /// Handles PSYNC. `asked` is the replication ID and offset to continue from, or `None` for a full
 /// sync. Returns the bytes to send immediately.
-pub fn on_psync(core: &mut Core, client: ClientId, asked: Option<(&[u8], u64)>) -> Vec<u8> {
+pub(crate) fn on_psync(core: &mut Core, client: ClientId, asked: Option<(&[u8], u64)>) -> Vec<u8> {
     let now_ms = core.now_ms;
     let is_observer = core.replication.feed.of(client, now_ms).is_observer;
     if let Some(connection) = core.clients.get_mut(client) {
@@ -284,7 +284,7 @@ fn can_continue(core: &Core, id: &[u8], offset: u64) -> bool {
 }
 
 /// A replica has applied the stream up to `offset`, and made it durable up to `synced`.
-pub fn on_ack(core: &mut Core, client: ClientId, offset: u64, synced: Option<u64>) {
+pub(crate) fn on_ack(core: &mut Core, client: ClientId, offset: u64, synced: Option<u64>) {
     let now_ms = core.now_ms;
     let feed = &mut core.replication.feed;
     let Some(replica) = feed.replicas.iter_mut().find(|r| r.client == client) else { return };
@@ -303,14 +303,14 @@ pub fn on_ack(core: &mut Core, client: ClientId, offset: u64, synced: Option<u64
 }
 
 /// The address that a replica is known by.
-pub fn name(core: &Core, client: ClientId) -> String {
+pub(crate) fn name(core: &Core, client: ClientId) -> String {
     let replica = core.replication.feed.replicas.iter().find(|r| r.client == client);
     let port = replica.map_or(0, |replica| replica.port);
     format!("{}:{port}", ip(core, client))
 }
 
 /// The address of a replica without port.
-pub fn ip(core: &Core, client: ClientId) -> String {
+pub(crate) fn ip(core: &Core, client: ClientId) -> String {
     let replica = core.replication.feed.replicas.iter().find(|r| r.client == client);
     if let Some(replica) = replica.filter(|replica| !replica.ip.is_empty()) {
         return replica.ip.clone();
@@ -337,7 +337,7 @@ pub(super) fn push(core: &mut Core, client: ClientId, bytes: Vec<u8>) {
 }
 
 /// Ends the connections of all replicas.
-pub fn close_all(core: &mut Core) {
+pub(crate) fn close_all(core: &mut Core) {
     let all = core.replication.feed.with_observers().filter(|r| r.closes_at_ms.is_none());
     for client in all.map(|r| r.client).collect::<Vec<_>>() {
         core.close(client);
@@ -369,7 +369,7 @@ pub(crate) fn close_costliest(core: &mut Core) -> bool {
 }
 
 /// Called when a connection closes.
-pub fn on_client_closed(core: &mut Core, client: ClientId) {
+pub(crate) fn on_client_closed(core: &mut Core, client: ClientId) {
     let is_serving = super::marks::is_serving(core);
     let feed = &mut core.replication.feed;
     let before = feed.replicas.len();
@@ -386,7 +386,7 @@ pub fn on_client_closed(core: &mut Core, client: ClientId) {
 }
 
 /// Serves all replicas at the end of a turn.
-pub fn on_turn(core: &mut Core) {
+pub(crate) fn on_turn(core: &mut Core) {
     features::on_turn(core);
     if core.replication.feed.replicas.is_empty() {
         return;
@@ -434,7 +434,7 @@ fn stream(core: &mut Core) {
 }
 
 /// Sends keepalives to waiting replicas and disconnects those that have timed out.
-pub fn cron(core: &mut Core) {
+pub(crate) fn cron(core: &mut Core) {
     let timeout_ms = core.config.int(Name::ReplTimeout) * 1000;
     let now_ms = core.now_ms;
     let (mut silent, mut waiting) = (Vec::new(), Vec::new());

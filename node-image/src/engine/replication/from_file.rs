@@ -41,7 +41,7 @@ pub(super) struct FromFile {
 
 impl FromFile {
     /// True if this feeds `client`.
-    pub fn is_for(&self, client: ClientId) -> bool {
+    pub(crate) fn is_for(&self, client: ClientId) -> bool {
         self.client == client
     }
 }
@@ -72,7 +72,7 @@ pub(super) fn begin(core: &mut Core, client: ClientId, from: u64, is_reported: b
 }
 
 /// Handles a chunk or an error from the log reader.
-pub fn on_piece(core: &mut Core, run: u64, chunk: Result<LogChunk, String>) {
+pub(crate) fn on_piece(core: &mut Core, run: u64, chunk: Result<LogChunk, String>) {
     let all = &mut core.replication.feed.from_file;
     let Some(index) = all.iter().position(|fed| fed.run == run) else { return };
     let mut fed = all.swap_remove(index);

@@ -18,11 +18,11 @@ use holdfast_store::aof::batch::StreamNames;
 
 /// A replication id: 40 hexadecimal digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StreamId([u8; 40]);
+pub(crate) struct StreamId([u8; 40]);
 
 impl StreamId {
     /// An id made of random bytes.
-    pub fn from_random(bytes: [u8; 20]) -> Self {
+    pub(crate) fn from_random(bytes: [u8; 20]) -> Self {
         let mut text = [b'0'; 40];
         let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
         for (cell, digit) in text.iter_mut().zip(digits) {
@@ -32,13 +32,13 @@ impl StreamId {
     }
 
     /// Reads an id.
-    pub fn parse(text: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         let text: [u8; 40] = text.try_into().ok()?;
         text.iter().all(u8::is_ascii_alphanumeric).then_some(StreamId(text))
     }
 
     /// Its digits.
-    pub fn as_bytes(&self) -> &[u8] {
+    pub(crate) fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 }
@@ -51,7 +51,7 @@ impl fmt::Display for StreamId {
 
 /// A node's current and previous replication IDs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct History {
+pub(crate) struct History {
     id: StreamId,
     second: Option<(StreamId, u64)>,
     /// The ones before that, newest first. PSYNC and the files know nothing of them.
@@ -60,17 +60,17 @@ pub struct History {
 
 impl History {
     /// Creates a history with no previous stream.
-    pub fn new(id: StreamId) -> Self {
+    pub(crate) fn new(id: StreamId) -> Self {
         History { id, second: None, earlier: [None; 7] }
     }
 
     /// The id.
-    pub fn id(&self) -> StreamId {
+    pub(crate) fn id(&self) -> StreamId {
         self.id
     }
 
     /// The previous replication ID, and the offset up to which it is valid.
-    pub fn second(&self) -> Option<(StreamId, u64)> {
+    pub(crate) fn second(&self) -> Option<(StreamId, u64)> {
         self.second
     }
 
@@ -84,12 +84,12 @@ impl History {
     }
 
     /// Converts to the form stored in data files.
-    pub fn names(&self) -> StreamNames {
+    pub(crate) fn names(&self) -> StreamNames {
         StreamNames { id: self.id.0, second: self.second.map(|(id, until)| (id.0, until)) }
     }
 
     /// Converts from the form stored in data files. Returns `None` if an ID is invalid.
-    pub fn of_names(names: &StreamNames) -> Option<Self> {
+    pub(crate) fn of_names(names: &StreamNames) -> Option<Self> {
         let second = match &names.second {
             Some((id, until)) => Some((StreamId::parse(id)?, *until)),
             None => None,
@@ -98,26 +98,26 @@ impl History {
     }
 
     /// Starts a new stream at `offset`, as after a promotion.
-    pub fn fork(&mut self, id: StreamId, offset: u64) {
+    pub(crate) fn fork(&mut self, id: StreamId, offset: u64) {
         self.earlier.rotate_right(1);
         self.earlier[0] = self.second.replace((self.id, offset));
         self.id = id;
     }
 
     /// Adopts the new ID that the primary continues with after its own promotion.
-    pub fn renamed(&mut self, id: StreamId, offset: u64) {
+    pub(crate) fn renamed(&mut self, id: StreamId, offset: u64) {
         if id != self.id {
             self.fork(id, offset);
         }
     }
 
     /// All data was replaced by a snapshot of that stream.
-    pub fn replaced(&mut self, id: StreamId) {
+    pub(crate) fn replaced(&mut self, id: StreamId) {
         *self = History::new(id);
     }
 
     /// True if a replica that has stream `id` up to `offset` can continue with this node's stream.
-    pub fn continues(&self, id: &[u8], offset: u64) -> bool {
+    pub(crate) fn continues(&self, id: &[u8], offset: u64) -> bool {
         id == self.id.as_bytes()
             || self.second.is_some_and(|(old, until)| id == old.as_bytes() && offset <= until)
     }

@@ -10,7 +10,7 @@ use crate::engine::core::Core;
 use crate::net::listen::read_port;
 
 /// INFO's section "replication".
-pub fn append_info(core: &Core, out: &mut String) {
+pub(crate) fn append_info(core: &Core, out: &mut String) {
     let replication = &core.replication;
     let is_replica = replication.is_replica() && !core.answers_stream();
     let role = if is_replica { "slave" } else { "master" };

@@ -68,7 +68,7 @@ pub(super) enum Stage {
 
 /// The primary that is followed, and the link to it.
 #[derive(Debug)]
-pub struct PrimaryLink {
+pub(crate) struct PrimaryLink {
     /// The primary's address.
     pub address: PrimaryAddress,
     /// When data was last received from the primary.
@@ -94,7 +94,7 @@ pub struct PrimaryLink {
 
 impl PrimaryLink {
     /// Creates a link that is not connected yet.
-    pub fn new(address: PrimaryAddress, now_ms: i64) -> Self {
+    pub(crate) fn new(address: PrimaryAddress, now_ms: i64) -> Self {
         PrimaryLink {
             address,
             last_contact_ms: None,
@@ -115,12 +115,12 @@ impl PrimaryLink {
     }
 
     /// True if the link is in the streaming stage.
-    pub fn is_streaming(&self) -> bool {
+    pub(crate) fn is_streaming(&self) -> bool {
         matches!(self.stage, Stage::Streaming)
     }
 
     /// Returns the bytes received so far, if a full sync is in progress.
-    pub fn receiving_bytes(&self) -> Option<u64> {
+    pub(crate) fn receiving_bytes(&self) -> Option<u64> {
         match &self.stage {
             Stage::Receiving { receive, .. } => Some(receive.received_bytes()),
             _ => None,
@@ -128,7 +128,7 @@ impl PrimaryLink {
     }
 
     /// Returns the link state as ROLE reports it.
-    pub fn stage_name(&self) -> &'static str {
+    pub(crate) fn stage_name(&self) -> &'static str {
         match self.stage {
             Stage::Resting { .. } => "connect",
             Stage::Connecting => "connecting",
@@ -139,17 +139,17 @@ impl PrimaryLink {
     }
 
     /// Returns the number of bytes received but not yet applied.
-    pub fn lag_bytes(&self) -> u64 {
+    pub(crate) fn lag_bytes(&self) -> u64 {
         if self.is_streaming() { (self.input.len() - self.at) as u64 } else { 0 }
     }
 
     /// True once the connection to the primary is established.
-    pub fn is_connected(&self) -> bool {
+    pub(crate) fn is_connected(&self) -> bool {
         !matches!(self.stage, Stage::Resting { .. } | Stage::Connecting)
     }
 
     /// There is more to read or to apply.
-    pub fn wants_turn(&self) -> bool {
+    pub(crate) fn wants_turn(&self) -> bool {
         self.more
     }
 }
@@ -169,7 +169,7 @@ fn heard(core: &mut Core) {
 }
 
 /// Closes the connection. The next attempt starts automatically.
-pub fn drop_link(core: &mut Core) {
+pub(crate) fn drop_link(core: &mut Core) {
     let now_ms = core.now_ms;
     let Some(following) = &mut core.replication.following else { return };
     if let Some(mut socket) = following.socket.take() {
@@ -207,7 +207,7 @@ pub(super) fn fail(core: &mut Core, why: &str) {
 }
 
 /// Connects when a retry is due, sends periodic ACKs and drops a link that has timed out.
-pub fn cron(core: &mut Core) {
+pub(crate) fn cron(core: &mut Core) {
     let timeout_ms = core.config.int(Name::ReplTimeout) * 1000;
     let (now_ms, is_idle) = (core.now_ms, core.idle.is_idle());
     let Some(following) = &core.replication.following else { return };
@@ -286,7 +286,7 @@ fn open(shared: &Shared, address: &PrimaryAddress, ip: IpAddr) -> io::Result<Soc
 }
 
 /// The socket is ready.
-pub fn on_ready(core: &mut Core, token: Token, readable: bool, writable: bool) {
+pub(crate) fn on_ready(core: &mut Core, token: Token, readable: bool, writable: bool) {
     let Some(following) = &core.replication.following else { return };
     if token != TOKEN || following.socket.is_none() {
         return;
@@ -355,7 +355,7 @@ fn flush(core: &mut Core) {
 }
 
 /// True while reading must pause because this node has no room for more of the stream.
-pub fn is_held_back(core: &Core) -> bool {
+pub(crate) fn is_held_back(core: &Core) -> bool {
     let Some(following) = core.replication.following.as_ref().filter(|f| f.is_streaming()) else {
         return memory_limit::is_freeing(core);
     };
@@ -366,7 +366,7 @@ pub fn is_held_back(core: &Core) -> bool {
 
 /// Reads new input and what the last turn left. Must run with the other sockets' I/O: consumers
 /// that have already read the turn's log would miss anything applied at the end of the turn.
-pub fn read_some(core: &mut Core) {
+pub(crate) fn read_some(core: &mut Core) {
     if retained::delays_copy(core) && !backpressure::must_stream_wait(core) {
         resume(core);
     }

@@ -12,17 +12,17 @@ use crate::engine::core::Core;
 
 /// The tracked keys, each with its database.
 #[derive(Debug, Default)]
-pub struct LocalWrites(BTreeSet<(usize, Vec<u8>)>);
+pub(crate) struct LocalWrites(BTreeSet<(usize, Vec<u8>)>);
 
 impl LocalWrites {
     /// Returns the number of tracked keys.
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.0.len() as u64
     }
 }
 
 /// Tracks a key that a client wrote. Does nothing on a primary.
-pub fn note(core: &mut Core, db: usize, key: &[u8]) {
+pub(crate) fn note(core: &mut Core, db: usize, key: &[u8]) {
     if core.replication.is_replica() {
         core.replication.own_keys.0.insert((db, key.to_vec()));
     }

@@ -71,7 +71,7 @@ enum End {
 
 /// An incoming full sync.
 #[derive(Debug)]
-pub struct Receive {
+pub(crate) struct Receive {
     state: State,
     /// Bytes not parsed yet (header and EOF mark only).
     buffer: Vec<u8>,
@@ -88,7 +88,7 @@ pub struct Receive {
 
 impl Receive {
     /// Starts a sync into a new store with the same configuration as `like`.
-    pub fn new(like: &Store, config: Arc<Config>) -> Self {
+    pub(crate) fn new(like: &Store, config: Arc<Config>) -> Self {
         let mut store = Store::new(like.config());
         store.set_limits(like.limits());
         store.set_tracking(like.tracking());
@@ -109,7 +109,7 @@ impl Receive {
     }
 
     /// Consumes bytes from the link. Once the snapshot is complete, returns the bytes after it.
-    pub fn take(&mut self, bytes: &[u8], now_ms: i64) -> Result<Option<Vec<u8>>, String> {
+    pub(crate) fn take(&mut self, bytes: &[u8], now_ms: i64) -> Result<Option<Vec<u8>>, String> {
         self.advance(bytes, now_ms).map_err(|error| error.to_string())
     }
 
@@ -244,12 +244,12 @@ impl Receive {
     }
 
     /// Returns the store, the functions, the stream's selected database and the number of keys.
-    pub fn into_data(self) -> (Store, Functions, usize, u64) {
+    pub(crate) fn into_data(self) -> (Store, Functions, usize, u64) {
         (self.store, self.functions, self.db, self.keys)
     }
 
     /// Returns the number of snapshot bytes parsed so far.
-    pub fn received_bytes(&self) -> u64 {
+    pub(crate) fn received_bytes(&self) -> u64 {
         self.reader.offset()
     }
 }

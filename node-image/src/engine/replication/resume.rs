@@ -21,7 +21,7 @@ use crate::engine::persistence;
 
 /// After loading, continues the log from the end recorded in the files. `stream_db` is the database
 /// that the stream has selected at that offset.
-pub fn resume(core: &mut Core, end: Option<LogEnd>, stream_db: usize) {
+pub(crate) fn resume(core: &mut Core, end: Option<LogEnd>, stream_db: usize) {
     let history = end.and_then(|end| History::of_names(&end.names));
     let (Some(end), Some(history)) = (end, history) else {
         if core.log.end() > 0 {
@@ -42,7 +42,7 @@ pub fn resume(core: &mut Core, end: Option<LogEnd>, stream_db: usize) {
 }
 
 /// Starts a stream with a new ID, because replicas may have more of this log than the node has.
-pub fn begin_anew(core: &mut Core) {
+pub(crate) fn begin_anew(core: &mut Core) {
     let replication = &mut core.replication;
     replication.before_restart = Some(replication.history);
     replication.history.fork(fresh_id(), core.log.end());
@@ -60,7 +60,7 @@ pub(super) fn take_old_id(core: &mut Core) {
 }
 
 /// Closes the log at shutdown. Replicas receive everything up to this offset and nothing after it.
-pub fn close_log(core: &mut Core) {
+pub(crate) fn close_log(core: &mut Core) {
     if !core.replication.is_replica() {
         persistence::close_log(core);
         core.replication.feed.closed_at = Some(core.log.end());

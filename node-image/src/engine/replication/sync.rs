@@ -101,7 +101,7 @@ pub(super) struct Group {
 
 impl Feed {
     /// Memory that full syncs hold for their replicas.
-    pub fn gathered_bytes(&self) -> usize {
+    pub(crate) fn gathered_bytes(&self) -> usize {
         self.groups.iter().map(|group| group.since.memory_bytes() + group.whole.bytes).sum()
     }
 }
@@ -216,7 +216,7 @@ fn close_members(core: &mut Core, run: u64) {
 
 /// Cancels the snapshots in progress for replicas, which will request new ones. Returns false if
 /// there is none.
-pub fn cancel_snapshots(core: &mut Core) -> bool {
+pub(crate) fn cancel_snapshots(core: &mut Core) -> bool {
     let feed = &core.replication.feed;
     let runs = feed.groups.iter().map(|group| group.run);
     let runs: Vec<u64> =
@@ -363,7 +363,7 @@ pub(super) fn give_up_observers(core: &mut Core) {
 }
 
 /// True while a replica of this run has not read enough of what it was given.
-pub fn is_congested(core: &Core, run: u64) -> bool {
+pub(crate) fn is_congested(core: &Core, run: u64) -> bool {
     members(&core.replication.feed, run, Stage::Snapshot)
         .iter()
         .filter_map(|client| core.clients.get(*client))
@@ -371,7 +371,7 @@ pub fn is_congested(core: &Core, run: u64) -> bool {
 }
 
 /// Forwards a chunk of a snapshot to its replicas, or buffers it if they need the length first.
-pub fn on_snapshot_piece(core: &mut Core, run: u64, bytes: Vec<u8>) {
+pub(crate) fn on_snapshot_piece(core: &mut Core, run: u64, bytes: Vec<u8>) {
     let clients = members(&core.replication.feed, run, Stage::Snapshot);
     let Some(group) = core.replication.feed.groups.iter_mut().find(|group| group.run == run) else {
         return;
@@ -401,7 +401,7 @@ pub fn on_snapshot_piece(core: &mut Core, run: u64, bytes: Vec<u8>) {
 }
 
 /// A snapshot is complete, or failed.
-pub fn on_snapshot_ended(core: &mut Core, run: u64, result: Result<u64, String>) {
+pub(crate) fn on_snapshot_ended(core: &mut Core, run: u64, result: Result<u64, String>) {
     if let Err(error) = result {
         tracing::error!("failed to create a snapshot for replicas: {error}");
         return close_members(core, run);

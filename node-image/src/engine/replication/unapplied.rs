@@ -13,7 +13,7 @@ const BYTES_MAX: usize = 64 << 20;
 const BUDGET: Duration = Duration::from_secs(1);
 
 /// Applies the stream to its end.
-pub fn take_rest(core: &mut Core) {
+pub(crate) fn take_rest(core: &mut Core) {
     let Some(following) = &mut core.replication.following else { return };
     if !following.is_streaming() {
         return;

@@ -13,7 +13,7 @@ use crate::messages::reply::{AnswerToken, CommandError};
 
 /// What a client waits for.
 #[derive(Debug, Clone, Copy)]
-pub enum WaitTarget {
+pub(crate) enum WaitTarget {
     /// Enough replicas have received its writes (WAIT).
     Received {
         /// The required number of replicas.
@@ -32,7 +32,7 @@ pub enum WaitTarget {
 
 /// The progress towards a wait target.
 #[derive(Debug)]
-pub struct Reached {
+pub(crate) struct Reached {
     /// Nothing is left to wait for.
     pub is_enough: bool,
     replicas: usize,
@@ -42,7 +42,7 @@ pub struct Reached {
 
 impl WaitTarget {
     /// Returns how far the writes up to `offset` have been replicated or synced.
-    pub fn reached(self, core: &Core, offset: u64) -> Reached {
+    pub(crate) fn reached(self, core: &Core, offset: u64) -> Reached {
         let feed = &core.replication.feed;
         match self {
             WaitTarget::Received { replicas: wanted } => {
@@ -66,12 +66,12 @@ impl WaitTarget {
 
 impl Reached {
     /// True if the reply says that the writes are on a replica or on the local disk.
-    pub fn speaks_of_writes(&self) -> bool {
+    pub(crate) fn speaks_of_writes(&self) -> bool {
         self.replicas > 0 || self.local == Some(true)
     }
 
     /// The reply of WAIT or WAITAOF.
-    pub fn write(&self, reply: &mut ReplyBuf) {
+    pub(crate) fn write(&self, reply: &mut ReplyBuf) {
         if let Some(local) = self.local {
             reply.array(2);
             reply.integer(i64::from(local));
@@ -91,14 +91,14 @@ struct Waiting {
 
 /// The clients that wait.
 #[derive(Debug, Default)]
-pub struct Waits {
+pub(crate) struct Waits {
     waiting: Vec<Waiting>,
     ask: bool,
 }
 
 impl Waits {
     /// Number of clients that wait.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.waiting.len()
     }
 
@@ -108,13 +108,13 @@ impl Waits {
     }
 
     /// True if the client is waiting here without a timeout.
-    pub fn holds_for_ever(&self, client: ClientId) -> bool {
+    pub(crate) fn holds_for_ever(&self, client: ClientId) -> bool {
         let is_endless = |one: &Waiting| one.client == client && one.deadline_ms.is_none();
         self.waiting.iter().any(is_endless)
     }
 
     /// True when a client waits here.
-    pub fn holds(&self, client: ClientId) -> bool {
+    pub(crate) fn holds(&self, client: ClientId) -> bool {
         self.waiting.iter().any(|waiting| waiting.client == client)
     }
 
@@ -125,7 +125,7 @@ impl Waits {
 }
 
 /// Makes a client wait for everything that is in the log now.
-pub fn begin(
+pub(crate) fn begin(
     core: &mut Core,
     client: ClientId,
     wanted: WaitTarget,
@@ -140,7 +140,7 @@ pub fn begin(
 
 /// Ends a client's wait with an error, or as if it had timed out. Returns false if the client was
 /// not waiting here.
-pub fn unblock(core: &mut Core, client: ClientId, error: Option<&CommandError>) -> bool {
+pub(crate) fn unblock(core: &mut Core, client: ClientId, error: Option<&CommandError>) -> bool {
     let waits = &mut core.replication.waits.waiting;
     let Some(at) = waits.iter().position(|waiting| waiting.client == client) else { return false };
     let waiting = waits.remove(at);
@@ -159,18 +159,18 @@ fn reply_to(core: &mut Core, waiting: &Waiting, reached: &Reached) {
 }
 
 /// Replicas are asked for their offsets at the end of this turn.
-pub fn ask_for_acks(core: &mut Core) {
+pub(crate) fn ask_for_acks(core: &mut Core) {
     core.replication.waits.ask = true;
 }
 
 /// True when a replica of this primary has not acknowledged this offset.
-pub fn has_lagging(core: &Core, offset: u64) -> bool {
+pub(crate) fn has_lagging(core: &Core, offset: u64) -> bool {
     let feed = &core.replication.feed;
     !core.replication.is_replica() && feed.with_copy().any(|replica| replica.acked < offset)
 }
 
 /// Logs which replicas are lagging at shutdown.
-pub fn log_lagging(core: &Core, offset: u64) {
+pub(crate) fn log_lagging(core: &Core, offset: u64) {
     let feed = &core.replication.feed;
     for replica in feed.with_copy().filter(|replica| replica.acked < offset) {
         let name = super::feed::name(core, replica.client);

@@ -35,7 +35,7 @@ pub fn library_name(source: &[u8]) -> Option<String> {
 
 /// How a load treats the existing libraries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Existing {
+pub(crate) enum Existing {
     /// All existing libraries are removed first.
     Flush,
     /// Existing libraries stay, and a duplicate name is an error.
@@ -45,7 +45,7 @@ pub enum Existing {
 }
 
 /// A library.
-pub struct Library {
+pub(crate) struct Library {
     /// Its source; shared with the snapshots that are being written.
     pub source: Arc<[u8]>,
     /// Its functions, by name.
@@ -62,7 +62,7 @@ impl Library {
 }
 
 /// A function of a library.
-pub struct Function {
+pub(crate) struct Function {
     /// Its description.
     pub description: Option<Vec<u8>>,
     /// Its declared flags.
@@ -72,7 +72,7 @@ pub struct Function {
 }
 
 /// A function that is to be called.
-pub struct Found {
+pub(crate) struct Found {
     /// Its name as it was registered.
     pub name: String,
     /// Its flags.
@@ -113,7 +113,7 @@ impl Functions {
     }
 
     /// Loads the libraries from a primary's snapshot into a new, separate set.
-    pub fn received(config: &Config, sources: &[Vec<u8>]) -> Result<Self, String> {
+    pub(crate) fn received(config: &Config, sources: &[Vec<u8>]) -> Result<Self, String> {
         let mut functions = Functions::default();
         functions.put(config, sources, Existing::Keep, Origin::Primary, usize::MAX).map_err(
             |error| {
@@ -124,7 +124,7 @@ impl Functions {
     }
 
     /// The libraries by name.
-    pub fn libraries(&self) -> &BTreeMap<String, Library> {
+    pub(crate) fn libraries(&self) -> &BTreeMap<String, Library> {
         &self.libraries
     }
 
@@ -134,27 +134,27 @@ impl Functions {
     }
 
     /// Number of functions.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.libraries.values().map(|library| library.functions.len()).sum()
     }
 
     /// True when there is no library, and so no function.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.libraries.is_empty()
     }
 
     /// Bytes that Lua holds.
-    pub fn lua_bytes(&self) -> usize {
+    pub(crate) fn lua_bytes(&self) -> usize {
         self.engine.as_ref().map_or(0, |engine| engine.used_bytes())
     }
 
     /// Bytes of sources, names and descriptions.
-    pub fn cached_bytes(&self) -> usize {
+    pub(crate) fn cached_bytes(&self) -> usize {
         self.cached_bytes
     }
 
     /// Runs a full Lua garbage collection.
-    pub fn collect_garbage(&self) {
+    pub(crate) fn collect_garbage(&self) {
         if let Some(engine) = &self.engine
             && let Err(error) = engine.collect()
         {
@@ -175,12 +175,12 @@ impl Functions {
     }
 
     /// Returns the flags of the function with this name.
-    pub fn flags(&self, name: &[u8]) -> Option<ScriptFlags> {
+    pub(crate) fn flags(&self, name: &[u8]) -> Option<ScriptFlags> {
         self.named(name).map(|(_, function)| function.flags)
     }
 
     /// Looks up a function by name (case-insensitive) in order to call it.
-    pub fn find(&self, name: &[u8]) -> Result<Option<Found>, CommandError> {
+    pub(crate) fn find(&self, name: &[u8]) -> Result<Option<Found>, CommandError> {
         let (Some((name, function)), Some(engine)) = (self.named(name), &self.engine) else {
             return Ok(None);
         };
@@ -262,7 +262,7 @@ impl Functions {
     }
 
     /// Removes a library; false when there is none of that name.
-    pub fn delete(&mut self, name: &str) -> Result<bool, CommandError> {
+    pub(crate) fn delete(&mut self, name: &str) -> Result<bool, CommandError> {
         let Some(library) = self.remove(name) else { return Ok(false) };
         if let Some(engine) = &self.engine {
             forget(engine, std::iter::once(&library))?;

@@ -22,7 +22,7 @@ struct Ready {
 
 /// The recently run scripts.
 #[derive(Default)]
-pub struct Recent {
+pub(crate) struct Recent {
     ready: Vec<Ready>,
     /// Index of the next entry to replace.
     oldest: usize,
@@ -30,12 +30,12 @@ pub struct Recent {
 
 impl Recent {
     /// Looks up a script by its digest (case-insensitive) and marks it as used.
-    pub fn of_digest(&self, sha: &[u8], now: u64) -> Option<Rc<Program>> {
+    pub(crate) fn of_digest(&self, sha: &[u8], now: u64) -> Option<Rc<Program>> {
         self.find(now, |ready| ready.script.sha.as_bytes().eq_ignore_ascii_case(sha))
     }
 
     /// Looks up a script by its text and marks it as used.
-    pub fn of_body(&self, body: &[u8], now: u64) -> Option<Rc<Program>> {
+    pub(crate) fn of_body(&self, body: &[u8], now: u64) -> Option<Rc<Program>> {
         self.find(now, |ready| ready.body.as_deref() == Some(body))
     }
 
@@ -46,7 +46,7 @@ impl Recent {
     }
 
     /// Adds a script, replacing the oldest entry if the cache is full.
-    pub fn keep(&mut self, script: Rc<Script>, program: Rc<Program>) {
+    pub(crate) fn keep(&mut self, script: Rc<Script>, program: Rc<Program>) {
         let new = Ready { script, program, body: None };
         match self.ready.get_mut(self.oldest) {
             Some(cell) => *cell = new,
@@ -63,7 +63,7 @@ impl Recent {
     }
 
     /// Makes a cached script findable by its text too.
-    pub fn keep_body(&mut self, program: &Rc<Program>, body: &[u8]) {
+    pub(crate) fn keep_body(&mut self, program: &Rc<Program>, body: &[u8]) {
         let is_it = |ready: &&mut Ready| Rc::ptr_eq(&ready.program, program);
         if body.len() <= BODY_BYTES_MAX
             && let Some(ready) = self.ready.iter_mut().find(is_it)

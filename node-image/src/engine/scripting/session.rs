@@ -59,7 +59,7 @@ const REPLY_TOO_LARGE: CommandError =
     CommandError::new("ERR the reply exceeds the memory limit for scripts");
 
 /// A script or function that is ready to run.
-pub struct Program {
+pub(crate) struct Program {
     /// The Lua state that holds it.
     pub engine: Rc<Engine>,
     /// Its code.
@@ -83,7 +83,7 @@ struct Session<'c, 'x> {
 }
 
 /// Runs a program; `read_only` for the commands that end in `_RO`.
-pub fn run(
+pub(crate) fn run(
     ctx: &mut Ctx<'_>,
     program: &Program,
     read_only: bool,

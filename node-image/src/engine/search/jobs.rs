@@ -334,7 +334,7 @@ pub(super) fn run_step(
         Step::Done(response) => return Some(response),
         Step::Defined(news) => definitions::log(core, origin, &news),
         Step::Delete(db, keys) => keys.iter().for_each(|key| delete(core, origin, db, key)),
-        _ => {}
+        Step::Working => {}
     }
     None
 }

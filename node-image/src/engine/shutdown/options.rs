@@ -5,7 +5,7 @@ use crate::engine::core::Core;
 
 /// Whether to save an RDB snapshot at shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Snapshot {
+pub(crate) enum Snapshot {
     /// Write one when `save` has a rule and the append-only file is off.
     #[default]
     AsConfigured,
@@ -17,7 +17,7 @@ pub enum Snapshot {
 
 /// The options of a shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct ShutdownOptions {
+pub(crate) struct ShutdownOptions {
     /// Whether to save a snapshot.
     pub snapshot: Snapshot,
     /// Do not wait for replicas or the backup agent, and skip the switchover.
@@ -28,7 +28,7 @@ pub struct ShutdownOptions {
 
 impl ShutdownOptions {
     /// Parses the arguments of SHUTDOWN or `shutdown-on-sigterm`. `None` if unknown or conflicting.
-    pub fn parse<A: AsRef<[u8]>>(args: &[A]) -> Option<ShutdownOptions> {
+    pub(crate) fn parse<A: AsRef<[u8]>>(args: &[A]) -> Option<ShutdownOptions> {
         let mut how = ShutdownOptions::default();
         for arg in args {
             match (arg.as_ref().to_ascii_lowercase().as_slice(), how.snapshot) {

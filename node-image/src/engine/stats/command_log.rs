@@ -10,7 +10,7 @@ use crate::config::{Config, Name};
 
 /// Which size a log records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Large {
+pub(crate) enum Large {
     /// The size of the request in RESP encoding.
     Request,
     /// The bytes of the reply.
@@ -34,7 +34,7 @@ pub struct CommandLog {
 
 impl CommandLog {
     /// Takes thresholds and lengths from the configuration.
-    pub fn configure(&mut self, config: &Config) {
+    pub(crate) fn configure(&mut self, config: &Config) {
         let set = |log: &mut Log, from: Name, max: Name| {
             log.from_bytes = u64::try_from(config.int(from)).ok();
             log.entries_max = config.size(max);
@@ -63,13 +63,13 @@ impl CommandLog {
     }
 
     /// True if this size qualifies for the log.
-    pub fn wants(&self, kind: Large, bytes: usize) -> bool {
+    pub(crate) fn wants(&self, kind: Large, bytes: usize) -> bool {
         let log = self.log(kind);
         log.entries_max > 0 && log.from_bytes.is_some_and(|least| bytes as u64 >= least)
     }
 
     /// Adds a command.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         kind: Large,
         at_s: i64,
@@ -92,18 +92,18 @@ impl CommandLog {
     }
 
     /// Returns the entries, newest first. Their `micros` field holds bytes.
-    pub fn entries(&self, kind: Large) -> &VecDeque<SlowCommand> {
+    pub(crate) fn entries(&self, kind: Large) -> &VecDeque<SlowCommand> {
         &self.log(kind).entries
     }
 
     /// Removes all entries of one log.
-    pub fn clear(&mut self, kind: Large) {
+    pub(crate) fn clear(&mut self, kind: Large) {
         self.log_mut(kind).entries.clear();
     }
 }
 
 /// Returns the size of a request in RESP encoding.
-pub fn request_bytes(args: &[&[u8]]) -> usize {
+pub(crate) fn request_bytes(args: &[&[u8]]) -> usize {
     let digits = |number: usize| number.checked_ilog10().unwrap_or(0) as usize + 1;
     let one = |arg: &&[u8]| digits(arg.len()) + arg.len() + 5;
     digits(args.len()) + 3 + args.iter().map(one).sum::<usize>()

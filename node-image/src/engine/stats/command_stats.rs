@@ -13,7 +13,7 @@ const ERROR_KINDS_MAX: usize = 128;
 
 /// One command's statistics.
 #[derive(Debug, Clone, Default)]
-pub struct CommandCount {
+pub(crate) struct CommandCount {
     /// Times it ran.
     pub calls: u64,
     /// Total time in nanoseconds.
@@ -28,7 +28,7 @@ pub struct CommandCount {
 
 impl CommandCount {
     /// Records a call. `tracked` also adds it to the histogram.
-    pub fn ran(&mut self, took: Duration, tracked: bool) {
+    pub(crate) fn ran(&mut self, took: Duration, tracked: bool) {
         self.calls += 1;
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         self.nanos = self.nanos.saturating_add(nanos);
@@ -58,7 +58,7 @@ pub struct CommandStats {
 
 /// Command and traffic counters over a period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Totals {
+pub(crate) struct Totals {
     /// Commands run.
     pub commands: u64,
     /// Bytes read.
@@ -82,7 +82,7 @@ const SAMPLES_MAX: usize = 16;
 
 impl Rates {
     /// Samples the totals. Called a few times a second.
-    pub fn look(&mut self, now_ms: i64, totals: Totals) {
+    pub(crate) fn look(&mut self, now_ms: i64, totals: Totals) {
         if self.samples.len() == SAMPLES_MAX {
             self.samples.pop_front();
         }
@@ -94,7 +94,7 @@ impl Rates {
     }
 
     /// Returns the mean rates per second over the kept samples.
-    pub fn per_second(&self) -> Totals {
+    pub(crate) fn per_second(&self) -> Totals {
         let (Some((from_ms, first)), Some((to_ms, last))) =
             (self.samples.front(), self.samples.back())
         else {
@@ -112,11 +112,11 @@ impl Rates {
     }
 }
 
-pub use crate::engine::acl::commands::full_name;
+pub(crate) use crate::engine::acl::commands::full_name;
 
 impl CommandStats {
     /// Empty statistics for these commands.
-    pub fn new(commands: &CommandTable) -> Self {
+    pub(crate) fn new(commands: &CommandTable) -> Self {
         CommandStats { debug: commands.find(b"debug"), ..CommandStats::default() }
     }
 
@@ -129,7 +129,7 @@ impl CommandStats {
     }
 
     /// Returns a command's statistics, creating them if needed.
-    pub fn of(&mut self, command: &'static Command) -> &mut CommandCount {
+    pub(crate) fn of(&mut self, command: &'static Command) -> &mut CommandCount {
         let command = self.shown_as(command);
         if self.commands.len() <= command.place {
             self.commands.resize(command.place + 1, None);
@@ -139,14 +139,14 @@ impl CommandStats {
     }
 
     /// The distribution of a command's calls, if there is one.
-    pub fn histogram(&self, command: &'static Command) -> Option<&Histogram> {
+    pub(crate) fn histogram(&self, command: &'static Command) -> Option<&Histogram> {
         let command = self.shown_as(command);
         let (_, count) = self.commands.get(command.place)?.as_ref()?;
         count.histogram.as_deref()
     }
 
     /// Counts an error reply under its error code.
-    pub fn error(&mut self, text: &str) {
+    pub(crate) fn error(&mut self, text: &str) {
         let code = text.split([' ', '\r', '\n']).next().unwrap_or("ERR");
         if let Some(count) = self.errors.get_mut(code) {
             *count += 1;
@@ -156,7 +156,7 @@ impl CommandStats {
     }
 
     /// All commands that were seen, by container and name.
-    pub fn commands(&self) -> Vec<(&'static Command, &CommandCount)> {
+    pub(crate) fn commands(&self) -> Vec<(&'static Command, &CommandCount)> {
         let mut seen: Vec<_> =
             self.commands.iter().flatten().map(|(c, count)| (*c, count)).collect();
         seen.sort_unstable_by_key(|(command, _)| (command.container, command.name));
@@ -164,12 +164,12 @@ impl CommandStats {
     }
 
     /// All error codes that were seen.
-    pub fn errors(&self) -> impl Iterator<Item = (&str, u64)> {
+    pub(crate) fn errors(&self) -> impl Iterator<Item = (&str, u64)> {
         self.errors.iter().map(|(code, count)| (code.as_str(), *count))
     }
 
     /// Returns the memory used by the statistics, in bytes.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let histograms = self.commands.iter().flatten().filter_map(|(_, c)| c.histogram.as_ref());
         let entry_bytes = size_of::<Option<(&'static Command, CommandCount)>>();
         histograms.map(|histogram| histogram.bytes()).sum::<usize>()
@@ -178,7 +178,7 @@ impl CommandStats {
     }
 
     /// CONFIG RESETSTAT.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         *self = CommandStats { debug: self.debug, ..CommandStats::default() };
     }
 }

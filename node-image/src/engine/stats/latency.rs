@@ -1,7 +1,7 @@
 //! The slow log, LATENCY events, and the duration of event loop turns.
 
-pub mod events;
-pub mod histogram;
+pub(crate) mod events;
+pub(crate) mod histogram;
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -21,7 +21,7 @@ const ARG_BYTES_MAX: usize = 128;
 
 /// One slow command.
 #[derive(Debug, Clone)]
-pub struct SlowCommand {
+pub(crate) struct SlowCommand {
     /// An increasing ID.
     pub id: u64,
     /// Unix time in seconds.
@@ -55,7 +55,7 @@ pub struct Latency {
 
 impl Latency {
     /// Takes thresholds and lengths from the configuration.
-    pub fn configure(&mut self, config: &Config) {
+    pub(crate) fn configure(&mut self, config: &Config) {
         self.tracks = config.yes(Name::LatencyTracking);
         self.events.set_threshold_ms(config.size(Name::LatencyMonitorThreshold) as u64);
         let micros = u64::try_from(config.int(Name::SlowlogLogSlowerThan)).ok();
@@ -66,29 +66,29 @@ impl Latency {
 
     /// Returns the thread's CPU time, if commands are timed by it.
     #[inline]
-    pub fn work_time(&self) -> Option<Duration> {
+    pub(crate) fn work_time(&self) -> Option<Duration> {
         self.counts_work.then(thread_time)
     }
 
     /// Returns the CPU time since `began`, a [`Latency::work_time`]. Without one, returns the
     /// wall-clock time `by_wall`.
     #[inline]
-    pub fn took(&self, began: Option<Duration>, by_wall: Duration) -> Duration {
+    pub(crate) fn took(began: Option<Duration>, by_wall: Duration) -> Duration {
         began.map_or(by_wall, |began| thread_time().saturating_sub(began))
     }
 
     /// True if a command that took this long qualifies for the slow log.
-    pub fn is_slow(&self, took: Duration) -> bool {
+    pub(crate) fn is_slow(&self, took: Duration) -> bool {
         self.entries_max > 0 && self.threshold.is_some_and(|least| took >= least)
     }
 
     /// Records a LATENCY event if it reaches the threshold.
-    pub fn note(&mut self, event: Event, now_ms: i64, took: Duration) {
+    pub(crate) fn note(&mut self, event: Event, now_ms: i64, took: Duration) {
         self.events.note(event, now_ms, took);
     }
 
     /// Records a client command's duration as a LATENCY event, if it reaches the threshold.
-    pub fn note_command(&mut self, command: &Command, now_ms: i64, took: Duration) {
+    pub(crate) fn note_command(&mut self, command: &Command, now_ms: i64, took: Duration) {
         if self.events.threshold().is_some() {
             let is_fast = command.flags.has(Flags::FAST);
             let event = if is_fast { Event::FastCommand } else { Event::Command };
@@ -97,7 +97,7 @@ impl Latency {
     }
 
     /// Returns the memory used by the slow log and the events, in bytes.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let args = |entry: &SlowCommand| entry.args.iter().map(Vec::capacity).sum::<usize>();
         let of_entry = |entry: &SlowCommand| {
             size_of::<SlowCommand>()
@@ -110,7 +110,14 @@ impl Latency {
     }
 
     /// Adds a command.
-    pub fn add(&mut self, at_s: i64, took: Duration, args: &[&[u8]], address: &str, name: &[u8]) {
+    pub(crate) fn add(
+        &mut self,
+        at_s: i64,
+        took: Duration,
+        args: &[&[u8]],
+        address: &str,
+        name: &[u8],
+    ) {
         let id = self.next_id;
         self.next_id += 1;
         let entry = SlowCommand {
@@ -126,19 +133,19 @@ impl Latency {
     }
 
     /// The newest first.
-    pub fn entries(&self) -> &VecDeque<SlowCommand> {
+    pub(crate) fn entries(&self) -> &VecDeque<SlowCommand> {
         &self.entries
     }
 
     /// Clears the slow log.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.entries.clear();
     }
 }
 
 /// Times one event loop turn, and at log level `debug` also its parts.
 #[derive(Debug)]
-pub struct Stopwatch {
+pub(crate) struct Stopwatch {
     began: Instant,
     work_began: Option<Duration>,
     /// The name and end time of each part, in thread CPU time, which excludes waiting for a CPU.
@@ -148,26 +155,26 @@ pub struct Stopwatch {
 
 impl Stopwatch {
     /// Starts timing a turn, in thread CPU time if `counts_work` is set.
-    pub fn start(counts_work: bool) -> Self {
+    pub(crate) fn start(counts_work: bool) -> Self {
         let is_wanted = tracing::enabled!(tracing::Level::DEBUG);
         let parts = is_wanted.then(|| vec![("", thread_time())]);
         Stopwatch { began: Instant::now(), work_began: counts_work.then(thread_time), parts }
     }
 
     /// A part of the turn is over.
-    pub fn passed(&mut self, part: &'static str) {
+    pub(crate) fn passed(&mut self, part: &'static str) {
         if let Some(parts) = &mut self.parts {
             parts.push((part, thread_time()));
         }
     }
 
     /// How long the turn has taken so far.
-    pub fn elapsed(&self) -> Duration {
+    pub(crate) fn elapsed(&self) -> Duration {
         self.began.elapsed()
     }
 
     /// The turn is over.
-    pub fn stop(mut self, stats: &Stats) {
+    pub(crate) fn stop(mut self, stats: &Stats) {
         self.passed("replies");
         let worked = self.work_began.map(|began| thread_time().saturating_sub(began));
         let took = worked.unwrap_or_else(|| self.began.elapsed());
@@ -200,7 +207,7 @@ fn describe_parts(parts: &[(&'static str, Duration)]) -> String {
 }
 
 /// The request without its passwords.
-pub fn redacted<'a>(command: &Command, args: &[&'a [u8]]) -> Vec<&'a [u8]> {
+pub(crate) fn redacted<'a>(command: &Command, args: &[&'a [u8]]) -> Vec<&'a [u8]> {
     let mut all = args.to_vec();
     let mut hide = |at: usize| {
         if let Some(arg) = all.get_mut(at) {

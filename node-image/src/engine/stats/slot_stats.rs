@@ -8,7 +8,7 @@ use holdfast_wire::slot::{SLOTS, Slot};
 
 /// The counters of a slot.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counters {
+pub(crate) struct Counters {
     /// Time that its commands took, in microseconds.
     pub cpu_us: u64,
     /// Bytes of its requests.
@@ -25,7 +25,7 @@ pub struct SlotStats {
 
 impl SlotStats {
     /// Switches the counting on, from zero, or off.
-    pub fn configure(&mut self, is_on: bool) {
+    pub(crate) fn configure(&mut self, is_on: bool) {
         if is_on != self.is_on() {
             let slots = if is_on { usize::from(SLOTS) } else { 0 };
             self.of_slot = vec![Counters::default(); slots];
@@ -33,12 +33,12 @@ impl SlotStats {
     }
 
     /// Whether anything is counted.
-    pub fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         !self.of_slot.is_empty()
     }
 
     /// Adds to a slot.
-    pub fn add(&mut self, slot: Slot, more: Counters) {
+    pub(crate) fn add(&mut self, slot: Slot, more: Counters) {
         if let Some(counters) = self.of_slot.get_mut(usize::from(slot.0)) {
             counters.cpu_us += more.cpu_us;
             counters.bytes_in += more.bytes_in;
@@ -47,19 +47,19 @@ impl SlotStats {
     }
 
     /// What a slot has cost so far.
-    pub fn of(&self, slot: Slot) -> Counters {
+    pub(crate) fn of(&self, slot: Slot) -> Counters {
         self.of_slot.get(usize::from(slot.0)).copied().unwrap_or_default()
     }
 
     /// Resets the counters of a slot that moves to or from another node.
-    pub fn forget(&mut self, slot: Slot) {
+    pub(crate) fn forget(&mut self, slot: Slot) {
         if let Some(counters) = self.of_slot.get_mut(usize::from(slot.0)) {
             *counters = Counters::default();
         }
     }
 
     /// Resets the counters of all slots.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.of_slot.fill(Counters::default());
     }
 }

@@ -54,7 +54,7 @@ fn shift(
 }
 
 /// The library.
-pub fn table(lua: &Lua) -> mlua::Result<Table> {
+pub(crate) fn table(lua: &Lua) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     table.set(
         "tobit",

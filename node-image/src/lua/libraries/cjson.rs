@@ -50,7 +50,7 @@ const DEFAULTS: Options = Options {
 type Shared = Rc<RefCell<Options>>;
 
 /// The library, with options of its own.
-pub fn table(lua: &Lua) -> mlua::Result<Table> {
+pub(crate) fn table(lua: &Lua) -> mlua::Result<Table> {
     let options: Shared = Rc::new(RefCell::new(DEFAULTS));
     let table = lua.create_table()?;
     table.set("_NAME", "cjson")?;

@@ -11,7 +11,7 @@ use super::{check_limits_periodically, located, msgpack_read};
 const DEPTH_MAX: usize = 16;
 
 /// The library.
-pub fn table(lua: &Lua) -> mlua::Result<Table> {
+pub(crate) fn table(lua: &Lua) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     table.set("_NAME", "cmsgpack")?;
     table.set("_VERSION", "lua-cmsgpack 0.4.0")?;

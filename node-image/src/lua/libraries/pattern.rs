@@ -20,7 +20,7 @@ const CAPTURES_MAX: usize = 32;
 const STEPS_PER_CHECK: u32 = 20_000;
 
 /// Why matching stopped without a result.
-pub enum Stop<E> {
+pub(crate) enum Stop<E> {
     /// The pattern is malformed or too complex.
     Wrong(String),
     /// The clock interrupted the match.
@@ -32,7 +32,7 @@ fn wrong<T, E>(text: &str) -> Result<T, Stop<E>> {
 }
 
 /// A check that can interrupt a match.
-pub trait Clock {
+pub(crate) trait Clock {
     /// The reason for an interruption.
     type Error;
     /// Called now and then.
@@ -52,7 +52,7 @@ enum Extent {
 
 /// A capture of a match.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Capture {
+pub(crate) enum Capture {
     /// A position, starting at 1.
     Position(usize),
     /// A part of the text.
@@ -60,7 +60,7 @@ pub enum Capture {
 }
 
 /// A text and a pattern.
-pub struct Matcher<'a, C> {
+pub(crate) struct Matcher<'a, C> {
     text: &'a [u8],
     pattern: &'a [u8],
     captures: Vec<(usize, Extent)>,
@@ -73,21 +73,24 @@ type Found<C> = Result<Option<usize>, Stop<<C as Clock>::Error>>;
 
 impl<'a, C: Clock> Matcher<'a, C> {
     /// A matcher. The pattern is without its `^`.
-    pub fn new(text: &'a [u8], pattern: &'a [u8], clock: C) -> Self {
+    pub(crate) fn new(text: &'a [u8], pattern: &'a [u8], clock: C) -> Self {
         let end = pattern.iter().position(|byte| *byte == 0).unwrap_or(pattern.len());
         let pattern = pattern.get(..end).unwrap_or_default();
         Matcher { text, pattern, captures: Vec::new(), depth: 0, steps: 0, clock }
     }
 
     /// The end of the match that begins at `from`, if there is one.
-    pub fn at(&mut self, from: usize) -> Found<C> {
+    pub(crate) fn at(&mut self, from: usize) -> Found<C> {
         self.captures.clear();
         self.depth = 0;
         self.matched(from, 0)
     }
 
     /// The captures of the last match, or the match itself (`whole`) if the pattern has none.
-    pub fn captures(&self, whole: std::ops::Range<usize>) -> Result<Vec<Capture>, Stop<C::Error>> {
+    pub(crate) fn captures(
+        &self,
+        whole: std::ops::Range<usize>,
+    ) -> Result<Vec<Capture>, Stop<C::Error>> {
         if self.captures.is_empty() {
             return Ok(vec![Capture::Part(whole)]);
         }
@@ -95,7 +98,7 @@ impl<'a, C: Clock> Matcher<'a, C> {
     }
 
     /// Capture `at` of the last match, from 0.
-    pub fn capture(&self, at: usize) -> Result<Capture, Stop<C::Error>> {
+    pub(crate) fn capture(&self, at: usize) -> Result<Capture, Stop<C::Error>> {
         match self.captures.get(at) {
             Some((start, Extent::Position)) => Ok(Capture::Position(start + 1)),
             Some((start, Extent::Bytes(len))) => Ok(Capture::Part(*start..start + len)),
@@ -105,7 +108,7 @@ impl<'a, C: Clock> Matcher<'a, C> {
     }
 
     /// True when the pattern has no captures.
-    pub fn is_plain(&self) -> bool {
+    pub(crate) fn is_plain(&self) -> bool {
         self.captures.is_empty()
     }
 

@@ -17,7 +17,7 @@ const INTEGER_BYTES_MAX: usize = 32;
 const ALIGN_MAX: usize = 8;
 
 /// The library.
-pub fn table(lua: &Lua) -> mlua::Result<Table> {
+pub(crate) fn table(lua: &Lua) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     table.set("pack", lua.create_function(pack)?)?;
     table.set("unpack", lua.create_function(unpack)?)?;

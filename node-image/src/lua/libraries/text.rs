@@ -15,7 +15,7 @@ use crate::lua::runtime;
 const SPECIAL: &[u8] = b"^$*+?.([%-";
 
 /// The functions, by name; `step` is for gmatch.
-pub fn table(lua: &Lua) -> mlua::Result<Table> {
+pub(crate) fn table(lua: &Lua) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     table.set("find", lua.create_function(|lua, args| search(lua, &args, "find"))?)?;
     table.set("match", lua.create_function(|lua, args| search(lua, &args, "match"))?)?;

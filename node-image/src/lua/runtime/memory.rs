@@ -13,7 +13,7 @@ const COLLECTION_STEPS: usize = 50;
 
 impl Engine {
     /// Bytes that the state holds.
-    pub fn used_bytes(&self) -> usize {
+    pub(crate) fn used_bytes(&self) -> usize {
         self.lua.used_memory()
     }
 

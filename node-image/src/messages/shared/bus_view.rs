@@ -50,38 +50,38 @@ impl Default for BusView {
 
 impl BusView {
     /// The newest state; empty before the bus thread runs.
-    pub fn state(&self) -> Arc<NodeState> {
+    pub(crate) fn state(&self) -> Arc<NodeState> {
         self.state.load_full()
     }
 
     /// The newest routing.
-    pub fn routing(&self) -> Arc<SlotMap> {
+    pub(crate) fn routing(&self) -> Arc<SlotMap> {
         self.routing.load_full()
     }
 
     /// Unix time in milliseconds of the bus thread's last turn; 0 before the first.
-    pub fn tick_ms(&self) -> u64 {
+    pub(crate) fn tick_ms(&self) -> u64 {
         self.tick_ms.load(Relaxed)
     }
 
     /// Connections of the bus, in both directions.
-    pub fn links(&self) -> u64 {
+    pub(crate) fn links(&self) -> u64 {
         self.links.load(Relaxed)
     }
 
     /// Memory used by the links, as of the last state update.
-    pub fn link_bytes(&self) -> u64 {
+    pub(crate) fn link_bytes(&self) -> u64 {
         self.link_bytes.load(Relaxed)
     }
 
     /// Packets sent, received, and refused.
-    pub fn packets(&self) -> (u64, u64, u64) {
+    pub(crate) fn packets(&self) -> (u64, u64, u64) {
         let read = |counter: &AtomicU64| counter.load(Relaxed);
         (read(&self.packets_sent), read(&self.packets_received), read(&self.packets_refused))
     }
 
     /// Pub/Sub messages dropped for lack of room, between the threads or on a link.
-    pub fn messages_lost(&self) -> u64 {
+    pub(crate) fn messages_lost(&self) -> u64 {
         self.outgoing.lost() + self.incoming.lost()
     }
 

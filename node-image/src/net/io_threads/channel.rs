@@ -156,7 +156,7 @@ impl Connection {
 
 /// The command thread's end of a connection. Dropping it closes the socket at once.
 #[derive(Debug)]
-pub struct Channel {
+pub(crate) struct Channel {
     connection: Arc<Connection>,
     worker: Arc<Worker>,
     pub(in crate::net) fd: RawFd,

@@ -25,11 +25,11 @@ struct Lookup {
 
 /// Lookups that run, and recent answers.
 #[derive(Debug, Default)]
-pub struct Lookups(RefCell<BTreeMap<String, Lookup>>);
+pub(crate) struct Lookups(RefCell<BTreeMap<String, Lookup>>);
 
 impl Lookups {
     /// The first address of `name`, or why there is none. Never blocks.
-    pub fn poll(&self, name: &str, now_ms: i64) -> Poll<Answer> {
+    pub(crate) fn poll(&self, name: &str, now_ms: i64) -> Poll<Answer> {
         if let Ok(ip) = name.parse() {
             return Poll::Ready(Ok(ip));
         }

@@ -33,11 +33,6 @@ impl<'a> HashView<'a> {
         self.hash.len()
     }
 
-    /// Whether the hash has no fields, counting expired ones.
-    pub fn is_empty(self) -> bool {
-        self.hash.is_empty()
-    }
-
     /// Whether fields are found by linear search.
     pub fn is_small(self) -> bool {
         self.hash.block().is_some()

@@ -21,7 +21,7 @@ pub const COMPRESS_UP_TO_BYTES: usize = 16 << 20;
 /// The minimum that compression must save.
 const COMPRESS_SAVES_BYTES: usize = 4;
 /// [`Writer::go_on`] returns once this many bytes are pending, so that the caller can drain them.
-pub const PIECE_BYTES: usize = 1 << 20;
+pub(crate) const PIECE_BYTES: usize = 1 << 20;
 
 /// Options for writing a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

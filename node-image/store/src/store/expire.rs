@@ -69,11 +69,6 @@ impl Store {
         !self.expired.is_empty()
     }
 
-    /// How many keys have expired since the start.
-    pub fn expired_total(&self) -> u64 {
-        self.expired_total
-    }
-
     /// Removes expired keys for at most `budget` steps, one per entry examined. Does nothing unless
     /// the rule is `Delete`.
     pub fn expire_cycle(&mut self, now_ms: i64, budget: usize) -> ExpireProgress {

@@ -5,8 +5,6 @@
 
 use std::sync::Arc;
 
-use holdfast_wire::slot::SlotSet;
-
 use super::Store;
 use super::terms::SlotTerms;
 use crate::{
@@ -166,17 +164,11 @@ impl Store {
     }
 
     /// Removes the keys of these slots in all databases and returns how many. Cluster mode only.
-    pub fn flush_slots(&mut self, slots: &SlotSet) -> usize {
-        if !self.config.cluster {
-            return 0;
-        }
-        let mut removed = 0;
-        for slot in slots.iter() {
-            for db in 0..self.dbs.len() {
-                removed += self.flush_table(db, usize::from(slot.0));
-            }
-        }
-        removed
+    #[cfg(test)]
+    pub(crate) fn flush_slots(&mut self, slots: &holdfast_wire::slot::SlotSet) -> usize {
+        let dbs = if self.config.cluster { 0..self.dbs.len() } else { 0..0 };
+        let tables = slots.iter().flat_map(|slot| dbs.clone().map(move |db| (db, slot)));
+        tables.map(|(db, slot)| self.flush_table(db, usize::from(slot.0))).sum()
     }
 
     fn flush_table(&mut self, db: usize, slot: usize) -> usize {

@@ -44,7 +44,7 @@ impl<'a> KeyView<'a> {
     }
 
     /// The type of its value.
-    pub fn value_type(&self) -> ValueType {
+    pub(crate) fn value_type(&self) -> ValueType {
         match self.entry.content() {
             Content::Value(value) => value.value_type(),
             Content::Inline(inline) => inline.value_type(),

@@ -259,11 +259,6 @@ impl Groups {
         self.groups.len()
     }
 
-    /// Whether there are none.
-    pub fn is_empty(&self) -> bool {
-        self.groups.is_empty()
-    }
-
     /// Their memory, with the consumers and the pending entries.
     pub fn bytes(&self) -> usize {
         self.bytes.0 + heap::tree::<Box<[u8]>, Box<Group>>(self.groups.len())

@@ -19,7 +19,7 @@ impl<V: Clone> IdMap<V> {
     }
 
     /// Whether it has none.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
@@ -29,17 +29,17 @@ impl<V: Clone> IdMap<V> {
     }
 
     /// The value of an id, to be changed.
-    pub fn get_mut(&mut self, id: StreamId) -> Option<&mut V> {
+    pub(crate) fn get_mut(&mut self, id: StreamId) -> Option<&mut V> {
         self.0.get_mut(id)
     }
 
     /// Sets the value of an id and returns the old value.
-    pub fn insert(&mut self, id: StreamId, value: V) -> Option<V> {
+    pub(crate) fn insert(&mut self, id: StreamId, value: V) -> Option<V> {
         self.0.insert(id, value)
     }
 
     /// Removes an id and returns its value.
-    pub fn remove(&mut self, id: StreamId) -> Option<V> {
+    pub(crate) fn remove(&mut self, id: StreamId) -> Option<V> {
         self.0.remove(id)
     }
 

@@ -77,11 +77,6 @@ impl<'a> Entry<'a> {
         self.field_count
     }
 
-    /// Whether it has none.
-    pub fn is_empty(&self) -> bool {
-        self.field_count == 0
-    }
-
     pub(super) fn is_deleted(&self) -> bool {
         self.flags & DELETED != 0
     }

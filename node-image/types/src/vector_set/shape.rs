@@ -139,7 +139,7 @@ impl Shape {
                 let units = stored.steps().map(|step| f32::from(step) * stored.range / STEPS);
                 units.map(|unit| unit * stored.length).collect()
             }
-            _ => {
+            Storage::Binary => {
                 let bits =
                     stored.bytes.iter().flat_map(|byte| (0..8).map(move |at| byte >> at & 1));
                 bits.take(self.dimensions).map(|bit| f32::from(2 * bit) - 1.0).collect()
@@ -164,7 +164,7 @@ impl Shape {
                 let scale = (a.range / STEPS) * (b.range / STEPS);
                 (1.0 - products.sum::<i64>() as f32 * scale).clamp(0.0, 2.0)
             }
-            _ => {
+            Storage::Binary => {
                 let bits = a.bytes.iter().zip(&b.bytes).map(|(a, b)| (a ^ b).count_ones());
                 bits.map(u64::from).sum::<u64>() as f32 * 2.0 / self.dimensions as f32
             }
@@ -181,7 +181,7 @@ impl Shape {
             && match self.storage {
                 Storage::Float32 => a.floats().zip(b.floats()).all(|(a, b)| is_near(a, b, 1.0)),
                 Storage::Q8 => a.steps().zip(b.steps()).all(|(a, b)| a.abs_diff(b) <= 1),
-                _ => a.bytes == b.bytes,
+                Storage::Binary => a.bytes == b.bytes,
             }
     }
 }

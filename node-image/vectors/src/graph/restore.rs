@@ -100,7 +100,12 @@ impl Restoring {
 
 impl Graph {
     /// The graph of these nodes. The [`crate::NodeId`] of each is its position.
-    pub fn restore(space: Space, m: usize, nodes: Vec<SavedNode>) -> Result<Self, GraphError> {
+    #[cfg(test)]
+    pub(crate) fn restore(
+        space: Space,
+        m: usize,
+        nodes: Vec<SavedNode>,
+    ) -> Result<Self, GraphError> {
         let mut restoring = Restoring::new(space, m);
         nodes.into_iter().try_for_each(|node| restoring.push(node))?;
         restoring.finish()

@@ -83,7 +83,7 @@ impl Graph {
 
     /// The nodes up to the distance `radius`. The walk goes on for `epsilon` times as far beyond,
     /// and through the `ef` nearest nodes.
-    pub fn within(
+    pub(crate) fn within(
         &self,
         query: &Vector,
         radius: f64,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::restore::GraphError;
 use super::*;
 use crate::testing::{Random, floats, raw};
 use crate::{Metric, Storage};

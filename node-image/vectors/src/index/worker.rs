@@ -18,7 +18,7 @@ use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Weak};
 
-pub use cache::GraphProgress;
+pub(crate) use cache::GraphProgress;
 
 use super::Handle;
 use crate::graph::{Change, Graph, NodeId, mix};

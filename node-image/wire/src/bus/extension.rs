@@ -10,22 +10,22 @@ use crate::voters::Announcement;
 use super::{Extensions, Holdfast};
 
 /// Hostname, ended by a zero byte.
-pub const HOSTNAME: u16 = 0;
+pub(crate) const HOSTNAME: u16 = 0;
 /// Human name, ended by a zero byte.
-pub const HUMAN_NAME: u16 = 1;
+pub(crate) const HUMAN_NAME: u16 = 1;
 /// A forgotten node: its id's digits and the seconds left.
-pub const FORGOTTEN: u16 = 2;
+pub(crate) const FORGOTTEN: u16 = 2;
 /// Shard id's digits.
-pub const SHARD: u16 = 3;
+pub(crate) const SHARD: u16 = 3;
 /// Holdfast only: version (1), flags (1), two zero bytes, cluster id (20), boot id (16), shard id
 /// (20). Later versions may append fields, which older readers ignore.
-pub const HOLDFAST: u16 = 0x4846;
+pub(crate) const HOLDFAST: u16 = 0x4846;
 
 /// Holdfast only: the sender's `host:port` for external clients, ended by a zero byte.
-pub const EXTERNAL: u16 = 0x4847;
+pub(crate) const EXTERNAL: u16 = 0x4847;
 
 /// Holdfast only: flags (1), then the text of [`crate::voters::Voters`], ended by a zero byte.
-pub const VOTERS: u16 = 0x4848;
+pub(crate) const VOTERS: u16 = 0x4848;
 
 const STORED: u8 = 1;
 const CONFIRMED: u8 = 2;

@@ -16,7 +16,7 @@ use crate::id::{NodeId, ShardId};
 use crate::slot::SlotSet;
 
 /// The type number, which follows that of outcome packets.
-pub const TYPE: u16 = super::outcome::TYPE + 1;
+pub(crate) const TYPE: u16 = super::outcome::TYPE + 1;
 const JSON_AT: usize = 16;
 const FRAME_BYTES_MAX: usize = 1 << 20;
 /// Leaves room to count on from any number that a peer sends.

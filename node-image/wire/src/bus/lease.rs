@@ -15,9 +15,9 @@ use crate::id::NodeId;
 use super::decode::DecodeError;
 
 /// The type number, far above the small ones that Redis uses.
-pub const TYPE: u16 = 0x4846;
+pub(crate) const TYPE: u16 = 0x4846;
 /// Bytes of such a frame. A later version may append.
-pub const LEASE_BYTES: usize = 56;
+pub(crate) const LEASE_BYTES: usize = 56;
 
 /// The kind of lease packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

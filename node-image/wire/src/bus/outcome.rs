@@ -14,7 +14,7 @@ use crate::slot::SlotSet;
 use super::decode::DecodeError;
 
 /// The type number, which follows that of lease packets.
-pub const TYPE: u16 = super::lease::TYPE + 1;
+pub(crate) const TYPE: u16 = super::lease::TYPE + 1;
 /// Where the slots begin, and the frame's length. A later version may append.
 const SLOTS_AT: usize = 64;
 const OUTCOME_BYTES: usize = SLOTS_AT + 2048;

@@ -15,7 +15,7 @@ use std::ops::Range;
 pub use ahead::Ahead;
 
 /// The byte ranges of a request's arguments in the buffer.
-pub type Args = Vec<Range<usize>>;
+pub(crate) type Args = Vec<Range<usize>>;
 
 /// The longest line: the header of an argument, or an inline request.
 pub const LINE_BYTES_MAX: usize = 64 * 1024;

@@ -18,7 +18,7 @@ use crate::resource::ResourceType;
 
 /// Who writes, through which subresource, and when.
 #[derive(Debug, Clone, Copy)]
-pub struct Writer<'a> {
+pub(crate) struct Writer<'a> {
     /// Field manager.
     pub manager: &'a str,
     /// Empty, `status` or `scale`.
@@ -130,7 +130,7 @@ fn ownable(object: &Value) -> Value {
 
 /// Records an update: what `new` changes against `old` now belongs to the writer.
 /// `old` is null for a new object.
-pub fn record_update(old: &Value, new: &mut Value, of: &ResourceType, writer: &Writer<'_>) {
+pub(crate) fn record_update(old: &Value, new: &mut Value, of: &ResourceType, writer: &Writer<'_>) {
     let changes = difference(&ownable_or_empty(old), &ownable(new), of, &[]);
     let mut all = entries(new);
     if !writer.subresource.is_empty() || all.iter().all(|entry| entry.fields.is_empty()) {
@@ -182,7 +182,7 @@ fn take(
 
 /// Merges `config` into `live` (null when the object is new) and returns the result.
 /// `complete` fills in defaults; it runs before the comparison, so that a default is no change.
-pub fn apply(
+pub(crate) fn apply(
     live: &Value,
     config: &Value,
     of: &ResourceType,

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::object::{at, set, text};
 
 /// Fills in what is absent.
-pub fn fill(kind: &str, object: &mut Value) {
+pub(crate) fn fill(kind: &str, object: &mut Value) {
     match kind {
         "Pod" => pod(object, &["spec"]),
         "StatefulSet" => stateful_set(object),

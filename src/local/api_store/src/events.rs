@@ -10,17 +10,17 @@ use crate::object::{self, at, text};
 use crate::resource::TypeId;
 
 /// True for the group that is mirrored.
-pub fn is_mirrored(of: &TypeId) -> bool {
+pub(crate) fn is_mirrored(of: &TypeId) -> bool {
     of.group == "events.k8s.io" && of.plural == "events"
 }
 
 /// The type that events are mirrored to.
-pub fn mirror() -> TypeId {
+pub(crate) fn mirror() -> TypeId {
     TypeId::new("", "events")
 }
 
 /// The equivalent event in the core group.
-pub fn to_core(event: &Value) -> Value {
+pub(crate) fn to_core(event: &Value) -> Value {
     let first = [text(event, &["eventTime"]), text(event, &["metadata", "creationTimestamp"])];
     let first = first.into_iter().find(|at| !at.is_empty()).unwrap_or("");
     let last = match text(event, &["series", "lastObservedTime"]) {

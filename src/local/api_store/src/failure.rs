@@ -18,30 +18,30 @@ pub struct FieldError {
 
 impl FieldError {
     /// `Required value`.
-    pub fn required(field: impl Into<String>) -> Self {
+    pub(crate) fn required(field: impl Into<String>) -> Self {
         Self { field: field.into(), body: "Required value".into(), reason: "FieldValueRequired" }
     }
 
     /// `Invalid value: 0: spec.shards in body should be ...`.
-    pub fn invalid(field: impl Into<String>, value: &Value, detail: &str) -> Self {
+    pub(crate) fn invalid(field: impl Into<String>, value: &Value, detail: &str) -> Self {
         let field = field.into();
         let body = format!("Invalid value: {value}: {detail}");
         Self { field, body, reason: "FieldValueInvalid" }
     }
 
     /// `Invalid value: message`, where the value is a whole map and would only be noise.
-    pub fn broken_rule(field: impl Into<String>, message: &str) -> Self {
+    pub(crate) fn broken_rule(field: impl Into<String>, message: &str) -> Self {
         let body = format!("Invalid value: {message}");
         Self { field: field.into(), body, reason: "FieldValueInvalid" }
     }
 
     /// As [`FieldError::invalid`], with the reason that a wrong type has.
-    pub fn wrong_type(field: impl Into<String>, value: &Value, detail: &str) -> Self {
+    pub(crate) fn wrong_type(field: impl Into<String>, value: &Value, detail: &str) -> Self {
         Self { reason: "FieldValueTypeInvalid", ..Self::invalid(field, value, detail) }
     }
 
     /// `Unsupported value: "x": supported values: "a", "b"`.
-    pub fn unsupported(field: impl Into<String>, value: &Value, allowed: &[Value]) -> Self {
+    pub(crate) fn unsupported(field: impl Into<String>, value: &Value, allowed: &[Value]) -> Self {
         let listed: Vec<String> = allowed
             .iter()
             .map(|one| {
@@ -53,21 +53,21 @@ impl FieldError {
     }
 
     /// `Too long: may not be more than 40 bytes`.
-    pub fn too_long(field: impl Into<String>, max: u64) -> Self {
+    pub(crate) fn too_long(field: impl Into<String>, max: u64) -> Self {
         let unit = if max == 1 { "byte" } else { "bytes" };
         let body = format!("Too long: may not be more than {max} {unit}");
         Self { field: field.into(), body, reason: "FieldValueTooLong" }
     }
 
     /// `Too many: 3: must have at most 2 items`.
-    pub fn too_many(field: impl Into<String>, count: usize, max: u64) -> Self {
+    pub(crate) fn too_many(field: impl Into<String>, count: usize, max: u64) -> Self {
         let unit = if max == 1 { "item" } else { "items" };
         let body = format!("Too many: {count}: must have at most {max} {unit}");
         Self { field: field.into(), body, reason: "FieldValueTooMany" }
     }
 
     /// `Forbidden: detail`.
-    pub fn forbidden(field: impl Into<String>, detail: &str) -> Self {
+    pub(crate) fn forbidden(field: impl Into<String>, detail: &str) -> Self {
         let body = format!("Forbidden: {detail}");
         Self { field: field.into(), body, reason: "FieldValueForbidden" }
     }

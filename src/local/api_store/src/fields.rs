@@ -22,7 +22,7 @@ use crate::resource::ResourceType;
 
 /// A step from a value to a value in it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Element {
+pub(crate) enum Element {
     /// A key of a map.
     Field(String),
     /// An item of a keyed list: its key fields as canonical JSON.
@@ -56,10 +56,10 @@ fn canonical(json: &str) -> Option<String> {
 }
 
 /// A path, printed as `.spec.containers[name="node"].image`.
-pub type Path = Vec<Element>;
+pub(crate) type Path = Vec<Element>;
 
 /// Prints a path as conflicts show it.
-pub fn print_path(path: &[Element]) -> String {
+pub(crate) fn print_path(path: &[Element]) -> String {
     let mut out = String::new();
     for element in path {
         match element {
@@ -80,7 +80,7 @@ pub fn print_path(path: &[Element]) -> String {
 
 /// A set of fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct FieldSet {
+pub(crate) struct FieldSet {
     /// True when the path that leads here is itself in the set.
     pub member: bool,
     /// What is in the set below this path.
@@ -89,12 +89,12 @@ pub struct FieldSet {
 
 impl FieldSet {
     /// True when nothing is in it.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         !self.member && self.children.is_empty()
     }
 
     /// Every field of `value`, which is at `path` (map keys) in an object of this type.
-    pub fn of(value: &Value, of: &ResourceType, path: &[&str]) -> Self {
+    pub(crate) fn of(value: &Value, of: &ResourceType, path: &[&str]) -> Self {
         let mut set = Self::default();
         match value {
             Value::Object(map) if !map.is_empty() && !is_atomic_map(of, path) => {
@@ -127,14 +127,14 @@ impl FieldSet {
     }
 
     /// In either.
-    pub fn union(&self, other: &Self) -> Self {
+    pub(crate) fn union(&self, other: &Self) -> Self {
         let mut out = self.clone();
         out.absorb(other);
         out
     }
 
     /// Adds all of `other`.
-    pub fn absorb(&mut self, other: &Self) {
+    pub(crate) fn absorb(&mut self, other: &Self) {
         self.member |= other.member;
         for (element, child) in &other.children {
             self.children.entry(element.clone()).or_default().absorb(child);
@@ -142,12 +142,12 @@ impl FieldSet {
     }
 
     /// In this and not in `other`.
-    pub fn difference(&self, other: &Self) -> Self {
+    pub(crate) fn difference(&self, other: &Self) -> Self {
         self.combine(other, |mine, theirs| mine && !theirs, true)
     }
 
     /// In both.
-    pub fn intersection(&self, other: &Self) -> Self {
+    pub(crate) fn intersection(&self, other: &Self) -> Self {
         self.combine(other, |mine, theirs| mine && theirs, false)
     }
 
@@ -167,7 +167,7 @@ impl FieldSet {
     }
 
     /// All members as paths, in order.
-    pub fn paths(&self) -> Vec<Path> {
+    pub(crate) fn paths(&self) -> Vec<Path> {
         let mut out = Vec::new();
         self.collect(&mut Vec::new(), &mut out);
         out
@@ -185,7 +185,7 @@ impl FieldSet {
     }
 
     /// As `fieldsV1`.
-    pub fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         let mut map = Map::new();
         if self.member && !self.children.is_empty() {
             map.insert(".".into(), Value::Object(Map::new()));
@@ -197,7 +197,7 @@ impl FieldSet {
     }
 
     /// Reads `fieldsV1`; what cannot be read is left out.
-    pub fn from_json(value: &Value) -> Self {
+    pub(crate) fn from_json(value: &Value) -> Self {
         let mut set = Self::default();
         for (key, below) in value.as_object().into_iter().flatten() {
             if key == "." {
@@ -213,7 +213,7 @@ impl FieldSet {
 }
 
 /// How an item of a list that is not atomic is named.
-pub fn element_of(item: &Value, kind: &ListKind) -> Element {
+pub(crate) fn element_of(item: &Value, kind: &ListKind) -> Element {
     match kind {
         ListKind::Map(keys) => match item_key(item, keys) {
             Some(key) => Element::Key(key.to_string()),
@@ -224,7 +224,7 @@ pub fn element_of(item: &Value, kind: &ListKind) -> Element {
 }
 
 /// A path of map keys, one longer.
-pub fn join<'a>(path: &[&'a str], key: &'a str) -> Vec<&'a str> {
+pub(crate) fn join<'a>(path: &[&'a str], key: &'a str) -> Vec<&'a str> {
     let mut longer = path.to_vec();
     longer.push(key);
     longer
@@ -232,7 +232,7 @@ pub fn join<'a>(path: &[&'a str], key: &'a str) -> Vec<&'a str> {
 
 /// What differs between two versions of an object.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Difference {
+pub(crate) struct Difference {
     /// Added or modified.
     pub changed: FieldSet,
     /// Fields that were removed.
@@ -240,7 +240,7 @@ pub struct Difference {
 }
 
 /// Compares two versions of the value at `path`.
-pub fn difference(old: &Value, new: &Value, of: &ResourceType, path: &[&str]) -> Difference {
+pub(crate) fn difference(old: &Value, new: &Value, of: &ResourceType, path: &[&str]) -> Difference {
     let mut out = Difference::default();
     if old == new {
         return out;
@@ -319,7 +319,7 @@ impl Difference {
     }
 
     /// True when nothing differs in a field that counts.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.changed.is_empty() && self.removed.is_empty()
     }
 }

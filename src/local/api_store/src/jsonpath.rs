@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 /// The first value at the path.
-pub fn first<'a>(object: &'a Value, path: &str) -> Option<&'a Value> {
+pub(crate) fn first<'a>(object: &'a Value, path: &str) -> Option<&'a Value> {
     let mut here = vec![object];
     let mut rest =
         path.trim().trim_start_matches('{').trim_end_matches('}').trim_start_matches('$');
@@ -19,7 +19,7 @@ pub fn first<'a>(object: &'a Value, path: &str) -> Option<&'a Value> {
 }
 
 /// The map keys of a plain path such as `.spec.replicas`.
-pub fn keys(path: &str) -> Vec<&str> {
+pub(crate) fn keys(path: &str) -> Vec<&str> {
     path.trim_start_matches('.').split('.').filter(|key| !key.is_empty()).collect()
 }
 

@@ -21,15 +21,17 @@
 //! This crate is for Holdfast's own programs, and can change in any release. Only the CRDs' types
 //! in `holdfast::api` are meant for other programs.
 
-pub mod apply;
+#![warn(unreachable_pub)]
+
+mod apply;
 pub mod defaults;
 pub mod discovery;
-pub mod events;
-pub mod failure;
-pub mod fields;
-pub mod garbage;
-pub mod jsonpath;
-pub mod lists;
+mod events;
+mod failure;
+mod fields;
+mod garbage;
+mod jsonpath;
+mod lists;
 pub mod object;
 pub mod openapi;
 pub mod patch;
@@ -39,9 +41,9 @@ pub mod resource;
 pub mod schema;
 pub mod selector;
 pub mod store;
-pub mod strategic;
+mod strategic;
 pub mod table;
-pub mod watch;
+mod watch;
 
 pub use failure::Failure;
 pub use resource::{ResourceType, Rule, TypeId};

@@ -11,7 +11,7 @@ use crate::resource::ResourceType;
 
 /// How a list is merged and owned.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ListKind {
+pub(crate) enum ListKind {
     /// Replaced as a whole.
     Atomic,
     /// A set of scalars.
@@ -47,7 +47,7 @@ const BUILTIN: &[Row] = &[
 ];
 
 /// The kind of the list at `path` (map keys from the root; items of lists add nothing).
-pub fn list_kind(of: &ResourceType, path: &[&str]) -> ListKind {
+pub(crate) fn list_kind(of: &ResourceType, path: &[&str]) -> ListKind {
     if path == ["metadata", "finalizers"] {
         return ListKind::Set;
     }
@@ -61,12 +61,12 @@ pub fn list_kind(of: &ResourceType, path: &[&str]) -> ListKind {
 }
 
 /// The merge key that strategic merge patch uses for the list at `path`.
-pub fn strategic_key(of: &ResourceType, path: &[&str]) -> Option<&'static str> {
+pub(crate) fn strategic_key(of: &ResourceType, path: &[&str]) -> Option<&'static str> {
     row(of, path).map(|(_, _, _, key)| *key)
 }
 
 /// True for maps that are owned and replaced as a whole.
-pub fn is_atomic_map(of: &ResourceType, path: &[&str]) -> bool {
+pub(crate) fn is_atomic_map(of: &ResourceType, path: &[&str]) -> bool {
     if of.custom {
         let schema = schema_at(of, path);
         return schema.and_then(|s| s.get("x-kubernetes-map-type")).is_some_and(|t| t == "atomic");
@@ -76,7 +76,7 @@ pub fn is_atomic_map(of: &ResourceType, path: &[&str]) -> bool {
 }
 
 /// The value that a missing merge key stands for.
-pub fn default_of_key(key: &str) -> Option<Value> {
+pub(crate) fn default_of_key(key: &str) -> Option<Value> {
     (key == "protocol").then(|| Value::from("TCP"))
 }
 
@@ -93,7 +93,7 @@ fn row(of: &ResourceType, path: &[&str]) -> Option<&'static Row> {
 }
 
 /// The schema of the field at `path`, through maps and lists.
-pub fn schema_at<'a>(of: &'a ResourceType, path: &[&str]) -> Option<&'a Value> {
+pub(crate) fn schema_at<'a>(of: &'a ResourceType, path: &[&str]) -> Option<&'a Value> {
     let mut here: &Value = of.schema.as_deref()?;
     for key in path {
         while let Some(items) = here.get("items") {
@@ -119,7 +119,7 @@ fn list_kind_of_schema(schema: &Value) -> ListKind {
 }
 
 /// The key fields of an item, with defaults filled in; None when the item has none of them.
-pub fn item_key(item: &Value, keys: &[String]) -> Option<Value> {
+pub(crate) fn item_key(item: &Value, keys: &[String]) -> Option<Value> {
     let mut key = serde_json::Map::new();
     let mut present = false;
     for field in keys {

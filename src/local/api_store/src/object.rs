@@ -43,7 +43,7 @@ fn child<'a>(here: &'a mut Value, key: &str) -> &'a mut Value {
 }
 
 /// The value as a map; anything else is replaced by an empty one.
-pub fn as_map(value: &mut Value) -> &mut Map<String, Value> {
+pub(crate) fn as_map(value: &mut Value) -> &mut Map<String, Value> {
     if !value.is_object() {
         *value = Value::Object(Map::new());
     }
@@ -54,7 +54,7 @@ pub fn as_map(value: &mut Value) -> &mut Map<String, Value> {
 }
 
 /// Removes the value at a path and returns it.
-pub fn remove(object: &mut Value, path: &[&str]) -> Option<Value> {
+pub(crate) fn remove(object: &mut Value, path: &[&str]) -> Option<Value> {
     let (last, parents) = path.split_last()?;
     let mut here = object;
     for key in parents {
@@ -64,7 +64,7 @@ pub fn remove(object: &mut Value, path: &[&str]) -> Option<Value> {
 }
 
 /// Copies the value at a path to `to`, or removes it there if `from` has none.
-pub fn copy(from: &Value, to: &mut Value, path: &[&str]) {
+pub(crate) fn copy(from: &Value, to: &mut Value, path: &[&str]) {
     match at(from, path) {
         Some(value) => set(to, path, value.clone()),
         None => {
@@ -89,7 +89,8 @@ pub fn uid(object: &Value) -> &str {
 }
 
 /// `metadata.resourceVersion` as a number; zero when absent.
-pub fn revision(object: &Value) -> u64 {
+#[cfg(test)]
+pub(crate) fn revision(object: &Value) -> u64 {
     text(object, &["metadata", "resourceVersion"]).parse().unwrap_or(0)
 }
 
@@ -109,7 +110,7 @@ pub fn rfc3339_micros(ms: i64) -> String {
 }
 
 /// Parses an RFC 3339 time into milliseconds since 1970.
-pub fn parse_rfc3339(text: &str) -> Option<i64> {
+pub(crate) fn parse_rfc3339(text: &str) -> Option<i64> {
     text.parse().ok().map(Timestamp::as_millisecond)
 }
 

@@ -27,7 +27,7 @@ pub enum Patch {
 }
 
 /// The live object changed by a merge, JSON or strategic patch.
-pub fn patched(live: &Value, patch: &Patch, of: &ResourceType) -> Result<Value, Failure> {
+pub(crate) fn patched(live: &Value, patch: &Patch, of: &ResourceType) -> Result<Value, Failure> {
     let mut object = live.clone();
     match patch {
         Patch::Merge(patch) => {

@@ -26,7 +26,7 @@ impl TypeId {
 }
 
 /// The check of a rule: the new and, on update, the old value at the rule's path.
-pub type Predicate = Arc<dyn Fn(&Value, Option<&Value>) -> bool + Send + Sync>;
+pub(crate) type Predicate = Arc<dyn Fn(&Value, Option<&Value>) -> bool + Send + Sync>;
 
 /// A validation rule of a custom type: the predicate that a CEL expression states.
 #[derive(Clone)]
@@ -120,18 +120,18 @@ impl ResourceType {
     }
 
     /// `pods` or `redisclusters.holdfast.dev`, as error texts name it.
-    pub fn qualified_plural(&self) -> String {
+    pub(crate) fn qualified_plural(&self) -> String {
         qualify(&self.id.plural, &self.id.group)
     }
 
     /// `Pod` or `RedisCluster.holdfast.dev`, as error texts name it.
-    pub fn qualified_kind(&self) -> String {
+    pub(crate) fn qualified_kind(&self) -> String {
         qualify(&self.kind, &self.id.group)
     }
 
     /// Reads a CustomResourceDefinition: its storage version is the one that is served.
     /// None when the definition names no kind, plural or served version.
-    pub fn from_crd(crd: &Value, rules: Vec<Rule>) -> Option<Self> {
+    pub(crate) fn from_crd(crd: &Value, rules: Vec<Rule>) -> Option<Self> {
         let versions = items(crd, &["spec", "versions"]);
         let version = versions
             .iter()

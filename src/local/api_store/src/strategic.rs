@@ -18,7 +18,7 @@ const DELETE_PREFIX: &str = "$deleteFromPrimitiveList/";
 const ORDER_PREFIX: &str = "$setElementOrder/";
 
 /// Applies the patch to the object.
-pub fn merge(object: &mut Value, patch: &Value, of: &ResourceType) -> Result<(), Failure> {
+pub(crate) fn merge(object: &mut Value, patch: &Value, of: &ResourceType) -> Result<(), Failure> {
     let Value::Object(patch) = patch else {
         return Err(Failure::BadRequest("a strategic merge patch must be a JSON object".into()));
     };

@@ -117,7 +117,7 @@ fn since(at: &str, now_ms: i64) -> Value {
 }
 
 /// A duration as kubectl prints it: two units at most, fewer the longer it is.
-pub fn human(ms: i64) -> String {
+pub(crate) fn human(ms: i64) -> String {
     let seconds = (ms / 1000).max(0);
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
     let two = |big: i64, unit: &str, small: i64, small_unit: &str| {

@@ -13,7 +13,7 @@ use crate::resource::TypeId;
 use crate::selector::Selector;
 
 /// How many events are kept.
-pub const HISTORY_MAX: usize = 4096;
+pub(crate) const HISTORY_MAX: usize = 4096;
 
 /// What happened to an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub struct WatchEvent {
 
 /// The last [`HISTORY_MAX`] changes.
 #[derive(Debug, Clone, Default)]
-pub struct Log {
+pub(crate) struct Log {
     events: VecDeque<WatchEvent>,
     /// Version of the newest event that is not kept any more.
     forgotten: u64,
@@ -62,12 +62,12 @@ pub struct Log {
 
 impl Log {
     /// An empty log that has forgotten everything up to `revision`.
-    pub fn starting_at(revision: u64) -> Self {
+    pub(crate) fn starting_at(revision: u64) -> Self {
         Self { events: VecDeque::new(), forgotten: revision }
     }
 
     /// Appends an event.
-    pub fn push(&mut self, event: WatchEvent) {
+    pub(crate) fn push(&mut self, event: WatchEvent) {
         self.events.push_back(event);
         if self.events.len() > HISTORY_MAX {
             self.forgotten = self.events.pop_front().map_or(self.forgotten, |e| e.revision);
@@ -76,7 +76,7 @@ impl Log {
 
     /// The events of a type after `revision`, as a watcher with this selector sees them: an object
     /// that starts to match is added, and one that stops matching is deleted.
-    pub fn since(
+    pub(crate) fn since(
         &self,
         of: &TypeId,
         namespace: Option<&str>,

@@ -54,7 +54,7 @@ const ORDINARY_IN: [(&str, &str); 4] = [
     ),
 ];
 
-/// Names that are public or are command-line values, and so stay. Do not add to them.
+/// Names from before this check that other modules use. Rename them as you go, and add none.
 const PUBLIC: &str = "\
     AskLeave BothPlaces Condemn Condemned HandOver HearsEveryLife LOOK_EVERY Lame Leave LogPiece \
     Look MachineFact MachineGone MachineOutOfService NeverLame Order PATIENCE_MS \
@@ -76,7 +76,7 @@ enum Within {
     Variants { is_public: bool },
 }
 
-/// Finds the names of items, fields, variants, parameters and bindings, and whether each is public.
+/// Finds the names of items, fields, variants, parameters and bindings, and whether each is `pub`.
 /// The bindings of match arms are not found.
 fn declarations(tokens: TokenStream, within: Within, found: &mut Vec<(String, bool)>) {
     let tokens: Vec<_> = tokens.into_iter().collect();
@@ -91,7 +91,7 @@ fn declarations(tokens: TokenStream, within: Within, found: &mut Vec<(String, bo
     for (at, token) in tokens.iter().enumerate() {
         let (before, name, after) = (text(at.wrapping_sub(1)), text(at), text(at + 1));
         match name {
-            "pub" => is_public = after != "()",
+            "pub" => is_public = true,
             "let" | "for" => is_pattern = true,
             "|" | "|+" => is_pattern = !is_pattern && matches!(before, "" | "," | "=" | "move"),
             "=" | "in" | ";" => (is_public, is_pattern, body) = (false, false, None),
@@ -113,7 +113,7 @@ fn declarations(tokens: TokenStream, within: Within, found: &mut Vec<(String, bo
                 _ => body.take().unwrap_or(Within::Code),
             };
             declarations(group.stream(), inner, found);
-            is_public = false;
+            is_public &= before == "pub";
             continue;
         }
         let is_item = matches!(
@@ -174,7 +174,7 @@ fn coined_in(code: &str, path: &str) -> Vec<(String, bool)> {
 #[test]
 fn identifiers_use_the_terms_of_the_field() {
     let (mut public, mut private) = (BTreeSet::new(), Vec::new());
-    for file in tracked(".rs").iter().filter(|it| !it.path.starts_with("tests/compat/release/")) {
+    for file in tracked(".rs") {
         for (name, is_public) in coined_in(&file.lines.join("\n"), &file.path) {
             // `Told` is a command-line value of `holdfast-faults`.
             if is_public || name == "Told" && file.path.starts_with("tests/bench/") {
@@ -205,5 +205,9 @@ fn declarations_are_checked_and_uses_are_not() {
     let found = coined_in(code, "a.rs");
     let names: Vec<_> = found.iter().map(|(name, _)| name).collect();
     assert_eq!(names, ["Look", "door", "lame", "life", "piece", "place", "words"]);
-    assert!(found.iter().all(|(name, is_public)| *is_public == (name == "door")));
+    assert!(
+        found
+            .iter()
+            .all(|(name, is_public)| *is_public == ["door", "lame"].contains(&name.as_str()))
+    );
 }

@@ -18,7 +18,7 @@ const REPLY_TOO_LARGE: &str = "UNKNOWN Commands without a reply may have run. Th
 
 impl Core {
     /// Disconnects the largest clients until the rest fit within `maxmemory-clients`.
-    pub fn evict_clients(&mut self) {
+    pub(crate) fn evict_clients(&mut self) {
         if let Some(max) = self.memory.client_bytes_max.filter(|max| self.clients.claims > *max) {
             self.evict_clients_to(max);
         }

@@ -38,7 +38,7 @@ pub enum KeyUse {
 
 impl KeyUse {
     /// As COMMAND INFO lists it.
-    pub const fn names(self) -> &'static [&'static str] {
+    pub(crate) const fn names(self) -> &'static [&'static str] {
         match self {
             KeyUse::Read => &["RO", "access"],
             KeyUse::ReadMeta => &["RO"],
@@ -99,7 +99,7 @@ pub enum Find {
 
 /// Visits the position and use of each key in a request. Returns false if the request is too
 /// malformed to find its keys.
-pub type FindKeys = fn(&[&[u8]], &mut dyn FnMut(usize, KeyUse)) -> bool;
+pub(crate) type FindKeys = fn(&[&[u8]], &mut dyn FnMut(usize, KeyUse)) -> bool;
 
 /// One group of keys of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,36 +114,36 @@ pub struct KeySpec {
 
 impl KeySpec {
     /// One key at argument `index`.
-    pub const fn one(index: usize, usage: KeyUse) -> Self {
+    pub(crate) const fn one(index: usize, usage: KeyUse) -> Self {
         let find = Find::Range { last: 0, step: 1, limit: 0 };
         KeySpec { begin: Begin::Index(index), find, usage }
     }
 
     /// All arguments from `index` on, in steps.
-    pub const fn rest(index: usize, step: usize, usage: KeyUse) -> Self {
+    pub(crate) const fn rest(index: usize, step: usize, usage: KeyUse) -> Self {
         let find = Find::Range { last: -1, step, limit: 0 };
         KeySpec { begin: Begin::Index(index), find, usage }
     }
 
     /// All arguments from `index` to `last` (negative: from the end).
-    pub const fn range(index: usize, last: i32, step: usize, usage: KeyUse) -> Self {
+    pub(crate) const fn range(index: usize, last: i32, step: usize, usage: KeyUse) -> Self {
         let find = Find::Range { last, step, limit: 0 };
         KeySpec { begin: Begin::Index(index), find, usage }
     }
 
     /// Keys whose positions only the command itself can determine.
-    pub const fn unknown(usage: KeyUse) -> Self {
+    pub(crate) const fn unknown(usage: KeyUse) -> Self {
         KeySpec { begin: Begin::Unknown, find: Find::Unknown, usage }
     }
 
     /// A key count at `index`, followed by the keys.
-    pub const fn counted(index: usize, usage: KeyUse) -> Self {
+    pub(crate) const fn counted(index: usize, usage: KeyUse) -> Self {
         let find = Find::KeyNum { at: 0, first: 1, step: 1 };
         KeySpec { begin: Begin::Index(index), find, usage }
     }
 
     /// A key count at `index`, followed by key-value pairs.
-    pub const fn counted_pairs(index: usize, usage: KeyUse) -> Self {
+    pub(crate) const fn counted_pairs(index: usize, usage: KeyUse) -> Self {
         let find = Find::KeyNum { at: 0, first: 1, step: 2 };
         KeySpec { begin: Begin::Index(index), find, usage }
     }

@@ -97,7 +97,7 @@ pub(crate) fn host_has(more: usize) -> bool {
 }
 
 /// Whether the process may take so many more bytes.
-pub fn has_room_for(more: usize) -> bool {
+pub(crate) fn has_room_for(more: usize) -> bool {
     CEILING.get().is_none_or(|it| more <= it.step() || stays_below(it.hard, more)) && host_has(more)
 }
 

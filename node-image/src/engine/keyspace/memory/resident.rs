@@ -122,12 +122,12 @@ pub struct Resident {
 
 impl Resident {
     /// The memory limit of the process, if it has one.
-    pub fn limit(&self) -> Option<usize> {
+    pub(crate) fn limit(&self) -> Option<usize> {
         self.limit
     }
 
     /// Bytes by which the effective `maxmemory` is below the configured one.
-    pub fn reduction(&self) -> usize {
+    pub(crate) fn reduction(&self) -> usize {
         self.reduction
     }
 

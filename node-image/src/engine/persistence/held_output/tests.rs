@@ -44,7 +44,7 @@ impl World {
     fn stream(&mut self, commands: &[&str]) {
         for command in commands {
             let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
-            self.core.apply_replicated(&args, &encode(&args));
+            self.core.apply_replicated(&args, &encode(&args)).unwrap();
         }
     }
 

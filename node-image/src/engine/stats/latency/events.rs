@@ -13,7 +13,7 @@ const SAMPLES_MAX: usize = 160;
 
 /// One sample.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Sample {
+pub(crate) struct Sample {
     /// Unix time in seconds.
     pub at_s: i64,
     /// How long it took.
@@ -22,7 +22,7 @@ pub struct Sample {
 
 /// The samples of one event.
 #[derive(Debug, Default)]
-pub struct Series {
+pub(crate) struct Series {
     samples: VecDeque<Sample>,
     /// The longest ever.
     pub longest_ms: u64,
@@ -34,7 +34,9 @@ pub struct Series {
 
 impl Series {
     /// Samples, the oldest first.
-    pub fn samples(&self) -> impl DoubleEndedIterator<Item = Sample> + ExactSizeIterator + '_ {
+    pub(crate) fn samples(
+        &self,
+    ) -> impl DoubleEndedIterator<Item = Sample> + ExactSizeIterator + '_ {
         self.samples.iter().copied()
     }
 
@@ -64,17 +66,17 @@ pub struct Events {
 
 impl Events {
     /// Sets `latency-monitor-threshold`; 0 keeps nothing.
-    pub fn set_threshold_ms(&mut self, threshold_ms: u64) {
+    pub(crate) fn set_threshold_ms(&mut self, threshold_ms: u64) {
         self.threshold = (threshold_ms > 0).then(|| Duration::from_millis(threshold_ms));
     }
 
     /// The threshold.
-    pub fn threshold(&self) -> Option<Duration> {
+    pub(crate) fn threshold(&self) -> Option<Duration> {
         self.threshold
     }
 
     /// Keeps the event if it took long enough.
-    pub fn note(&mut self, event: Event, now_ms: i64, took: Duration) {
+    pub(crate) fn note(&mut self, event: Event, now_ms: i64, took: Duration) {
         if self.threshold.is_some_and(|threshold| took >= threshold)
             && let Some(series) = self.series.get_mut(event as usize)
         {
@@ -84,17 +86,17 @@ impl Events {
     }
 
     /// The samples of an event; `None` when there are none.
-    pub fn of(&self, event: Event) -> Option<&Series> {
+    pub(crate) fn of(&self, event: Event) -> Option<&Series> {
         self.series.get(event as usize).filter(|series| !series.samples.is_empty())
     }
 
     /// Every event that has samples.
-    pub fn seen(&self) -> impl Iterator<Item = (Event, &Series)> {
+    pub(crate) fn seen(&self) -> impl Iterator<Item = (Event, &Series)> {
         Event::ALL.into_iter().filter_map(|event| Some((event, self.of(event)?)))
     }
 
     /// Forgets the samples of an event; true when there were any.
-    pub fn reset(&mut self, event: Event) -> bool {
+    pub(crate) fn reset(&mut self, event: Event) -> bool {
         let had_some = self.of(event).is_some();
         if let Some(series) = self.series.get_mut(event as usize) {
             *series = Series::default();
@@ -103,7 +105,7 @@ impl Events {
     }
 
     /// Returns the memory used by the samples, in bytes.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let room = |series: &Series| series.samples.capacity() * size_of::<Sample>();
         self.series.iter().map(room).sum()
     }

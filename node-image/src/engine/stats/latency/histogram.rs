@@ -10,32 +10,32 @@ const FIRST_BUCKET_NANOS: u64 = 1024;
 
 /// The distribution.
 #[derive(Debug, Clone)]
-pub struct Histogram(Counts<u64>);
+pub(crate) struct Histogram(Counts<u64>);
 
 impl Histogram {
     /// An empty one; `None` never happens with these bounds.
-    pub fn new() -> Option<Self> {
+    pub(crate) fn new() -> Option<Self> {
         Counts::new_with_bounds(1, NANOS_MAX, 2).ok().map(Histogram)
     }
 
     /// Counts a call.
-    pub fn record(&mut self, nanos: u64) {
+    pub(crate) fn record(&mut self, nanos: u64) {
         self.0.saturating_record(nanos);
     }
 
     /// How many calls were counted.
-    pub fn calls(&self) -> u64 {
+    pub(crate) fn calls(&self) -> u64 {
         self.0.len()
     }
 
     /// Returns the latency at this percentile, in microseconds.
-    pub fn percentile_micros(&self, percent: f64) -> f64 {
+    pub(crate) fn percentile_micros(&self, percent: f64) -> f64 {
         self.0.value_at_percentile(percent) as f64 / 1000.0
     }
 
     /// Returns cumulative buckets as (upper bound in microseconds, calls). Each bound is twice the
     /// previous one. Empty buckets are omitted.
-    pub fn buckets(&self) -> Vec<(u64, u64)> {
+    pub(crate) fn buckets(&self) -> Vec<(u64, u64)> {
         let mut sum = 0;
         let mut buckets = Vec::new();
         for step in self.0.iter_log(FIRST_BUCKET_NANOS, 2.0) {
@@ -49,7 +49,7 @@ impl Histogram {
     }
 
     /// Returns the histogram's heap size in bytes.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.0.distinct_values() * size_of::<u64>() + size_of::<Self>()
     }
 }
