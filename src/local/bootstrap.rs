@@ -76,7 +76,7 @@ pub fn seed_objects(store: &mut ApiStore, now_ms: i64) -> Result<(), Failure> {
 }
 
 /// Simulates a reboot of the Kubernetes node: the pods exist, but no container runs.
-pub fn reset_pods(store: &mut ApiStore, now_ms: i64) -> Result<(), Failure> {
+pub(crate) fn reset_pods(store: &mut ApiStore, now_ms: i64) -> Result<(), Failure> {
     let of = TypeId::new("", "pods");
     let pods: Vec<Arc<Value>> = store.all(&of).cloned().collect();
     for pod in pods {
@@ -84,6 +84,24 @@ pub fn reset_pods(store: &mut ApiStore, now_ms: i64) -> Result<(), Failure> {
         let mut stopped = (*pod).clone();
         object::set(&mut stopped, &["status"], json!({"phase": "Pending"}));
         store.update(&target.through("status"), stopped, &Context::new(now_ms, "kubelet"))?;
+    }
+    Ok(())
+}
+
+/// Every pod runs this program, whichever release has created its cluster. The version gate would
+/// otherwise block a cluster of an old release for as long as it has no running node.
+pub(crate) fn reset_versions(store: &mut ApiStore, now_ms: i64) -> Result<(), Failure> {
+    let of = TypeId::new("holdfast.dev", "redisclusters");
+    let clusters: Vec<Arc<Value>> = store.all(&of).cloned().collect();
+    for cluster in clusters.iter().filter(|cluster| cluster["status"].is_object()) {
+        let target = Target::new(&of, object::namespace(cluster), object::name(cluster));
+        let mut updated = (**cluster).clone();
+        object::set(&mut updated, &["status", "version"], env!("CARGO_PKG_VERSION").into());
+        store.update(
+            &target.through("status"),
+            updated,
+            &Context::new(now_ms, "holdfast-local"),
+        )?;
     }
     Ok(())
 }
@@ -150,6 +168,19 @@ mod tests {
         let aof = json!({"shards": 3, "persistence": {"mode": "aof"}});
         let refused = create(&mut store, "cache", aof).unwrap_err();
         assert!(refused.to_string().contains("persistence needs storage"), "{refused}");
+    }
+
+    #[test]
+    fn a_stored_cluster_gets_the_version_of_the_nodes_that_will_run() {
+        let (mut store, of) = (furnished(), TypeId::new("holdfast.dev", "redisclusters"));
+        let mut old = create(&mut store, "old", json!({"shards": 1, "hibernate": true})).unwrap();
+        old["status"] = json!({"version": "0.3.0", "formed": true});
+        let target = Target::new(&of, "default", "old").through("status");
+        store.update(&target, old, &Context::new(0, "test")).unwrap();
+        reset_versions(&mut store, 1000).unwrap();
+        let status = &store.all(&of).next().unwrap()["status"];
+        assert_eq!(status["version"], env!("CARGO_PKG_VERSION"));
+        assert_eq!(status["formed"], true);
     }
 
     #[test]
