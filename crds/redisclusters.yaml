@@ -94,7 +94,7 @@ spec:
                             minLength: 1
                             minimum: 1.0
                           x-kubernetes-preserve-unknown-fields: true
-                        description: 'Resource limits, for example `memory: 4Gi`.'
+                        description: "Resource limits, for example `memory: 4Gi`."
                         maxProperties: 16
                         type: object
                       requests:
@@ -105,7 +105,7 @@ spec:
                             minLength: 1
                             minimum: 1.0
                           x-kubernetes-preserve-unknown-fields: true
-                        description: 'Resource requests, for example `cpu: 0.5` and `memory: 4Gi`.'
+                        description: "Resource requests, for example `cpu: 0.5` and `memory: 4Gi`."
                         maxProperties: 16
                         type: object
                     type: object
@@ -250,7 +250,7 @@ spec:
                           minItems: 1
                           type: array
                         rules:
-                          default: ''
+                          default: ""
                           description: |-
                             Permissions in ACL SETUSER syntax, for example `+@all -@dangerous ~order:*`. Password rules
                             are not allowed. Defaults to no permissions.
@@ -341,7 +341,7 @@ spec:
                                 minLength: 1
                                 minimum: 1.0
                               x-kubernetes-preserve-unknown-fields: true
-                            description: 'Resource limits, for example `memory: 4Gi`.'
+                            description: "Resource limits, for example `memory: 4Gi`."
                             maxProperties: 16
                             type: object
                           requests:
@@ -352,7 +352,7 @@ spec:
                                 minLength: 1
                                 minimum: 1.0
                               x-kubernetes-preserve-unknown-fields: true
-                            description: 'Resource requests, for example `cpu: 0.5` and `memory: 4Gi`.'
+                            description: "Resource requests, for example `cpu: 0.5` and `memory: 4Gi`."
                             maxProperties: 16
                             type: object
                         type: object
@@ -531,7 +531,7 @@ spec:
                                 minLength: 1
                                 minimum: 1.0
                               x-kubernetes-preserve-unknown-fields: true
-                            description: 'Resource limits, for example `memory: 4Gi`.'
+                            description: "Resource limits, for example `memory: 4Gi`."
                             maxProperties: 16
                             type: object
                           requests:
@@ -542,7 +542,7 @@ spec:
                                 minLength: 1
                                 minimum: 1.0
                               x-kubernetes-preserve-unknown-fields: true
-                            description: 'Resource requests, for example `cpu: 0.5` and `memory: 4Gi`.'
+                            description: "Resource requests, for example `cpu: 0.5` and `memory: 4Gi`."
                             maxProperties: 16
                             type: object
                         type: object
@@ -557,7 +557,7 @@ spec:
                         description: The name of a backup in `source`, or without `source` of a RedisBackup in this namespace.
                         type: string
                       cluster:
-                        description: 'The original cluster, if `source` has several: `NAME`, `NAME.NAMESPACE` or its directory.'
+                        description: "The original cluster, if `source` has several: `NAME`, `NAME.NAMESPACE` or its directory."
                         type: string
                       source:
                         description: The `backup.destination` of the original cluster.
@@ -636,7 +636,7 @@ spec:
                     pattern: ^[0-9.]
                     x-kubernetes-int-or-string: true
                   active-defrag-max-scan-fields:
-                    description: 'Ignored: large collections are not defragmented.'
+                    description: "Ignored: large collections are not defragmented."
                     minimum: 1.0
                     pattern: ^-?[0-9]+$
                     x-kubernetes-int-or-string: true
@@ -663,7 +663,7 @@ spec:
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   activerehashing:
-                    description: 'Ignored: hash tables grow one bucket at a time and never rehash.'
+                    description: "Ignored: hash tables grow one bucket at a time and never rehash."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   admin-port:
@@ -672,7 +672,7 @@ spec:
                     - none (Services and probes rely on fixed listeners)
                     x-kubernetes-preserve-unknown-fields: true
                   always-show-logo:
-                    description: 'Ignored: there is no logo.'
+                    description: "Ignored: there is no logo."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   aof-load-truncated:
@@ -681,7 +681,7 @@ spec:
                     - none (a pod must be able to start after a crash)
                     x-kubernetes-preserve-unknown-fields: true
                   aof-rewrite-incremental-fsync:
-                    description: 'Ignored: the base file is always synced incrementally.'
+                    description: "Ignored: the base file is always synced incrementally."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   aof-timestamp-enabled:
@@ -748,7 +748,7 @@ spec:
                     description: CPUs for the thread that writes the append-only file.
                     x-kubernetes-preserve-unknown-fields: true
                   client-output-buffer-limit:
-                    description: 'Limits on pending replies for each client class: class, hard limit, soft limit, and seconds allowed above the soft limit.'
+                    description: "Limits on pending replies for each client class: class, hard limit, soft limit, and seconds allowed above the soft limit."
                     x-kubernetes-preserve-unknown-fields: true
                   client-query-buffer-limit:
                     description: Maximum size of a client's unprocessed input.
@@ -899,11 +899,11 @@ spec:
                     - none (Services and probes rely on fixed listeners)
                     x-kubernetes-preserve-unknown-fields: true
                   crash-log-enabled:
-                    description: 'Ignored: a panic is always logged.'
+                    description: "Ignored: a panic is always logged."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   crash-memcheck-enabled:
-                    description: 'Ignored: no memory test runs after a crash.'
+                    description: "Ignored: no memory test runs after a crash."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   daemonize:
@@ -931,7 +931,7 @@ spec:
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   dynamic-hz:
-                    description: 'Let a node without work become idle: it then ticks once a second, and renews its write lease on demand.'
+                    description: "Let a node without work become idle: it then ticks once a second, and renews its write lease on demand."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   enable-debug-command:
@@ -940,7 +940,7 @@ spec:
                     - none (it would let clients write files or crash the node)
                     x-kubernetes-preserve-unknown-fields: true
                   enable-module-command:
-                    description: 'Ignored: modules are not supported.'
+                    description: "Ignored: modules are not supported."
                     pattern: ^(no|yes|local|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   enable-protected-configs:
@@ -1048,7 +1048,7 @@ spec:
                     - none (the operator manages the nodes through it)
                     x-kubernetes-preserve-unknown-fields: true
                   holdfast-rdb-dialect:
-                    description: 'Format of expiring hash fields in snapshots and DUMP: that of Valkey 9, or that of Redis 7.4 and later.'
+                    description: "Format of expiring hash fields in snapshots and DUMP: that of Valkey 9, or that of Redis 7.4 and later."
                     pattern: ^(valkey|redis)$|[A-Z]
                     type: string
                   holdfast-script-instructions-max:
@@ -1079,7 +1079,7 @@ spec:
                     pattern: ^-?[0-9]+$
                     x-kubernetes-int-or-string: true
                   ignore-warnings:
-                    description: 'Ignored: no warning prevents startup.'
+                    description: "Ignored: no warning prevents startup."
                     x-kubernetes-preserve-unknown-fields: true
                   include:
                     description: Not allowed.
@@ -1087,17 +1087,17 @@ spec:
                     - none (it would read other files)
                     x-kubernetes-preserve-unknown-fields: true
                   io-threads:
-                    description: 'Threads for clients: one runs commands, and the others read, write and run TLS.'
+                    description: "Threads for clients: one runs commands, and the others read, write and run TLS."
                     maximum: 128.0
                     minimum: 1.0
                     pattern: ^-?[0-9]+$
                     x-kubernetes-int-or-string: true
                   io-threads-do-reads:
-                    description: 'Ignored: I/O threads always read.'
+                    description: "Ignored: I/O threads always read."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   jemalloc-bg-thread:
-                    description: 'Ignored: the allocator is mimalloc.'
+                    description: "Ignored: the allocator is mimalloc."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   key-load-delay:
@@ -1130,7 +1130,7 @@ spec:
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   lazyfree-lazy-user-del:
-                    description: 'Ignored: large values are always freed lazily.'
+                    description: "Ignored: large values are always freed lazily."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   lazyfree-lazy-user-flush:
@@ -1162,7 +1162,7 @@ spec:
                     pattern: ^-?[0-9]+$
                     x-kubernetes-int-or-string: true
                   loading-process-events-interval-bytes:
-                    description: 'Ignored: clients are served after every 64 loaded keys.'
+                    description: "Ignored: clients are served after every 64 loaded keys."
                     minimum: 1024.0
                     pattern: ^[0-9.]
                     x-kubernetes-int-or-string: true
@@ -1249,7 +1249,7 @@ spec:
                     pattern: ^-?[0-9]+$
                     x-kubernetes-int-or-string: true
                   no-appendfsync-on-rewrite:
-                    description: 'Ignored: a rewrite is written incrementally, so that syncs can proceed.'
+                    description: "Ignored: a rewrite is written incrementally, so that syncs can proceed."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   notify-keyspace-events:
@@ -1291,7 +1291,7 @@ spec:
                     - none (set spec.auth.defaultUser instead)
                     x-kubernetes-preserve-unknown-fields: true
                   proc-title-template:
-                    description: 'Ignored: the process title never changes.'
+                    description: "Ignored: the process title never changes."
                     x-kubernetes-preserve-unknown-fields: true
                   propagation-error-behavior:
                     description: Whether a replica exits when a replicated command fails. With `ignore`, it drops the link and requests a full synchronization.
@@ -1308,7 +1308,7 @@ spec:
                     pattern: ^[0-9.]
                     x-kubernetes-int-or-string: true
                   rdb-del-sync-files:
-                    description: 'Ignored: a full synchronization leaves no file behind.'
+                    description: "Ignored: a full synchronization leaves no file behind."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   rdb-key-save-delay:
@@ -1317,7 +1317,7 @@ spec:
                     - none (it stalls the node, and exists only for tests)
                     x-kubernetes-preserve-unknown-fields: true
                   rdb-save-incremental-fsync:
-                    description: 'Ignored: snapshots are always synced incrementally.'
+                    description: "Ignored: snapshots are always synced incrementally."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   rdbchecksum:
@@ -1350,15 +1350,15 @@ spec:
                     pattern: ^-?[0-9]+$
                     x-kubernetes-int-or-string: true
                   repl-disable-tcp-nodelay:
-                    description: 'Ignored: the replication stream is always sent without delay.'
+                    description: "Ignored: the replication stream is always sent without delay."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   repl-diskless-load:
-                    description: 'Ignored: the old data is kept until the new data is complete, if memory allows.'
+                    description: "Ignored: the old data is kept until the new data is complete, if memory allows."
                     pattern: ^(disabled|on-empty-db|swapdb)$|[A-Z]
                     type: string
                   repl-diskless-sync:
-                    description: 'Ignored: a full synchronization is always diskless.'
+                    description: "Ignored: a full synchronization is always diskless."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   repl-diskless-sync-delay:
@@ -1400,7 +1400,7 @@ spec:
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   replica-ignore-disk-write-errors:
-                    description: 'Ignored: a full disk never stops replication, and a failed fsync always ends the process.'
+                    description: "Ignored: a full disk never stops replication, and a failed fsync always ends the process."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   replica-ignore-maxmemory:
@@ -1409,7 +1409,7 @@ spec:
                     - none (a replica must keep the same keys as its primary)
                     x-kubernetes-preserve-unknown-fields: true
                   replica-lazy-flush:
-                    description: 'Ignored: large values are always freed lazily.'
+                    description: "Ignored: large values are always freed lazily."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   replica-priority:
@@ -1443,7 +1443,7 @@ spec:
                     - none (set spec.auth.defaultUser instead)
                     x-kubernetes-preserve-unknown-fields: true
                   sanitize-dump-payload:
-                    description: 'Ignored: payloads are always validated.'
+                    description: "Ignored: payloads are always validated."
                     pattern: ^(no|yes|clients|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   save:
@@ -1500,7 +1500,7 @@ spec:
                     pattern: ^-?[0-9]+$
                     x-kubernetes-int-or-string: true
                   set-proc-title:
-                    description: 'Ignored: the process title never changes.'
+                    description: "Ignored: the process title never changes."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   shutdown-on-sigint:
@@ -1554,7 +1554,7 @@ spec:
                     pattern: ^-?[0-9]+$
                     x-kubernetes-int-or-string: true
                   socket-mark-id:
-                    description: 'Must be 0: socket marks are not supported.'
+                    description: "Must be 0: socket marks are not supported."
                     x-kubernetes-preserve-unknown-fields: true
                   stop-writes-on-bgsave-error:
                     description: Refuse writes after a snapshot has failed.
@@ -1593,10 +1593,10 @@ spec:
                     - none (the node logs JSON to standard output)
                     x-kubernetes-preserve-unknown-fields: true
                   syslog-facility:
-                    description: 'Ignored: syslog is not supported.'
+                    description: "Ignored: syslog is not supported."
                     x-kubernetes-preserve-unknown-fields: true
                   syslog-ident:
-                    description: 'Ignored: syslog is not supported.'
+                    description: "Ignored: syslog is not supported."
                     x-kubernetes-preserve-unknown-fields: true
                   tcp-backlog:
                     description: Length of the kernel's queue of connections waiting to be accepted.
@@ -1641,10 +1641,10 @@ spec:
                     - none (set spec.tls instead)
                     x-kubernetes-preserve-unknown-fields: true
                   tls-ciphers:
-                    description: 'Must be empty: the cipher suites are fixed.'
+                    description: "Must be empty: the cipher suites are fixed."
                     x-kubernetes-preserve-unknown-fields: true
                   tls-ciphersuites:
-                    description: 'Must be empty: the cipher suites are fixed.'
+                    description: "Must be empty: the cipher suites are fixed."
                     x-kubernetes-preserve-unknown-fields: true
                   tls-client-cert-file:
                     description: Not allowed.
@@ -1667,7 +1667,7 @@ spec:
                     - none (set spec.tls.bus instead)
                     x-kubernetes-preserve-unknown-fields: true
                   tls-dh-params-file:
-                    description: 'Must be empty: key exchange always uses elliptic curves.'
+                    description: "Must be empty: key exchange always uses elliptic curves."
                     x-kubernetes-preserve-unknown-fields: true
                   tls-key-file:
                     description: Not allowed.
@@ -1694,7 +1694,7 @@ spec:
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   tls-protocols:
-                    description: 'Allowed TLS versions: `TLSv1.2`, `TLSv1.3` or both; empty means both.'
+                    description: "Allowed TLS versions: `TLSv1.2`, `TLSv1.3` or both; empty means both."
                     x-kubernetes-preserve-unknown-fields: true
                   tls-read-port:
                     description: Not allowed.
@@ -1743,7 +1743,7 @@ spec:
                     - none (Services and probes rely on fixed listeners)
                     x-kubernetes-preserve-unknown-fields: true
                   use-exit-on-panic:
-                    description: 'Ignored: a panic always ends the process.'
+                    description: "Ignored: a panic always ends the process."
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   user:
@@ -1757,7 +1757,7 @@ spec:
                     - none (set spec.auth.users instead)
                     x-kubernetes-preserve-unknown-fields: true
                   watchdog-period:
-                    description: 'Ignored: `/livez` monitors the command thread.'
+                    description: "Ignored: `/livez` monitors the command thread."
                     maximum: 2147483647.0
                     minimum: 0.0
                     pattern: ^-?[0-9]+$
@@ -1966,7 +1966,7 @@ spec:
                             minLength: 1
                             minimum: 1.0
                           x-kubernetes-preserve-unknown-fields: true
-                        description: 'Resource limits, for example `memory: 4Gi`.'
+                        description: "Resource limits, for example `memory: 4Gi`."
                         maxProperties: 16
                         type: object
                       requests:
@@ -1977,7 +1977,7 @@ spec:
                             minLength: 1
                             minimum: 1.0
                           x-kubernetes-preserve-unknown-fields: true
-                        description: 'Resource requests, for example `cpu: 0.5` and `memory: 4Gi`.'
+                        description: "Resource requests, for example `cpu: 0.5` and `memory: 4Gi`."
                         maxProperties: 16
                         type: object
                     type: object
@@ -2030,12 +2030,12 @@ spec:
                   operator's node image (chart value `nodeImage`).
                 properties:
                   digest:
-                    description: 'Image digest: `sha256:` followed by 64 hexadecimal digits. Takes precedence over `tag`.'
+                    description: "Image digest: `sha256:` followed by 64 hexadecimal digits. Takes precedence over `tag`."
                     pattern: ^sha256:[0-9a-f]{64}$
                     type: string
                   pullPolicy:
                     default: IfNotPresent
-                    description: 'Image pull policy: `Always`, `IfNotPresent` or `Never`. Defaults to `IfNotPresent`.'
+                    description: "Image pull policy: `Always`, `IfNotPresent` or `Never`. Defaults to `IfNotPresent`."
                     enum:
                     - Always
                     - IfNotPresent
@@ -2533,7 +2533,7 @@ spec:
                               - name
                               type: object
                             fieldRef:
-                              description: 'Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels[''<KEY>'']`, `metadata.annotations[''<KEY>'']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs.'
+                              description: "Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels['<KEY>']`, `metadata.annotations['<KEY>']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs."
                               properties:
                                 apiVersion:
                                   description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
@@ -2545,10 +2545,10 @@ spec:
                               - fieldPath
                               type: object
                             resourceFieldRef:
-                              description: 'Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported.'
+                              description: "Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported."
                               properties:
                                 containerName:
-                                  description: 'Container name: required for volumes, optional for env vars'
+                                  description: "Container name: required for volumes, optional for env vars"
                                   type: string
                                 divisor:
                                   description: Specifies the output format of the exposed resources, defaults to "1"
@@ -2559,7 +2559,7 @@ spec:
                                     minimum: 1.0
                                   x-kubernetes-preserve-unknown-fields: true
                                 resource:
-                                  description: 'Required: resource to select'
+                                  description: "Required: resource to select"
                                   type: string
                               required:
                               - resource
@@ -2666,7 +2666,7 @@ spec:
                                     - name
                                     type: object
                                   fieldRef:
-                                    description: 'Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels[''<KEY>'']`, `metadata.annotations[''<KEY>'']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs.'
+                                    description: "Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels['<KEY>']`, `metadata.annotations['<KEY>']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs."
                                     properties:
                                       apiVersion:
                                         description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
@@ -2678,10 +2678,10 @@ spec:
                                     - fieldPath
                                     type: object
                                   resourceFieldRef:
-                                    description: 'Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported.'
+                                    description: "Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported."
                                     properties:
                                       containerName:
-                                        description: 'Container name: required for volumes, optional for env vars'
+                                        description: "Container name: required for volumes, optional for env vars"
                                         type: string
                                       divisor:
                                         description: Specifies the output format of the exposed resources, defaults to "1"
@@ -2692,7 +2692,7 @@ spec:
                                           minimum: 1.0
                                         x-kubernetes-preserve-unknown-fields: true
                                       resource:
-                                        description: 'Required: resource to select'
+                                        description: "Required: resource to select"
                                         type: string
                                     required:
                                     - resource
@@ -2819,7 +2819,7 @@ spec:
                                   description: Deprecated.
                                   properties:
                                     host:
-                                      description: 'Optional: Host name to connect to, defaults to the pod IP.'
+                                      description: "Optional: Host name to connect to, defaults to the pod IP."
                                       type: string
                                     port:
                                       description: Number or name of the port to access on the container.
@@ -2887,7 +2887,7 @@ spec:
                                   description: Deprecated.
                                   properties:
                                     host:
-                                      description: 'Optional: Host name to connect to, defaults to the pod IP.'
+                                      description: "Optional: Host name to connect to, defaults to the pod IP."
                                       type: string
                                     port:
                                       description: Number or name of the port to access on the container.
@@ -2978,7 +2978,7 @@ spec:
                               description: TCPSocket specifies a connection to a TCP port.
                               properties:
                                 host:
-                                  description: 'Optional: Host name to connect to, defaults to the pod IP.'
+                                  description: "Optional: Host name to connect to, defaults to the pod IP."
                                   type: string
                                 port:
                                   description: Number or name of the port to access on the container.
@@ -3101,7 +3101,7 @@ spec:
                               description: TCPSocket specifies a connection to a TCP port.
                               properties:
                                 host:
-                                  description: 'Optional: Host name to connect to, defaults to the pod IP.'
+                                  description: "Optional: Host name to connect to, defaults to the pod IP."
                                   type: string
                                 port:
                                   description: Number or name of the port to access on the container.
@@ -3349,7 +3349,7 @@ spec:
                               description: TCPSocket specifies a connection to a TCP port.
                               properties:
                                 host:
-                                  description: 'Optional: Host name to connect to, defaults to the pod IP.'
+                                  description: "Optional: Host name to connect to, defaults to the pod IP."
                                   type: string
                                 port:
                                   description: Number or name of the port to access on the container.
@@ -3373,7 +3373,7 @@ spec:
                           description: Whether the container runtime should close the stdin channel after it has been opened by a single attach.
                           type: boolean
                         terminationMessagePath:
-                          description: 'Optional: Path at which the file to which the container''s termination message will be written is mounted into the container''s filesystem.'
+                          description: "Optional: Path at which the file to which the container's termination message will be written is mounted into the container's filesystem."
                           type: string
                         terminationMessagePolicy:
                           description: Indicate how the termination message should be populated.
@@ -3721,7 +3721,7 @@ spec:
                                   minLength: 1
                                   minimum: 1.0
                                 x-kubernetes-preserve-unknown-fields: true
-                              description: 'Resource limits, for example `memory: 4Gi`.'
+                              description: "Resource limits, for example `memory: 4Gi`."
                               maxProperties: 16
                               type: object
                             requests:
@@ -3732,7 +3732,7 @@ spec:
                                   minLength: 1
                                   minimum: 1.0
                                 x-kubernetes-preserve-unknown-fields: true
-                              description: 'Resource requests, for example `cpu: 0.5` and `memory: 4Gi`.'
+                              description: "Resource requests, for example `cpu: 0.5` and `memory: 4Gi`."
                               maxProperties: 16
                               type: object
                           type: object
@@ -3971,7 +3971,7 @@ spec:
                           description: configMap represents a configMap that should populate this volume
                           properties:
                             defaultMode:
-                              description: 'defaultMode is optional: mode bits used to set permissions on created files by default.'
+                              description: "defaultMode is optional: mode bits used to set permissions on created files by default."
                               format: int32
                               type: integer
                             items:
@@ -3982,7 +3982,7 @@ spec:
                                     description: key is the key to project.
                                     type: string
                                   mode:
-                                    description: 'mode is Optional: mode bits used to set permissions on this file.'
+                                    description: "mode is Optional: mode bits used to set permissions on this file."
                                     format: int32
                                     type: integer
                                   path:
@@ -4035,7 +4035,7 @@ spec:
                           description: downwardAPI represents downward API about the pod that should populate this volume
                           properties:
                             defaultMode:
-                              description: 'Optional: mode bits to use on created files by default.'
+                              description: "Optional: mode bits to use on created files by default."
                               format: int32
                               type: integer
                             items:
@@ -4043,7 +4043,7 @@ spec:
                               items:
                                 properties:
                                   fieldRef:
-                                    description: 'Required: Selects a field of the pod: only annotations, labels, name, namespace and uid are supported.'
+                                    description: "Required: Selects a field of the pod: only annotations, labels, name, namespace and uid are supported."
                                     properties:
                                       apiVersion:
                                         description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
@@ -4055,17 +4055,17 @@ spec:
                                     - fieldPath
                                     type: object
                                   mode:
-                                    description: 'Optional: mode bits used to set permissions on this file, must be an octal value between 0000 and 0777 or a decimal value between 0 and 511.'
+                                    description: "Optional: mode bits used to set permissions on this file, must be an octal value between 0000 and 0777 or a decimal value between 0 and 511."
                                     format: int32
                                     type: integer
                                   path:
-                                    description: 'Required: Path is  the relative path name of the file to be created.'
+                                    description: "Required: Path is  the relative path name of the file to be created."
                                     type: string
                                   resourceFieldRef:
-                                    description: 'Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, requests.cpu and requests.memory) are currently supported.'
+                                    description: "Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, requests.cpu and requests.memory) are currently supported."
                                     properties:
                                       containerName:
-                                        description: 'Container name: required for volumes, optional for env vars'
+                                        description: "Container name: required for volumes, optional for env vars"
                                         type: string
                                       divisor:
                                         description: Specifies the output format of the exposed resources, defaults to "1"
@@ -4076,7 +4076,7 @@ spec:
                                           minimum: 1.0
                                         x-kubernetes-preserve-unknown-fields: true
                                       resource:
-                                        description: 'Required: resource to select'
+                                        description: "Required: resource to select"
                                         type: string
                                     required:
                                     - resource
@@ -4130,7 +4130,7 @@ spec:
                                         type: string
                                       type: array
                                     dataSource:
-                                      description: 'dataSource field can be used to specify either: * An existing VolumeSnapshot object (snapshot.storage.k8s.io/VolumeSnapshot) * An existing PVC (PersistentVolumeClaim) If the provisioner or an external controller can support the specified data source, it will create a new volume based on the contents of the specified data source.'
+                                      description: "dataSource field can be used to specify either: * An existing VolumeSnapshot object (snapshot.storage.k8s.io/VolumeSnapshot) * An existing PVC (PersistentVolumeClaim) If the provisioner or an external controller can support the specified data source, it will create a new volume based on the contents of the specified data source."
                                       properties:
                                         apiGroup:
                                           description: APIGroup is the group for the resource being referenced.
@@ -4241,7 +4241,7 @@ spec:
                               description: path of the directory on the host.
                               type: string
                             type:
-                              description: 'type for HostPath Volume Defaults to "" More info: https://kubernetes.io/docs/concepts/storage/volumes#hostpath'
+                              description: "type for HostPath Volume Defaults to \"\" More info: https://kubernetes.io/docs/concepts/storage/volumes#hostpath"
                               type: string
                           required:
                           - path
@@ -4253,14 +4253,14 @@ spec:
                               description: Policy for pulling OCI objects.
                               type: string
                             reference:
-                              description: 'Required: Image or artifact reference to be used.'
+                              description: "Required: Image or artifact reference to be used."
                               type: string
                           type: object
                         name:
                           description: name of the volume.
                           type: string
                         nfs:
-                          description: 'nfs represents an NFS mount on the host that shares a pod''s lifetime More info: https://kubernetes.io/docs/concepts/storage/volumes#nfs'
+                          description: "nfs represents an NFS mount on the host that shares a pod's lifetime More info: https://kubernetes.io/docs/concepts/storage/volumes#nfs"
                           properties:
                             path:
                               description: path that is exported by the NFS server.
@@ -4356,7 +4356,7 @@ spec:
                                               description: key is the key to project.
                                               type: string
                                             mode:
-                                              description: 'mode is Optional: mode bits used to set permissions on this file.'
+                                              description: "mode is Optional: mode bits used to set permissions on this file."
                                               format: int32
                                               type: integer
                                             path:
@@ -4384,7 +4384,7 @@ spec:
                                         items:
                                           properties:
                                             fieldRef:
-                                              description: 'Required: Selects a field of the pod: only annotations, labels, name, namespace and uid are supported.'
+                                              description: "Required: Selects a field of the pod: only annotations, labels, name, namespace and uid are supported."
                                               properties:
                                                 apiVersion:
                                                   description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
@@ -4396,17 +4396,17 @@ spec:
                                               - fieldPath
                                               type: object
                                             mode:
-                                              description: 'Optional: mode bits used to set permissions on this file, must be an octal value between 0000 and 0777 or a decimal value between 0 and 511.'
+                                              description: "Optional: mode bits used to set permissions on this file, must be an octal value between 0000 and 0777 or a decimal value between 0 and 511."
                                               format: int32
                                               type: integer
                                             path:
-                                              description: 'Required: Path is  the relative path name of the file to be created.'
+                                              description: "Required: Path is  the relative path name of the file to be created."
                                               type: string
                                             resourceFieldRef:
-                                              description: 'Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, requests.cpu and requests.memory) are currently supported.'
+                                              description: "Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, requests.cpu and requests.memory) are currently supported."
                                               properties:
                                                 containerName:
-                                                  description: 'Container name: required for volumes, optional for env vars'
+                                                  description: "Container name: required for volumes, optional for env vars"
                                                   type: string
                                                 divisor:
                                                   description: Specifies the output format of the exposed resources, defaults to "1"
@@ -4417,7 +4417,7 @@ spec:
                                                     minimum: 1.0
                                                   x-kubernetes-preserve-unknown-fields: true
                                                 resource:
-                                                  description: 'Required: resource to select'
+                                                  description: "Required: resource to select"
                                                   type: string
                                               required:
                                               - resource
@@ -4438,7 +4438,7 @@ spec:
                                               description: key is the key to project.
                                               type: string
                                             mode:
-                                              description: 'mode is Optional: mode bits used to set permissions on this file.'
+                                              description: "mode is Optional: mode bits used to set permissions on this file."
                                               format: int32
                                               type: integer
                                             path:
@@ -4481,7 +4481,7 @@ spec:
                           description: secret represents a secret that should populate this volume.
                           properties:
                             defaultMode:
-                              description: 'defaultMode is Optional: mode bits used to set permissions on created files by default.'
+                              description: "defaultMode is Optional: mode bits used to set permissions on created files by default."
                               format: int32
                               type: integer
                             items:
@@ -4492,7 +4492,7 @@ spec:
                                     description: key is the key to project.
                                     type: string
                                   mode:
-                                    description: 'mode is Optional: mode bits used to set permissions on this file.'
+                                    description: "mode is Optional: mode bits used to set permissions on this file."
                                     format: int32
                                     type: integer
                                   path:
@@ -4588,7 +4588,7 @@ spec:
                         minLength: 1
                         minimum: 1.0
                       x-kubernetes-preserve-unknown-fields: true
-                    description: 'Resource limits, for example `memory: 4Gi`.'
+                    description: "Resource limits, for example `memory: 4Gi`."
                     maxProperties: 16
                     type: object
                   requests:
@@ -4599,7 +4599,7 @@ spec:
                         minLength: 1
                         minimum: 1.0
                       x-kubernetes-preserve-unknown-fields: true
-                    description: 'Resource requests, for example `cpu: 0.5` and `memory: 4Gi`.'
+                    description: "Resource requests, for example `cpu: 0.5` and `memory: 4Gi`."
                     maxProperties: 16
                     type: object
                 type: object
@@ -5219,7 +5219,7 @@ spec:
                             type: string
                           type: array
                         maxSkew:
-                          description: 'MaxSkew describes the degree to which pods may be unevenly distributed. When `whenUnsatisfiable=DoNotSchedule`, it is the maximum permitted difference between the number of matching pods in the target topology and the global minimum. The global minimum is the minimum number of matching pods in an eligible domain or zero if the number of eligible domains is less than MinDomains. For example, in a 3-zone cluster, MaxSkew is set to 1, and pods with the same labelSelector spread as 2/2/1: In this case, the global minimum is 1. | zone1 | zone2 | zone3 | |  P P  |  P P  |   P   | - if MaxSkew is 1, incoming pod can only be scheduled to zone3 to become 2/2/2; scheduling it onto zone1(zone2) would make the ActualSkew(3-1) on zone1(zone2) violate MaxSkew(1). - if MaxSkew is 2, incoming pod can be scheduled onto any zone. When `whenUnsatisfiable=ScheduleAnyway`, it is used to give higher precedence to topologies that satisfy it. It''s a required field. Default value is 1 and 0 is not allowed.'
+                          description: "MaxSkew describes the degree to which pods may be unevenly distributed. When `whenUnsatisfiable=DoNotSchedule`, it is the maximum permitted difference between the number of matching pods in the target topology and the global minimum. The global minimum is the minimum number of matching pods in an eligible domain or zero if the number of eligible domains is less than MinDomains. For example, in a 3-zone cluster, MaxSkew is set to 1, and pods with the same labelSelector spread as 2/2/1: In this case, the global minimum is 1. | zone1 | zone2 | zone3 | |  P P  |  P P  |   P   | - if MaxSkew is 1, incoming pod can only be scheduled to zone3 to become 2/2/2; scheduling it onto zone1(zone2) would make the ActualSkew(3-1) on zone1(zone2) violate MaxSkew(1). - if MaxSkew is 2, incoming pod can be scheduled onto any zone. When `whenUnsatisfiable=ScheduleAnyway`, it is used to give higher precedence to topologies that satisfy it. It's a required field. Default value is 1 and 0 is not allowed."
                           format: int32
                           type: integer
                         minDomains:
@@ -5303,7 +5303,7 @@ spec:
                     description: The continuous archive to follow. Together with `source`, it only fills gaps.
                     properties:
                       cluster:
-                        description: 'That cluster, if `source` has several: `NAME`, `NAME.NAMESPACE` or its directory.'
+                        description: "That cluster, if `source` has several: `NAME`, `NAME.NAMESPACE` or its directory."
                         type: string
                       delay:
                         description: |-
@@ -5388,7 +5388,7 @@ spec:
                                 minLength: 1
                                 minimum: 1.0
                               x-kubernetes-preserve-unknown-fields: true
-                            description: 'Resource limits, for example `memory: 4Gi`.'
+                            description: "Resource limits, for example `memory: 4Gi`."
                             maxProperties: 16
                             type: object
                           requests:
@@ -5399,7 +5399,7 @@ spec:
                                 minLength: 1
                                 minimum: 1.0
                               x-kubernetes-preserve-unknown-fields: true
-                            description: 'Resource requests, for example `cpu: 0.5` and `memory: 4Gi`.'
+                            description: "Resource requests, for example `cpu: 0.5` and `memory: 4Gi`."
                             maxProperties: 16
                             type: object
                         type: object
@@ -5759,74 +5759,74 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .persistence.mode
-              message: 'persistence needs storage: set spec.storage'
-              rule: '!has(self.persistence) || !has(self.persistence.mode) || self.persistence.mode == ''none'' || has(self.storage)'
+              message: "persistence needs storage: set spec.storage"
+              rule: "!has(self.persistence) || !has(self.persistence.mode) || self.persistence.mode == 'none' || has(self.storage)"
             - fieldPath: .tls.bus
-              message: 'tls.bus: false requires tls.plaintextPort: true, because replication is then unencrypted'
-              rule: '!has(self.tls) || !has(self.tls.bus) || self.tls.bus || (has(self.tls.plaintextPort) && self.tls.plaintextPort)'
+              message: "tls.bus: false requires tls.plaintextPort: true, because replication is then unencrypted"
+              rule: "!has(self.tls) || !has(self.tls.bus) || self.tls.bus || (has(self.tls.plaintextPort) && self.tls.plaintextPort)"
             - fieldPath: .tls
               message: commonName, dnsNames, duration and renewBefore need issuerRef; remove them to use secretName
-              rule: '!has(self.tls) || has(self.tls.issuerRef) || !(has(self.tls.commonName) || has(self.tls.dnsNames) && size(self.tls.dnsNames) > 0 || has(self.tls.duration) || has(self.tls.renewBefore))'
+              rule: "!has(self.tls) || has(self.tls.issuerRef) || !(has(self.tls.commonName) || has(self.tls.dnsNames) && size(self.tls.dnsNames) > 0 || has(self.tls.duration) || has(self.tls.renewBefore))"
             - fieldPath: .networking.ipFamilies
               message: name each IP family only once
-              rule: '!has(self.networking.ipFamilies) || size(self.networking.ipFamilies) < 2 || self.networking.ipFamilies[0] != self.networking.ipFamilies[1]'
+              rule: "!has(self.networking.ipFamilies) || size(self.networking.ipFamilies) < 2 || self.networking.ipFamilies[0] != self.networking.ipFamilies[1]"
             - fieldPath: .auth.defaultUser.noPassword
               message: auth.defaultUser.noPassword is immutable, because nodes with and without a password cannot replicate; create another cluster
               rule: (has(self.auth.defaultUser.noPassword) && self.auth.defaultUser.noPassword) == (has(oldSelf.auth.defaultUser.noPassword) && oldSelf.auth.defaultUser.noPassword)
             - fieldPath: .auth.defaultUser
               message: set exactly one of generate, secretRef, passwordFile, noPassword and disabled
-              rule: '[self.auth.defaultUser].all(u, [(u.disabled ? 1 : 0) + (has(u.secretRef) ? 1 : 0) + (has(u.passwordFile) ? 1 : 0) + (has(u.noPassword) && u.noPassword ? 1 : 0)].all(n, n <= 1 && (!has(u.generate) || u.generate == (n == 0))))'
+              rule: "[self.auth.defaultUser].all(u, [(u.disabled ? 1 : 0) + (has(u.secretRef) ? 1 : 0) + (has(u.passwordFile) ? 1 : 0) + (has(u.noPassword) && u.noPassword ? 1 : 0)].all(n, n <= 1 && (!has(u.generate) || u.generate == (n == 0))))"
             - fieldPath: .auth.users
               message: every user needs passwordSecretRefs or passwordFiles
-              rule: '!has(self.auth.users) || self.auth.users.all(u, has(u.passwordSecretRefs) || has(u.passwordFiles))'
+              rule: "!has(self.auth.users) || self.auth.users.all(u, has(u.passwordSecretRefs) || has(u.passwordFiles))"
             - fieldPath: .tls
               message: set exactly one of secretName and issuerRef
-              rule: '!has(self.tls) || has(self.tls.secretName) != has(self.tls.issuerRef)'
+              rule: "!has(self.tls) || has(self.tls.secretName) != has(self.tls.issuerRef)"
             - fieldPath: .networking.ipFamilies
               message: ipFamilies is immutable
               rule: has(self.networking.ipFamilies) == has(oldSelf.networking.ipFamilies) && (!has(self.networking.ipFamilies) || self.networking.ipFamilies == oldSelf.networking.ipFamilies)
             - fieldPath: .networking.clusterDomain
               message: clusterDomain is immutable with tls.bus, because nodes verify each other's hostnames
-              rule: '!has(self.tls) || !self.tls.bus || (has(self.networking.clusterDomain) ? self.networking.clusterDomain : '''') == (has(oldSelf.networking.clusterDomain) ? oldSelf.networking.clusterDomain : '''')'
+              rule: "!has(self.tls) || !self.tls.bus || (has(self.networking.clusterDomain) ? self.networking.clusterDomain : '') == (has(oldSelf.networking.clusterDomain) ? oldSelf.networking.clusterDomain : '')"
             - fieldPath: .hibernate
-              message: 'hibernation would lose all keys without persistence: set spec.storage, and spec.persistence.mode to aof or snapshot'
-              rule: '!has(self.hibernate) || !self.hibernate || self.persistence.mode != ''none'' || self.durability.mode == ''Sync'''
+              message: "hibernation would lose all keys without persistence: set spec.storage, and spec.persistence.mode to aof or snapshot"
+              rule: "!has(self.hibernate) || !self.hibernate || self.persistence.mode != 'none' || self.durability.mode == 'Sync'"
             - fieldPath: .persistence.mode
               message: snapshot mode with replicas requires at least 3 shards, or a restarted primary could overwrite newer replicas; use aof
               rule: self.persistence.mode != 'snapshot' || self.shards >= 3 || self.replicasPerShard == 0
             - fieldPath: .shards
               message: this edit removes more shards than scaleIn.maxStep allows; scale in by smaller steps
-              rule: '!has(self.scaleIn) || !has(self.scaleIn.maxStep) || self.scaleIn.maxStep == 0 || oldSelf.shards - self.shards <= self.scaleIn.maxStep'
+              rule: "!has(self.scaleIn) || !has(self.scaleIn.maxStep) || self.scaleIn.maxStep == 0 || oldSelf.shards - self.shards <= self.scaleIn.maxStep"
             - fieldPath: .shards
               message: spec.mode Standalone requires spec.shards to be 1; for more shards, set spec.mode to Cluster
-              rule: '!has(self.mode) || self.mode != ''Standalone'' || self.shards == 1'
+              rule: "!has(self.mode) || self.mode != 'Standalone' || self.shards == 1"
             - fieldPath: .sentinel.enabled
               message: spec.sentinel requires spec.mode Standalone; in Cluster mode, move its clients to spec.gateway and remove spec.sentinel
-              rule: '!has(self.sentinel) || !self.sentinel.enabled || has(self.mode) && self.mode == ''Standalone'''
+              rule: "!has(self.sentinel) || !self.sentinel.enabled || has(self.mode) && self.mode == 'Standalone'"
             - fieldPath: .bootstrap
               message: bootstrap cannot be added to an existing cluster; create a new RedisCluster
-              rule: '!has(self.bootstrap) || has(oldSelf.bootstrap)'
+              rule: "!has(self.bootstrap) || has(oldSelf.bootstrap)"
             - fieldPath: .durability.mode
-              message: 'durability.mode Sync needs storage: set spec.storage'
+              message: "durability.mode Sync needs storage: set spec.storage"
               rule: self.durability.mode != 'Sync' || has(self.storage)
             - fieldPath: .persistence
-              message: 'durability.mode Sync writes an append-only file: set spec.persistence to {mode: aof, fsync: always}, or remove it'
+              message: "durability.mode Sync writes an append-only file: set spec.persistence to {mode: aof, fsync: always}, or remove it"
               rule: self.durability.mode != 'Sync' || self.persistence.mode != 'snapshot' && self.persistence.fsync != 'never'
             - fieldPath: .arbiters.enabled
-              message: 'durability.mode Sync needs arbiters with fewer than 3 shards: remove spec.arbiters.enabled, or set it to true'
+              message: "durability.mode Sync needs arbiters with fewer than 3 shards: remove spec.arbiters.enabled, or set it to true"
               rule: self.durability.mode != 'Sync' || self.shards >= 3 || self.replicasPerShard == 0 || !has(self.arbiters.enabled) || self.arbiters.enabled
             - fieldPath: .durability.minCopies
-              message: 'durability.minCopies must be from 1 to replicasPerShard + 1: change it, or raise spec.replicasPerShard'
-              rule: '!has(self.durability.minCopies) || self.durability.minCopies <= self.replicasPerShard + 1'
+              message: "durability.minCopies must be from 1 to replicasPerShard + 1: change it, or raise spec.replicasPerShard"
+              rule: "!has(self.durability.minCopies) || self.durability.minCopies <= self.replicasPerShard + 1"
             - fieldPath: .standby.enabled
               message: to promote, set standby.enabled to false; to demote, remove standby.promotionToken and standby.forcePromotion
-              rule: '!has(self.standby) || !self.standby.enabled || !has(self.standby.promotionToken) && !(has(self.standby.forcePromotion) && self.standby.forcePromotion)'
+              rule: "!has(self.standby) || !self.standby.enabled || !has(self.standby.promotionToken) && !(has(self.standby.forcePromotion) && self.standby.forcePromotion)"
             - fieldPath: .standby.source
-              message: 'a standby follows a live server by replication: remove scanOnly, once and files'
-              rule: '!has(self.standby) || !has(self.standby.source) || !(self.standby.source.scanOnly || has(self.standby.source.once) && self.standby.source.once || has(self.standby.source.files))'
+              message: "a standby follows a live server by replication: remove scanOnly, once and files"
+              rule: "!has(self.standby) || !has(self.standby.source) || !(self.standby.source.scanOnly || has(self.standby.source.once) && self.standby.source.once || has(self.standby.source.files))"
             - fieldPath: .standby.archive.delay
-              message: 'a delayed standby follows only the archive: remove standby.source or standby.archive.delay'
-              rule: '!has(self.standby) || !has(self.standby.source) || !has(self.standby.archive) || !has(self.standby.archive.delay)'
+              message: "a delayed standby follows only the archive: remove standby.source or standby.archive.delay"
+              rule: "!has(self.standby) || !has(self.standby.source) || !has(self.standby.archive) || !has(self.standby.archive.delay)"
           status:
             default:
               observedGeneration: -1
@@ -5841,7 +5841,7 @@ spec:
                 description: Why a HorizontalPodAutoscaler gets no metrics at present. Absent when it does.
                 properties:
                   cause:
-                    default: ''
+                    default: ""
                     description: What distorts the metrics, or did so last.
                     type: string
                   until:
@@ -5861,7 +5861,7 @@ spec:
                       end of the last window.
                     type: string
                   directory:
-                    default: ''
+                    default: ""
                     description: The cluster's directory in the store.
                     type: string
                   lastBackupTime:
@@ -5880,11 +5880,11 @@ spec:
                       description: A period that can be restored.
                       properties:
                         from:
-                          default: ''
+                          default: ""
                           description: The first valid `targetTime`.
                           type: string
                         to:
-                          default: ''
+                          default: ""
                           description: The last valid `targetTime`.
                           type: string
                       type: object
@@ -5896,7 +5896,7 @@ spec:
                   that the operator did not create has its name.
                 properties:
                   name:
-                    default: ''
+                    default: ""
                     description: Name of the Secret.
                     type: string
                 type: object
@@ -5907,11 +5907,11 @@ spec:
                     description: The last cutover that was refused.
                     properties:
                       message:
-                        default: ''
+                        default: ""
                         description: A summary, or the error.
                         type: string
                       request:
-                        default: ''
+                        default: ""
                         description: The annotation's value.
                         type: string
                       succeeded:
@@ -5928,7 +5928,7 @@ spec:
                     description: How far an import is behind its source, in bytes or keys. Present after the first copy.
                     type: string
                   message:
-                    default: ''
+                    default: ""
                     description: The current step, the last error, or a summary of the result.
                     type: string
                   progress:
@@ -5953,11 +5953,11 @@ spec:
                     description: Whether the agent has taken the last `kubectl holdfast reimport`.
                     properties:
                       message:
-                        default: ''
+                        default: ""
                         description: A summary, or the error.
                         type: string
                       request:
-                        default: ''
+                        default: ""
                         description: The annotation's value.
                         type: string
                       succeeded:
@@ -5970,7 +5970,7 @@ spec:
                     type: string
                   stage:
                     default: Pending
-                    description: '`Pending`, `Loading`, `Opening` or `Completed`.'
+                    description: "`Pending`, `Loading`, `Opening` or `Completed`."
                     enum:
                     - Pending
                     - Loading
@@ -5984,20 +5984,20 @@ spec:
                   without `spec.tls`.
                 properties:
                   notAfter:
-                    default: ''
+                    default: ""
                     description: Expiry time, in RFC 3339 format.
                     type: string
                   secret:
-                    default: ''
+                    default: ""
                     description: Name of the Secret that holds the certificate.
                     type: string
                   serial:
-                    default: ''
+                    default: ""
                     description: Serial number, in hexadecimal.
                     type: string
                 type: object
               clusterId:
-                default: ''
+                default: ""
                 description: Cluster ID, 40 hexadecimal digits. Nodes with different cluster IDs never join.
                 type: string
               conditions:
@@ -6062,7 +6062,7 @@ spec:
                 format: int64
                 type: integer
               currentRevision:
-                default: ''
+                default: ""
                 description: Revision of all pods. Empty while they differ.
                 type: string
               dataLosses:
@@ -6075,15 +6075,15 @@ spec:
                       description: One data loss or OOM kill.
                       properties:
                         at:
-                          default: ''
+                          default: ""
                           description: When it happened or was detected, in RFC 3339 format.
                           type: string
                         id:
-                          default: ''
+                          default: ""
                           description: ID of the killed container, or boot ID of the process that took over after the loss.
                           type: string
                         message:
-                          default: ''
+                          default: ""
                           description: What happened.
                           type: string
                       type: object
@@ -6118,11 +6118,11 @@ spec:
                       description: A shard that cannot elect a primary.
                       properties:
                         candidate:
-                          default: ''
+                          default: ""
                           description: The pod with the best remaining copy, which would become the primary.
                           type: string
                         id:
-                          default: ''
+                          default: ""
                           description: |-
                             The value of the annotation `holdfast.dev/accept-data-loss` that ends this outage. It is
                             valid for no other outage.
@@ -6159,11 +6159,11 @@ spec:
                     description: Host and port of the gateway's Service. Absent without `spec.gateway`.
                     type: string
                   passwordKey:
-                    default: ''
+                    default: ""
                     description: Key of the password in that Secret.
                     type: string
                   passwordSecret:
-                    default: ''
+                    default: ""
                     description: |-
                       Name of the Secret with the `default` user's password. Empty if that user is disabled, has
                       no password, or has it in a file.
@@ -6177,7 +6177,7 @@ spec:
                     description: Host and port of the Sentinel Service. Absent unless `spec.sentinel` is enabled.
                     type: string
                   service:
-                    default: ''
+                    default: ""
                     description: Host and port of the client Service.
                     type: string
                   tls:
@@ -6188,15 +6188,15 @@ spec:
                 description: The cluster's part in a fleet update. Absent if it has none.
                 properties:
                   image:
-                    default: ''
+                    default: ""
                     description: The image that the update rolls out.
                     type: string
                   message:
-                    default: ''
+                    default: ""
                     description: The cause, and what to do.
                     type: string
                   previousImage:
-                    default: ''
+                    default: ""
                     description: The image before the update.
                     type: string
                   readySince:
@@ -6207,7 +6207,7 @@ spec:
                     type: string
                   state:
                     default: Waiting
-                    description: '`Skipped`, `Waiting`, `Starting`, `Updating`, `Failed` or `Updated`.'
+                    description: "`Skipped`, `Waiting`, `Starting`, `Updating`, `Failed` or `Updated`."
                     enum:
                     - Skipped
                     - Waiting
@@ -6264,7 +6264,7 @@ spec:
                       format: int32
                       type: integer
                     pod:
-                      default: ''
+                      default: ""
                       description: Pod name.
                       type: string
                     vectorBacklog:
@@ -6285,7 +6285,7 @@ spec:
                   description: A shard's primary process, as it was last seen.
                   properties:
                     bootId:
-                      default: ''
+                      default: ""
                       description: Random ID of the process, regenerated at each start.
                       type: string
                     keys:
@@ -6313,7 +6313,7 @@ spec:
                 maxLength: 512
                 type: string
               nodeImage:
-                default: ''
+                default: ""
                 description: |-
                   The default node image, pinned when the cluster was created or last restarted. It supplies
                   whatever `spec.image` omits. Upgrading the operator does not change it; `kubectl holdfast
@@ -6326,7 +6326,7 @@ spec:
                 format: int32
                 type: integer
               nodesReady:
-                default: ''
+                default: ""
                 description: Ready and desired nodes, for example `6/6`.
                 type: string
               observedGeneration:
@@ -6346,15 +6346,15 @@ spec:
                       description: One data loss or OOM kill.
                       properties:
                         at:
-                          default: ''
+                          default: ""
                           description: When it happened or was detected, in RFC 3339 format.
                           type: string
                         id:
-                          default: ''
+                          default: ""
                           description: ID of the killed container, or boot ID of the process that took over after the loss.
                           type: string
                         message:
-                          default: ''
+                          default: ""
                           description: What happened.
                           type: string
                       type: object
@@ -6380,7 +6380,7 @@ spec:
                     format: int64
                     type: integer
                   eta:
-                    default: ''
+                    default: ""
                     description: Estimated time remaining for display, for example `40s` or `3m`.
                     type: string
                   etaSeconds:
@@ -6388,11 +6388,11 @@ spec:
                     format: int64
                     type: integer
                   lastError:
-                    default: ''
+                    default: ""
                     description: Error from the last attempt. Empty if it succeeded.
                     type: string
                   progress:
-                    default: ''
+                    default: ""
                     description: Progress for display, for example `42%`.
                     type: string
                   progressPercent:
@@ -6405,22 +6405,22 @@ spec:
                     format: int32
                     type: integer
                   startedAt:
-                    default: ''
+                    default: ""
                     description: Start time, in RFC 3339 format.
                     type: string
                   step:
-                    default: ''
+                    default: ""
                     description: What the operator is doing or waiting for.
                     type: string
                   type:
-                    default: ''
+                    default: ""
                     description: |-
                       Kind of operation: Create, ScaleOut, ScaleIn, Rebalance, Replicas, Update, Resize, Failover,
                       Hibernate, Wake, Copy, Demote, Promote or Repair.
                     type: string
                 type: object
               phase:
-                default: ''
+                default: ""
                 description: |-
                   Summary of the cluster's state: Creating, Ready, Scaling, Updating, Healing, Degraded,
                   Blocked, Paused, Hibernating, Hibernated, Waking, Restoring, Importing, Copying, Demoting,
@@ -6441,7 +6441,7 @@ spec:
                 maxLength: 16
                 type: string
               selector:
-                default: ''
+                default: ""
                 description: |-
                   Label selector for the primaries' pods, used by a HorizontalPodAutoscaler. It matches no pod
                   during an `autoscalingPause`.
@@ -6453,8 +6453,8 @@ spec:
                   description: One shard.
                   properties:
                     health:
-                      default: ''
-                      description: 'Health of the shard: Ok, NoReplica, Syncing, Draining, Joining or Down.'
+                      default: ""
+                      description: "Health of the shard: Ok, NoReplica, Syncing, Draining, Joining or Down."
                       type: string
                     id:
                       default: 0
@@ -6474,11 +6474,11 @@ spec:
                       format: int64
                       type: integer
                     primary:
-                      default: ''
+                      default: ""
                       description: Pod name of the primary. Empty if there is none.
                       type: string
                     primaryNodeId:
-                      default: ''
+                      default: ""
                       description: Node ID of the primary. Empty if there is none.
                       type: string
                     replicas:
@@ -6493,11 +6493,11 @@ spec:
                             format: int64
                             type: integer
                           nodeId:
-                            default: ''
+                            default: ""
                             description: Node ID.
                             type: string
                           pod:
-                            default: ''
+                            default: ""
                             description: Pod name.
                             type: string
                           synced:
@@ -6511,7 +6511,7 @@ spec:
                       maxItems: 8
                       type: array
                     revision:
-                      default: ''
+                      default: ""
                       description: Revision of the primary's pod.
                       type: string
                     slotCount:
@@ -6520,7 +6520,7 @@ spec:
                       format: int32
                       type: integer
                     slotRanges:
-                      default: ''
+                      default: ""
                       description: Slot ranges that the shard owns, for example `0-5460`.
                       type: string
                     usedBytes:
@@ -6537,7 +6537,7 @@ spec:
                 format: int32
                 type: integer
               shardsReady:
-                default: ''
+                default: ""
                 description: Ready and desired shards, for example `3/3`.
                 type: string
               slots:
@@ -6602,7 +6602,7 @@ spec:
                     format: int64
                     type: integer
                   message:
-                    default: ''
+                    default: ""
                     description: The message of the condition `Standby`.
                     type: string
                   promotion:
@@ -6623,7 +6623,7 @@ spec:
                         format: int32
                         type: integer
                       time:
-                        default: ''
+                        default: ""
                         description: When it was decided.
                         type: string
                       token:
@@ -6676,7 +6676,7 @@ spec:
                 properties:
                   adding:
                     default: false
-                    description: '`spec.storage` was added, and some pods have no volume yet. It can still be removed.'
+                    description: "`spec.storage` was added, and some pods have no volume yet. It can still be removed."
                     type: boolean
                   newestClaimMs:
                     default: 0
@@ -6699,7 +6699,7 @@ spec:
                     type: string
                 type: object
               targetRevision:
-                default: ''
+                default: ""
                 description: Desired revision of the pods. While volumes are being replaced, it covers them too.
                 type: string
               templateVersion:
@@ -6720,12 +6720,12 @@ spec:
                       format: int64
                       type: integer
                     name:
-                      default: ''
+                      default: ""
                       description: The field or the annotation.
                       maxLength: 64
                       type: string
                     value:
-                      default: ''
+                      default: ""
                       description: Its value.
                       maxLength: 128
                       type: string
@@ -6738,19 +6738,19 @@ spec:
                   description: An additional ACL user.
                   properties:
                     appliedRevision:
-                      default: ''
+                      default: ""
                       description: Revision of the user list, once every node has applied it. Empty until then.
                       type: string
                     name:
-                      default: ''
+                      default: ""
                       description: User name.
                       type: string
                   type: object
                 maxItems: 64
                 type: array
               version:
-                default: ''
-                description: Version of the nodes. A comma-separated list while they differ. While no node responds, it keeps its last value.
+                default: ""
+                description: Last known version of the nodes, or a comma-separated list.
                 type: string
               volumeSize:
                 description: |-
@@ -6775,8 +6775,8 @@ spec:
           message: bootstrap cannot be removed while the data is incomplete; correct it, or delete the cluster and its volume claims
           rule: has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(oldSelf.status) || !has(oldSelf.status.bootstrap) || oldSelf.status.bootstrap.stage != 'Loading'
         - fieldPath: .spec.standby.enabled
-          message: 'a standby gets its data from its source: remove spec.bootstrap, or enable the standby when the bootstrap is complete'
-          rule: '!has(self.spec.standby) || !self.spec.standby.enabled || !has(self.spec.bootstrap) || has(self.status) && has(self.status.bootstrap) && self.status.bootstrap.stage == ''Completed'''
+          message: "a standby gets its data from its source: remove spec.bootstrap, or enable the standby when the bootstrap is complete"
+          rule: "!has(self.spec.standby) || !self.spec.standby.enabled || !has(self.spec.bootstrap) || has(self.status) && has(self.status.bootstrap) && self.status.bootstrap.stage == 'Completed'"
     served: true
     storage: true
     subresources:

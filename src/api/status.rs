@@ -71,8 +71,7 @@ pub struct RedisClusterStatus {
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 16))]
     pub restart: String,
-    /// Version of the nodes. A comma-separated list while they differ. While no node responds, it
-    /// keeps its last value.
+    /// Last known version of the nodes, or a comma-separated list.
     pub version: String,
     /// Highest `currentEpoch` reported by any node.
     pub current_epoch: i64,

@@ -108,12 +108,12 @@ spec:
                   `false` to change that.
                 type: boolean
               message:
-                default: ''
+                default: ""
                 description: What it is doing or waiting for, or why it has failed.
                 type: string
               phase:
                 default: Pending
-                description: '`Pending`, `Running`, `Completed`, `Failed` or `Expired`.'
+                description: "`Pending`, `Running`, `Completed`, `Failed` or `Expired`."
                 enum:
                 - Pending
                 - Running
@@ -158,11 +158,11 @@ spec:
                 description: The result of the last `kubectl holdfast verify-backup`.
                 properties:
                   message:
-                    default: ''
+                    default: ""
                     description: A summary, or the error.
                     type: string
                   request:
-                    default: ''
+                    default: ""
                     description: The annotation's value.
                     type: string
                   succeeded:

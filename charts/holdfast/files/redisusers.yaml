@@ -89,7 +89,7 @@ spec:
                 description: The connection Secret, for the Service Binding specification.
                 properties:
                   name:
-                    default: ''
+                    default: ""
                     description: Name of the Secret.
                     type: string
                 type: object
@@ -149,7 +149,7 @@ spec:
         type: object
         x-kubernetes-validations:
         - message: cluster and username cannot be changed; create another RedisUser
-          rule: 'self.spec.cluster == oldSelf.spec.cluster && (has(self.spec.username) ? self.spec.username : '''') == (has(oldSelf.spec.username) ? oldSelf.spec.username : '''')'
+          rule: "self.spec.cluster == oldSelf.spec.cluster && (has(self.spec.username) ? self.spec.username : '') == (has(oldSelf.spec.username) ? oldSelf.spec.username : '')"
     served: true
     storage: true
     subresources:
