@@ -2,7 +2,8 @@
 //!
 //! ```sh
 //! cargo build --release -p holdfast-node
-//! cargo run --profile checks -p holdfast-bench -- --peer valkey-server [--only get] [--json out.json]
+//! cargo run --profile checks -p holdfast-bench -- --peer valkey-server \
+//!     [--only get] [--json out.json]
 //! ```
 //!
 //! The server and the load generator each get one core. Both servers are primaries of the same

@@ -131,7 +131,7 @@ fn old_nodes_are_left_alone_whatever_the_spec_says() {
 
 #[test]
 fn the_status_claims_no_health_and_keeps_what_the_previous_operator_needs() {
-    let mut cluster = Cluster::inherited("old", "0.3.0", |_| {});
+    let mut cluster = Cluster::inherited("old", "0.3.0", |cluster| _ = cluster.run(3));
     let before = cluster.status.clone();
     cluster.assert_untouched();
     let known = cluster.status.conditions.iter().filter(|it| it.status != "Unknown");

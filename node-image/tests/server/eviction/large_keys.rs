@@ -1,7 +1,7 @@
 //! One key that fills most of a node is rewritten while a snapshot holds it.
 //!
-//! `cargo test` tries only a hash. `.ci/full large-keys` tries each type, and `.ci/bench large-keys`
-//! ten times the size.
+//! `cargo test` tries only a hash. `.ci/full large-keys` tries each type, and
+//! `.ci/bench large-keys` ten times the size.
 
 use std::time::Duration;
 

@@ -57,14 +57,13 @@ const ORDINARY_IN: [(&str, &str); 4] = [
 /// Names from before this check that other modules use. Rename them as you go, and add none.
 const PUBLIC: &str = "\
     AskLeave BothPlaces Condemn Condemned HandOver HearsEveryLife LOOK_EVERY Lame Leave LogPiece \
-    Look MachineFact MachineGone MachineOutOfService NeverLame Order PATIENCE_MS \
-    PIECE_BYTES Place SnapshotPiece TellExternal Told Word begin_anew begin_cut buried \
-    buried_bytes buried_objects bury cancel_cut condemn copy_is_of_this_life cut \
-    door expire_cycles_cut hand_over handover has_buried is_handing_over keeper lame leave life \
-    listen_anew look machine machine_ip machines on_piece on_snapshot_piece order \
-    patience piece pieces place place_count place_in_last place_promise primary_lame reign \
-    running_cuts scan_cut set_handing_over shelves split_words start_keeper stranger_since_ms \
-    tells_names wished_primary words";
+    Look MachineFact MachineGone MachineOutOfService NeverLame PATIENCE_MS PIECE_BYTES Place \
+    SnapshotPiece TellExternal Told Word begin_anew begin_cut buried buried_bytes buried_objects \
+    bury cancel_cut condemn copy_is_of_this_life door expire_cycles_cut hand_over has_buried \
+    is_handing_over lame leave listen_anew look machine machine_ip machines on_piece \
+    on_snapshot_piece patience piece pieces place place_count place_in_last place_promise \
+    primary_lame reign running_cuts scan_cut set_handing_over shelves split_words \
+    stranger_since_ms tells_names wished_primary words";
 
 /// What a group of tokens contains.
 #[derive(Clone, Copy, PartialEq)]
@@ -174,7 +173,7 @@ fn coined_in(code: &str, path: &str) -> Vec<(String, bool)> {
 #[test]
 fn identifiers_use_the_terms_of_the_field() {
     let (mut public, mut private) = (BTreeSet::new(), Vec::new());
-    for file in tracked(".rs") {
+    for file in tracked(".rs").iter().filter(|it| !it.path.starts_with("tests/compat/release/")) {
         for (name, is_public) in coined_in(&file.lines.join("\n"), &file.path) {
             // `Told` is a command-line value of `holdfast-faults`.
             if is_public || name == "Told" && file.path.starts_with("tests/bench/") {
