@@ -164,7 +164,8 @@ fn a_stream_is_one_client_of_a_plain_primary_beyond_maxclients() {
     let (client, admin) = (link.open(), link.open());
     admin.run("CONFIG SET maxclients 1 timeout 1", &["OK"]);
     let id = CLIENT_IDS + client.id;
-    let listener = link.open_with(|opening| (opening.client_id, opening.is_listener) = (id, true));
+    let listener =
+        link.open_with(|it| (it.client_id, it.is_listener, it.has_marks) = (id, true, true));
     listener.run("SUBSCRIBE a b", &["OK"]);
     assert_eq!(client.ask("CLIENT ID"), id.to_string());
     assert!(client.ask("HELLO").contains(&format!("id, {id}, mode, standalone, role, master")));
