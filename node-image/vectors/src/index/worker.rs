@@ -18,8 +18,6 @@ use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Weak};
 
-pub(crate) use cache::GraphProgress;
-
 use super::Handle;
 use crate::graph::{Change, Graph, NodeId, mix};
 use crate::space::{Space, Vector};
