@@ -27,7 +27,6 @@ FROM ${BUILDER} AS build
 WORKDIR /src
 COPY . .
 RUN python3 .ci/notices /licenses holdfast-node holdfast-backup
-# As in .cargo/config.toml.
 RUN for name in holdfast-node holdfast-backup; do \
       cargo rustc --locked --target-dir /target --release -p $name --bin $name \
         -- -C target-feature=+crt-static || exit; \
