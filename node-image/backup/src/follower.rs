@@ -44,7 +44,7 @@ const DOUBT_MS: i64 = 1000;
 /// The position of slots while a copy is written over them, after the `old` ones.
 ///
 /// No stream is selected, so `db` numbers the attempt. A node then refuses a late batch of an
-/// earlier attempt, or one of another agent. Older agents would drop a new field.
+/// earlier attempt, or one of another agent.
 pub(crate) fn partial(cluster: &str, old: &Positions, now_ms: i64) -> SourcePosition {
     let later = old.iter().map(|(_, one)| one.db.saturating_add(1));
     let db = later.fold(usize::try_from(now_ms).unwrap_or(0), usize::max);
