@@ -1,7 +1,7 @@
 """usage: first_build.py CLONE
 
 Measures the CPU time in which a clean clone compiles for the README's two commands. Fails if the
-second compiles a library or a program again.
+second compiles one of our libraries or programs again.
 """
 
 import json
@@ -13,11 +13,15 @@ CPU_S_TARGET = 30 * 60
 
 
 def compiled(messages: str) -> set[str]:
-    """The libraries and programs that cargo's JSON messages report as compiled, without tests."""
+    """Our libraries and programs that cargo's JSON messages report as compiled, without tests.
+
+    A dependency that differs shows in them. One that macros and tests both use is rightly compiled twice.
+    """
     return {
         f"{it['target']['kind'][0]} {it['target']['name']} of {it['package_id']}"
         for it in map(json.loads, messages.splitlines())
         if it["reason"] == "compiler-artifact" and not it["fresh"] and not it["profile"]["test"]
+        if it["package_id"].startswith("path+")
     }
 
 

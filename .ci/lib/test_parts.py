@@ -187,10 +187,11 @@ class TableTest(unittest.TestCase):
 
 class FirstBuildTest(unittest.TestCase):
     def test_only_libraries_and_programs_that_cargo_has_compiled_count(self):
-        def artifact(name, fresh=False, test=False):
+        def artifact(name, fresh=False, test=False, package="path+p"):
             target = {"name": name, "kind": ["lib"]}
-            details = {"package_id": "p", "target": target, "fresh": fresh, "profile": {"test": test}}
+            details = {"package_id": package, "target": target, "fresh": fresh, "profile": {"test": test}}
             return {"reason": "compiler-artifact", **details}
 
         messages = artifact("a"), artifact("b", fresh=True), artifact("c", test=True), {"reason": "build-finished"}
-        self.assertEqual(compiled("\n".join(map(json.dumps, messages))), {"lib a of p"})
+        messages += (artifact("d", package="registry+p"),)
+        self.assertEqual(compiled("\n".join(map(json.dumps, messages))), {"lib a of path+p"})

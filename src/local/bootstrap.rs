@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn a_stored_cluster_gets_the_version_of_the_nodes_that_will_run() {
         let (mut store, of) = (furnished(), TypeId::new("holdfast.dev", "redisclusters"));
-        let mut old = create(&mut store, "old", json!({"shards": 1, "hibernate": true})).unwrap();
+        let mut old = create(&mut store, "old", json!({"shards": 1})).unwrap();
         old["status"] = json!({"version": "0.3.0", "formed": true});
         let target = Target::new(&of, "default", "old").through("status");
         store.update(&target, old, &Context::new(0, "test")).unwrap();

@@ -350,6 +350,9 @@ fn an_outage_is_reported_beside_an_invalid_spec() {
 fn the_certificate_that_is_reported_is_one_that_nodes_show() {
     let mut fixture = at_rest();
     fixture.object.spec.tls = serde_json::from_value(json!({"secretName": "tls"})).unwrap();
+    for pod in 0..fixture.observed.pods.len() {
+        fixture.state(pod).tls_stage = holdfast_wire::tls_stage::TlsStage::Tls;
+    }
     let soon_ms = fixture.observed.at_ms + 1000;
     let renewed = CertificateState { serial: "2".into(), not_after_ms: 2 * soon_ms };
     fixture.observed.certificate = Some(CertificateFact::Readable(renewed));
