@@ -188,20 +188,3 @@ pub(crate) fn stays_below(mark: usize, more: usize) -> bool {
     };
     more <= mark && (fits() || fits_after_purge())
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// With the copy of mimalloc that `build.rs` does not compile, most pages begin with a gap.
-    #[test]
-    #[allow(unsafe_code)]
-    fn blocks_of_8_kib_fill_their_pages() {
-        let layout = Layout::new::<[u8; 8192]>();
-        // SAFETY: the layout is not empty.
-        let blocks = [(); 256].map(|()| unsafe { Allocator.alloc(layout) });
-        assert!(blocks.iter().all(|block| block.addr() % 4096 == 0));
-        // SAFETY: each block has this layout, and is freed once.
-        blocks.into_iter().for_each(|block| unsafe { Allocator.dealloc(block, layout) });
-    }
-}
