@@ -16,7 +16,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{Effect, PublishState, perform};
-use crate::api::{ANNOTATION_EVICT, Incidents, LastServed, RedisCluster, RedisClusterStatus};
+use crate::api::consents::{FORCE_PROMOTION, PROMOTION_TOKEN};
+use crate::api::{
+    ANNOTATION_EVICT, Incidents, LastServed, RedisCluster, RedisClusterStatus, UsedConsent,
+};
 use crate::facts::Observed;
 use crate::observe::Observation;
 use crate::plan::{Plan, Step, plan};
@@ -66,7 +69,7 @@ impl PublishState {
             status.last_served.clone_from(&unwritten.last_served);
             status.data_losses.clone_from(&unwritten.data_losses);
             status.oom_kills.clone_from(&unwritten.oom_kills);
-            status.used_consents.clone_from(&unwritten.used_consents);
+            status.used_consents = consents_with_effect(status, unwritten);
         }
         stored
     }
@@ -119,6 +122,53 @@ pub(super) async fn annotate_losses(
     }
 }
 
+/// A promotion begins only once it is stored. Until then, its token or its force is not used up.
+fn consents_with_effect(
+    stored: &RedisClusterStatus,
+    unwritten: &RedisClusterStatus,
+) -> Vec<UsedConsent> {
+    let promotion = |status: &RedisClusterStatus| status.standby.as_ref()?.promotion.clone();
+    let has_effect = |used: &&UsedConsent| {
+        promotion(stored) == promotion(unwritten)
+            || ![FORCE_PROMOTION, PROMOTION_TOKEN].contains(&used.name.as_str())
+            || stored.used_consent(&used.name, &used.value).is_some()
+    };
+    unwritten.used_consents.iter().filter(has_effect).cloned().collect()
+}
+
 fn total(status: &RedisClusterStatus) -> i64 {
     status.data_losses.as_ref().map_or(0, |losses| losses.total)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    /// The names of the consents that count as used after the write of `unwritten` has failed.
+    fn used_after_failure(stored: Value, unwritten: Value) -> Vec<String> {
+        let object = json!({"metadata": {"name": "a"}, "spec": {"shards": 1}, "status": stored});
+        let mut object = Arc::new(serde_json::from_value::<RedisCluster>(object).unwrap());
+        let unwritten = Some((None, serde_json::from_value(unwritten).unwrap()));
+        PublishState { unwritten, ..PublishState::default() }.restore_unwritten(&mut object);
+        object.status.iter().flat_map(|it| &it.used_consents).map(|it| it.name.clone()).collect()
+    }
+
+    #[test]
+    fn a_promotion_that_was_not_stored_uses_up_neither_its_token_nor_its_force() {
+        for (name, promotion) in
+            [(PROMOTION_TOKEN, json!({"token": "a.1"})), (FORCE_PROMOTION, json!({"forced": true}))]
+        {
+            let used = json!([{"name": ANNOTATION_EVICT}, {"name": name}]);
+            let promoting = json!({"stage": "Promoting", "promotion": promotion});
+            let unwritten = json!({"standby": promoting, "usedConsents": used});
+            let standby = json!({"standby": {"stage": "Standby"}});
+            assert_eq!(used_after_failure(standby, unwritten.clone()), [ANNOTATION_EVICT]);
+            let both = [ANNOTATION_EVICT, name];
+            assert_eq!(used_after_failure(json!({"standby": promoting}), unwritten.clone()), both);
+            let earlier = json!({"usedConsents": [{"name": name}]});
+            assert_eq!(used_after_failure(earlier, unwritten), both);
+        }
+    }
 }
