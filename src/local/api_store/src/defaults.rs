@@ -108,8 +108,15 @@ fn service(object: &mut Value) {
     }
 }
 
-/// `stringData` is write-only: it ends up in `data`, encoded.
+/// `data` loses its line breaks, which clients do not expect. `stringData` is write-only: it ends
+/// up in `data`, encoded.
 fn secret(object: &mut Value) {
+    let data = object.get_mut("data").and_then(Value::as_object_mut);
+    for value in data.into_iter().flat_map(|data| data.values_mut()) {
+        if let Some(bytes) = value.as_str().and_then(secret_value) {
+            *value = BASE64_STANDARD.encode(bytes).into();
+        }
+    }
     let Some(Value::Object(plain)) = crate::object::remove(object, &["stringData"]) else { return };
     for (key, value) in plain {
         let encoded = BASE64_STANDARD.encode(value.as_str().unwrap_or(""));
@@ -125,20 +132,6 @@ pub fn secret_value(text: &str) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_value_of_a_secret_may_be_wrapped() {
-        assert_eq!(
-            secret_value(
-                "Zm9v
-Zg==
-"
-            )
-            .unwrap(),
-            b"foof"
-        );
-        assert_eq!(secret_value("a b*"), None);
-    }
 
     #[test]
     fn string_data_of_a_secret_becomes_data() {

@@ -3,6 +3,7 @@
 
 use serde_json::Value;
 
+use crate::defaults::secret_value;
 use crate::failure::{Failure, FieldError};
 use crate::object::{self, at, text};
 use crate::resource::ResourceType;
@@ -71,6 +72,9 @@ pub(super) fn validate(
             check_rules(of, object, live, &mut errors);
         }
     }
+    if !of.custom && of.kind == "Secret" {
+        check_base64(object, &mut errors);
+    }
     if let Some(live) = live {
         check_immutable(of, object, live, &mut errors);
     }
@@ -79,6 +83,16 @@ pub(super) fn validate(
     }
     let (kind, name) = (of.qualified_kind(), object::name(object).to_owned());
     Err(Failure::Invalid { kind, name, errors })
+}
+
+/// The message must not quote the value.
+fn check_base64(secret: &Value, errors: &mut Vec<FieldError>) {
+    for (key, value) in secret["data"].as_object().into_iter().flatten() {
+        if !value.is_null() && value.as_str().and_then(secret_value).is_none() {
+            let message = "must be base64; put plain text into stringData";
+            errors.push(FieldError::broken_rule(format!("data[{key}]"), message));
+        }
+    }
 }
 
 fn check_name(of: &ResourceType, name: &str, errors: &mut Vec<FieldError>) {

@@ -484,3 +484,15 @@ fn an_event_of_the_newer_group_is_seen_in_the_core_group() {
     store.delete(&target, &DeleteOptions::default(), &context()).unwrap();
     assert_eq!(store.all(&core("events")).count(), 0);
 }
+
+#[test]
+fn a_secret_is_stored_without_line_breaks_and_refused_unless_it_is_base64() {
+    let (mut store, target) = (store(), Target::new(&core("secrets"), "default", "s"));
+    let secret = |value: &str| json!({"metadata": {"name": "s"}, "data": {"key": value}});
+    let created = store.create(&target, secret("Zm9v\r\nZg==\n"), &context()).unwrap();
+    assert_eq!(created.object["data"]["key"], "Zm9vZg==");
+    let patched = store.patch(&target, &Patch::Merge(secret("Zm\n8=")), &context()).unwrap();
+    assert_eq!(patched.object["data"]["key"], "Zm8=");
+    let refused = store.update(&target, secret("hunter2!"), &context()).unwrap_err().to_string();
+    assert!(refused.contains("data[key]") && !refused.contains("hunter2"), "{refused}");
+}
