@@ -41,10 +41,12 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::controller::{self, ControllerError, Namespaces, Options};
 use crate::resources::CertificatePolicy;
 use crate::runtime::lease::LeaseSettings;
+use crate::runtime::logging::without_bodies;
 use crate::runtime::terminal::Printer;
 use crate::validate::{Defaults, FleetSettings};
 
@@ -172,11 +174,8 @@ fn log_to(path: &Path) -> Result<(), LocalError> {
     let filter = tracing_subscriber::EnvFilter::try_from_default_env()
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info"));
     // A second start in one process, as in tests, keeps the first log.
-    let _ = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_ansi(false)
-        .with_writer(Arc::new(file))
-        .try_init();
+    let log = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false);
+    let _ = without_bodies(log.with_writer(Arc::new(file)).finish()).try_init();
     Ok(())
 }
 
