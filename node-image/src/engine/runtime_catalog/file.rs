@@ -59,7 +59,11 @@ fn read_catalog(dir: &Path) -> Catalog {
 /// `None` for a marked or damaged file. The entries get the lowest version, so that the changes
 /// that other nodes know win.
 fn import(json: &[u8]) -> Option<Catalog> {
-    let values: BTreeMap<String, String> = serde_json::from_slice(json).ok()?;
+    let values: BTreeMap<String, String> = serde_json::from_slice(json)
+        .inspect_err(|_| {
+            tracing::warn!("{JSON_FILE} is damaged, so its settings are not imported.");
+        })
+        .ok()?;
     let edits = values.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
     (!values.contains_key(JSON_MARKER))
         .then(|| Catalog::default().edit(Section::Settings, edits, 0))
