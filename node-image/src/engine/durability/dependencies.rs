@@ -60,9 +60,14 @@ pub(super) fn note_writes(core: &mut Core) -> bool {
     state.of_any == turn
 }
 
-/// Notes every slot of an effect, because its log entry names only one. Returns the slot for that
-/// entry.
+/// Returns the slot for an effect's log entry, and notes the effect's other slots.
+#[inline]
 pub(crate) fn note_effect<A: AsRef<[u8]>>(core: &mut Core, args: &[A]) -> Option<Slot> {
+    // Only in standalone mode can the keys of one command be in several slots.
+    core.current_slot.filter(|_| !core.standalone.is_on()).or_else(|| note_keys(core, args))
+}
+
+fn note_keys<A: AsRef<[u8]>>(core: &mut Core, args: &[A]) -> Option<Slot> {
     let args: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
     let (turn, state) = (core.current_turn(), &mut core.durability.dependencies);
     let mut last = None;
