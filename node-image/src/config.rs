@@ -19,6 +19,7 @@ pub mod secrets;
 
 use std::path::PathBuf;
 
+use holdfast_wire::durability::Mode;
 use holdfast_wire::state::{ClientMode, STANDALONE_DATABASES_MAX};
 use renamed::Renamed;
 
@@ -40,8 +41,8 @@ struct OutputLimits {
 
 /// A setting that durable mode requires and the configuration lacks.
 #[derive(Debug, thiserror::Error)]
-#[error("holdfast-durability sync needs {0}")]
-pub(crate) struct DurabilityNeeds(&'static str);
+#[error("holdfast-durability {} needs {}", .0.name(), .1)]
+pub(crate) struct DurabilityNeeds(Mode, &'static str);
 
 /// Converts a directive's value to text. Invalid UTF-8 is refused, because a password with replaced
 /// bytes would lock everyone out.
@@ -185,9 +186,10 @@ impl Config {
         self.yes(Name::ClusterEnabled)
     }
 
-    /// True if this node holds data and `holdfast-durability` is `sync`.
-    pub(crate) fn is_durable(&self) -> bool {
-        self.text(Name::HoldfastDurability) == "sync" && !self.yes(Name::HoldfastArbiter)
+    /// `holdfast-durability`, which does not apply to an arbiter.
+    pub(crate) fn durability(&self) -> Mode {
+        let mode = Mode::named(self.text(Name::HoldfastDurability));
+        mode.filter(|_| !self.yes(Name::HoldfastArbiter)).unwrap_or_default()
     }
 
     /// Whether the operator runs this node.
@@ -208,16 +210,17 @@ impl Config {
 
     /// Fails if durable mode is on without a setting that it depends on.
     pub(crate) fn check_durability(&self) -> Result<(), DurabilityNeeds> {
+        let mode = self.durability();
         let needs = [
             (self.cluster_enabled(), "cluster-enabled yes"),
-            (self.yes(Name::Appendonly), "appendonly yes"),
-            (self.text(Name::Appendfsync) == "always", "appendfsync always"),
+            (mode != Mode::Sync || self.yes(Name::Appendonly), "appendonly yes"),
+            (mode != Mode::Sync || self.text(Name::Appendfsync) == "always", "appendfsync always"),
             (self.int(Name::HoldfastLeaseMs) > 0, "holdfast-lease-ms above 0"),
             (self.yes(Name::ReplicaReadOnly), "replica-read-only yes"),
             (self.yes(Name::ReplicaIgnoreMaxmemory), "replica-ignore-maxmemory yes"),
         ];
-        match needs.iter().find(|(holds, _)| !holds && self.is_durable()) {
-            Some((_, setting)) => Err(DurabilityNeeds(setting)),
+        match needs.iter().find(|(holds, _)| !holds && mode.is_durable()) {
+            Some((_, setting)) => Err(DurabilityNeeds(mode, setting)),
             None => Ok(()),
         }
     }

@@ -2,11 +2,12 @@
 //!
 //! ```text
 //!   log      ──────────────────────────────────────> end
-//!   fsynced  primary ───────────────────────┤
+//!   held     primary ───────────────────────┤
 //!            member  ─────────────────┤               committed: the lowest of them
 //!            joiner  ────────────────────┤
 //! ```
 //!
+//! A node *holds* what it has fsynced, or with [`Commit::is_in_memory`] what it has applied.
 //! The [`crate::Node`] says whom to wait for ([`CommitRules`]), and changes the in-sync set by how
 //! well they keep up ([`CommitReport`]). Both messages may be delayed.
 
@@ -16,7 +17,7 @@ use crate::event::Millis;
 use crate::mutant::Mutant;
 use crate::ready::RoleChange;
 
-/// A replica is lagging when it is this far behind the primary's disk. It can join at half of that.
+/// A replica is lagging when it is this far behind the primary. It can join at half of that.
 const LAG_MS_MAX: u64 = 1000;
 /// A longer gap between two updates is a stall of the primary, and does not count as lag.
 const STEP_MS_MAX: u64 = 250;
@@ -30,6 +31,8 @@ pub struct CommitRules {
     pub(crate) is_active: bool,
     /// `copy` reflects what startup found.
     pub(crate) is_loaded: bool,
+    /// This node may acknowledge what only its memory has, because a crash would end its copy.
+    pub(crate) is_in_memory: bool,
     /// The ID of this node's copy. While there is one, the data must not be replaced.
     pub(crate) copy: Option<u64>,
     /// The record names the primary that this replica follows.
@@ -70,7 +73,13 @@ pub struct CommitReport {
     pub(crate) serial: u64,
     /// A restart would find the data in the append-only file.
     pub(crate) has_file: bool,
+    /// That file has everything that this node has acknowledged, and will go on doing so.
+    pub(crate) is_on_disk: bool,
+    /// The node is still loading its data, or is a replica that is about to exit.
+    pub(crate) is_absent: bool,
     pub(crate) is_damaged: bool,
+    /// The copy that the previous process saved completely before it exited.
+    pub(crate) saved_copy: Option<u64>,
     /// Where the log in the files ended at startup, if they record that.
     pub(crate) loaded_end: Option<u64>,
     /// The end of the last committed write of this term. The files omit what changes no data.
@@ -86,14 +95,23 @@ pub struct LogState {
     pub end: u64,
     /// The offset up to which it is fsynced here. `None` without a complete append-only file.
     pub synced: Option<u64>,
+    /// The node is still loading its data, or is a replica that is about to exit.
+    pub is_absent: bool,
+}
+
+/// The end of this node's log, and the offset up to which it holds the log.
+#[derive(Debug, Clone, Copy)]
+struct Held {
+    end: u64,
+    offset: Option<u64>,
 }
 
 #[derive(Debug, Clone)]
 struct Replica {
     member: Member,
-    /// The highest offset that it has reported as fsynced.
-    synced: Option<u64>,
-    /// An earlier fsynced offset of the primary that it has yet to reach, and that offset's age.
+    /// The highest offset that it has acknowledged.
+    held: Option<u64>,
+    /// An offset that the primary held earlier and that it has yet to reach, and that offset's age.
     probe: u64,
     probe_ms: u64,
     is_quick: bool,
@@ -102,17 +120,22 @@ struct Replica {
 }
 
 impl Replica {
-    fn advance(&mut self, log: LogState, ack: Option<u64>, step_ms: u64) -> Progress {
-        self.synced = self.synced.max(ack);
+    fn new(member: Member, own: Held) -> Self {
+        let probe = own.offset.unwrap_or(0);
+        Self { member, held: None, probe, probe_ms: 0, is_quick: false, awaited_at: None }
+    }
+
+    fn advance(&mut self, own: Held, ack: Option<u64>, step_ms: u64) -> Progress {
+        self.held = self.held.max(ack);
         self.probe_ms += step_ms;
         if ack >= Some(self.probe) {
             self.is_quick = self.probe_ms <= LAG_MS_MAX / 2;
-            (self.probe, self.probe_ms) = (log.synced.unwrap_or(0), 0);
+            (self.probe, self.probe_ms) = (own.offset.unwrap_or(0), 0);
         }
-        let has_left = ack.is_none() && self.synced.is_some_and(|synced| synced < log.end);
+        let has_left = ack.is_none() && self.held.is_some_and(|held| held < own.end);
         if has_left || self.probe_ms >= LAG_MS_MAX {
             Progress::Lagging
-        } else if ack.is_some() && self.awaited_at.is_some() && self.synced >= self.awaited_at {
+        } else if ack.is_some() && self.awaited_at.is_some() && self.held >= self.awaited_at {
             Progress::Complete
         } else if ack.is_some() && self.is_quick {
             Progress::Close
@@ -133,6 +156,8 @@ pub struct Commit {
     advanced_at: Millis,
     report: CommitReport,
     needs_full_sync: bool,
+    /// Up to here, this node may have acknowledged what only its memory had. `None` while it does.
+    memory_until: Option<u64>,
 }
 
 impl Commit {
@@ -141,6 +166,7 @@ impl Commit {
         for replica in &mut self.replicas {
             replica.awaited_at.take_if(|_| !rules.awaited.contains(&replica.member));
         }
+        self.memory_until.take_if(|_| rules.is_in_memory);
         self.rules = rules;
     }
 
@@ -159,6 +185,21 @@ impl Commit {
     /// True on a primary in durable mode.
     pub fn applies(&self) -> bool {
         self.rules.is_active && !self.is_replica
+    }
+
+    /// True if this node holds a write once it has applied it, and not only after its fsync.
+    pub fn is_in_memory(&self) -> bool {
+        self.rules.is_in_memory
+    }
+
+    /// The ID of this node's copy, if the next process keeps it only with [`Commit::note_saved`].
+    pub fn copy_in_memory(&self) -> Option<u64> {
+        self.rules.copy.filter(|_| self.rules.is_loaded && self.rules.is_in_memory)
+    }
+
+    /// The previous process saved all of this copy. Report this before [`crate::Event::Booted`].
+    pub fn note_saved(&mut self, copy: u64) {
+        self.report.saved_copy = Some(copy);
     }
 
     /// True if the shard has confirmed this primary. Until then it must not change its data.
@@ -209,7 +250,7 @@ impl Commit {
         self.rules.is_loaded || !self.rules.is_active
     }
 
-    /// On a replica: the copy ID to send with each fsynced offset, if the primary may count it.
+    /// On a replica: the copy ID to send with each held offset, if the primary may count it.
     pub fn acknowledges_as(&self) -> Option<u64> {
         self.rules.copy.filter(|_| self.rules.acknowledges && self.rules.term == self.term)
     }
@@ -231,21 +272,27 @@ impl Commit {
         self.needs_full_sync && self.rules.copy.is_some()
     }
 
-    /// Takes the fsynced offsets of the connected replicas. Returns true if the report changed.
+    /// Takes the held offsets of the connected replicas. Returns true if the report changed.
     pub fn advance(&mut self, now: Millis, log: LogState, acks: &[(Member, u64)]) -> bool {
         let step_ms = now.since(std::mem::replace(&mut self.advanced_at, now)).min(STEP_MS_MAX);
+        let synced = log.synced.filter(|_| !log.is_absent);
+        let applied = (!log.is_absent).then_some(log.end);
+        let own = Held { end: log.end, offset: if self.is_in_memory() { applied } else { synced } };
         let mut replicas = Vec::new();
         if self.is_confirmed() {
-            replicas = self.advance_replicas(log, acks, step_ms);
-            self.offset = self.offset.max(self.lowest_synced(log, acks).unwrap_or(0));
+            replicas = self.advance_replicas(own, acks, step_ms);
+            self.offset = self.offset.max(self.lowest_held(own, acks).unwrap_or(0));
         } else if self.rules.is(Mutant::TrustsRecoveredTail) {
             self.offset = log.end;
         }
-        let (serial, needs_full_sync) = (self.rules.serial, self.needs_full_sync);
+        let is_on_disk =
+            !self.is_in_memory() && synced >= Some(*self.memory_until.get_or_insert(log.end));
         let report = CommitReport {
-            serial,
-            has_file: log.synced.is_some(),
-            needs_full_sync,
+            serial: self.rules.serial,
+            has_file: synced.is_some(),
+            is_on_disk,
+            is_absent: log.is_absent,
+            needs_full_sync: self.needs_full_sync,
             replicas,
             ..self.report
         };
@@ -254,7 +301,7 @@ impl Commit {
 
     fn advance_replicas(
         &mut self,
-        log: LogState,
+        own: Held,
         acks: &[(Member, u64)],
         step_ms: u64,
     ) -> Vec<(Member, Progress)> {
@@ -263,36 +310,27 @@ impl Commit {
         self.replicas.retain(|one| awaited.contains(&one.member) || ack_of(one.member).is_some());
         for member in awaited.iter().copied().chain(acks.iter().map(|ack| ack.0)) {
             if !self.replicas.iter().any(|one| one.member == member) {
-                let (probe, awaited_at) = (log.synced.unwrap_or(0), None);
-                let (synced, probe_ms, is_quick) = (None, 0, false);
-                self.replicas.push(Replica {
-                    member,
-                    synced,
-                    probe,
-                    probe_ms,
-                    is_quick,
-                    awaited_at,
-                });
+                self.replicas.push(Replica::new(member, own));
             }
         }
         let advance = |one: &mut Replica| {
             if awaited.contains(&one.member) {
-                one.awaited_at.get_or_insert(log.end);
+                one.awaited_at.get_or_insert(own.end);
             }
-            (one.member, one.advance(log, ack_of(one.member), step_ms))
+            (one.member, one.advance(own, ack_of(one.member), step_ms))
         };
         self.replicas.iter_mut().map(advance).collect()
     }
 
-    fn lowest_synced(&self, log: LogState, acks: &[(Member, u64)]) -> Option<u64> {
+    fn lowest_held(&self, own: Held, acks: &[(Member, u64)]) -> Option<u64> {
         let rules = &self.rules;
-        let own = if rules.is(Mutant::CommitsBeforeFsync) { Some(log.end) } else { log.synced };
+        let own = if rules.is(Mutant::CommitsBeforeFsync) { Some(own.end) } else { own.offset };
         let is_skipped = |one: &Replica| {
             rules.is(Mutant::SkipsAbsentMember) && acks.iter().all(|ack| ack.0 != one.member)
         };
         let awaited =
             self.replicas.iter().filter(|one| one.awaited_at.is_some() && !is_skipped(one));
-        awaited.map(|one| one.synced).fold(own, Option::min).filter(|_| rules.has_enough_copies)
+        awaited.map(|one| one.held).fold(own, Option::min).filter(|_| rules.has_enough_copies)
     }
 
     /// The result of the last [`Commit::advance`].

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use holdfast_wire::durability::Mode;
 use holdfast_wire::id::{BootId, ClusterId};
 
 /// Which of a node's names a redirection shows to clients (`cluster-preferred-endpoint-type`).
@@ -90,8 +91,8 @@ pub struct Config {
     /// `holdfast-silence-ms`: the silence after which Holdfast voters suspect each other. With 0,
     /// only the node timeout applies.
     pub silence_ms: u64,
-    /// `holdfast-durability` is `sync`.
-    pub is_durable: bool,
+    /// `holdfast-durability`.
+    pub durability: Mode,
     /// `holdfast-min-copies`.
     pub min_copies: usize,
     /// Client ports as announced.
@@ -147,7 +148,7 @@ impl Default for Config {
             node_timeout_ms: 15_000,
             lease_ms: 400,
             silence_ms: 600,
-            is_durable: false,
+            durability: Mode::Async,
             min_copies: 1,
             ports: Ports { plain: 6379, tls: 0 },
             tls_cluster: false,

@@ -9,24 +9,28 @@
 //! ```
 //!
 //! - `agreement.rs` agrees on the next record, and spreads it.
+//! - `copy.rs` gives this node's copy an ID, which lasts as long as what the node has acknowledged.
 //! - `membership.rs` decides who joins and leaves the set, and who may be elected.
+//! - `recovery.rs` goes on from the best remaining data when no member is left.
 //! - `rollback.rs` checks that a restarted member still has what it acknowledged.
 //! - `slots.rs` keeps slot ownership and the record consistent, also during a migration.
-//! - `commit.rs`, on the data side, commits what every member has on disk.
+//! - `commit.rs`, on the data side, commits what every member has.
 //!
-//! The invariant (D2): every member of the newest record has every committed write on disk.
+//! The invariant (D2): every member of the newest record has every write that was committed since
+//! `loss_id` last changed. In `sync` mode it has them on disk, and otherwise in memory.
 
 mod agreement;
 mod commands;
+mod copy;
 mod membership;
+mod recovery;
 mod rollback;
 mod slots;
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 
 use holdfast_wire::bus::in_sync::{Member, Record};
-use holdfast_wire::durability::DurabilityState;
+use holdfast_wire::durability::{DurabilityState, Mode};
 use holdfast_wire::id::{NodeId, ShardId};
 
 use crate::commit::CommitRules;
@@ -48,8 +52,8 @@ pub(crate) struct InSync {
     membership: membership::Membership,
     rollback: rollback::Rollback,
     slots: slots::SlotState,
-    /// The shard whose data this node holds, and the ID of that copy.
-    copy: Option<(ShardId, u64)>,
+    recovery: recovery::Recovery,
+    copy: Option<copy::OwnCopy>,
     is_loaded: bool,
     has_obstacle: bool,
     /// A proposal of this process was agreed, and every record since then names this node.
@@ -66,9 +70,7 @@ pub(crate) struct InSync {
 impl InSync {
     /// Appends the variables of nodes.conf.
     pub(crate) fn print(&self, text: &mut String) {
-        if let Some((shard, copy)) = self.copy {
-            let _ = write!(text, " copy:{shard} {copy}");
-        }
+        self.copy.iter().for_each(|copy| copy.print(text));
         self.agreement.print(text);
         self.rollback.print(text);
     }
@@ -76,16 +78,16 @@ impl InSync {
     /// Reads a variable of nodes.conf; false when it is about something else.
     pub(crate) fn read(&mut self, name: &str, value: &str) -> Result<bool, &'static str> {
         const REASON: &str = "invalid in-sync record";
-        let Some((kind @ ("copy" | "committed" | "inSync"), shard)) = name.split_once(':') else {
+        let Some((kind @ (copy::ON_DISK | copy::IN_MEMORY | "committed" | "inSync"), shard)) =
+            name.split_once(':')
+        else {
             return Ok(false);
         };
         let shard = shard.parse().map_err(|_| REASON)?;
-        if kind == "copy" {
-            self.copy = Some((shard, value.parse().map_err(|_| REASON)?));
-        } else if kind == "committed" {
-            self.rollback.read(shard, value).ok_or(REASON)?;
-        } else {
-            self.agreement.store(shard, value.parse().map_err(|_| REASON)?);
+        match kind {
+            "committed" => self.rollback.read(shard, value).ok_or(REASON)?,
+            "inSync" => self.agreement.store(shard, value.parse().map_err(|_| REASON)?),
+            _ => self.copy = Some(copy::OwnCopy::read(kind, shard, value).ok_or(REASON)?),
         }
         Ok(true)
     }
@@ -121,7 +123,7 @@ impl Node {
     }
 
     pub(crate) fn step_in_sync(&mut self) {
-        if !self.config().is_durable && self.records().next().is_none() {
+        if !self.config().durability.is_durable() && self.records().next().is_none() {
             return;
         }
         self.follow_recorded_primary();
@@ -130,7 +132,7 @@ impl Node {
         self.maintain_copy();
         if self.record().is_none() && self.may_begin_records() && !self.reports_obstacle() {
             let (slots, slots_epoch) = (self.slots.of(self.id()), self.config_epoch());
-            self.begin_records(Record { slots, slots_epoch, ..Record::default() });
+            self.begin_records(Record { slots, slots_epoch, ..Record::default() }, false);
         }
         self.choose_joiners();
         self.step_agreement();
@@ -146,10 +148,10 @@ impl Node {
                 || self.peers.values().any(|peer| peer.primary == Some(self.id()))
         };
         let is_rival = |id: NodeId| id != self.id() && self.shard_of(id) == Some(self.shard());
-        self.config().is_durable
+        self.config().durability.is_durable()
             && self.is_primary()
             && self.in_sync.is_loaded
-            && self.facts().commit.has_file
+            && self.can_hold_writes()
             && !self.lost_data()
             && self.reported().is_none()
             && self.may_take_epoch().is_ok()
@@ -171,14 +173,17 @@ impl Node {
     }
 
     /// Starts a series of records with these slots, and this node as the only member.
-    fn begin_records(&mut self, slots: Record) {
+    fn begin_records(&mut self, slots: Record, may_lose_writes: bool) {
         let before = self.in_sync.agreement.record(self.shard());
         let (epoch, position) = before.map_or((0, 0), |record| record.version);
+        let loss_id = before.map_or(0, |record| record.loss_id);
+        let copy = self.new_copy();
         let record = Record {
             version: (epoch.max(self.config_epoch()), position + 1),
             is_active: true,
             primary: self.id(),
-            members: vec![Member { node: self.id(), copy: self.new_copy() }],
+            members: vec![Member { node: self.id(), copy }],
+            loss_id: if may_lose_writes { copy } else { loss_id },
             witnesses: self.desired_witnesses(&[]),
             ..slots
         };
@@ -189,7 +194,10 @@ impl Node {
 
     /// The record that this node would propose now, if it may propose.
     fn desired_record(&self) -> Option<Record> {
-        let record = self.record().filter(|_| self.is_member() && !self.conf.is_failing())?;
+        let record = self.record().filter(|_| !self.conf.is_failing())?;
+        if !self.is_member() {
+            return self.recovered_record(record);
+        }
         if !self.in_sync.is_confirmed {
             let may = if self.is_primary() { self.may_take_record(record) } else { self.has_won() };
             return (may && self.may_trust_own_log())
@@ -198,7 +206,7 @@ impl Node {
         let mut next = self.with_own_slots(record);
         next.members = self.desired_members(record);
         next.witnesses = self.desired_witnesses(&record.witnesses);
-        next.is_active = self.config().is_durable || !self.are_slots_settled(record);
+        next.is_active = self.config().durability.is_durable() || !self.are_slots_settled(record);
         Some(next)
     }
 
@@ -230,6 +238,7 @@ impl Node {
         self.in_sync.is_confirmed &= is_next && record.is_active && record.primary == self.id();
         (self.in_sync.changed_at, self.in_sync.saved_by) = (self.now(), self.next_ticket());
         self.in_sync.membership.on_record(record);
+        self.on_record_during_recovery(before, record);
         if before.is_some_and(|old| old.witnesses != record.witnesses && self.lacks_witnesses(old))
         {
             self.on_witnesses_replaced();
@@ -289,7 +298,8 @@ impl Node {
             term,
             is_active: record.is_some(),
             is_loaded: self.in_sync.is_loaded,
-            copy: self.in_sync.copy.map(|(_, copy)| copy),
+            is_in_memory: self.counts_memory(),
+            copy: self.in_sync.copy.map(|copy| copy.id),
             acknowledges: follows_record && !self.wants_to_leave(),
             is_confirmed: confirmed.is_some(),
             has_enough_copies: confirmed.is_some_and(|record| self.has_enough_copies(record)),
@@ -308,14 +318,26 @@ impl Node {
         std::mem::take(&mut self.in_sync.slots.inherited)
     }
 
+    /// The mode by which this node acknowledges writes at present.
+    pub fn durability_in_force(&self) -> Mode {
+        match self.record() {
+            None => Mode::Async,
+            Some(_) if self.is_copy_in_memory() => Mode::Replicated,
+            Some(_) => Mode::Sync,
+        }
+    }
+
     pub(crate) fn durability_state(&self) -> DurabilityState {
         let record = self.record();
         let members = record.iter().flat_map(|record| &record.members);
+        let newest = self.in_sync.agreement.record(self.shard());
         DurabilityState {
-            is_configured: self.config().is_durable,
+            is_configured: self.config().durability.is_durable(),
+            is_in_memory: self.config().durability.is_durable() && self.is_copy_in_memory(),
             min_copies: self.config().min_copies as u32,
             is_active: record.is_some(),
-            version: self.in_sync.agreement.record(self.shard()).map_or((0, 0), |one| one.version),
+            version: newest.map_or((0, 0), |one| one.version),
+            loss_id: newest.map_or(0, |one| one.loss_id),
             members: members.map(|member| member.node.to_string()).collect(),
             witnesses: record
                 .iter()

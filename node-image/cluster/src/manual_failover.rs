@@ -92,11 +92,12 @@ impl Node {
         };
         let reachable = !primary.failed() && primary.link.is_some();
         let serves = primary.well() && !primary.lost_data && self.link_of(id).is_some();
-        if self.reason_not_to_promote(kind == FailoverKind::Graceful).is_some() {
+        let is_alone = kind == FailoverKind::Takeover && self.may_take_over_alone();
+        if self.reason_not_to_promote(kind == FailoverKind::Graceful).is_some() && !is_alone {
             return Err(Refusal::NotMember);
         }
         // Only the voters can tell a member that it still is one.
-        let needs_votes = self.is_member() && kind == FailoverKind::Takeover;
+        let needs_votes = self.is_member() && kind == FailoverKind::Takeover && !is_alone;
         let kind = if needs_votes { FailoverKind::Force } else { kind };
         match kind {
             FailoverKind::Force if self.is_member() => {}
@@ -113,6 +114,10 @@ impl Node {
         self.end_manual_failover();
         self.manual.ends = Some(self.now().plus(TIMEOUT_MS));
         match kind {
+            FailoverKind::Takeover if is_alone => {
+                self.log(LogLevel::Notice, "Taking over the master (user request).".to_owned());
+                self.take_over_alone();
+            }
             FailoverKind::Takeover => {
                 self.log(LogLevel::Notice, "Taking over the master (user request).".to_owned());
                 self.close_gate();

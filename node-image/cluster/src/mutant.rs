@@ -103,6 +103,14 @@ pub enum Mutant {
     ForgetsHandoffs,
     /// Gives up recorded slots to a claim that no record supports.
     YieldsToAnyClaim,
+    /// Keeps the ID of a copy in memory over a crash.
+    KeepsCopyOverRestart,
+    /// Counts a copy as stored before its file has what it acknowledged from memory.
+    StoresCopyEarly,
+    /// Goes on without a member before it has heard from all of them.
+    RecoversWithoutMembers,
+    /// Goes on without a member, and does not record that.
+    HidesLoss,
 }
 
 impl Mutant {
@@ -164,6 +172,14 @@ impl Mutant {
         Self::IgnoresRecordedSlots,
         Self::ForgetsHandoffs,
         Self::YieldsToAnyClaim,
+    ];
+
+    /// The mutants that need copies in memory.
+    pub const OF_REPLICATED_MODE: [Self; 4] = [
+        Self::KeepsCopyOverRestart,
+        Self::StoresCopyEarly,
+        Self::RecoversWithoutMembers,
+        Self::HidesLoss,
     ];
 }
 

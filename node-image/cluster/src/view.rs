@@ -362,8 +362,9 @@ impl Node {
             (false, false) => "primaries",
         };
         line("holdfast_voters", &voters);
-        line("holdfast_durability", &if self.record().is_some() { "sync" } else { "async" });
+        line("holdfast_durability", &self.durability_in_force().name());
         line("holdfast_in_sync_copies", &self.in_sync_copies());
+        line("holdfast_loss_id", &self.durability_state().loss_id);
         text
     }
 

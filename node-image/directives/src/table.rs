@@ -70,10 +70,10 @@ directives! {
         "Duration of a primary's write lease in milliseconds; 0 disables leases. Capped at two thirds of `holdfast-silence-ms` and of `cluster-node-timeout`.";
     HoldfastSilenceMs "holdfast-silence-ms" "" K::Number { min: 0, max: 60_000 }, "600", Start,
         "Milliseconds of silence after which Holdfast nodes suspect a primary; 0 uses only `cluster-node-timeout`.";
-    HoldfastDurability "holdfast-durability" "" K::Word(&["async", "sync"]), "async", Live,
-        "With `sync`, a primary acknowledges a write only when every in-sync copy has it on disk. Needs cluster mode, write leases, `appendonly yes` and `appendfsync always`.";
+    HoldfastDurability "holdfast-durability" "" K::Word(&["async", "replicated", "sync"]), "async", Live,
+        "With `replicated`, a primary acknowledges a write only when every in-sync copy has it in memory, and with `sync` on disk. Both need cluster mode and write leases, and `sync` also `appendonly yes` and `appendfsync always`.";
     HoldfastMinCopies "holdfast-min-copies" "" K::Number { min: 1, max: 255 }, "1", Live,
-        "With `holdfast-durability sync`, the in-sync copies that a shard needs to accept writes, including the primary.";
+        "Unless `holdfast-durability` is `async`, the in-sync copies that a shard needs to accept writes, including the primary.";
     HoldfastMigrationRate "holdfast-migration-rate" "" SIZE, "0", Live,
         "Bytes per second for slot migration, not counting concurrent writes to the slots; 0 means no limit.";
     HoldfastClusterId "holdfast-cluster-id" "" K::Checked(kinds::cluster_id), "", Start,

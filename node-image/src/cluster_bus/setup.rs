@@ -245,7 +245,7 @@ pub(super) fn cluster_config(shared: &Shared) -> ClusterConfig {
         node_timeout_ms: number(Name::ClusterNodeTimeout),
         lease_ms: number(Name::HoldfastLeaseMs),
         silence_ms: number(Name::HoldfastSilenceMs),
-        is_durable: config.is_durable(),
+        durability: config.durability(),
         min_copies: config.size(Name::HoldfastMinCopies),
         ports: Ports {
             plain: port(Name::ClusterAnnouncePort, client_port),

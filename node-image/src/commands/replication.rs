@@ -156,11 +156,12 @@ fn replconf(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> 
     for [name, value] in pairs {
         let name = name.to_ascii_lowercase();
         if name == b"ack" {
-            let [synced, copy] = [&b"fack"[..], b"holdfast-copy"].map(|wanted| {
+            let names = [&b"fack"[..], b"holdfast-copy", b"holdfast-memory"];
+            let [synced, on_disk, in_memory] = names.map(|wanted| {
                 offset(pairs.iter().find(|[name, _]| name.eq_ignore_ascii_case(wanted))?[1])
             });
             if let Some(replica) = ctx.core.replication.feed.get_mut(ctx.client) {
-                replica.copy = copy.zip(synced);
+                replica.copy = on_disk.zip(synced).or(in_memory.zip(offset(value)));
             }
             if let Some(offset) = offset(value) {
                 feed::on_ack(ctx.core, ctx.client, offset, synced);

@@ -9,6 +9,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod dependencies;
+pub(crate) mod saved_copy;
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -17,6 +18,7 @@ use std::time::Instant;
 use holdfast_cluster::commit::{Commit, CommitRules, LogState};
 use holdfast_cluster::{Millis, RoleChange};
 use holdfast_wire::bus::in_sync::Member;
+use holdfast_wire::durability::Mode;
 
 use crate::base::durable;
 use crate::base::effect_log::EntryKind;
@@ -54,6 +56,8 @@ pub(crate) struct Durability {
     closed_since_ms: Option<u64>,
     /// The mark of a truncated file, until nodes.conf has no copy ID for that data.
     truncated: Option<PathBuf>,
+    /// The shutdown has written a snapshot, after which nothing changes.
+    has_final_snapshot: bool,
 }
 
 impl Durability {
@@ -88,12 +92,14 @@ pub(crate) fn on_rules(core: &mut Core, rules: CommitRules) {
     let commit = &mut core.durability.commit;
     let (was_confirmed, acknowledged_as) = (commit.is_confirmed(), commit.acknowledges_as());
     let (awaited_release, applied) = (commit.awaits_release(), commit.applies());
+    let was_in_memory = commit.is_in_memory();
     commit.set_rules(rules);
     let begins = commit.applies() && !applied;
     if awaited_release && !commit.awaits_release() {
         core.replication.following.iter_mut().for_each(handshake::retry_now);
     }
-    let is_new_copy = commit.acknowledges_as() != acknowledged_as;
+    let is_new_copy =
+        commit.acknowledges_as() != acknowledged_as || commit.is_in_memory() != was_in_memory;
     if commit.is_confirmed() && !was_confirmed {
         core.durability.unchanged_until = 0;
         dependencies::reset(core);
@@ -111,7 +117,7 @@ pub(crate) fn check_files(core: &mut Core) -> std::io::Result<()> {
     let names = persistence::names(&core.config);
     let mark = names.path(TRUNCATED_MARK);
     // Startup is about to turn the snapshot into a new append-only file.
-    if core.config.is_durable()
+    if core.config.durability() == Mode::Sync
         && !names.manifest().exists()
         && snapshot_path(&core.config).exists()
     {
@@ -129,6 +135,7 @@ pub(crate) fn check_files(core: &mut Core) -> std::io::Result<()> {
 /// After loading: reports where the log ends. `has_offset` is false if no file recorded that, which
 /// proves nothing where the base has no header, or is from another server.
 pub(crate) fn on_loaded(core: &mut Core, has_offset: bool) {
+    saved_copy::take(core);
     if has_offset || core.is_empty() && !persistence::names(&core.config).plain_base {
         core.durability.commit.note_loaded(core.log.end());
     }
@@ -213,8 +220,9 @@ pub(crate) fn advance(core: &mut Core) {
     // A replica that is about to exit must not be elected.
     let is_absent =
         boot::is_loading(core) || core.replication.is_replica() && core.shutdown.has_closed();
-    let synced = persistence::durable_offset(core).filter(|_| !is_absent);
-    let (now, log) = (Millis(core.shared.clock.now_ms()), LogState { end: core.log.end(), synced });
+    let log =
+        LogState { end: core.log.end(), synced: persistence::durable_offset(core), is_absent };
+    let now = Millis(core.shared.clock.now_ms());
     let Durability { commit, uncommitted, .. } = &mut core.durability;
     let is_news = commit.advance(now, log, &acks);
     while let Some((_, write_end, began)) = uncommitted.pop_front_if(|it| it.0 <= commit.offset()) {

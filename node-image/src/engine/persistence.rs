@@ -18,6 +18,8 @@ pub(crate) mod snapshot;
 
 use std::path::PathBuf;
 
+use holdfast_wire::durability::Mode;
+
 use crate::config::{Config, Name};
 use crate::disk::aof_files::AofNames;
 use crate::disk::batch_writer::{self, BatchWriter};
@@ -220,7 +222,7 @@ pub(crate) fn names(config: &Config) -> AofNames {
         stem: config.text(Name::Appendfilename).to_owned(),
         snapshot: config.text(Name::Dbfilename).to_owned(),
         // Only an RDB base records its offset, by which a durable node notices a rollback.
-        plain_base: !config.yes(Name::AofUseRdbPreamble) && !config.is_durable(),
+        plain_base: !config.yes(Name::AofUseRdbPreamble) && config.durability() != Mode::Sync,
     }
 }
 

@@ -26,6 +26,7 @@ use crate::config::Name;
 use crate::disk::ToDisk;
 use crate::engine::clients::ClientKind;
 use crate::engine::core::Core;
+use crate::engine::durability::saved_copy;
 use crate::engine::replication::{marks, observers};
 use crate::engine::search::graph_cache;
 use crate::engine::{gateway, migration, persistence, replication};
@@ -371,7 +372,7 @@ fn flush(core: &mut Core) {
         return;
     }
     if wants_snapshot(core, how)
-        && let Err(error) = save(core)
+        && let Err(error) = save(core).map(|()| saved_copy::on_final_snapshot(core))
     {
         let switched_over = matches!(core.shutdown.phase, Phase::Redirecting { .. });
         if !how.force && !switched_over {
@@ -448,6 +449,9 @@ fn end(core: &mut Core, until_ms: i64, code: u8) {
             return;
         }
         tracing::warn!("The backup agent has not acknowledged the end of the replication stream.");
+    }
+    if code == 0 {
+        saved_copy::leave(core);
     }
     tracing::info!("Holdfast is now ready to exit, bye bye...");
     core.exit_code = Some(code);

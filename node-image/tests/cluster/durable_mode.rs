@@ -11,7 +11,7 @@ use super::nodes::{Cluster, Server};
 
 const AOF: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
 
-fn await_copies(node: &Server, copies: &str) {
+pub(crate) fn await_copies(node: &Server, copies: &str) {
     eventually("the copies are in sync", || node.info("holdfast_in_sync_copies") == copies);
 }
 

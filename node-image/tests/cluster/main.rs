@@ -34,6 +34,7 @@ mod pubsub;
 mod quiet;
 mod random_input;
 mod relayed;
+mod replicated_mode;
 mod restart;
 mod rolling_restart;
 mod runtime_catalog;

@@ -2,15 +2,19 @@
 //!
 //! A cluster of one to four shards switches the mode on. It then goes through a few random stages,
 //! each under faults. After each stage, every shard must commit again with all of its copies.
+//!
+//! With copies in memory, a shard may lose writes if it records that and no member was left (D4).
 
 pub(crate) mod checks;
 mod history;
+mod last_member;
 mod migration;
 mod rollback;
 pub(crate) mod server;
 
 use holdfast_cluster::mutant::Mutant;
 use holdfast_cluster::{ClusterCommand, Config, Event, FailoverKind, Ready, RoleChange};
+use holdfast_wire::durability::Mode;
 use holdfast_wire::id::ClusterId;
 use holdfast_wire::slot::SlotSet;
 
@@ -37,6 +41,8 @@ const RECOVERY_MS_MAX: u64 = 40_000;
 #[derive(Debug, Default)]
 pub(crate) struct Durable {
     pub(crate) is_simulated: bool,
+    /// The mode that the cluster has between its switches.
+    pub(crate) mode: Mode,
     /// The operator would report that durable mode is in force.
     is_promised: bool,
     write_percent: u64,
@@ -55,10 +61,22 @@ pub fn simulate_durable(
     mutant: Option<Mutant>,
     verbose: bool,
 ) -> Result<Coverage, Failure> {
-    simulate(seed, mutant, verbose, false)
+    simulate(seed, mutant, verbose, Mode::Sync, false)
 }
 
-/// The same, where each stage rolls a volume back.
+/// The same with copies in memory.
+///
+/// # Errors
+/// The first invariant that was violated.
+pub fn simulate_replicated(
+    seed: u64,
+    mutant: Option<Mutant>,
+    verbose: bool,
+) -> Result<Coverage, Failure> {
+    simulate(seed, mutant, verbose, Mode::Replicated, false)
+}
+
+/// The same with copies on disk, where each stage rolls a volume back.
 ///
 /// # Errors
 /// The first invariant that was violated.
@@ -67,13 +85,14 @@ pub fn simulate_rollback(
     mutant: Option<Mutant>,
     verbose: bool,
 ) -> Result<Coverage, Failure> {
-    simulate(seed, mutant, verbose, true)
+    simulate(seed, mutant, verbose, Mode::Sync, true)
 }
 
 fn simulate(
     seed: u64,
     mutant: Option<Mutant>,
     verbose: bool,
+    mode: Mode,
     rolls_back: bool,
 ) -> Result<Coverage, Failure> {
     let mut dice = SimRng::new(seed);
@@ -84,7 +103,7 @@ fn simulate(
         node_timeout_ms: *dice.one_of(&[1000, 2000, 5000]).unwrap_or(&2000),
         require_full_coverage: false,
         allow_replica_migration: false,
-        is_durable: dice.percent(70),
+        durability: if dice.percent(70) { mode } else { Mode::Async },
         min_copies: if dice.percent(20) { copies } else { copies - 1 },
         mutant,
         ..Config::default()
@@ -93,6 +112,7 @@ fn simulate(
         Shape { primaries, hosts: primaries * copies, safety_ms: 0, lasts_ms_max: FAULTS_MS };
     let mut world = World::new(seed, dice, shape.hosts, config);
     (world.verbose, world.replicate_ms, world.durable.is_simulated) = (verbose, ROUND_MS, true);
+    world.durable.mode = mode;
     world.durable.write_percent = *world.dice.one_of(&[3, 30, 90]).unwrap_or(&30);
     world.clock_steps_ms = *world.dice.one_of(&[0, 3_600_000]).unwrap_or(&0);
     // Primaries take epochs without a vote.
@@ -140,19 +160,22 @@ fn run(world: &mut World, shape: &Shape, rolls_back: bool) -> Result<(), String>
         world.voter_checks.are_leases_off = true;
         operator.add_arbiters(world)?;
     }
-    switch(world, true)?;
+    let mode = world.durable.mode;
+    switch(world, mode)?;
     operator.lasts_ms_max = FAULTS_MS;
     for _ in 0..STAGES {
-        match world.dice.index(16) {
+        match world.dice.index(if mode == Mode::Sync { 16 } else { 22 }) {
             _ if rolls_back => rollback::roll_back(world)?,
             0..5 => random_faults(world)?,
-            5 => restart_shard(world)?,
+            5 | 16 | 17 => restart_shard(world)?,
             6..9 => migrate_and_strike(world, !operator.arbiters.is_empty())?,
             9 => lose_volume(world)?,
             10 => liveness::usurped(world)?,
             11 => race(world)?,
             12 if world.hosts.len() < 16 => add_shard(world, shape.hosts / shape.primaries)?,
-            13 => switch(world, false).and_then(|()| switch(world, true))?,
+            13 => switch(world, Mode::Async).and_then(|()| switch(world, mode))?,
+            18 | 19 => switch(world, Mode::Sync).and_then(|()| switch(world, mode))?,
+            20 | 21 => last_member::lose(world)?,
             _ if operator.arbiters.is_empty() => operator.add_arbiters(world)?,
             _ if owners(world).len() >= 3 => operator.remove_arbiters(world)?,
             _ => operator.converge(world, true)?,
@@ -196,7 +219,13 @@ fn recover(world: &mut World) -> Result<(), String> {
             let (host_state, durable) = (&world.hosts[*host], &world.durable);
             let copies = host_state.node.as_ref().map_or(0, holdfast_cluster::Node::in_sync_copies);
             let all = (1 + replicas_of(world, *host).len()).max(2);
-            copies != if world.config.is_durable { all } else { 0 }
+            let has_mode = |host: HostId| {
+                let node = world.hosts[host].node.as_ref();
+                node.is_some_and(|node| node.durability_in_force() == world.config.durability)
+            };
+            let is_on = world.config.durability.is_durable();
+            copies != if is_on { all } else { 0 }
+                || is_on && !replicas_of(world, *host).into_iter().chain([*host]).all(has_mode)
                 || !host_state.server.migrations.is_idle()
                 || durable.is_promised && host_state.owns != 0 && durable.served_at[*host] <= since
         };
@@ -212,17 +241,23 @@ fn recover(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// Changes the mode on one host after another, while one of them may fail.
-fn switch(world: &mut World, is_durable: bool) -> Result<(), String> {
-    world.durable.is_promised = false;
-    if std::mem::replace(&mut world.config.is_durable, is_durable) != is_durable {
-        note(world, if is_durable { "switched on" } else { "switched off" });
+/// Changes the mode on one host after another, while one of them may fail. The promise holds
+/// throughout a change between the two durable modes.
+fn switch(world: &mut World, durability: Mode) -> Result<(), String> {
+    world.durable.is_promised &= durability.is_durable();
+    if std::mem::replace(&mut world.config.durability, durability) != durability {
+        let what = match durability {
+            Mode::Async => "switched off",
+            _ if world.durable.is_promised => "switched between memory and disk",
+            _ => "switched on",
+        };
+        note(world, what);
         let mut hosts = data_hosts(world);
         let mut until = world.now;
         while !hosts.is_empty() {
             let host = hosts.swap_remove(world.dice.index(hosts.len()));
             if let Some(node) = &world.hosts[host].node {
-                let config = Config { is_durable, ..node.config().clone() };
+                let config = Config { durability, ..node.config().clone() };
                 world.give(
                     host,
                     world.hosts[host].incarnation,
@@ -239,8 +274,9 @@ fn switch(world: &mut World, is_durable: bool) -> Result<(), String> {
         world.run_until(until.max(world.now))?;
     }
     recover(world)?;
-    world.durable.history.forget_replies();
-    world.durable.is_promised = is_durable;
+    if !std::mem::replace(&mut world.durable.is_promised, durability.is_durable()) {
+        world.durable.history.forget_replies(u16::MAX);
+    }
     Ok(())
 }
 
@@ -312,6 +348,12 @@ fn migrate_and_strike(world: &mut World, may_drain: bool) -> Result<(), String> 
     world.run_until(world.now + ms)
 }
 
+/// With copies in memory, a takeover overrides the in-sync set, and is only for a dead primary.
+pub(crate) fn harmless(world: &World, kind: FailoverKind) -> FailoverKind {
+    let overrides = kind == FailoverKind::Takeover && world.durable.mode == Mode::Replicated;
+    if overrides { FailoverKind::Force } else { kind }
+}
+
 /// A primary drops its replica while that replica tries to replace it, and one of them fails.
 fn race(world: &mut World) -> Result<(), String> {
     note(world, "races between a drop and a promotion");
@@ -321,7 +363,7 @@ fn race(world: &mut World) -> Result<(), String> {
     world.network.cut(replica, primary);
     let (before_ms, after_ms) = (world.dice.between(850, 1200), world.dice.between(0, 200));
     world.run_until(world.now + before_ms)?;
-    world.submit(replica, ClusterCommand::Failover(FailoverKind::Takeover))?;
+    world.submit(replica, ClusterCommand::Failover(harmless(world, FailoverKind::Takeover)))?;
     world.run_until(world.now + after_ms)?;
     let victim = pick(world, &[primary, replica]);
     let ms = strike(world, victim);
@@ -395,6 +437,11 @@ fn lose_volume(world: &mut World) -> Result<(), String> {
     world.run_until(world.now + ms)?;
     checks::note_loss(world, victim);
     retire(world, victim);
+    replace(world, victim, other)
+}
+
+/// A new node joins the shard of `other`, and all nodes forget the retired one.
+fn replace(world: &mut World, victim: HostId, other: HostId) -> Result<(), String> {
     let host = add_node(world)?;
     join(world, host, other)?;
     for host in 0..world.hosts.len() {

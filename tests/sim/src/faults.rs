@@ -95,6 +95,7 @@ pub(crate) fn fail_over(
     kind: FailoverKind,
 ) -> Result<(), String> {
     world.failover_until = world.now + 5000;
+    let kind = crate::durable::harmless(world, kind);
     world.submit(replica, ClusterCommand::Failover(kind)).map(drop)
 }
 

@@ -62,8 +62,7 @@ pub fn simulate_gateway(
     let result = world.run_stages();
     let at_ms = world.cx.now_ms;
     world.cx.coverage.virtual_ms = at_ms;
-    let (is_small, is_durable, is_gateway) = (false, false, true);
-    let failure = |what| Failure { seed, what, at_ms, is_small, is_durable, is_gateway };
+    let failure = |what| Failure { seed, what, at_ms, options: " --gateway" };
     result.map(|()| world.cx.coverage).map_err(failure)
 }
 

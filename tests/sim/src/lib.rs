@@ -31,7 +31,7 @@ mod voter_checks;
 mod world;
 
 pub use coverage::Coverage;
-pub use durable::{simulate_durable, simulate_rollback};
+pub use durable::{simulate_durable, simulate_replicated, simulate_rollback};
 pub use gateway::{GATEWAY_MUTANTS, simulate_gateway};
 pub use scenario::{Failure, simulate};
 pub use small_cluster::simulate_small;

@@ -10,7 +10,7 @@ use clap::Parser;
 use holdfast_cluster::mutant::Mutant;
 use holdfast_sim::{
     Coverage, Failure, GATEWAY_MUTANTS, simulate, simulate_durable, simulate_gateway,
-    simulate_rollback, simulate_small,
+    simulate_replicated, simulate_rollback, simulate_small,
 };
 
 #[global_allocator]
@@ -28,9 +28,12 @@ struct Args {
     /// Simulate clusters of one to three shards with arbiters.
     #[arg(long)]
     small: bool,
-    /// Simulate durable mode.
+    /// Simulate durable mode with copies on disk.
     #[arg(long, conflicts_with = "small")]
     durable: bool,
+    /// Simulate durable mode with copies in memory.
+    #[arg(long, conflicts_with_all = ["small", "durable", "gateway"])]
+    replicated: bool,
     /// In durable mode, roll volumes back.
     #[arg(long, requires = "durable")]
     rollback: bool,
@@ -58,7 +61,7 @@ struct Scenario<M: 'static = Mutant> {
     mutants: &'static [M],
 }
 
-const SCENARIOS: [Scenario; 3] = [
+const SCENARIOS: [Scenario; 4] = [
     Scenario { simulate, corpus: include_str!("../corpus.txt"), mutants: &Mutant::ALL },
     Scenario {
         simulate: simulate_small,
@@ -69,6 +72,11 @@ const SCENARIOS: [Scenario; 3] = [
         simulate: simulate_durable,
         corpus: include_str!("../corpus-durable.txt"),
         mutants: &Mutant::OF_DURABLE_MODE,
+    },
+    Scenario {
+        simulate: simulate_replicated,
+        corpus: include_str!("../corpus-replicated.txt"),
+        mutants: &Mutant::OF_REPLICATED_MODE,
     },
 ];
 
@@ -90,7 +98,8 @@ fn main() -> ExitCode {
         _ if !args.nodes.is_empty() => args.nodes.iter().all(|nodes| measure(*nodes)),
         Args { gateway: true, .. } => start(&args, &[GATEWAY]),
         Args { rollback: true, .. } => start(&args, &[ROLLBACK]),
-        Args { durable: true, .. } => start(&args, &SCENARIOS[2..]),
+        Args { durable: true, .. } => start(&args, &SCENARIOS[2..3]),
+        Args { replicated: true, .. } => start(&args, &SCENARIOS[3..]),
         Args { small: true, .. } => start(&args, &SCENARIOS[1..2]),
         _ => start(&args, &SCENARIOS),
     };

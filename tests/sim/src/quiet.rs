@@ -142,7 +142,7 @@ fn wake_one(world: &mut World) -> Result<(), String> {
     let Some(host) = world.dice.one_of(&owners).copied() else { return Ok(()) };
     set_idle(world, host, false)?;
     // Durable mode also agrees on a new record, with writes to disk.
-    let ms = if world.config.is_durable { 500 } else { 10 * world.latency_ms_max };
+    let ms = if world.config.durability.is_durable() { 500 } else { 10 * world.latency_ms_max };
     world.run_until(world.now + ms)?;
     for _ in 0..200 {
         if world.hosts[host].accepts(world.now) == 0 {

@@ -6,6 +6,7 @@ use std::fmt;
 use holdfast_cluster::command::ClusterCommand;
 use holdfast_cluster::mutant::Mutant;
 use holdfast_cluster::{Config, Down, RoleChange, Route};
+use holdfast_wire::durability::Mode;
 use holdfast_wire::id::{ClusterId, NodeId};
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 
@@ -35,28 +36,18 @@ pub struct Failure {
     pub what: String,
     /// Virtual milliseconds from the start.
     pub at_ms: u64,
-    /// It is a seed of the scenario with arbiters.
-    pub is_small: bool,
-    /// It is a seed of the scenario of durable mode.
-    pub is_durable: bool,
-    /// It is a seed of the gateway.
-    pub is_gateway: bool,
+    /// The options that select its scenario.
+    pub options: &'static str,
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, what, at_ms, is_small, is_durable, is_gateway } = self;
-        let flag = if *is_small {
-            " --small"
-        } else if *is_durable {
-            " --durable"
-        } else if *is_gateway {
-            " --gateway"
-        } else {
-            ""
-        };
+        let Self { seed, what, at_ms, options } = self;
         writeln!(out, "seed {seed} after {at_ms} ms: {what}")?;
-        write!(out, "  replay: cargo run --profile checks -p holdfast-sim --{flag} --seed {seed}")
+        write!(
+            out,
+            "  replay: cargo run --profile checks -p holdfast-sim --{options} --seed {seed}"
+        )
     }
 }
 
@@ -151,9 +142,12 @@ pub(crate) fn conclude(mut world: World, lived: Result<(), String>) -> Result<Co
             seed: world.seed,
             what,
             at_ms,
-            is_small: world.is_small,
-            is_gateway: false,
-            is_durable: world.durable.is_simulated,
+            options: match world.durable.mode {
+                _ if world.is_small => " --small",
+                Mode::Async => "",
+                Mode::Replicated => " --replicated",
+                Mode::Sync => " --durable",
+            },
         }),
     }
 }

@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
-use holdfast_sim::{simulate, simulate_durable, simulate_gateway, simulate_small};
+use holdfast_sim::{
+    simulate, simulate_durable, simulate_gateway, simulate_replicated, simulate_small,
+};
 
 #[test]
 fn twenty_seeds_keep_every_invariant() {
@@ -26,6 +28,16 @@ fn ten_seeds_with_arbiters_keep_every_invariant() {
 fn ten_seeds_in_durable_mode_lose_no_write() {
     for seed in 1..=10 {
         match simulate_durable(seed, None, false) {
+            Ok(coverage) => assert!(coverage.checked_replies > 0),
+            Err(failure) => panic!("{failure}"),
+        }
+    }
+}
+
+#[test]
+fn ten_seeds_with_copies_in_memory_lose_no_write_unrecorded() {
+    for seed in 1..=10 {
+        match simulate_replicated(seed, None, false) {
             Ok(coverage) => assert!(coverage.checked_replies > 0),
             Err(failure) => panic!("{failure}"),
         }

@@ -1,10 +1,11 @@
 //! Agrees on a shard's next record, by one instance of Paxos for each version.
 //!
-//! The current record names the acceptors. Only a member proposes, and it needs one of:
+//! The current record names the acceptors. A member that proposes needs one of:
 //!
 //! - every member, so a shard outlives the loss or replacement of all voters;
 //! - itself and a majority of the witnesses, so a shard outlives the loss of the other members.
 //!
+//! A node that is no member proposes only in a recovery (`recovery.rs`), and needs the first kind.
 //! Any two such quorums share a node. A node that loses nodes.conf gets a new ID, so no acceptor
 //! forgets a promise. There is one kind of packet: the sender's register, once it is on disk. The
 //! receiver merges it into its own, which serves as prepare, accept and learn.
@@ -190,6 +191,7 @@ impl Node {
             if *shard == self.shard() {
                 self.count_vote(*sender, theirs);
                 self.in_sync.membership.on_packet(&packet);
+                self.in_sync.recovery.on_packet(&packet);
             }
         }
         self.on_log_extent(&packet, extent);
@@ -292,8 +294,8 @@ impl Node {
         let spared = usize::from(self.config().is(Mutant::AgreesWithoutMajority));
         let is_unanimous = record.members.iter().all(|one| proposal.votes.contains(&one.node))
             && !self.config().is(Mutant::NeedsLostWitnesses);
-        self.conf.is_stored(proposal.saved_by)
-            && (is_unanimous || witnesses + spared > record.witnesses.len() / 2)
+        let is_majority = witnesses + spared > record.witnesses.len() / 2 && self.is_member();
+        self.conf.is_stored(proposal.saved_by) && (is_unanimous || is_majority)
     }
 
     /// Sends the own shard's register to the nodes that need it, or that may have a newer one.
@@ -314,7 +316,7 @@ impl Node {
                     .is_none_or(|peer| peer.failed() || peer.lost_data || peer.is_replica)
             });
         let (resigns, asked_about_log) = (self.resigns(), self.asked_about_log());
-        let is_large = self.has_many_peers();
+        let (is_large, asks_shard) = (self.has_many_peers(), self.may_need_recovery());
         let is_new = |one: &Proposal| self.now().since(one.since) < REPEAT_MS;
         let spares_witnesses = is_large
             && agreement.proposal.as_ref().is_some_and(is_new)
@@ -330,6 +332,7 @@ impl Node {
             let is_asked = agreement.proposal.as_ref().is_some_and(|one| !one.votes.contains(&id));
             let is_due = is_acceptor && (is_asked || lacks_primary)
                 || is_member && resigns
+                || asks_shard && !self.is_outsider(id, record)
                 || asked_about_log.contains(&id)
                 || announces
                     && !agreement.informed.contains(&id)

@@ -114,12 +114,27 @@ impl Node {
                 .record()
                 .map_or(!self.lost_data(), |one| self.in_sync_copies() >= one.members.len()),
         };
-        if serves || !self.in_sync.is_loaded || self.record().is_none() && !self.config().is_durable
+        if serves
+            || !self.in_sync.is_loaded
+            || self.record().is_none() && !self.config().durability.is_durable()
         {
             return Err(Refusal::NoLoss);
         }
         let text = "Accepting the loss of any writes that this node lacks (user request).";
         self.log(LogLevel::Warning, text.to_owned());
+        self.take_over_alone();
+        Ok(Reply::Ok)
+    }
+
+    /// True if `CLUSTER FAILOVER TAKEOVER` needs no other node, as it does without durable mode.
+    /// In `sync` mode, only `HOLDFAST ACCEPT-LOSS` may give up writes.
+    pub(crate) fn may_take_over_alone(&self) -> bool {
+        let is_guarded = self.record().is_some() || self.config().durability.is_durable();
+        is_guarded && self.counts_memory() && self.in_sync.is_loaded
+    }
+
+    /// Begins a new series of records, which replaces whatever the other nodes have agreed on.
+    pub(crate) fn take_over_alone(&mut self) {
         self.epochs.skip(crate::forget::UNHEARD_EPOCHS);
         self.take_highest_epoch();
         self.replace_primary(false);
@@ -127,7 +142,6 @@ impl Node {
         self.in_sync.is_confirmed = false;
         let (slots, slots_epoch) = (self.slots.of(self.id()), self.config_epoch());
         let unrecorded = Record { slots, slots_epoch, ..Record::default() };
-        self.begin_records(self.record().cloned().unwrap_or(unrecorded));
-        Ok(Reply::Ok)
+        self.begin_records(self.record().cloned().unwrap_or(unrecorded), true);
     }
 }

@@ -5,9 +5,7 @@
 //!   leave   lags, fails or resigns ── out of the record ── the primary stops waiting for it
 //! ```
 //!
-//! A member is a node together with the ID of its copy. A node that restarts without its data
-//! discards that ID. One that needs a full sync first leaves the set, and then discards it. So a
-//! member never takes a snapshot from an outdated primary, and no record matches a partial copy.
+//! A member is a node together with the ID of its copy (`copy.rs`).
 
 use std::collections::BTreeSet;
 
@@ -57,46 +55,8 @@ impl Node {
     /// True if the newest record that this node knows lists its present copy.
     pub(crate) fn is_member(&self) -> bool {
         let listed = self.record().and_then(|record| record.member(self.id()));
-        let is_ours = |member: Member| self.in_sync.copy == Some((self.shard(), member.copy));
+        let is_ours = |member: Member| self.copy_id() == Some(member.copy);
         self.in_sync.is_loaded && listed.is_some_and(is_ours) && !self.is_rolled_back()
-    }
-
-    /// The data is loaded. `is_damaged` means that some or all of it was missing.
-    pub(crate) fn on_data_loaded(&mut self, is_damaged: bool) {
-        self.in_sync.is_loaded = true;
-        self.begin_rollback_check();
-        if is_damaged && !self.config().is(Mutant::StaysMemberWithoutData) {
-            self.discard_copy();
-        }
-    }
-
-    fn discard_copy(&mut self) {
-        if self.in_sync.copy.take().is_some() {
-            self.request_save();
-            self.in_sync.saved_by = self.next_ticket();
-        }
-    }
-
-    pub(super) fn new_copy(&mut self) -> u64 {
-        let copy = u64::from_le_bytes(self.rng.bytes()) >> 1;
-        self.in_sync.copy = Some((self.shard(), copy));
-        self.request_save();
-        self.in_sync.saved_by = self.next_ticket();
-        copy
-    }
-
-    /// Gives a replica's copy an ID while it streams, and discards the ID before a full sync.
-    pub(super) fn maintain_copy(&mut self) {
-        let needs_full_sync = self.facts().commit.needs_full_sync;
-        let is_needed = self.is_member() && !self.config().is(Mutant::LeavesUnasked);
-        if self.record().is_none()
-            || self.in_sync.copy.is_some_and(|(shard, _)| shard != self.shard())
-            || needs_full_sync && self.in_sync.is_loaded && !is_needed
-        {
-            self.discard_copy();
-        } else if self.in_sync.copy.is_none() && self.is_in_sync() {
-            self.new_copy();
-        }
     }
 
     pub(super) fn wants_to_leave(&self) -> bool {
@@ -120,8 +80,8 @@ impl Node {
     /// the first one, unless its primary takes part in the switchover.
     pub(crate) fn reason_not_to_promote(&self, is_switchover: bool) -> Option<&'static str> {
         let may = match self.record() {
-            Some(_) => self.is_member() && self.facts().commit.has_file,
-            None => !self.config().is_durable || is_switchover,
+            Some(_) => self.is_member() && self.can_hold_writes() || self.leads_recovery(),
+            None => !self.config().durability.is_durable() || is_switchover,
         };
         (!may).then_some("this replica is not in the in-sync set and may lack acknowledged writes")
     }
@@ -153,7 +113,7 @@ impl Node {
         self.in_sync.membership.joiners.iter().any(|one| self.progress(*one) == Progress::Lagging)
     }
 
-    /// The replicas whose fsync a commit needs.
+    /// The replicas whose acknowledgement a commit needs.
     pub(super) fn awaited(&self, record: &Record) -> Vec<Member> {
         let mut awaited = record.members.clone();
         if self.config().is(Mutant::DropsBeforeAgreement) {

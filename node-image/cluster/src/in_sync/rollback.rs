@@ -108,11 +108,12 @@ impl Node {
         let (state, mut extent) = (&self.in_sync.rollback, LogExtent::default());
         extent.committed = state.points.get(&shard).copied().unwrap_or_default();
         extent.is_pending = !self.in_sync.is_loaded;
+        extent.recovery_rank = self.recovery_rank().filter(|_| shard == self.shard());
         if shard == self.shard() && self.is_member() && !self.wants_to_leave() {
             let loaded = state.check.as_ref().map(|check| check.log_end.unwrap_or(0));
             extent.log_end = loaded.unwrap_or(self.facts().offset);
             extent.is_pending = extent.log_end > 0
-                && (!self.facts().commit.has_file
+                && (!self.can_hold_writes()
                     || self.config().replica_no_failover && !self.is_primary());
         }
         extent
@@ -201,7 +202,7 @@ impl Node {
     pub(super) fn step_rollback_check(&mut self) {
         let is_listed = self.record().is_some_and(|record| record.member(self.id()).is_some());
         let check = self.in_sync.rollback.check.take();
-        let Some(mut check) = check.filter(|_| self.in_sync.copy.is_some()) else { return };
+        let Some(mut check) = check.filter(|_| self.copy_id().is_some()) else { return };
         // The last of a stream may be reported only together with its end.
         if self.is_in_sync() || self.has_streamed() {
             check.log_end = Some(self.facts().offset);
@@ -226,11 +227,13 @@ impl Node {
         }
     }
 
-    /// Spreads this primary's commit point, and saves those of all shards.
+    /// Spreads this primary's commit point, and saves those of all shards. A copy in memory cannot
+    /// be rolled back, so it needs none.
     pub(super) fn step_commit_points(&mut self) {
         let now = self.now();
         let offset = self.facts().commit.last_write;
         if let Some(record) = self.record().filter(|_| self.in_sync.is_confirmed)
+            && !self.counts_memory()
             && self.facts().commit.serial == self.in_sync.rules.serial
             && now >= self.in_sync.rollback.spread_at
             && offset > self.committed()

@@ -1,6 +1,7 @@
 //! Which nodes of a large cluster receive a shard's records in durable mode.
 
 use holdfast_wire::bus::in_sync::Record;
+use holdfast_wire::durability::Mode;
 use holdfast_wire::slot::SlotSet;
 
 use crate::harness::Net;
@@ -16,7 +17,7 @@ fn known(net: &Net, at: usize) -> Record {
 fn other_shards_get_every_change_of_a_record_but_not_its_renewals() {
     let mut net = Net::new(6);
     for host in &mut net.hosts {
-        (host.config.is_durable, host.config.large_shards) = (true, 1);
+        (host.config.durability, host.config.large_shards) = (Mode::Sync, 1);
     }
     net.form(3);
     (0..6).for_each(|at| net.feed(at, Event::Booted { has_data_mark: false, keys: 0 }));

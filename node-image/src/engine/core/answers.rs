@@ -31,7 +31,7 @@ impl Core {
         let has_written = || {
             !self.unit.is_empty() || self.log.turn().iter().any(|it| it.kind == EntryKind::Effect)
         };
-        let is_durable = self.durability.applies() || self.config.is_durable();
+        let is_durable = self.durability.applies() || self.config.durability().is_durable();
         let after = if is_durable && !has_written() { 0 } else { self.reply_after() };
         let Some(client) = self.clients.get_mut(id) else { return };
         let mut reply = ReplyBuf::new(client.protocol);

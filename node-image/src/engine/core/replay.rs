@@ -1,6 +1,7 @@
 //! Applies commands that do not come from a client: the replication stream and the AOF.
 
 use holdfast_store::store::ExpiryRule;
+use holdfast_wire::durability::Mode;
 use holdfast_wire::ledger::Note;
 use holdfast_wire::slot::SlotSet;
 
@@ -51,7 +52,7 @@ impl Core {
         let counts = self.changes != before
             || was_in_multi
             || in_multi(self)
-            || self.config.is_durable() && is_write();
+            || self.config.durability() == Mode::Sync && is_write();
         let kind = if counts { EntryKind::Effect } else { EntryKind::Filler };
         self.log.append_raw(kind, db, slot?, raw);
         Ok(())

@@ -249,6 +249,7 @@ fn are_in(core: &mut Core, db: usize, slot: Slot, command: &Command, args: &[&[u
 /// effects only need to be counted, not written.
 pub(super) fn is_log_read(core: &Core) -> bool {
     core.persistence.reads_log()
+        || core.durability.applies()
         || core.config.yes(crate::config::Name::HoldfastLogMarks)
         || core.replication.keeps_backlog(core.now_ms, &core.config)
         || core.migrations.exports.is_any()

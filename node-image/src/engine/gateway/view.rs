@@ -83,7 +83,7 @@ fn refresh(core: &mut Core) {
     let pipelined = core.memory.client_bytes_max.map(|bytes| bytes / 16);
     let has_published = core.gateways.origin.has_published;
     let state @ [serves, is_sharded, is_durable, _] =
-        [serves(core), core.is_sharded(), core.config.is_durable(), has_published];
+        [serves(core), core.is_sharded(), core.config.durability().is_durable(), has_published];
     let (announced, mut frames) = (&mut core.gateways.announced, Vec::new());
     if announced.state.replace((state, pipelined)) == Some((state, pipelined)) {
         return;

@@ -2,7 +2,8 @@
 //!
 //! REPLCONF ACK is sent once a second and on GETACK, which the primary sends for waiting clients.
 //! It is sent again once the AOF is durable up to the requested offset. Otherwise WAITAOF would
-//! wait up to a second longer. In durable mode it follows every fsync, with the copy's ID.
+//! wait up to a second longer. In durable mode it has the copy's ID, and follows every fsync
+//! (`HOLDFAST-COPY`) or every turn that has applied a part of the stream (`HOLDFAST-MEMORY`).
 
 use holdfast_wire::resp::request::encode;
 
@@ -15,6 +16,8 @@ use crate::engine::persistence;
 pub(super) struct Acks {
     /// When the last acknowledgement or keepalive was sent.
     pub(super) sent_ms: i64,
+    /// The offset in the last acknowledgement.
+    sent_offset: u64,
     is_wanted: bool,
     /// The offset at the primary's GETACK, if the AOF was not yet durable up to it.
     unsynced_until: Option<u64>,
@@ -25,7 +28,7 @@ pub(super) fn send_ack(core: &mut Core) {
     let (now_ms, offset) = (core.now_ms, core.log.end());
     let durable = persistence::durable_offset(core);
     let Some(following) = &mut core.replication.following else { return };
-    following.acks.sent_ms = now_ms;
+    (following.acks.sent_ms, following.acks.sent_offset) = (now_ms, offset);
     if std::mem::take(&mut following.acks.is_wanted) {
         following.acks.unsynced_until = durable.filter(|at| *at < offset).map(|_| offset);
     }
@@ -35,9 +38,13 @@ pub(super) fn send_ack(core: &mut Core) {
     if let Some(durable) = &durable {
         args.extend(["FACK", durable]);
     }
-    let copy = core.durability.commit.acknowledges_as().map(|copy| copy.to_string());
+    let commit = &core.durability.commit;
+    let copy = commit.acknowledges_as().map(|copy| copy.to_string());
     if let Some(copy) = &copy {
-        args.extend(["HOLDFAST-COPY", copy]);
+        args.extend([
+            if commit.is_in_memory() { "HOLDFAST-MEMORY" } else { "HOLDFAST-COPY" },
+            copy,
+        ]);
     }
     send(core, encode(&args));
 }
@@ -54,15 +61,23 @@ pub(super) fn on_durable(core: &mut Core) {
     let durable = persistence::durable_offset(core);
     let Some(following) = &mut core.replication.following else { return };
     let reached = |until: &mut u64| durable.is_some_and(|durable| durable >= *until);
-    let is_awaited = following.is_streaming() && core.durability.commit.acknowledges_as().is_some();
+    let commit = &core.durability.commit;
+    let is_awaited =
+        following.is_streaming() && commit.acknowledges_as().is_some() && !commit.is_in_memory();
     if following.acks.unsynced_until.take_if(reached).is_some() || is_awaited {
         following.acks.is_wanted = true;
     }
 }
 
-/// Sends a requested ACK at the end of a turn.
+/// Sends an ACK at the end of a turn, if one was requested or a commit waits for it.
 pub(super) fn on_turn(core: &mut Core) {
-    if core.replication.following.as_ref().is_some_and(|following| following.acks.is_wanted) {
+    let Some(following) = &core.replication.following else { return };
+    let commit = &core.durability.commit;
+    let is_awaited = following.acks.sent_offset != core.log.end()
+        && commit.is_in_memory()
+        && commit.acknowledges_as().is_some()
+        && following.is_streaming();
+    if following.acks.is_wanted || is_awaited {
         send_ack(core);
     }
 }

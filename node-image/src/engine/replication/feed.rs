@@ -96,7 +96,7 @@ pub(crate) struct Replica {
     pub acked_ms: i64,
     /// Offset up to which it reports its AOF as durable.
     pub synced: u64,
-    /// In durable mode: the ID of its copy, and the durable offset that it reported with it.
+    /// In durable mode: the ID of its copy, and the offset up to which that copy holds the log.
     pub(crate) copy: Option<(u64, u64)>,
     /// Bytes written to it, and when that last changed. While `Waiting`, when the wait began.
     pub(super) progress: (u64, i64),

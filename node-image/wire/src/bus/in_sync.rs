@@ -64,6 +64,14 @@ pub struct Record {
     pub slots_epoch: u64,
     /// Migrations whose outcome is open.
     pub handoffs: Vec<Handoff>,
+    /// A random number that changes whenever the shard goes on from a copy that may lack
+    /// acknowledged writes. It begins as 0, and the operator reports each new value.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub loss_id: u64,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl Record {
@@ -153,6 +161,10 @@ pub struct LogExtent {
     pub log_end: u64,
     /// It may be a member, but cannot take over yet. `log_end` means nothing then.
     pub is_pending: bool,
+    /// Only from a node that is no member and would help the shard to go on without one: how much
+    /// of the log it has, as a rank among such nodes. With 0, it cannot take over.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovery_rank: Option<u64>,
 }
 
 /// Encodes a packet as a frame.

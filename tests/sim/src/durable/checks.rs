@@ -1,15 +1,18 @@
-//! Checks the records of durable mode, and the disks of their members (D2).
+//! Checks the records of durable mode, the data of their members (D2), and their losses (D4).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_cluster::SlotMap;
 use holdfast_wire::bus::in_sync::{self, Member, Record, Register};
+use holdfast_wire::durability::Mode;
 use holdfast_wire::id::{NodeId, ShardId};
 
 use crate::acked_writes::bits;
 use crate::network::HostId;
 use crate::replication::samples_in;
 use crate::world::{START_MS, World};
+
+const IN_MEMORY: &str = "memoryCopy:";
 
 /// What has been seen so far.
 #[derive(Debug, Default)]
@@ -21,10 +24,24 @@ pub(super) struct Records {
     named: BTreeSet<NodeId>,
     /// Each host's copy ID, as it last saved it.
     copies: BTreeMap<HostId, u64>,
+    /// The hosts that have saved it as a copy in memory.
+    in_memory: BTreeSet<HostId>,
+    /// The node that the operator has told to take over.
+    usurper: Option<NodeId>,
     /// The copy IDs whose data a fault has destroyed.
     lost: BTreeSet<u64>,
     /// The host that may be listed as a member without its data, until the shard has recovered.
     rolled_back: Option<HostId>,
+}
+
+impl Records {
+    /// Notes the copy in a host's nodes.conf. Returns its earlier ID, if that was another.
+    fn note_copy(&mut self, host: HostId, text: &str) -> Option<u64> {
+        self.in_memory.remove(&host);
+        self.in_memory.extend(text.contains(IN_MEMORY).then_some(host));
+        let copy = copy_in(text).unwrap_or(0);
+        self.copies.insert(host, copy).filter(|old| *old != copy)
+    }
 }
 
 fn variable<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
@@ -32,14 +49,14 @@ fn variable<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
 }
 
 fn copy_in(text: &str) -> Option<u64> {
-    variable(text, "copy:")?.parse().ok()
+    variable(text, "copy:").or_else(|| variable(text, IN_MEMORY))?.parse().ok()
 }
 
 /// Checks a node's records when it saves them.
 pub(super) fn saved(world: &mut World, host: HostId, text: &str) -> Result<(), String> {
+    let discarded = world.durable.records.note_copy(host, text);
+    losses(world, host)?;
     let (seen, host_state) = (&mut world.durable.records, &world.hosts[host]);
-    let copy = copy_in(text).unwrap_or(0);
-    let discarded = seen.copies.insert(host, copy).filter(|old| *old != copy);
     let discarded =
         discarded.filter(|old| !seen.lost.contains(old) && seen.rolled_back != Some(host));
     for (shard, record) in host_state.node.iter().flat_map(holdfast_cluster::Node::records) {
@@ -69,11 +86,33 @@ pub(super) fn saved(world: &mut World, host: HostId, text: &str) -> Result<(), S
     Ok(())
 }
 
+/// Checks that a shard gives up writes only when no member is left, and stops expecting them.
+fn losses(world: &mut World, host: HostId) -> Result<(), String> {
+    let seen = &world.durable.records;
+    let mut samples = None;
+    for (shard, record) in world.hosts[host].node.iter().flat_map(holdfast_cluster::Node::records) {
+        let Some((old, _)) = seen.newest.get(&shard) else { continue };
+        if old.version >= record.version || old.loss_id == record.loss_id {
+            continue;
+        }
+        let has_member = old.members.iter().any(|member| holder(world, *member).is_some());
+        if has_member && seen.usurper != Some(record.primary) {
+            return Err(format!("D4: host {host} gives up writes although a member has them"));
+        }
+        samples = Some(samples_in(&record.slots));
+    }
+    if let Some(samples) = samples {
+        world.durable.records.usurper = None;
+        world.durable.history.forget_replies(samples);
+        world.coverage.fault("recorded losses");
+    }
+    Ok(())
+}
+
 /// Forgets the first record of a series if its only member crashed before storing it.
 pub(super) fn crashed(world: &mut World, host: HostId) {
     let (seen, host_state) = (&mut world.durable.records, &world.hosts[host]);
-    let stored = host_state.durable.as_deref().and_then(copy_in);
-    let unstored = seen.copies.insert(host, stored.unwrap_or(0)).filter(|it| Some(*it) != stored);
+    let unstored = seen.note_copy(host, host_state.durable.as_deref().unwrap_or_default());
     let stays = |record: &Record| record.members.iter().any(|one| Some(one.copy) != unstored);
     seen.agreed.retain(|_, record| stays(record));
     seen.newest.retain(|_, (record, _)| stays(record));
@@ -149,8 +188,9 @@ pub(super) fn members_are_complete(world: &World) -> Result<(), String> {
     let durable = &world.durable;
     for (record, firm) in durable.records.newest.values().filter(|_| durable.is_promised) {
         for host in record.members.iter().filter_map(|member| holder(world, *member)) {
-            let file = world.hosts[host].server.file;
-            if let Some(at) = bits(*firm).find(|at| !durable.history.is_complete(file, *at)) {
+            let server = &world.hosts[host].server;
+            let held = if is_in_memory(world, host) { server.log } else { server.file };
+            if let Some(at) = bits(*firm).find(|at| !durable.history.is_complete(held, *at)) {
                 return Err(format!(
                     "D2: member {host} lacks committed writes of sample slot {at}"
                 ));
@@ -171,6 +211,21 @@ pub(super) fn may_lose_data(world: &World, host: HostId) -> bool {
     world.durable.is_promised && world.durable.records.newest.values().all(has_other)
 }
 
+/// True if the host's nodes.conf has a copy in memory.
+pub(super) fn is_in_memory(world: &World, host: HostId) -> bool {
+    world.durable.records.in_memory.contains(&host)
+}
+
+/// The members of the newest record that names this host as the primary.
+pub(super) fn members_under(world: &World, primary: HostId) -> usize {
+    let mut records = world.durable.records.newest.values().map(|(record, _)| record);
+    records.find(|one| one.primary == world.hosts[primary].id).map_or(0, |one| one.members.len())
+}
+
+pub(super) fn note_takeover(world: &mut World, host: HostId) {
+    world.durable.records.usurper = Some(world.hosts[host].id);
+}
+
 pub(super) fn note_rollback(world: &mut World, host: Option<HostId>) {
     world.durable.records.rolled_back = host;
 }
@@ -179,11 +234,11 @@ pub(super) fn note_loss(world: &mut World, host: HostId) {
     let seen = &mut world.durable.records;
     seen.lost.extend(seen.copies.get(&host));
     seen.lost.extend(world.hosts[host].durable.as_deref().and_then(copy_in));
-    world.coverage.fault("lost data files");
+    world.coverage.fault("lost copies");
 }
 
 /// True if a primary lost its data while it was dropping its last replica, or adding its first.
-/// The shard must then wait for the user.
+/// The shard must then wait for the user or the operator, unless its nodes can recover.
 pub(super) fn has_lost_last_copy(world: &World) -> bool {
     let seen = &world.durable.records;
     seen.newest.values().any(|(record, _)| {
@@ -193,5 +248,14 @@ pub(super) fn has_lost_last_copy(world: &World) -> bool {
         };
         record.members.iter().any(|member| seen.lost.contains(&member.copy))
             && !record.members.iter().any(|one| holder(world, *one).is_some() && knows(one))
+            && !can_recover(world, record)
     })
+}
+
+/// True if all listed nodes can report the loss of their copies, and one of them has any data.
+fn can_recover(world: &World, record: &Record) -> bool {
+    let listed = || world.hosts.iter().filter(|host| record.member(host.id).is_some());
+    world.config.durability != Mode::Sync
+        && listed().all(|host| !host.is_retired)
+        && listed().any(|host| !host.server.is_empty && host.server.log != 0)
 }

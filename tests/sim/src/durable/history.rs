@@ -3,6 +3,7 @@
 //! Every list and every log is a path from the root of a tree, so a copy is one index, and two
 //! copies of equal length differ if any of their writes do.
 
+use crate::acked_writes::bits;
 use crate::network::HostId;
 use crate::replication::SAMPLES;
 
@@ -57,7 +58,7 @@ pub(super) struct Reply {
 /// Everything that was ever written.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// Each element has the bitmask of the hosts that have ever fsynced it.
+    /// Each element has the bitmask of the hosts that have ever held it, as their mode defines that.
     lists: Tree<u32>,
     /// Each entry has the resulting list of every sample slot, and the offset of its last change.
     logs: Tree<[(Tip, u64); SAMPLES.len()]>,
@@ -95,8 +96,8 @@ impl History {
         self.set(log, sample, list)
     }
 
-    /// A host's file has grown from `before` to `log`.
-    pub(super) fn note_fsync(&mut self, host: HostId, before: Tip, mut log: Tip) {
+    /// What a host holds has grown from `before` to `log`.
+    pub(super) fn note_held(&mut self, host: HostId, before: Tip, mut log: Tip) {
         while self.offset(log) > self.offset(before) {
             for (mut list, _) in self.logs.0[log].value {
                 while list != 0 && self.lists.0[list].value >> host & 1 == 0 {
@@ -118,9 +119,9 @@ impl History {
         self.lists.starts_with(self.list(log, sample), self.seen[sample])
     }
 
-    /// Writes may have been lost while the mode was off.
-    pub(super) fn forget_replies(&mut self) {
-        self.seen = Default::default();
+    /// Writes to these sample slots may have been lost: the mode was off, or a record says so.
+    pub(super) fn forget_replies(&mut self, samples: u16) {
+        bits(samples).for_each(|sample| self.seen[sample] = 0);
     }
 
     /// A client receives a reply.

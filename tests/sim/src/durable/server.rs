@@ -25,10 +25,14 @@ pub(crate) struct Server {
     pub(super) log: Tip,
     /// The part of it that is fsynced.
     pub(super) file: Tip,
+    /// The part of it that counts as held in memory.
+    applied: Tip,
+    /// The copy that a clean shutdown has saved, until the next process has loaded it.
+    saved_copy: Option<u64>,
     /// The file is lost, or a full sync has invalidated it and the new one is incomplete.
     pub(super) lacks_file: bool,
     /// It has lacked its data since it started.
-    is_empty: bool,
+    pub(super) is_empty: bool,
     /// Nothing is fsynced until then.
     pub(super) stalls_until: u64,
     pub(super) commit: Commit,
@@ -55,11 +59,18 @@ impl Server {
     }
 }
 
-/// The process has died. Any part of the log that was not fsynced may survive.
+/// The process has died. Any part of the log that was not fsynced may survive. Some exits of a
+/// node with a copy in memory are clean, and save all of it.
 pub(crate) fn on_crash(world: &mut World, host: HostId, keeps_data: bool) {
     checks::crashed(world, host);
     let is_lost = !keeps_data && checks::may_lose_data(world, host);
-    if is_lost {
+    let server = &mut world.hosts[host].server;
+    let can_save = keeps_data && !server.lacks_file;
+    let saved_copy = server.commit.copy_in_memory().filter(|_| can_save && world.dice.percent(30));
+    if saved_copy.is_some() {
+        server.file = server.log;
+        world.coverage.fault("clean shutdowns");
+    } else if is_lost || checks::is_in_memory(world, host) {
         checks::note_loss(world, host);
     }
     let (history, host_state) = (&mut world.durable.history, &mut world.hosts[host]);
@@ -67,17 +78,32 @@ pub(crate) fn on_crash(world: &mut World, host: HostId, keeps_data: bool) {
     let Server { log, file, .. } = host_state.server;
     let offset = world.dice.between(history.offset(file), history.offset(log));
     let log = if lacks_file { 0 } else { history.truncate(log, offset) };
-    history.note_fsync(host, file, log);
-    host_state.server =
-        Server { log, file: log, lacks_file, is_empty: lacks_file, ..Server::default() };
+    history.note_held(host, file, log);
+    host_state.server = Server {
+        log,
+        file: log,
+        lacks_file,
+        is_empty: lacks_file,
+        saved_copy,
+        ..Server::default()
+    };
     (host_state.has_data_mark, host_state.keys) = (lacks_file, u64::from(log != 0));
+}
+
+/// A dead process will find none of its data.
+pub(super) fn lose_files(world: &mut World, host: HostId) {
+    let host_state = &mut world.hosts[host];
+    host_state.server = Server { lacks_file: true, is_empty: true, ..Server::default() };
+    (host_state.has_data_mark, host_state.keys) = (true, 0);
 }
 
 /// The process has loaded its file.
 pub(crate) fn on_loaded(world: &mut World, host: HostId) -> Result<(), String> {
     let host_state = &mut world.hosts[host];
     host_state.offset = world.durable.history.offset(host_state.server.log);
-    host_state.server.commit.note_loaded(host_state.offset);
+    let server = &mut host_state.server;
+    server.commit.note_loaded(host_state.offset);
+    server.saved_copy.take().into_iter().for_each(|copy| server.commit.note_saved(copy));
     report(world, host)
 }
 
@@ -110,7 +136,7 @@ fn fsync(world: &mut World, host: HostId) {
     let server = &mut host_state.server;
     let is_stalled = server.stalls_until.max(host_state.disk_fails_until) > world.now;
     if !is_stalled && !server.is_empty && world.dice.percent(70) {
-        world.durable.history.note_fsync(host, server.file, server.log);
+        world.durable.history.note_held(host, server.file, server.log);
         (server.file, server.lacks_file) = (server.log, false);
     }
 }
@@ -184,8 +210,10 @@ fn replicate(world: &mut World, host: HostId, primary: Option<HostId>) {
         return;
     }
     server.log = source;
-    let copy = server.commit.acknowledges_as().filter(|_| !server.lacks_file);
-    let ack = copy.map(|copy| (Member { node: host_state.id, copy }, history.offset(server.file)));
+    let file = (!server.lacks_file).then_some(server.file);
+    let held = if server.commit.is_in_memory() { Some(server.log) } else { file };
+    let copy = server.commit.acknowledges_as().zip(held);
+    let ack = copy.map(|(copy, held)| (Member { node: host_state.id, copy }, history.offset(held)));
     (host_state.link_up, host_state.copy_of) = (true, Some(source_id));
     host_state.data.streamed(host_state.local(now));
     world.hosts[primary].server.acks.extend(ack.map(|ack| (host, ack)));
@@ -201,7 +229,13 @@ fn commit(world: &mut World, host: HostId) -> Result<(), String> {
     let (durable, host_state) = (&mut world.durable, &mut world.hosts[host]);
     let (now, server) = (host_state.local(world.now), &mut host_state.server);
     let synced = (!server.lacks_file).then(|| durable.history.offset(server.file));
-    let log = LogState { end: durable.history.offset(server.log), synced };
+    let log = LogState { end: durable.history.offset(server.log), synced, is_absent: false };
+    if server.commit.is_in_memory() {
+        let before = std::mem::replace(&mut server.applied, server.log);
+        let before = if durable.history.continues(server.log, before) { before } else { 0 };
+        durable.history.note_held(host, before, server.log);
+    }
+    server.is_empty &= !server.commit.is_confirmed();
     let is_news = server.commit.advance(now, log, &acks.values().copied().collect::<Vec<_>>());
     server.acks = acks;
     (host_state.offset, host_state.keys) = (log.end, u64::from(log.end > 0));
