@@ -32,7 +32,7 @@ const OPERATOR_THREADS: usize = 1;
 /// failover.
 ///
 /// By default, a failure can lose recent writes that had not reached a replica. Set
-/// spec.durability.mode to Sync to prevent that.
+/// spec.durability.mode to Replicated or Sync to prevent that.
 #[derive(Parser)]
 #[command(name = "holdfast", version)]
 struct Cli {

@@ -271,6 +271,7 @@ pub fn report_invalid(
         let (shards, replicas_per_shard) =
             (existing_shards(observed) as u16, pods.saturating_sub(1));
         let mut stands = ValidatedCluster { shards, replicas_per_shard, ..cluster.clone() };
+        stands.durability.mode = standing.durability.mode;
         stands.durability.min_copies = standing.durability.min_copies;
         let stands = crate::plan::durability::for_nodes(&stands, observed).0;
         let memory = memory::settings(&stands, observed);

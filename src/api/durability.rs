@@ -7,16 +7,15 @@ use serde::{Deserialize, Serialize};
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Durability {
-    /// With `Async`, a failover can lose the latest writes. With `Sync`, a write is acknowledged
-    /// once every in-sync copy has it on disk, and only such a copy can become primary. `Sync`
-    /// requires `storage`. It overrides `persistence` with `mode: aof` and `fsync: always`, and
-    /// enables the arbiters. A change restarts no pod if `persistence.mode` is `aof`, and otherwise
-    /// triggers a rolling restart. Defaults to `Async`.
+    /// With `Async`, a failover can lose the latest writes. Otherwise a write is acknowledged once
+    /// every in-sync copy has it: in memory with `Replicated`, and on disk with `Sync`. Both enable
+    /// the arbiters. `Sync` requires `storage`, and overrides `persistence` with `mode: aof` and
+    /// `fsync: always`, which restarts the pods if they had none. Defaults to `Async`.
     #[serde(default)]
     pub mode: DurabilityMode,
-    /// The in-sync copies, including the primary, that a shard needs to accept writes in `Sync`
-    /// mode. At most `replicasPerShard` + 1; with that value, writes fail whenever a pod is down.
-    /// Applied without a restart. Defaults to 1 with up to one replica, and to 2 with more.
+    /// The in-sync copies, including the primary, that a shard needs to accept writes, except in
+    /// `Async` mode. At most `replicasPerShard` + 1; with that value, writes fail whenever a pod is
+    /// down. Applied without a restart. Defaults to 1 with up to one replica, and to 2 with more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 6))]
     pub min_copies: Option<u8>,
@@ -26,6 +25,11 @@ impl Durability {
     pub(crate) fn is_sync(self) -> bool {
         self.mode == DurabilityMode::Sync
     }
+
+    /// Whether each shard keeps an in-sync set.
+    pub(crate) fn is_durable(self) -> bool {
+        self.mode != DurabilityMode::Async
+    }
 }
 
 /// When a write is acknowledged.
@@ -34,6 +38,8 @@ pub enum DurabilityMode {
     /// Without waiting for replicas.
     #[default]
     Async,
+    /// When every in-sync copy has it in memory.
+    Replicated,
     /// When every in-sync copy has it on disk.
     Sync,
 }
@@ -42,10 +48,10 @@ pub enum DurabilityMode {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct DurabilityStatus {
-    /// The mode in force. It is `Async` while `Sync` is being switched on or off.
+    /// The mode in force. During a change, it is the weaker of the two.
     pub mode: DurabilityMode,
     /// No failover loses a write that was acknowledged after this time, in RFC 3339 format. It
-    /// starts again after an accepted data loss. Absent while there is no such guarantee.
+    /// starts again after a data loss. Absent while there is no such guarantee.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub since: String,
     /// The in-sync copies that a shard needs to accept writes at present. Absent in `Async` mode.

@@ -315,14 +315,14 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         scope: Scope::Spec,
-        cel: "self.durability.mode != 'Sync' || self.shards >= 3 || self.replicasPerShard == 0 || \
+        cel: "self.durability.mode == 'Async' || self.shards >= 3 || self.replicasPerShard == 0 || \
               !has(self.arbiters.enabled) || self.arbiters.enabled",
-        message: "durability.mode Sync needs arbiters with fewer than 3 shards: remove \
+        message: "this durability.mode needs arbiters with fewer than 3 shards: remove \
                   spec.arbiters.enabled, or set it to true",
         field_path: Some(".arbiters.enabled"),
         path: "spec.arbiters.enabled",
         holds: |RedisCluster { spec, .. }, _| {
-            !spec.durability.is_sync()
+            !spec.durability.is_durable()
                 || spec.shards >= 3
                 || spec.replicas_per_shard == 0
                 || spec.arbiters.enabled != Some(false)

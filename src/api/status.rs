@@ -3,6 +3,8 @@
 //! The status is not an input to the planner, except for the values in [`Carried`], which must
 //! outlive an observation.
 
+use std::num::NonZeroU64;
+
 use holdfast_wire::state::NodeState;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use schemars::JsonSchema;
@@ -233,6 +235,9 @@ pub struct LastServed {
     pub offset: i64,
     /// Number of keys. Small changes do not update the status.
     pub keys: i64,
+    /// Identifies the shard's last possible loss of writes.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub loss_id: String,
 }
 
 impl LastServed {
@@ -242,6 +247,8 @@ impl LastServed {
             boot_id: primary.boot_id.clone(),
             offset: i64::try_from(primary.offset).unwrap_or(i64::MAX),
             keys: i64::try_from(primary.keys).unwrap_or(i64::MAX),
+            loss_id: NonZeroU64::new(primary.durability.loss_id)
+                .map_or_default(|id| id.to_string()),
         }
     }
 }

@@ -1,8 +1,10 @@
 //! Switches durable mode on and off, and changes `minCopies`, without failing a write.
 //!
 //! ```text
-//!   on    append-only files and arbiters ──> sync, with 1 copy ──> the desired minCopies
-//!   off   async ──> the sets are dissolved ──> the spec's own persistence and arbiters
+//!   on     arbiters, and for Sync the files ──> the mode, with 1 copy ──> the desired minCopies
+//!   off    async ──> the sets are dissolved ──> the spec's own persistence and arbiters
+//!   up     the files ──> sync
+//!   down   replicated ──> every node has applied it ──> the spec's own persistence
 //! ```
 //!
 //! The ConfigMap holds the stage, so a silent node never switches the mode off. The nodes keep the
@@ -10,6 +12,7 @@
 //! makes updates, switchovers and scaling wait for them.
 
 pub(crate) mod outage;
+mod recovery;
 
 use std::borrow::Cow;
 
@@ -19,7 +22,8 @@ use super::arbiters::Voting;
 use super::storage::claims::has_data_on_disk;
 use super::tls::directive;
 use super::topology::{Member, Topology, newest_set};
-use super::{Context, Plan, Step, Waiting, WaitingFor};
+use super::{Context, Plan, Step, Waiting, WaitingFor, version_gate};
+use crate::api::DurabilityMode;
 use crate::facts::{Observed, PodFact};
 use crate::resources::{revision, revision_in};
 use crate::validate::DurabilityStage::{self, Disabling, Off, On};
@@ -33,13 +37,15 @@ const SINCE: &str = "status.durability.since";
 impl Plan {
     /// Has the report clear `since`. That precedes a loss, in case the operator dies in between.
     pub(super) fn end_guarantee(&mut self) {
-        let message = "clearing it before the lost slots are reassigned";
+        let message = "clearing it before writes are given up";
         self.wait(WaitingFor::Durability, SINCE, message.to_owned());
     }
 
     /// Whether this plan gives up acknowledged writes, or is about to.
     pub(crate) fn ends_guarantee(&self) -> bool {
-        self.steps.iter().any(|step| matches!(step, Step::AddSlots { lost: true, .. }))
+        self.steps
+            .iter()
+            .any(|step| matches!(step, Step::AddSlots { lost: true, .. } | Step::AcceptLoss { .. }))
             || self.waiting_on.iter().any(|waiting| waiting.about == SINCE)
     }
 }
@@ -55,16 +61,29 @@ pub(crate) fn for_nodes<'a>(
     }
     let cluster_id = observed.carried.cluster_id.as_deref().unwrap_or_default();
     let topology = Topology::new(&cluster.name, cluster_id, observed);
+    let is_sync = cluster.durability.mode == DurabilityMode::Sync;
     let (stage, wait) = match (desired, current) {
         (None, _) => disable(current, observed, &topology),
-        (Some(desired), On { min_copies }) => adjust(cluster, &topology, min_copies, desired),
+        (Some(desired), On { is_sync: was_sync, min_copies }) => {
+            let (min_copies, wait) = adjust(cluster, &topology, min_copies, desired);
+            let obstacle =
+                (was_sync != is_sync).then(|| what_prevents_mode(cluster, observed, &topology));
+            match obstacle.flatten() {
+                Some(wait) => (On { is_sync: was_sync, min_copies }, Some(wait)),
+                None => (On { is_sync, min_copies }, wait),
+            }
+        }
         (Some(_), _) => match what_prevents_enabling(cluster, observed, &topology) {
             Some(wait) => (current, Some(wait)),
-            None => (On { min_copies: 1 }, Some(until("the nodes have loaded the configuration"))),
+            None => (
+                On { is_sync, min_copies: 1 },
+                Some(until("the nodes have loaded the configuration")),
+            ),
         },
     };
     let mut now = cluster.clone();
     now.durability.stage = stage;
+    now.durability.may_be_sync = may_be_sync(observed, [current, stage]);
     now.durability.pending = wait.as_ref().map(|(_, message)| message.clone());
     let about = cluster.name.clone();
     let wait = wait.map(|(reason, message)| Waiting { reason, about, message });
@@ -82,26 +101,52 @@ fn current_stage(cluster: &ValidatedCluster, observed: &Observed) -> DurabilityS
         directive(observed, "holdfast-durability").as_deref(),
         cluster.durability.reported.min_copies,
     ) {
-        (Some("sync"), _) => On { min_copies: written.unwrap_or(1) },
+        (Some(mode @ ("sync" | "replicated")), _) => {
+            On { is_sync: mode == "sync", min_copies: written.unwrap_or(1) }
+        }
         (Some(_), _) => Disabling,
-        (None, Some(min_copies)) => On { min_copies },
+        (None, Some(min_copies)) => {
+            On { is_sync: cluster.durability.reported.mode == DurabilityMode::Sync, min_copies }
+        }
         (None, None) => Off,
     }
 }
 
-fn what_prevents_enabling(
+/// Whether a node may still rely on `appendfsync always`, so that the ConfigMap must keep it.
+fn may_be_sync(observed: &Observed, [current, next]: [DurabilityStage; 2]) -> bool {
+    let is_behind = |pod: &PodFact| match pod.view.state() {
+        Some(state) => state.durability.is_configured && !state.durability.is_in_memory,
+        None => !pod.container.running_id.is_empty(),
+    };
+    let has_files = directive(observed, "appendfsync").as_deref() == Some("always");
+    match (current, next) {
+        (_, Off) => false,
+        (On { is_sync: true, .. }, _) | (_, On { is_sync: true, .. }) => true,
+        (_, Disabling) => has_files,
+        (_, On { .. }) => has_files && observed.pods.iter().any(is_behind),
+    }
+}
+
+/// Why the nodes could not take the desired mode, whichever they have now.
+fn what_prevents_mode(
     cluster: &ValidatedCluster,
     observed: &Observed,
     topology: &Topology<'_>,
 ) -> Option<Wait> {
     let cluster_id = observed.carried.cluster_id.as_ref().and_then(|id| id.parse().ok());
     let desired = revision(cluster, cluster_id.unwrap_or(cluster.new_cluster_id));
+    let is_sync = cluster.durability.mode == DurabilityMode::Sync;
     // An outdated pod may have arguments that turn its append-only file off.
-    if observed.pods.is_empty() || observed.pods.iter().any(|pod| pod.revision != desired) {
+    let may_lack_file = |pod: &PodFact| is_sync && pod.revision != desired;
+    if observed.pods.is_empty() || observed.pods.iter().any(may_lack_file) {
         return Some(until("every pod is up to date"));
     }
     if let Some(pod) = observed.all_pods().find(|pod| pod.view.state().is_none()) {
         return Some(until(format!("{} responds and is up to date", pod.name)));
+    }
+    if !is_sync {
+        let old = observed.all_pods().find(|pod| version_gate::lacks_replicated_mode(pod))?;
+        return Some(until(format!("{} runs a release that knows the mode Replicated", old.name)));
     }
     let formed = observed.carried.formed;
     let map = observed.config_map();
@@ -110,12 +155,21 @@ fn what_prevents_enabling(
         !one.state.owes_file
             && map.is_some_and(|map| !formed || revision_in(&map.live) == one.state.config_revision)
     };
-    if let Some(member) = topology.members.values().find(|member| !has_file(member)) {
-        return Some(until(format!("{} syncs a complete append-only file", member.pod.name)));
+    let member = topology.members.values().find(|member| !has_file(member))?;
+    Some(until(format!("{} syncs a complete append-only file", member.pod.name)))
+}
+
+fn what_prevents_enabling(
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+    topology: &Topology<'_>,
+) -> Option<Wait> {
+    if let Some(wait) = what_prevents_mode(cluster, observed, topology) {
+        return Some(wait);
     }
     let has_voters = cluster.replicas_per_shard == 0
         || cluster.hibernate
-        || cluster.shards >= 3 && (!formed || topology.voters() >= 3)
+        || cluster.shards >= 3 && (!observed.carried.formed || topology.voters() >= 3)
         || Voting::new(observed, topology).is_complete();
     if !has_voters {
         return Some(until("three arbiters or primaries vote"));
@@ -130,7 +184,7 @@ fn adjust(
     topology: &Topology<'_>,
     current: u32,
     desired: u32,
-) -> (DurabilityStage, Option<Wait>) {
+) -> (u32, Option<Wait>) {
     // With the default, one failed replica must not fail writes.
     let needed = desired + u32::from(cluster.durability.is_default);
     let has_copies = |owner: &Member<'_>| {
@@ -140,14 +194,18 @@ fn adjust(
     };
     if desired > current && !(topology.is_covered() && topology.owners().all(has_copies)) {
         let wait = until(format!("every shard has {needed} in-sync copies"));
-        return (On { min_copies: current }, Some(wait));
+        return (current, Some(wait));
     }
     let has_applied = |member: &Member<'_>| {
         let own = &member.state.durability;
-        own.is_configured && own.min_copies == desired && (own.is_active || member.slots.is_empty())
+        let has_mode = own.is_in_memory == (cluster.durability.mode == DurabilityMode::Replicated);
+        own.is_configured
+            && has_mode
+            && own.min_copies == desired
+            && (own.is_active || member.slots.is_empty())
     };
     let behind = topology.members.values().find(|one| one.is_ready() && !has_applied(one));
-    (On { min_copies: desired }, behind.map(|member| until_applied(member.pod)))
+    (desired, behind.map(|member| until_applied(member.pod)))
 }
 
 fn until_applied(pod: &PodFact) -> Wait {
@@ -163,12 +221,12 @@ fn disable(
     topology: &Topology<'_>,
 ) -> (DurabilityStage, Option<Wait>) {
     // A pod without a process reads the ConfigMap when it starts.
-    let may_be_sync = |pod: &&PodFact| match pod.view.state() {
+    let may_be_on = |pod: &&PodFact| match pod.view.state() {
         Some(state) => state.durability.is_configured,
         None => !pod.container.running_id.is_empty(),
     };
     let active = topology.owners().find(|owner| owner.copies().is_some());
-    let behind = observed.pods.iter().find(may_be_sync).or(active.map(|owner| owner.pod));
+    let behind = observed.pods.iter().find(may_be_on).or(active.map(|owner| owner.pod));
     let is_known = current == Disabling && (topology.is_covered() || !observed.carried.formed);
     match behind {
         Some(pod) => (Disabling, Some(until_applied(pod))),
@@ -228,11 +286,12 @@ pub(super) fn what_keeps_replicas(context: &Context<'_>, primary: &Member<'_>) -
 
 /// Whether slots would be as safe on the target as on the source, and accept writes there.
 pub(super) fn can_receive(context: &Context<'_>, source: &Member<'_>, target: &Member<'_>) -> bool {
-    let On { min_copies } = context.cluster.durability.stage else {
+    let On { min_copies, .. } = context.cluster.durability.stage else {
         return source.copies().is_some() == target.copies().is_some();
     };
     // A primary without slots and replicas has no set yet.
-    let is_alone = context.pods_per_shard() == 1 && target.slots.is_empty() && target.is_sync();
+    let is_alone =
+        context.pods_per_shard() == 1 && target.slots.is_empty() && target.has_durable_mode();
     source.copies().is_some()
         && (is_alone || target.copies() >= Some(min_copies.max(target.min_copies())))
 }

@@ -9,7 +9,8 @@
 //! 3. No majority is left, or there are fewer than three shards and no arbiters. With proof of
 //!    death, the best replica takes over (`FAILOVER TAKEOVER`).
 //!
-//! A shard with an in-sync set gets only the first two steps (`failover/durable.rs`).
+//! A shard with an in-sync set gets only the first two steps (`failover/durable.rs`). In
+//! `Replicated` mode, `durability/recovery.rs` stands in for the third.
 //!
 //! Only one failover command is planned at a time, because each changes the epochs that the next
 //! depends on. `liveness.rs` defines evidence and proof.
@@ -35,7 +36,7 @@ const ELECTION_MS: u64 = 1000;
 const AGREEMENT_MS: u64 = 10_000;
 /// How long a replica that loaded its data from disk waits for the primary to return. If all nodes
 /// restarted, the primary's files may hold more writes.
-const FILES_MS: u64 = 60_000;
+pub(super) const FILES_MS: u64 = 60_000;
 
 /// How long a primary whose pod is gone gets for its own switchover, while members still reach it.
 const TERMINATING_MS: u64 = 10_000;
@@ -197,7 +198,7 @@ fn has_a_copy(member: &Member<'_>, down: &FailedPrimary<'_, '_>) -> bool {
         // An empty replica counts if the primary itself reported that nothing was ever written.
         FailureKind::Silent(_) => {
             let heard = member.peers.get(&down.id).is_some_and(|peer| !peer.boot_id.is_empty());
-            holds_something || down.offset == 0 && heard && !member.is_sync()
+            holds_something || down.offset == 0 && heard && !member.has_durable_mode()
         }
         FailureKind::LostData(_) => holds_something,
         // If all nodes start at once, the primary's files may hold more than the replica's.
@@ -219,7 +220,7 @@ fn has_majority(context: &Context<'_>, down: &FailedPrimary<'_, '_>) -> bool {
 }
 
 /// The copy was only read from files, which may be older than the primary's.
-fn is_from_files(member: &Member<'_>) -> bool {
+pub(super) fn is_from_files(member: &Member<'_>) -> bool {
     member.state.copy_is_of_this_life == Some(false)
 }
 

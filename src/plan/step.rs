@@ -252,7 +252,7 @@ pub enum Step {
         /// The stopped node.
         node_id: NodeId,
     },
-    /// `HOLDFAST ACCEPT-LOSS`, only at a user's request.
+    /// `HOLDFAST ACCEPT-LOSS`. In `Sync` mode, only at a user's request.
     AcceptLoss {
         /// The node that becomes the primary and the only in-sync copy of its shard.
         on: Address,

@@ -219,7 +219,7 @@ impl Member<'_> {
     }
 
     /// Whether it is configured for durable mode.
-    pub(crate) fn is_sync(&self) -> bool {
+    pub(crate) fn has_durable_mode(&self) -> bool {
         self.state.durability.is_configured
     }
 
@@ -337,7 +337,7 @@ fn check_in_sync_sets(members: &mut BTreeMap<NodeId, Member<'_>>) {
     for member in members.values_mut() {
         member.is_outside_set = match sets.get(&primary_of(member)) {
             Some(set) => !member.is_in(set),
-            None => member.primary_id.is_some() && member.is_sync(),
+            None => member.primary_id.is_some() && member.has_durable_mode(),
         };
     }
 }

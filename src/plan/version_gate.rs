@@ -71,6 +71,12 @@ pub(crate) fn judge(spec: &ValidatedCluster, observed: &Observed) -> Gate {
     }
 }
 
+/// Whether the pod's node would reject `holdfast-durability replicated`.
+pub(super) fn lacks_replicated_mode(pod: &PodFact) -> bool {
+    let version = pod.view.state().and_then(|state| parse_version(&state.version));
+    version.is_some() && version < parse_version("0.5.0")
+}
+
 /// The versions for `status.version`. Silence does not clear a cluster of an old one.
 pub(crate) fn known_versions(observed: &Observed) -> BTreeSet<&str> {
     let states = observed.pods.iter().filter_map(|pod| pod.view.state());

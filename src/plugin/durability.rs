@@ -46,8 +46,9 @@ impl AcceptLoss {
 }
 
 /// The mode in force, as one line. Empty for `Async`.
-pub(super) fn summary(DurabilityStatus { since, min_copies, .. }: &DurabilityStatus) -> String {
+pub(super) fn summary(status: &DurabilityStatus) -> String {
+    let DurabilityStatus { mode, since, min_copies, .. } = status;
     let since = if since.is_empty() { String::new() } else { format!(" since {since}") };
-    let line = |copies| format!("Durability: Sync{since}, minCopies {copies}\n");
+    let line = |copies| format!("Durability: {mode:?}{since}, minCopies {copies}\n");
     min_copies.map_or_default(line)
 }

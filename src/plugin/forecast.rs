@@ -159,7 +159,7 @@ pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Foreca
 /// The number of arbiters that the cluster has with this spec.
 fn arbiters(cluster: &RedisCluster, spec: &RedisClusterSpec) -> u32 {
     let by_default = cluster.status.as_ref().is_some_and(|status| status.arbiters_by_default);
-    let by_default = by_default || spec.durability.is_sync();
+    let by_default = by_default || spec.durability.is_durable();
     let are_of_use =
         crate::plan::arbiters::are_useful(spec.shards.into()) && spec.replicas_per_shard > 0;
     if are_of_use && spec.arbiters.enabled.unwrap_or(by_default) { ARBITERS as u32 } else { 0 }

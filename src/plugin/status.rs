@@ -339,6 +339,7 @@ mod tests {
         let mut current = cluster();
         assert!(!whole(&current, false, false).contains("COPIES"));
         let status = current.cluster.status.as_mut().unwrap();
+        status.durability.mode = crate::api::DurabilityMode::Sync;
         (status.durability.min_copies, status.durability.since) = (Some(1), "noon".to_owned());
         status.shard_status[0].in_sync_copies = Some(2);
         let text = whole(&current, false, false);

@@ -1,13 +1,13 @@
 //! `status.durability` and the condition `Durable`.
 //!
 //! The guarantee begins when one observation shows it on every node. It then holds through
-//! failures, so only a change of the mode or an accepted loss ends it.
+//! failures, so only a change of the mode or a loss ends it.
 
 use std::collections::BTreeSet;
 
 use super::conditions::{Facts, Judgement, no};
 use super::date;
-use crate::api::{DurabilityMode, DurabilityStatus, OutageStatus};
+use crate::api::{DurabilityMode, DurabilityStatus, LastServed, OutageStatus};
 use crate::plan::arbiters::Voting;
 use crate::plan::convergence::lack_of_copies;
 use crate::plan::durability::outage::{Outage, outages};
@@ -29,6 +29,21 @@ impl<'f, 'a> Facts<'f, 'a> {
         outages(self.cluster, self.topology, &Voting::new(self.observed, self.topology))
     }
 
+    fn has_all_nodes(&self) -> bool {
+        self.topology.heard.is_empty() && self.topology.members.len() == self.observed.pods.len()
+    }
+
+    fn is_on_disk(&self) -> bool {
+        self.topology.members.values().all(|member| !member.state.durability.is_in_memory)
+    }
+
+    /// Whether a shard has recorded a loss that the status does not have yet.
+    fn has_new_loss(&self) -> bool {
+        let reported = &self.cluster.durability.reported_losses;
+        let mut losses = self.topology.owners().map(|one| LastServed::of(0, one.state).loss_id);
+        losses.any(|id| !id.is_empty() && !reported.contains(&id))
+    }
+
     /// Whether every node is in durable mode and knows the primaries, and each of those has a set.
     fn is_guarantee_observed(&self) -> bool {
         let topology = self.topology;
@@ -40,12 +55,13 @@ impl<'f, 'a> Facts<'f, 'a> {
                 || peers.map(|(id, _)| *id).chain(own).collect::<BTreeSet<_>>() == owners
         };
         // After an accepted loss, a silent node is known to be in durable mode already.
-        let is_complete = self.cluster.durability.reported.mode == DurabilityMode::Sync
-            || topology.heard.is_empty() && topology.members.len() == self.observed.pods.len();
+        let is_complete = self.cluster.durability.reported.mode != DurabilityMode::Async
+            || self.has_all_nodes()
+                && (self.cluster.durability.mode != DurabilityMode::Sync || self.is_on_disk());
         is_complete
             && topology.is_covered()
             && topology.owners().all(|owner| owner.copies() > Some(0))
-            && topology.members.values().all(|member| member.is_sync() && agrees(member))
+            && topology.members.values().all(|member| member.has_durable_mode() && agrees(member))
     }
 
     pub(super) fn durability_status(&self) -> DurabilityStatus {
@@ -59,18 +75,23 @@ impl<'f, 'a> Facts<'f, 'a> {
         };
         let outages = self.outages().into_iter().filter_map(describe).collect();
         let mut status = DurabilityStatus { outages, ..DurabilityStatus::default() };
-        let DurabilityStage::On { min_copies } = settings.stage else { return status };
+        let DurabilityStage::On { is_sync, min_copies } = settings.stage else { return status };
         let mut serving = self.topology.owners().filter(|owner| owner.is_serving_primary());
-        if serving.any(|owner| !owner.is_sync() || owner.copies().is_none()) {
+        if serving.any(|owner| !owner.has_durable_mode() || owner.copies().is_none()) {
             return status;
         }
         if !settings.is_loss_accepted() && !self.plan.ends_guarantee() {
-            let begins = reported.since.is_empty() && self.is_guarantee_observed();
-            status.since = if begins { date(at_ms) } else { reported.since.clone() };
+            let since = if self.has_new_loss() { "" } else { &reported.since };
+            let begins = since.is_empty() && self.is_guarantee_observed();
+            status.since = if begins { date(at_ms) } else { since.to_owned() };
         }
-        if reported.mode == DurabilityMode::Sync || !status.since.is_empty() {
+        if reported.mode != DurabilityMode::Async || !status.since.is_empty() {
+            let is_sync = is_sync
+                && (reported.mode == DurabilityMode::Sync
+                    || self.has_all_nodes() && self.is_on_disk());
+            status.mode = if is_sync { DurabilityMode::Sync } else { DurabilityMode::Replicated };
             let applied = self.topology.owners().map(Member::min_copies).min();
-            (status.mode, status.min_copies) = (DurabilityMode::Sync, applied.or(Some(min_copies)));
+            status.min_copies = applied.or(Some(min_copies));
         }
         status
     }
@@ -98,18 +119,35 @@ impl<'f, 'a> Facts<'f, 'a> {
             let why = settings.pending.as_deref().unwrap_or("waiting until all nodes agree");
             return no("Enabling", &format!("minCopies is not in force yet; {why}"));
         }
+        let is_sync = status.mode == DurabilityMode::Sync;
+        if !is_sync && settings.mode == DurabilityMode::Sync {
+            let why = settings.pending.as_deref().unwrap_or("waiting until all nodes agree");
+            return no("Enabling", &format!("Replicated is in force, but Sync is not yet; {why}"));
+        }
+        if !is_sync && self.cluster.replicas_per_shard == 0 {
+            let message = "a shard has only one copy, so one crash can lose writes; raise \
+                           spec.replicasPerShard";
+            return no("NoReplicas", message);
+        }
         let alone = self.topology.owners().find(|primary| primary.copies() == Some(1));
         if let Some(primary) = alone.filter(|_| self.cluster.replicas_per_shard > 0) {
             let message = format!(
                 "{} has the only in-sync copy of its shard, so new writes would be lost with its \
-                 volume. If this lasts, check the pods and logs of its replicas",
-                primary.pod.name
+                 {}. If this lasts, check the pods and logs of its replicas",
+                primary.pod.name,
+                if is_sync { "volume" } else { "process" }
             );
             return (false, "SingleCopy", message);
         }
         match self.cluster.min_copies_warning() {
             Some(warning) => (true, "NoSpareCopy", warning),
-            None => (true, "WritesDurable", "no failover loses an acknowledged write".to_owned()),
+            None if is_sync => {
+                (true, "WritesDurable", "no failover loses an acknowledged write".to_owned())
+            }
+            None => {
+                let message = "no single failure loses an acknowledged write";
+                (true, "WritesReplicated", message.to_owned())
+            }
         }
     }
 }

@@ -130,7 +130,7 @@ fn of_step(step: &Step) -> Option<EventNote> {
         Step::AcceptLoss { on } => note(
             true,
             "DataLossAccepted",
-            format!("promoted {} at a user's request; writes that it lacks are lost", on.pod),
+            format!("{} goes on as the primary; writes that it lacks are lost", on.pod),
         ),
         Step::Forget { node_id, .. } => note(
             false,

@@ -4,7 +4,8 @@
 //! nothing. All of those advance the shard's replication offset, which continues across a failover
 //! and a restart from disk. A loss is a new primary process with fewer keys *and* a lower offset
 //! than the previous one, or slots that the operator gives to a node without a copy. After a
-//! hibernation in `snapshot` mode, the lower offset is enough.
+//! hibernation in `snapshot` mode, the lower offset is enough. In durable mode, the nodes also
+//! record each time that a shard goes on from a copy that may lack acknowledged writes.
 //!
 //! `status.lastServed` names the last primary process of each shard. It is updated in the same
 //! write that records the loss, so each loss is recorded once, even across a restart of the
@@ -29,6 +30,9 @@ use crate::plan::{Plan, Step, slots_text};
 
 /// The limit in the CRD schema.
 pub(crate) const RECENT_MAX: usize = 8;
+
+/// Ends the message of a loss that is not certain.
+const MAY_BE_LOST: &str = "so writes may have been lost";
 
 /// How long a recorded loss covers its step once it is acknowledged, and otherwise.
 const REPEAT_MS: [i64; 2] = [60_000, 3_600_000];
@@ -77,7 +81,7 @@ impl IncidentLog {
         // The status is written rarely; the operator's own memory of the same process is newer.
         for last in &mut history.last_served {
             if let Some(newer) = observed.served.iter().find(|new| new.boot_id == last.boot_id) {
-                last.clone_from(newer);
+                (last.offset, last.keys) = (newer.offset, newer.keys);
             }
         }
         history.note_reassigned_slots(observed, topology, plan);
@@ -170,8 +174,23 @@ impl IncidentLog {
             let is_behind = before.boot_id != now.boot_id && now.offset < before.offset;
             if is_behind && (now.keys < before.keys || was_to_save(observed)) {
                 self.note_return(observed, &primary.pod.name, &before, &now);
+            } else if !now.loss_id.is_empty() && now.loss_id != before.loss_id {
+                self.note_possible_loss(observed, &primary.pod.name, &now);
             }
         }
+    }
+
+    fn note_possible_loss(&mut self, seen: &Observed, pod: &str, now: &LastServed) {
+        // The promotion of an empty node is recorded before it happens.
+        if self.has_recorded(seen, &now.boot_id, &format!("shard {} came back", now.shard)) {
+            return;
+        }
+        let message = format!(
+            "shard {} went on with the data of {pod}, which was not known to be in sync, {MAY_BE_LOST}",
+            now.shard
+        );
+        self.events.push(note(true, "WritesMayBeLost", message.clone()));
+        record(&mut self.data_losses, incident(seen.at_ms, &now.boot_id, message));
     }
 
     fn note_return(&mut self, seen: &Observed, pod: &str, before: &LastServed, now: &LastServed) {
@@ -213,7 +232,11 @@ impl IncidentLog {
 
     pub(super) fn data_lost(&self) -> Judgement {
         let open = self.unacknowledged(&self.data_losses, "");
-        open.map_or(no("NoLossRecorded", "no unacknowledged data loss"), |m| (true, "KeysLost", m))
+        match open {
+            Some(message) if message.contains(MAY_BE_LOST) => (true, "WritesMayBeLost", message),
+            Some(message) => (true, "KeysLost", message),
+            None => no("NoLossRecorded", "no unacknowledged data loss"),
+        }
     }
 
     pub(super) fn oom_killed(&self) -> Judgement {

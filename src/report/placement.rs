@@ -31,7 +31,7 @@ impl Facts<'_, '_> {
         }
         if let Some(obstacle) = &self.observed.arbiter_obstacle {
             let remedy = if self.cluster.durability.is_in_use() && self.cluster.shards < 3 {
-                "Fix this: spec.durability.mode Sync needs the arbiters"
+                "Fix this: this spec.durability.mode needs the arbiters"
             } else {
                 "Fix this, or set spec.arbiters.enabled to false"
             };

@@ -157,8 +157,8 @@ fn in_use(cluster: &ValidatedCluster) -> String {
     }
     match cluster.durability.stage {
         DurabilityStage::Off => {}
-        DurabilityStage::On { min_copies } => {
-            line("holdfast-durability", "sync");
+        DurabilityStage::On { is_sync, min_copies } => {
+            line("holdfast-durability", if is_sync { "sync" } else { "replicated" });
             line("holdfast-min-copies", &min_copies.to_string());
         }
         DurabilityStage::Disabling => {

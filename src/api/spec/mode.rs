@@ -24,7 +24,7 @@ pub struct Arbiters {
     /// Kubernetes node crashes or is cut off. With more than 32 shards, they keep the traffic
     /// between nodes low. There are none with 3 to 32 shards, or without replicas.
     /// Defaults to `status.arbitersByDefault`, which is true for new clusters.
-    /// `durability.mode: Sync` enables them.
+    /// `durability.mode` can enable them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
     /// CPU and memory of each arbiter. Defaults to requests of 10m and 32Mi and a limit of 128Mi,

@@ -5,6 +5,8 @@
 //!     ──> the status drops `since` ──> HOLDFAST ACCEPT-LOSS ──> the annotation is removed
 //! ```
 //!
+//! In `Replicated` mode, `recovery.rs` needs no user once nothing better can return.
+//!
 //! An ID has the time at which the outage was first reported, and a fingerprint of the shard. The
 //! time keeps a restored annotation from matching a later outage. The fingerprint does so when the
 //! shard recovered and failed again while no operator ran.
@@ -35,16 +37,26 @@ pub(crate) struct Outage<'t, 'a> {
     /// The pods in which the in-sync copies were, if they do not respond.
     missing: Vec<String>,
     /// The pod of an in-sync copy that responds, but cannot write to its disk.
-    faulty: Option<&'t str>,
+    pub(super) faulty: Option<&'t str>,
     /// A node that has data but has lost nodes.conf, and so cannot be the candidate. `None` while
     /// an in-sync or a newer copy may exist, which the advice to keep this data would destroy.
-    orphan: Option<&'t Member<'a>>,
+    pub(super) orphan: Option<&'t Member<'a>>,
+    /// The present voters could elect a node, whether or not they are the set's witnesses.
+    pub(super) has_voters: bool,
 }
 
 impl Outage<'_, '_> {
+    /// Whether the best remaining copy has anything of the shard's data.
+    pub(super) fn has_data(&self) -> bool {
+        self.candidate.is_some_and(|one| {
+            if one.primary_id.is_some() { one.has_copy() } else { !one.has_lost_data() }
+        })
+    }
+
     /// What has happened, and what to do.
     pub(crate) fn message(&self, cluster: &ValidatedCluster) -> String {
         let Self { shard, missing, .. } = self;
+        let back = if cluster.storage.is_some() { "back with its volume" } else { "back" };
         let cause = if self.lacks_voters && self.may_regain_voters {
             "too few voters respond to confirm an in-sync copy as primary. Bring the other \
              primaries or the arbiters back"
@@ -52,7 +64,7 @@ impl Outage<'_, '_> {
         } else if self.lacks_voters {
             format!(
                 "the voters that knew the in-sync set are gone, so all of its members must \
-                 respond. Bring {} back with its volume",
+                 respond. Bring {} {back}",
                 missing.join(" and ")
             )
         } else if let Some(pod) = self.faulty {
@@ -60,7 +72,7 @@ impl Outage<'_, '_> {
         } else if missing.is_empty() {
             "no remaining copy is known to have every acknowledged write".to_owned()
         } else {
-            format!("no in-sync copy responds. Bring {} back with its volume", missing.join(" or "))
+            format!("no in-sync copy responds. Bring {} {back}", missing.join(" or "))
         };
         let Some(candidate) = self.candidate else { return cause };
         let cause = self.orphan.map_or(cause.clone(), |orphan| {
@@ -78,16 +90,16 @@ impl Outage<'_, '_> {
     }
 }
 
-/// Whether only a member of the in-sync set may become this shard's primary. While `Sync` is in
+/// Whether only a member of the in-sync set may become this shard's primary. While the mode is in
 /// force there is a set, even if the remaining copies do not know it. While it is being switched,
 /// a copy with the mode on assumes that it has missed the first set, and refuses a failover.
 pub(in crate::plan) fn is_guarded(cluster: &ValidatedCluster, members: &[&Member<'_>]) -> bool {
     let has_copy = |one: &&Member<'_>| {
         !one.state.has_orphaned_data() && (one.state.keys > 0 || one.state.has_copy == Some(true))
     };
-    let is_in_force = cluster.durability.reported.mode == DurabilityMode::Sync;
+    let is_in_force = cluster.durability.reported.mode != DurabilityMode::Async;
     newest_set(members).is_some()
-        || members.iter().any(|one| has_copy(one) && (is_in_force || one.is_sync()))
+        || members.iter().any(|one| has_copy(one) && (is_in_force || one.has_durable_mode()))
 }
 
 pub(crate) fn outages<'t, 'a>(
@@ -133,7 +145,7 @@ fn outage<'t, 'a>(
     cluster: &ValidatedCluster,
     (topology, voting): (&'t Topology<'a>, &Voting<'_>),
     shard: u16,
-    has_majority: bool,
+    has_voters: bool,
 ) -> Option<Outage<'t, 'a>> {
     let members = topology.shard_members(shard);
     let set = newest_set(&members).cloned().unwrap_or_default();
@@ -143,7 +155,7 @@ fn outage<'t, 'a>(
     let responds =
         |id: &NodeId| topology.members.contains_key(id) || voting.arbiters.contains_key(id);
     let witnesses = set.witnesses.iter().filter_map(|id| id.parse().ok()).filter(responds).count();
-    let has_majority = has_majority && witnesses * 2 > set.witnesses.len();
+    let has_majority = has_voters && witnesses * 2 > set.witnesses.len();
     let can_elect = in_sync > 0 && (has_majority || in_sync == set.members.len());
     let is_changing = members.iter().any(|member| member.is_loading() || member.is_leaving());
     if !is_guarded(cluster, &members) || can_elect || is_changing {
@@ -173,6 +185,7 @@ fn outage<'t, 'a>(
         shard,
         lacks_voters: in_sync > 0 && (may_regain_voters || !missing.is_empty()),
         may_regain_voters,
+        has_voters,
         candidate,
         faulty: faulty.map(|one| one.pod.name.as_str()),
         orphan: newest.filter(|one| one.state.has_orphaned_data() && has_no_member),
@@ -185,12 +198,17 @@ fn outage<'t, 'a>(
 pub(in crate::plan) fn resolve(context: &Context<'_>, plan: &mut Plan) {
     let (cluster, settings) = (context.cluster, &context.cluster.durability);
     let outages = outages(cluster, &context.topology, &context.voting);
-    for outage in &outages {
+    let recovering = super::recovery::recover(context, &outages, plan);
+    for outage in outages.iter().filter(|outage| Some(outage.shard) != recovering) {
         let is_lost = !outage.lacks_voters
             && outage.faulty.is_none()
+            && !(settings.recovers_with_loss() && outage.has_data())
             && context.whole_shard_answers(outage.shard);
         let reason = if is_lost { WaitingFor::LostSlots } else { WaitingFor::InSyncCopy };
         plan.wait(reason, &shard_name(&cluster.name, outage.shard), outage.message(cluster));
+    }
+    if recovering.is_some() {
+        return;
     }
     let named = outages.iter().find(|one| settings.accepted_loss.starts_with(&one.fingerprint));
     match named.filter(|_| settings.is_loss_accepted()).and_then(|outage| outage.candidate) {

@@ -75,7 +75,7 @@ fn promote_empty_replica(
     let on = successor.address();
     if !context.cluster.durability.reported.since.is_empty() {
         plan.end_guarantee();
-    } else if successor.is_sync() {
+    } else if successor.has_durable_mode() {
         // With the mode on, a replica refuses a takeover even if it knows no in-sync set.
         plan.steps.push(Step::AcceptLoss { on });
     } else {

@@ -53,7 +53,7 @@ fn has_reported_its_offset(node: &mut Connection) -> bool {
     nodes[0]["replication-offset"] == redis::Value::Int(info.get("master_repl_offset").unwrap())
 }
 
-fn hibernating(spec: &Value) -> Value {
+pub(crate) fn hibernating(spec: &Value) -> Value {
     let mut spec = spec.clone();
     spec["hibernate"] = json!(true);
     spec

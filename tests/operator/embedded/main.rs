@@ -24,6 +24,7 @@ mod plugin_access;
 mod plugin_report;
 mod plugin_status;
 mod recreated;
+mod replicated;
 mod resize;
 mod secrets;
 mod silent_api;

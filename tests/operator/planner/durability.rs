@@ -18,7 +18,9 @@ fn reconcile(world: &mut World) -> (Plan, Vec<String>) {
     let done = plan.steps.iter().filter(|step| world.carry_out(step).is_ok()).cloned().collect();
     object.status = Some(world.agent.status.clone());
     let report = report(&object, &cluster, &observed, &plan, &Outcome { done, failed: vec![] });
-    if report.status.phase == "Ready" && world.spec["durability"]["mode"] == "Sync" {
+    if report.status.phase == "Ready"
+        && world.spec["durability"]["mode"].as_str().is_some_and(|mode| mode != "Async")
+    {
         let copies = Some(u32::from(cluster.replicas_per_shard) + 1);
         assert!(report.status.shard_status.iter().all(|shard| shard.in_sync_copies == copies));
         assert_ne!(report.status.durability.since, "");
@@ -42,7 +44,7 @@ pub(crate) fn run(world: &mut World, count: usize) -> String {
 }
 
 /// Converges without failing a write.
-fn settle(world: &mut World) {
+pub(crate) fn settle(world: &mut World) {
     let is_done = (0..400).any(|_| {
         let plan = reconcile(world).0;
         assert!(!world.fails_writes(), "{} after\n{}", world.spec, say(&plan));
@@ -71,19 +73,19 @@ pub(crate) fn condition(world: &World, name: &str) -> String {
     found.map_or_default(|one| format!("{} {}", one.status, one.reason))
 }
 
-fn since(world: &World) -> String {
+pub(crate) fn since(world: &World) -> String {
     world.agent.status.durability.since.clone()
 }
 
 /// The primary and the replica of shard 0.
-fn roles(world: &mut World) -> [&'static str; 2] {
+pub(crate) fn roles(world: &mut World) -> [&'static str; 2] {
     let mut pods = ["cache-0-0", "cache-0-1"];
     pods.sort_by_key(|pod| world.node_in(pod).unwrap().primary);
     pods
 }
 
 /// Drops the replica from the set and stops the primary. Returns the primary's pod.
-fn stop_last_copy(world: &mut World) -> &'static str {
+pub(crate) fn stop_last_copy(world: &mut World) -> &'static str {
     let [primary, replica] = roles(world);
     world.kill(replica, true);
     world.tick();

@@ -174,10 +174,21 @@ fn only_a_new_process_with_fewer_keys_and_a_lower_offset_is_a_loss() {
                 (primary.boot_id, primary.keys, primary.offset) = (boot_id.into(), keys, offset);
             }
         };
-        cluster.status.last_served =
-            vec![LastServed { shard: 0, boot_id: "old".into(), offset: 10, keys: 1 }];
+        cluster.status.last_served = vec![LastServed {
+            shard: 0,
+            boot_id: "old".into(),
+            offset: 10,
+            keys: 1,
+            ..Default::default()
+        }];
         // The status is older than what the operator remembers.
-        let remembered = LastServed { shard: 0, boot_id: "old".into(), offset: 5000, keys: 1000 };
+        let remembered = LastServed {
+            shard: 0,
+            boot_id: "old".into(),
+            offset: 5000,
+            keys: 1000,
+            ..Default::default()
+        };
         for _ in 0..3 {
             cluster.reconcile(|observed| {
                 observed.served = vec![remembered.clone()];

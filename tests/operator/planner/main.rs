@@ -21,6 +21,7 @@ mod pod_settings;
 mod proofs;
 mod properties;
 mod random;
+mod replicated;
 mod reshards;
 mod resize;
 mod roster;

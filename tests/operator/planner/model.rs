@@ -490,6 +490,7 @@ impl World {
 
     /// Kills a container; `stays` keeps it from being started again.
     pub(crate) fn kill(&mut self, name: &str, stays: bool) {
+        self.pods.get(name).and_then(|pod| pod.node).into_iter().for_each(|id| self.note_crash(id));
         self.end_container(name);
         if let Some(pod) = self.pods.get_mut(name) {
             pod.broken = stays;

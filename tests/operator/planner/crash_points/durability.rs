@@ -17,6 +17,18 @@ pub(super) const ON_AND_OFF: &[Happening] = &[
     (40, |world| world.spec["durability"] = json!({})),
 ];
 
+pub(super) const MEMORY_AND_DISK: &[Happening] = &[
+    (0, |world| world.spec["durability"] = json!({"mode": "Replicated"})),
+    (20, |world| assert!(world.says_replicated())),
+    (20, |world| world.spec["durability"] = json!({"mode": "Sync"})),
+];
+
+pub(super) const RECOVERY: &[Happening] = &[
+    (0, crate::replicated::kill_most_voters),
+    (20, |world| assert_ne!(world.in_sync.accepted_losses, 0)),
+    (20, |world| world.pods.values_mut().for_each(|pod| pod.broken = false)),
+];
+
 pub(super) const LOSS: &[Happening] = &[
     (0, lose_last_copy),
     (8, accept_loss),

@@ -462,6 +462,16 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         then: &[(0, |world| world.deleting = true)],
     },
     Scenario { name: "switch Sync on and off", before: two_shards, then: durability::ON_AND_OFF },
+    Scenario {
+        name: "from Sync to Replicated",
+        before: durability::spec,
+        then: durability::MEMORY_AND_DISK,
+    },
+    Scenario {
+        name: "recover in Replicated",
+        before: crate::replicated::spec,
+        then: durability::RECOVERY,
+    },
     Scenario { name: "accept a loss in Sync", before: durability::spec, then: durability::LOSS },
     Scenario {
         name: "lose a primary while Sync begins",

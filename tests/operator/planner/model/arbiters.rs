@@ -56,7 +56,7 @@ impl World {
     }
 
     pub(super) fn arbiters_tick(&mut self) {
-        self.arbiters.has_default |= self.uses_sync();
+        self.arbiters.has_default |= self.uses_durable_mode();
         let set = self.objects.get(&(Kind::StatefulSet, "cache-arbiter".to_owned()));
         let labels = set.map(|set| &set["spec"]["template"]["metadata"]["labels"]);
         let revision = labels.map(|all| all["holdfast.dev/revision"].as_str().unwrap().to_owned());

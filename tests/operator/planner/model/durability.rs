@@ -18,8 +18,12 @@ const JOIN_TICKS: u8 = 3;
 pub(crate) struct InSync {
     /// The version and the members, by the name of the shard.
     sets: BTreeMap<String, (u64, BTreeSet<NodeId>)>,
-    /// `holdfast-min-copies` of each node that is configured `sync`.
-    configured: BTreeMap<NodeId, u32>,
+    /// `holdfast-min-copies` of each node in durable mode, and whether that is `replicated`.
+    configured: BTreeMap<NodeId, (u32, bool)>,
+    /// The listed nodes whose copy in memory has ended. They do not recover among themselves.
+    crashed: BTreeSet<NodeId>,
+    /// The version in which each shard last went on with a loss.
+    loss_ids: BTreeMap<String, u64>,
     linked_ticks: BTreeMap<NodeId, u8>,
     /// The only witness of every set. Without one, the witnesses always respond.
     pub(crate) lost_witness: Option<NodeId>,
@@ -27,14 +31,30 @@ pub(crate) struct InSync {
 }
 
 impl World {
-    /// `holdfast-min-copies` in the ConfigMap, if that says `sync`.
+    /// `holdfast-min-copies` in the ConfigMap, unless that says `async`.
     pub(crate) fn written_min_copies(&self) -> Option<u32> {
-        self.has_directive("holdfast-durability sync").filter(|has| *has)?;
+        self.has_directive("holdfast-durability sync")
+            .filter(|has| *has || self.says_replicated())?;
         (1..=6).find(|n| self.has_directive(&format!("holdfast-min-copies {n}")) == Some(true))
     }
 
-    pub(super) fn uses_sync(&self) -> bool {
-        self.spec["durability"]["mode"] == "Sync"
+    pub(crate) fn says_replicated(&self) -> bool {
+        self.has_directive("holdfast-durability replicated") == Some(true)
+    }
+
+    pub(super) fn uses_durable_mode(&self) -> bool {
+        ["Sync", "Replicated"].iter().any(|mode| self.spec["durability"]["mode"] == *mode)
+    }
+
+    fn is_in_memory(&self, id: NodeId) -> bool {
+        self.in_sync.configured.get(&id).is_some_and(|(_, is_in_memory)| *is_in_memory)
+    }
+
+    /// The node's process has died without saving anything.
+    pub(super) fn note_crash(&mut self, id: NodeId) {
+        if self.is_in_memory(id) && self.set_of(id).is_some_and(|(_, set)| set.contains(&id)) {
+            self.in_sync.crashed.insert(id);
+        }
     }
 
     fn shard_of(&self, id: NodeId) -> &str {
@@ -49,6 +69,7 @@ impl World {
 
     pub(super) fn may_be_elected(&self, id: NodeId) -> bool {
         self.set_of(id).map_or(!self.awaits_set(id), |(_, members)| members.contains(&id))
+            && !self.in_sync.crashed.contains(&id)
     }
 
     /// Whether it is configured `sync` and knows no set. It may have missed the first one.
@@ -64,18 +85,24 @@ impl World {
 
     fn keeps_up(&self, id: NodeId, primary: NodeId) -> bool {
         let node = &self.nodes[&id];
-        node.alive && (id == primary || node.primary == Some(primary) && node.link_up)
+        node.alive
+            && !self.in_sync.crashed.contains(&id)
+            && (id == primary || node.primary == Some(primary) && node.link_up)
     }
 
     pub(super) fn durability_of(&self, id: NodeId) -> DurabilityState {
         let (version, members) = self.set_of(id).cloned().unwrap_or_default();
-        let serves = self.nodes[&id].primary.is_none() && self.has_arbiter_majority();
+        let has_crashed = self.in_sync.crashed.contains(&id);
+        let serves =
+            self.nodes[&id].primary.is_none() && self.has_arbiter_majority() && !has_crashed;
         DurabilityState {
             is_configured: self.in_sync.configured.contains_key(&id),
-            min_copies: self.in_sync.configured.get(&id).copied().unwrap_or(1),
+            min_copies: self.in_sync.configured.get(&id).map_or(1, |(copies, _)| *copies),
+            is_in_memory: self.is_in_memory(id),
+            loss_id: self.in_sync.loss_ids.get(self.shard_of(id)).copied().unwrap_or(0),
             is_active: !members.is_empty(),
             version: (0, version),
-            is_member: members.contains(&id),
+            is_member: members.contains(&id) && !has_crashed,
             copies: members.iter().filter(|one| serves && self.keeps_up(**one, id)).count() as u32,
             witnesses: vec![self.in_sync.lost_witness.unwrap_or(id).to_string()],
             members: members.iter().map(NodeId::to_string).collect(),
@@ -91,9 +118,17 @@ impl World {
     }
 
     pub(super) fn durability_tick(&mut self) {
-        let written = self.written_min_copies();
+        let written = self.written_min_copies().map(|copies| (copies, self.says_replicated()));
         let InSync { sets, configured, .. } = &mut self.in_sync;
-        sets.retain(|shard, _| self.volumes.keys().any(|name| name.contains(&format!("{shard}-"))));
+        let remains = |id: &NodeId| !self.nodes[id].gone;
+        sets.retain(|shard, (_, members)| {
+            self.volumes.keys().any(|name| name.contains(&format!("{shard}-")))
+                || self.volumes.is_empty()
+                    && (members.iter().any(remains)
+                        || self.nodes.values().any(|node| {
+                            node.alive && node.primary.is_some_and(|id| members.contains(&id))
+                        }))
+        });
         if written.is_none() && configured.is_empty() && sets.is_empty() {
             return;
         }
@@ -103,7 +138,8 @@ impl World {
             configured.remove(id);
             configured.extend(written.map(|copies| (*id, copies)));
         }
-        let is_sync = written.is_some() || alive.iter().any(|id| configured.contains_key(id));
+        let mut modes = alive.iter().filter_map(|id| configured.get(id)).chain(&written);
+        let is_sync = modes.any(|(_, is_in_memory)| !is_in_memory);
         let lacks = |line| self.has_directive(line) == Some(false);
         if is_sync && (lacks("appendonly yes") || lacks("appendfsync always")) {
             self.violations.push("a node would reject its configuration".to_owned());
@@ -118,7 +154,10 @@ impl World {
     fn maintain_set(&mut self, id: NodeId) {
         let (node, shard) = (&self.nodes[&id], self.shard_of(id).to_owned());
         let replicas = || self.nodes.keys().filter(|one| **one != id && self.keeps_up(**one, id));
-        if node.primary.is_some() || node.slots.is_empty() && replicas().next().is_none() {
+        if node.primary.is_some()
+            || self.in_sync.crashed.contains(&id)
+            || node.slots.is_empty() && replicas().next().is_none()
+        {
             return;
         }
         let (version, old) = self.set_of(id).cloned().unwrap_or_default();
@@ -127,7 +166,7 @@ impl World {
         if !(old.iter().all(|one| self.nodes[one].alive) || has_voters && self.has_majority()) {
             return;
         }
-        let Some(min_copies) = self.in_sync.configured.get(&id) else {
+        let Some((min_copies, _)) = self.in_sync.configured.get(&id) else {
             self.in_sync.sets.remove(&shard);
             return;
         };
@@ -138,6 +177,7 @@ impl World {
                 new.remove(failed);
             }
         }
+        self.in_sync.crashed.retain(|one| !old.contains(one) || new.contains(one));
         self.in_sync.sets.insert(shard, (version + u64::from(new != old), new));
     }
 
@@ -172,7 +212,8 @@ impl World {
 
     pub(super) fn accept_loss(&mut self, id: NodeId) -> Result<(), String> {
         let primary = self.nodes[&id].primary.unwrap_or(id);
-        if self.nodes[&primary].alive && self.has_arbiter_majority() {
+        let serves = self.nodes[&primary].alive && !self.in_sync.crashed.contains(&primary);
+        if serves && self.has_arbiter_majority() {
             return Err("the shard is served".into());
         }
         if !self.agent.status.durability.since.is_empty() {
@@ -180,7 +221,12 @@ impl World {
         }
         let version = self.set_of(id).map_or(0, |(version, _)| version + 1);
         self.in_sync.sets.insert(self.shard_of(id).to_owned(), (version, [id].into()));
+        let shard = self.shard_of(id).to_owned();
+        let nodes = &self.nodes;
+        self.in_sync.crashed.retain(|one| !nodes[one].pod.starts_with(&format!("{shard}-")));
+        self.in_sync.loss_ids.insert(shard, version + 1);
         self.in_sync.accepted_losses += 1;
+        self.nodes.get_mut(&id).unwrap().lost_data = false;
         self.promote(id);
         Ok(())
     }
