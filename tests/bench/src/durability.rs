@@ -1,7 +1,8 @@
-//! The cost of durable mode, compared with asynchronous replication and with Valkey's WAITAOF.
+//! The cost of durable mode, compared with asynchronous replication and with a Valkey whose clients
+//! wait for the replica.
 //!
-//! Each subject is a cluster of three primaries with `appendfsync always`. The load goes to the
-//! first primary, which has one replica. Nothing is pinned, and AOF rewrites are off.
+//! Each subject is a cluster of three primaries. The load goes to the first primary, which has one
+//! replica. Nothing is pinned, and AOF rewrites are off.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -15,34 +16,69 @@ use crate::servers::{Program, Server};
 use crate::workloads::{self, Keys, Random, Workload};
 use crate::{Args, Failure};
 
-const SYNC: &str = "sync";
 const ASYNC: &str = "async";
 const VALKEY: &str = "valkey";
-const OPTIONS: &str = "--cluster-enabled yes --appendonly yes --appendfsync always \
-    --auto-aof-rewrite-percentage 0 --repl-diskless-sync-delay 0";
+/// Valkey with clients that do not wait.
+const PLAIN_VALKEY: &str = "plain-valkey";
+const OPTIONS: &str = "--cluster-enabled yes --repl-diskless-sync-delay 0";
 /// The time between two writes of the paced writer.
 const PACE: Duration = Duration::from_millis(1);
+
+/// A case, and for each subject to compare the mode with, the lowest ratio of their throughputs.
+type Target = (Case, &'static [(&'static str, f64)]);
+
+/// A mode, and what it is compared with.
+#[derive(Debug)]
+pub struct Comparison {
+    mode: &'static str,
+    others: &'static [&'static str],
+    /// The persistence of all subjects.
+    files: &'static str,
+    /// What Valkey's clients send after each batch.
+    wait: &'static [&'static str],
+    cases: &'static [Target],
+}
+
+pub const SYNC: Comparison = Comparison {
+    mode: "sync",
+    others: &[ASYNC, VALKEY],
+    files: "--appendonly yes --appendfsync always --auto-aof-rewrite-percentage 0",
+    wait: &["WAITAOF", "1", "1", "0"],
+    cases: &[
+        (Case::Writes, &[(VALKEY, 1.0)]),
+        (Case::Reads, &[(ASYNC, 0.9)]),
+        (Case::ReadsWithWriter, &[(ASYNC, 0.9)]),
+        (Case::SingleWriter, &[]),
+    ],
+};
+
+pub const REPLICATED: Comparison = Comparison {
+    mode: "replicated",
+    others: &[ASYNC, VALKEY, PLAIN_VALKEY],
+    files: "--appendonly no",
+    wait: &["WAIT", "1", "0"],
+    cases: &[
+        (Case::Writes, &[(ASYNC, 0.85), (VALKEY, 2.0)]),
+        (Case::UnpipedWrites, &[(ASYNC, 0.85), (VALKEY, 2.0)]),
+        (Case::Reads, &[(ASYNC, 0.97)]),
+        (Case::UnpipedReads, &[(ASYNC, 0.97)]),
+        (Case::SingleWriter, &[]),
+    ],
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Case {
     Writes,
+    UnpipedWrites,
     Reads,
+    UnpipedReads,
     ReadsWithWriter,
     SingleWriter,
 }
 
 impl Case {
     fn is_read(self) -> bool {
-        matches!(self, Case::Reads | Case::ReadsWithWriter)
-    }
-
-    /// The subject to compare Sync with, and the lowest ratio of their throughputs.
-    fn target(self) -> Option<(&'static str, f64)> {
-        match self {
-            Case::Writes => Some((VALKEY, 1.0)),
-            Case::Reads | Case::ReadsWithWriter => Some((ASYNC, 0.9)),
-            Case::SingleWriter => None,
-        }
+        matches!(self, Case::Reads | Case::UnpipedReads | Case::ReadsWithWriter)
     }
 }
 
@@ -53,6 +89,7 @@ struct Data {
 }
 
 struct Subject {
+    comparison: &'static Comparison,
     name: &'static str,
     /// Three primaries, and the replica of the first.
     servers: [Server; 4],
@@ -74,16 +111,23 @@ fn workload(name: &str) -> Result<Workload, Failure> {
 }
 
 impl Subject {
-    fn start(args: &Args, name: &'static str, data: &Data) -> Result<Self, Failure> {
-        let mut options: Vec<&str> = OPTIONS.split(' ').collect();
-        if name == SYNC {
-            options.extend(["--holdfast-durability", "sync", "--holdfast-min-copies", "1"]);
+    fn start(
+        args: &Args,
+        comparison: &'static Comparison,
+        name: &'static str,
+        data: &Data,
+    ) -> Result<Self, Failure> {
+        let mut options: Vec<&str> =
+            OPTIONS.split(' ').chain(comparison.files.split(' ')).collect();
+        if name == comparison.mode {
+            options.extend(["--holdfast-durability", name]);
         }
         let start = || {
-            let path = if name == VALKEY { &args.peer } else { &args.ours }.clone();
+            let path = if name.ends_with(VALKEY) { &args.peer } else { &args.ours }.clone();
             Program { path, port: free_port(), core: None, cluster: false }.start_with(&options)
         };
-        let subject = Subject { name, servers: [start()?, start()?, start()?, start()?] };
+        let subject =
+            Subject { comparison, name, servers: [start()?, start()?, start()?, start()?] };
         let ask = |server: &Server, line: &str| {
             holdfast_testkit::Connection::open(server.port())
                 .map_or_else(|it| it.to_string(), |mut it| it.text(line))
@@ -104,7 +148,7 @@ impl Subject {
     fn settle(&self) -> Result<String, Failure> {
         let [primary, .., replica] = &self.servers;
         until(replica, "INFO replication", "master_link_status:up")?;
-        if self.name == SYNC {
+        if self.name == self.comparison.mode {
             until(primary, "CLUSTER INFO", "holdfast_in_sync_copies:2")?;
         }
         let offset = |server: &Server| server.client()?.info("replication", "master_repl_offset");
@@ -117,9 +161,11 @@ impl Subject {
         let (name, keys, connections) = match case {
             Case::Writes => ("set 128 p16", &data.written, args.clients),
             Case::Reads | Case::ReadsWithWriter => ("get 128 p16", &data.read, args.clients),
+            Case::UnpipedWrites => ("set 128 p1", &data.written, args.clients),
+            Case::UnpipedReads => ("get 128 p1", &data.read, args.clients),
             Case::SingleWriter => ("set 128 p1", &data.written, 1),
         };
-        let after_batch = (self.name == VALKEY).then_some(&["WAITAOF", "1", "1", "0"][..]);
+        let after_batch = (self.name == VALKEY).then_some(self.comparison.wait);
         let workload = Workload { after_batch, ..workload(name)? };
         // A lone WAITAOF can take a second, and the run must see one complete.
         let is_slow = self.name == VALKEY && case == Case::SingleWriter;
@@ -157,32 +203,34 @@ fn write_paced(server: &Server, keys: &Keys, is_over: &AtomicBool) -> Result<(),
     Ok(())
 }
 
-/// Prints all cases. Fails if Sync misses a target.
-pub fn measure(args: &Args) -> Result<(), Failure> {
+/// Prints all cases. Fails if the mode misses a target.
+pub fn measure(args: &Args, comparison: &'static Comparison) -> Result<(), Failure> {
     let (read, written) = Keys::new(args.keys, true).halves();
     let data = Data { read, written };
-    let names = [SYNC, ASYNC, VALKEY].into_iter();
+    let names = [comparison.mode].into_iter().chain(comparison.others.iter().copied());
     let names = names.filter(|name| args.only.is_empty() || args.only.iter().any(|o| o == name));
-    let subjects: Vec<_> =
-        names.map(|name| Subject::start(args, name, &data)).collect::<Result<_, _>>()?;
+    let subjects: Vec<_> = names
+        .map(|name| Subject::start(args, comparison, name, &data))
+        .collect::<Result<_, _>>()?;
     let mut missed = Vec::new();
-    for case in [Case::Writes, Case::Reads, Case::ReadsWithWriter, Case::SingleWriter] {
-        let entrants = subjects.iter().filter(|one| !(case.is_read() && one.name == VALKEY));
+    for &(case, targets) in comparison.cases {
+        let entrants =
+            subjects.iter().filter(|one| !(case.is_read() && one.name.ends_with(VALKEY)));
         let mut results: Vec<_> = entrants.map(|subject| (subject, Vec::new())).collect();
         for round in 0..args.runs {
             for (subject, runs) in &mut results {
                 runs.push(subject.run(args, case, &data, round as u64)?);
             }
         }
-        if !show(case, &results) {
+        if !show(comparison.mode, (case, targets), &results) {
             missed.push(case);
         }
     }
     if missed.is_empty() { Ok(()) } else { Err(format!("below the target: {missed:?}").into()) }
 }
 
-/// Prints the medians of a case. Returns false if its target was missed.
-fn show(case: Case, results: &[(&Subject, Vec<Run>)]) -> bool {
+/// Prints the medians of a case. Returns false if a target was missed.
+fn show(mode: &str, (case, targets): Target, results: &[(&Subject, Vec<Run>)]) -> bool {
     println!("{:<16} requests/s  primary CPU us/request   p50 us   p99 us", format!("{case:?}"));
     for (subject, runs) in results {
         let of = |figure| median(runs, figure).unwrap_or(f64::NAN);
@@ -190,13 +238,16 @@ fn show(case: Case, results: &[(&Subject, Vec<Run>)]) -> bool {
         let (p50, p99) = (of(|run| run.p50_us), of(|run| run.p99_us));
         println!("  {:<14} {rate:>10.0} {cpu:>23.2} {p50:>8.0} {p99:>8.0}", subject.name);
     }
-    let Some((baseline, target)) = case.target() else { return true };
     let rate = |name| {
         let (_, runs) = results.iter().find(|(subject, _)| subject.name == name)?;
         median(runs, |run| run.per_second)
     };
-    let ratio = rate(SYNC).zip(rate(baseline)).map(|(sync, baseline)| sync / baseline);
-    let shown = ratio.map_or("NOT RUN".to_owned(), |ratio| format!("{ratio:.2}"));
-    println!("  {SYNC} / {baseline}: {shown} (target: at least {target:.1})");
-    ratio.is_none_or(|ratio| ratio >= target)
+    let mut is_met = true;
+    for &(baseline, target) in targets {
+        let ratio = rate(mode).zip(rate(baseline)).map(|(own, baseline)| own / baseline);
+        let shown = ratio.map_or("NOT RUN".to_owned(), |ratio| format!("{ratio:.2}"));
+        println!("  {mode} / {baseline}: {shown} (target: at least {target:.2})");
+        is_met &= ratio.is_none_or(|ratio| ratio >= target);
+    }
+    is_met
 }

@@ -54,7 +54,7 @@ struct Args {
     #[arg(long, default_value_t = 21600)]
     port: u16,
     /// Run only workloads and memory cases whose name contains this. In the sweep, run only this
-    /// command or family. With `--durability`, run only this subject: sync, async or valkey.
+    /// command or family. With `--durability` or `--replicated`, run only this subject.
     #[arg(long)]
     only: Vec<String>,
     /// Duration of one run, in seconds.
@@ -106,9 +106,12 @@ struct Args {
     /// Measure only the CPU time and peak memory of every command, at two sizes.
     #[arg(long)]
     sweep: bool,
-    /// Measure only the cost of durable mode. The peer must be Valkey.
+    /// Measure only the cost of `holdfast-durability sync`. The peer must be Valkey.
     #[arg(long)]
     durability: bool,
+    /// The same for `holdfast-durability replicated`.
+    #[arg(long, conflicts_with = "durability")]
+    replicated: bool,
     /// Measure nothing, and answer every request on `--port` with +OK.
     #[arg(long)]
     answer_ok: bool,
@@ -144,8 +147,9 @@ fn main() -> Result<(), Failure> {
     if args.answer_ok {
         return Ok(limit::serve(args.port)?);
     }
-    if args.durability {
-        return durability::measure(&args);
+    if args.durability || args.replicated {
+        let comparison = if args.durability { &durability::SYNC } else { &durability::REPLICATED };
+        return durability::measure(&args, comparison);
     }
     if args.sweep {
         return run_sweep(&args);

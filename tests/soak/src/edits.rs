@@ -40,7 +40,7 @@ pub(crate) const TABLE: &[Row] = &[
         "durability",
         8,
         ReplacesPods,
-        |r| json!({"durability": {"mode": r.pick(&["Sync", "Async"])}}),
+        |r| json!({"durability": {"mode": r.pick(&["Sync", "Async", "Replicated"])}}),
     ),
     ("minCopies", 2, Live, |r| json!({"durability": {"minCopies": r.pick(&[1, 2])}})),
     ("persistence", 5, ReplacesPods, persistence),
@@ -99,11 +99,15 @@ impl Edit {
 }
 
 pub(crate) fn first_spec(random: &mut Random) -> Value {
-    let is_sync = random.percent(40);
+    let durability = match random.below(100) {
+        0..30 => "Sync",
+        30..70 => "Replicated",
+        _ => "Async",
+    };
     loop {
         let mut spec = json!({
             "replicasPerShard": random.pick(&[0, 1, 1, 1, 1, 1, 2, 2]),
-            "durability": {"mode": if is_sync { "Sync" } else { "Async" }},
+            "durability": {"mode": durability},
             "arbiters": {"enabled": random.percent(85)},
             "config": {"io-threads": random.pick(&[1, 1, 2])},
         });
@@ -138,6 +142,10 @@ pub(crate) fn is_sync(spec: &Value) -> bool {
     spec["durability"]["mode"] == "Sync"
 }
 
+pub(crate) fn is_durable(spec: &Value) -> bool {
+    spec["durability"]["mode"] != "Async"
+}
+
 pub(crate) fn has_aof(spec: &Value) -> bool {
     is_sync(spec) || spec["persistence"]["mode"] == "aof"
 }
@@ -155,7 +163,7 @@ fn is_valid(spec: &Value) -> bool {
         spec["hibernate"] == true && persistence == "none",
         persistence == "snapshot" && (is_small || is_sync(spec)),
         spec["mode"] == "Standalone" && shards(spec) > 1,
-        is_sync(spec) && shards(spec) < 3 && spec["arbiters"]["enabled"] == false,
+        is_durable(spec) && shards(spec) < 3 && spec["arbiters"]["enabled"] == false,
         spec["durability"]["minCopies"] == 2 && replicas(spec) == 0,
     ];
     !broken.contains(&true)

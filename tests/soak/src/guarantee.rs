@@ -24,6 +24,8 @@ pub(crate) struct Guarantee {
     /// Unless the user has accepted a loss.
     pub(crate) loss: Loss,
     pub(crate) is_linearizable: bool,
+    /// Unless the status reports a loss, nothing is lost and the history is linearizable.
+    pub(crate) reports_every_loss: bool,
     /// The operator may ask the user to accept a loss.
     pub(crate) may_ask_for_loss: bool,
     /// A node may refuse to start until it gets a new volume.
@@ -34,6 +36,7 @@ impl Guarantee {
     pub(crate) const COMPLETE: Self = Self {
         loss: Loss::Nothing,
         is_linearizable: false,
+        reports_every_loss: false,
         may_ask_for_loss: false,
         may_ask_for_volume: false,
     };
@@ -45,12 +48,14 @@ impl Guarantee {
         let has_spare_copy = episode.fewest_replicas() > 0 && faults < 2 && !changes_copies;
         let rolls_back = episode.faults().any(|fault| matches!(fault.kind, Kind::RollBack(_)));
         let is_sync = episode.specs.iter().all(edits::is_sync) && (has_spare_copy || !rolls_back);
+        let is_durable = episode.specs.iter().all(edits::is_durable);
+        let is_complete = is_sync || is_durable && has_spare_copy;
         let has_snapshots = episode.specs.iter().any(|it| it["persistence"]["mode"] == "snapshot");
         let loses_copy = has(Harm::LosesFiles)
             || has(Harm::LosesMemory) && !episode.specs.iter().all(edits::has_aof);
         let loses_last_copy = loses_copy && !has_spare_copy;
         let is_planned = episode.faults().all(|fault| fault.copies() == 0 || fault.is_graceful());
-        let loss = if is_sync || faults == 0 || is_planned && has_spare_copy {
+        let loss = if is_complete || faults == 0 || is_planned && has_spare_copy {
             Loss::Nothing
         } else if loses_last_copy || loses_copy && has_snapshots {
             Loss::Anything
@@ -61,7 +66,8 @@ impl Guarantee {
         };
         Self {
             loss,
-            is_linearizable: is_sync,
+            is_linearizable: is_complete,
+            reports_every_loss: is_durable && !rolls_back,
             may_ask_for_loss: loses_last_copy,
             may_ask_for_volume: has(Harm::LosesFiles),
         }

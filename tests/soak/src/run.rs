@@ -246,6 +246,9 @@ impl<'a> Run<'a> {
         if actions.iter().any(|action| !matches!(action, Action::ReplaceVolume(_))) {
             (rules.loss, rules.is_linearizable) = (Loss::Anything, false);
         }
+        if rules.reports_every_loss && actions.is_empty() && self::losses(cluster) == losses {
+            (rules.loss, rules.is_linearizable) = (Loss::Nothing, true);
+        }
         self.count(format!("episodes that may lose: {:?}", rules.loss), 1);
         resources::check_refusal(cluster)?;
         resources::check_evictions(cluster)?;

@@ -2,11 +2,12 @@
 //!
 //! ```sh
 //! go build -C tests/bench/linearizable -o "$PWD/target/release/"
-//! holdfast-faults durability --subject sync,async,valkey --episodes 200
+//! holdfast-faults durability --subject sync,replicated,async --episodes 200
 //! ```
 //!
 //! All subjects run the same seeded episodes. Sync must lose no acknowledged write, and all its
-//! histories must be linearizable. The others are controls: they must lose writes, which shows that
+//! histories must be linearizable. So must Replicated, with and without files, except that it may
+//! record a loss when a fault hits every copy of a shard. The others are controls: they must lose writes, which shows that
 //! the harness can see a loss. Each job reuses its cluster, so an episode also meets the state that
 //! earlier ones left. SIGKILL spares the page cache, so a missing fsync is not detected here.
 //!
@@ -26,6 +27,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::{ValueEnum, value_parser};
+use holdfast_wire::durability::Mode;
 
 use crate::nodes::Program;
 use crate::{Failure, network};
@@ -42,7 +44,12 @@ const MAX_FAILURES: usize = 3;
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The servers to test, one after the other.
-    #[arg(long, value_enum, value_delimiter = ',', default_value = "sync,async,valkey")]
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "sync,replicated,fileless,async,valkey"
+    )]
     subject: Vec<Subject>,
     /// Path of the Holdfast node binary.
     #[arg(long, default_value = "target/release/holdfast-node")]
@@ -72,7 +79,7 @@ pub struct Args {
     /// partition with the node that it isolates.
     #[arg(long, default_value_t = 0, value_parser = value_parser!(u8).range(0..=2))]
     gateways: u8,
-    /// `holdfast-min-copies` of the Sync subject.
+    /// `holdfast-min-copies` of the subjects in durable mode.
     #[arg(long, default_value_t = 1)]
     min_copies: u8,
     /// Percentage of episodes that run during a slot migration.
@@ -96,23 +103,41 @@ pub struct Args {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Subject {
     Sync,
+    /// With `appendfsync everysec`.
+    Replicated,
+    /// Replicated, without persistence.
+    Fileless,
     Async,
     Valkey,
 }
 
 impl Subject {
+    /// Its `holdfast-durability`.
+    fn mode(self) -> Mode {
+        match self {
+            Subject::Sync => Mode::Sync,
+            Subject::Replicated | Subject::Fileless => Mode::Replicated,
+            Subject::Async | Subject::Valkey => Mode::Async,
+        }
+    }
+
     fn tolerated_failures(self, args: &Args) -> usize {
         if self == Subject::Valkey { args.peer_failures } else { 0 }
     }
 
     fn program(self, args: &Args) -> Program {
+        let files = match self {
+            Subject::Fileless => "--appendonly no",
+            Subject::Replicated => "--appendonly yes --appendfsync everysec",
+            _ => "--appendonly yes --appendfsync always",
+        };
         let mut options = format!(
-            "--appendonly yes --appendfsync always --cluster-require-full-coverage no \
-             --cluster-allow-replica-migration no --cluster-node-timeout {}",
+            "{files} --cluster-require-full-coverage no --cluster-allow-replica-migration no \
+             --cluster-node-timeout {}",
             args.node_timeout_ms
         );
-        if self == Subject::Sync {
-            options += " --holdfast-durability sync";
+        if self.mode().is_durable() {
+            options += &format!(" --holdfast-durability {}", self.mode().name());
             options += &format!(" --holdfast-min-copies {}", args.min_copies);
         }
         Program {
@@ -142,7 +167,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
             jobs.into_iter().flat_map(|job| job.join().unwrap_or_default()).collect()
         });
         let total = show(&results);
-        let is_control = subject != Subject::Sync && args.kind != [Kind::None];
+        let is_control = !subject.mode().is_durable() && args.kind != [Kind::None];
         let problem = if total.failed > subject.tolerated_failures(args)
             || total.episodes as u64 != args.episodes
         {
@@ -164,15 +189,26 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
 fn run_job(args: &Args, subject: Subject, job: u8) -> Vec<(Plan, Tally)> {
     let (mut results, mut cluster, mut failures) = (Vec::new(), None, 0);
     for number in (u64::from(job)..args.episodes).step_by(args.jobs.into()) {
-        let plan = Plan::new(args.seed + number, args);
+        let mut plan = Plan::new(args.seed + number, args);
+        // No copy would be left, and only the operator gives up slots.
+        if subject == Subject::Fileless && plan.kind == Kind::ShardRestart {
+            plan.kind = Kind::Kill;
+        }
         let mut tally = Tally { episodes: 1, ..Tally::default() };
         let mut attempt = || -> Result<(), Failure> {
             if cluster.is_none() {
                 network::repair_subnet(job)?;
                 cluster.insert(Shards::new(args, subject, job)?).form(args)?;
             }
-            episode::run(args, cluster.as_mut().ok_or("no cluster")?, &plan, &mut tally)?;
-            let may_lose = subject != Subject::Sync && plan.kind != Kind::None;
+            let shards = cluster.as_mut().ok_or("no cluster")?;
+            let losses = shards.loss_ids()?;
+            episode::run(args, shards, &plan, &mut tally)?;
+            let is_recorded = shards.loss_ids()? != losses;
+            tally.recorded = usize::from(is_recorded);
+            if is_recorded && !(subject.mode() == Mode::Replicated && plan.kind.hits_every_copy()) {
+                return Err("a shard has recorded a loss, although it had an in-sync copy".into());
+            }
+            let may_lose = is_recorded || !subject.mode().is_durable() && plan.kind != Kind::None;
             if !may_lose && tally.lost + tally.illegal + tally.reordered > 0 {
                 return Err(format!("the history is not linearizable: {tally:?}").into());
             }

@@ -64,7 +64,8 @@ pub(crate) fn wait(cluster: &Cluster<'_>, spec: &Value, rules: Guarantee) -> Ver
 
 fn missing_condition(object: &Value, spec: &Value) -> Option<String> {
     let mut needed = vec!["Ready", "Available", "ConfigApplied", "CredentialsApplied"];
-    needed.extend(edits::is_sync(spec).then_some("Durable"));
+    let has_promise = edits::is_sync(spec) || edits::is_durable(spec) && edits::replicas(spec) > 0;
+    needed.extend(has_promise.then_some("Durable"));
     needed.extend(spec["tls"].is_object().then_some("TLSReady"));
     needed.extend((spec["backup"]["continuous"] == true).then_some("ContinuousArchiving"));
     let kind = needed.into_iter().find(|kind| condition(object, kind)["status"] != "True")?;
@@ -80,7 +81,11 @@ fn requested_action(cluster: &Cluster<'_>, object: &Value) -> Option<Action> {
         let refuses_to_start = pod.last_exit["exitCode"] == 1;
         return (is_named && refuses_to_start).then(|| Action::ReplaceVolume(pod.name.clone()));
     }
-    if let Some(outage) = items(&object["status"]["durability"]["outages"]).first() {
+    // In `Replicated` mode, the cluster must recover without a user.
+    let durability = &object["status"]["durability"];
+    if let Some(outage) = items(&durability["outages"]).first()
+        && durability["mode"] != "Replicated"
+    {
         return Some(Action::AcceptLoss(text(&outage["id"]).to_owned()));
     }
     let is_lost = condition(object, "DataLossRisk")["reason"] == "CopiesLost";

@@ -76,6 +76,8 @@ pub struct Tally {
     pub acknowledged: usize,
     pub unknown: usize,
     pub lost: usize,
+    /// Episodes in which a shard recorded that writes may be lost.
+    pub recorded: usize,
     pub reordered: usize,
     /// Episodes that Porcupine rejected.
     pub illegal: usize,
@@ -84,7 +86,7 @@ pub struct Tally {
 
 impl Tally {
     /// Each count with its title in the report.
-    pub fn columns(&mut self) -> [(&'static str, &mut usize); 12] {
+    pub fn columns(&mut self) -> [(&'static str, &mut usize); 13] {
         [
             ("episodes", &mut self.episodes),
             ("failovers", &mut self.failovers),
@@ -95,6 +97,7 @@ impl Tally {
             ("acknowledged", &mut self.acknowledged),
             ("unknown", &mut self.unknown),
             ("  lost", &mut self.lost),
+            ("recorded", &mut self.recorded),
             ("reordered", &mut self.reordered),
             ("non-linearizable", &mut self.illegal),
             ("failed", &mut self.failed),

@@ -40,6 +40,10 @@ pub enum Kind {
 }
 
 impl Kind {
+    pub fn hits_every_copy(self) -> bool {
+        matches!(self, Kind::ShardRestart | Kind::CutThenKill | Kind::StopThenKill)
+    }
+
     pub fn needs_gateway(self) -> bool {
         matches!(self, Kind::KillGateway | Kind::StopGateway | Kind::StopGatewayAndKill)
     }

@@ -96,7 +96,7 @@ impl Shards {
         }
         for shard in 0..SHARDS {
             let primary = self.primary(shard)?;
-            let copies = if self.subject == Subject::Sync {
+            let copies = if self.subject.mode().is_durable() {
                 field(&text(&primary.ask("CLUSTER INFO")?), "holdfast_in_sync_copies")
             } else {
                 (primary.role()?.1 + 1).to_string()
@@ -111,6 +111,14 @@ impl Shards {
             }
         }
         Ok(())
+    }
+
+    /// What each shard has recorded as its last possible loss of writes.
+    pub fn loss_ids(&self) -> Result<Vec<String>, Failure> {
+        let of = |shard| {
+            Ok(field(&text(&self.primary(shard)?.ask("CLUSTER INFO")?), "holdfast_loss_id"))
+        };
+        (0..SHARDS).map(|shard| retry(RECOVERY, || of(shard))).collect()
     }
 
     /// The only shard that serves a list, and the list's elements.
