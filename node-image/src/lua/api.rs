@@ -4,6 +4,7 @@
 //! They find the running script's session through [`host`]. They are native functions, so
 //! `return redis.call(...)` leaves the script's frame on the stack, and an error can name the line.
 
+use holdfast_wire::resp::double;
 use holdfast_wire::resp::reply::ReplyBuf;
 use mlua::{BorrowedBytes, Lua, MultiValue, Table, Value};
 use sha1::{Digest, Sha1};
@@ -184,7 +185,7 @@ fn raise(error: &Value) -> mlua::Error {
     mlua::Error::external(Failure { text, counted: true })
 }
 
-/// An argument of a command: a string, or a number formatted with full precision.
+/// An argument of a command: a string, or the shortest text of a number.
 enum Arg {
     Text(BorrowedBytes),
     Digits(String),
@@ -192,7 +193,13 @@ enum Arg {
 
 impl Arg {
     fn of(value: &Value) -> Option<Self> {
-        let digits = |number| Arg::Digits(holdfast_wire::resp::reply::format_double(number));
+        // Unlike in a reply, zero loses its sign and NaN keeps it.
+        let digits = |number: f64| {
+            let sign = if number.is_nan() && number.is_sign_negative() { "-" } else { "" };
+            let mut text = double::shortest(if number == 0.0 { 0.0 } else { number });
+            text.insert_str(0, sign);
+            Arg::Digits(text)
+        };
         match value {
             Value::String(text) => Some(Arg::Text(text.as_bytes())),
             Value::Integer(number) => Some(digits(*number as f64)),
@@ -291,10 +298,8 @@ fn log(lua: &Lua, args: MultiValue) -> mlua::Result<()> {
     if args.len() < 2 {
         return Err(failure("redis.log() requires two arguments or more."));
     }
-    let level = match args.front() {
-        Some(Value::Integer(level)) => *level,
-        Some(Value::Number(level)) => *level as i64,
-        _ => return Err(failure("First argument must be a number (log level).")),
+    let Some(level) = number(lua, &args) else {
+        return Err(failure("First argument must be a number (log level)."));
     };
     if !(0..=3).contains(&level) {
         return Err(failure("Invalid debug level."));
@@ -317,33 +322,31 @@ fn log(lua: &Lua, args: MultiValue) -> mlua::Result<()> {
     Ok(())
 }
 
-fn number(args: &MultiValue) -> Option<u8> {
-    match args.front() {
-        Some(Value::Integer(number)) => u8::try_from(*number).ok(),
-        _ => None,
-    }
+/// The first argument without its fraction. A numeric string counts too.
+fn number(lua: &Lua, args: &MultiValue) -> Option<i64> {
+    lua.coerce_number(args.front()?.clone()).ok()?.map(reply::whole)
 }
 
-fn setresp(_: &Lua, args: MultiValue) -> mlua::Result<()> {
+fn setresp(lua: &Lua, args: MultiValue) -> mlua::Result<()> {
     if args.len() != 1 {
         return Err(failure("redis.setresp() requires one argument."));
     }
-    match number(&args) {
+    match number(lua, &args) {
         Some(version @ (2 | 3)) => ask(|host| host.set_resp3(version == 3)),
         _ => Err(failure("RESP version must be 2 or 3.")),
     }
 }
 
-fn set_repl(_: &Lua, args: MultiValue) -> mlua::Result<()> {
+fn set_repl(lua: &Lua, args: MultiValue) -> mlua::Result<()> {
     if args.len() != 1 {
         return Err(failure("redis.set_repl() requires two arguments."));
     }
-    let Some(wanted @ 0..=3) = number(&args) else {
+    let Some(wanted @ 0..=3) = number(lua, &args) else {
         return Err(failure(
             "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.",
         ));
     };
-    match ask(|host| host.set_repl(wanted))? {
+    match ask(|host| host.set_repl(wanted as u8))? {
         Some(refused) => Err(failure(refused)),
         None => Ok(()),
     }

@@ -12,6 +12,7 @@ mod json_read;
 mod msgpack_read;
 #[deny(clippy::indexing_slicing)]
 mod pattern;
+pub(super) mod random;
 #[deny(clippy::indexing_slicing)]
 mod struct_pack;
 pub(super) mod text;
@@ -81,7 +82,7 @@ fn located(lua: &Lua, text: &str) -> mlua::Error {
 /// `bad argument #1 to 'name' (number expected, got nil)`
 fn bad_argument(lua: &Lua, at: usize, name: &str, wanted: &str, args: &MultiValue) -> mlua::Error {
     let got = args.get(at - 1).map_or("no value", Value::type_name);
-    let got = if got == "integer" { "number" } else { got };
+    let got = if got == "integer" { "number" } else { got.trim_start_matches("light") };
     located(lua, &format!("bad argument #{at} to '{name}' ({wanted} expected, got {got})"))
 }
 
@@ -89,6 +90,11 @@ fn bad_argument(lua: &Lua, at: usize, name: &str, wanted: &str, args: &MultiValu
 fn number(lua: &Lua, args: &MultiValue, at: usize, name: &str) -> mlua::Result<f64> {
     let value = args.get(at - 1).cloned().unwrap_or(Value::Nil);
     lua.coerce_number(value)?.ok_or_else(|| bad_argument(lua, at, name, "number", args))
+}
+
+/// An argument as Lua's own libraries read a C `int`: the low 32 bits of its whole part.
+fn int(lua: &Lua, args: &MultiValue, at: usize, name: &str) -> mlua::Result<i32> {
+    Ok(super::reply::whole(number(lua, args, at, name)?) as i32)
 }
 
 /// An argument as bytes. Numbers are coerced to strings.

@@ -11,6 +11,7 @@ local error, getmetatable, pcall, select = error, getmetatable, pcall, select
 local setmetatable, tostring, type, xpcall = setmetatable, tostring, type, xpcall
 local next, rawget, rawset = next, rawget, rawset
 local concat, insert, remove, sort = table.concat, table.insert, table.remove, table.sort
+local match = string.match
 local READONLY = "Attempt to modify a readonly table"
 
 -- Stand-in -> real table.
@@ -94,7 +95,7 @@ end
 globals._G = stand_in
 globals.setmetatable = guard(setmetatable)
 globals.rawset = guard(rawset)
-globals.rawget = function(t, name) return rawget(real[t] or t, name) end
+globals.rawget = function(t, ...) return rawget(real[t] or t, ...) end
 
 local function see_through(t, name) return next(real[t] or t, name) end
 globals.next = see_through
@@ -120,7 +121,9 @@ local function caught(ok, e, ...)
   return ok, e
 end
 globals.pcall = function(...) return caught(pcall(...)) end
-globals.xpcall = function(f, h)
+globals.xpcall = function(...)
+  local f, h = ...
+  if select("#", ...) < 2 then error("bad argument #2 to 'xpcall' (value expected)", 2) end
   return xpcall(f, function(e) return h(unwrap(e)) end)
 end
 local function resumed(ok, e, ...)
@@ -130,6 +133,12 @@ end
 local resume = coroutine.resume
 coroutine.resume = function(...) return resumed(resume(...)) end
 
+local function compile(source, name, otherwise)
+  if name == nil then name = otherwise end
+  local f, problem = host.compile(source, name, stand_in)
+  if f then return f end
+  return nil, problem
+end
 globals.loadstring = function(...)
   local source, name = ...
   if type(source) == "number" then source = tostring(source) end
@@ -137,7 +146,7 @@ globals.loadstring = function(...)
     local got = select("#", ...) == 0 and "no value" or type(source)
     error("bad argument #1 to 'loadstring' (string expected, got " .. got .. ")", 2)
   end
-  return host.compile(source, type(name) == "string" and name or source, stand_in)
+  return compile(source, name, source)
 end
 globals.load = function(...)
   local read, name = ...
@@ -152,7 +161,7 @@ globals.load = function(...)
     if type(part) ~= "string" then return nil, "reader function must return a string" end
     parts[#parts + 1] = part
   end
-  return host.compile(concat(parts), type(name) == "string" and name or "=(load)", stand_in)
+  return compile(concat(parts), name, "=(load)")
 end
 
 -- A comparison in Lua lets the clock be looked at; Lua's own does not, and may take long when there
@@ -173,7 +182,8 @@ table.sort = guard(function(t, by)
   return sort(t, by)
 end)
 table.setn = guard(table.setn)
-host.seed(math)
+local foreach = table.foreach
+table.foreach = function(t, ...) return foreach(real[t] or t, ...) end
 local text = host.text
 local step = text.step
 string.find, string.match, string.gsub = text.find, text.match, text.gsub
@@ -199,7 +209,7 @@ for _, name in next, { "coroutine", "math", "string", "table" } do
   globals[name] = freeze(_G[name])
 end
 local strings = getmetatable("")
-strings.__index, strings.__metatable = globals.string, sealed
+strings.__index, strings.__metatable = globals.string, freeze({ __index = globals.string })
 
 for name, library in next, host.libraries do
   globals[name] = freeze(library)
@@ -223,6 +233,9 @@ end
 local function describe(e)
   e = unwrap(e)
   local text, source, line = host.describe(e)
+  -- Lua blames the caller of a function that fails, which may be one of the wrappers above.
+  local rest = source and match(text, "^prelude:%d+: (.*)")
+  if rest then text = source:sub(2) .. ":" .. line .. ": " .. rest end
   if type(e) ~= "table" then
     e = { err = "ERR " .. text }
   elseif type(rawget(e, "err")) ~= "string" then

@@ -228,20 +228,10 @@ impl Writer<'_> {
                 return Ok(None);
             }
             Value::Number(number) => {
-                write_double(self.reply, number);
+                self.reply.double(number);
                 return Ok(None);
             }
             _ => {}
-        }
-        if let Value::Table(table) = table.raw_get::<Value>("map")? {
-            self.reply.map(count_pairs(&table)?);
-            let (key, value) = (Value::Nil, None);
-            return Ok(Some(Open::Pairs { table, key, value, has_values: true }));
-        }
-        if let Value::Table(table) = table.raw_get::<Value>("set")? {
-            self.reply.set(count_pairs(&table)?);
-            let (key, value) = (Value::Nil, None);
-            return Ok(Some(Open::Pairs { table, key, value, has_values: false }));
         }
         if let Value::String(digits) = table.raw_get::<Value>("big_number")? {
             self.reply.big_number(&one_line(&digits.as_bytes()));
@@ -257,6 +247,16 @@ impl Writer<'_> {
             }
             self.reply.verbatim(tag, &text.as_bytes());
             return Ok(None);
+        }
+        if let Value::Table(table) = table.raw_get::<Value>("map")? {
+            self.reply.map(count_pairs(&table)?);
+            let (key, value) = (Value::Nil, None);
+            return Ok(Some(Open::Pairs { table, key, value, has_values: true }));
+        }
+        if let Value::Table(table) = table.raw_get::<Value>("set")? {
+            self.reply.set(count_pairs(&table)?);
+            let (key, value) = (Value::Nil, None);
+            return Ok(Some(Open::Pairs { table, key, value, has_values: false }));
         }
         // Every value converts to a `bool`, and without a reference to it.
         let count = table.sequence_values::<bool>().try_fold(0, |n, each| each.map(|_| n + 1))?;
@@ -293,26 +293,13 @@ impl Writer<'_> {
     }
 }
 
-fn write_double(reply: &mut ReplyBuf, number: f64) {
-    if !number.is_nan() {
-        return reply.double(number);
-    }
-    // The sign of NaN is shown. On x86, 0/0 is negative.
-    let text = if number.is_sign_negative() { "-nan" } else { "nan" };
-    if reply.is_resp3() {
-        reply.raw(format!(",{text}\r\n").as_bytes());
-    } else {
-        reply.bulk_str(text);
-    }
-}
-
 fn count_pairs(table: &Table) -> mlua::Result<usize> {
     table.pairs::<Value, Value>().try_fold(0, |count, pair| pair.map(|_| count + 1))
 }
 
 /// Converts a number to an integer reply, truncating towards zero. A number out of range becomes
 /// `i64::MIN`, as with the x86 conversion instruction.
-fn whole(number: f64) -> i64 {
+pub(super) fn whole(number: f64) -> i64 {
     let fits = (-9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0).contains(&number);
     if fits { number as i64 } else { i64::MIN }
 }

@@ -135,12 +135,7 @@ impl Engine {
         host.set("text", libraries::text(&lua)?)?;
         host.set("look", lua.create_function(|lua, ()| look(lua))?)?;
         host.set("unwrap", lua.create_function(api::unwrap)?)?;
-        host.set(
-            "seed",
-            lua.create_function(move |_, math: Table| {
-                math.get::<Function>("randomseed")?.call::<()>(seed)
-            })?,
-        )?;
+        libraries::random::install(&lua, &lua.globals().get("math")?, seed)?;
         host.set("compile", lua.create_function(compile_for_lua)?)?;
         host.set("describe", lua.create_function(describe)?)?;
         let prelude = lua.load(include_str!("prelude.lua")).set_name("=prelude");

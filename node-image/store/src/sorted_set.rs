@@ -16,7 +16,7 @@
 
 use std::convert::Infallible;
 
-use holdfast_wire::resp::format_double;
+use holdfast_wire::resp::{double, format_double};
 
 use crate::{
     heap,
@@ -77,7 +77,7 @@ fn score_text(score: f64) -> Vec<u8> {
     if score.abs() <= INTEGER_MAX && whole as f64 == score {
         IntText::new(whole).to_vec()
     } else {
-        format_double(score).into_bytes()
+        double::shortest(score).into_bytes()
     }
 }
 

@@ -24,6 +24,22 @@ fn a_script_is_one_transaction_of_its_single_effects_in_the_log() {
 }
 
 #[test]
+fn numbers_and_seeded_random_numbers_are_those_of_redis() {
+    let node = Node::start(&[]);
+    let mut client = node.client();
+    for (script, expected) in [
+        ("return redis.call('echo', 19.99)", "19.99"),
+        ("return redis.call('incrby', 'n', 18e17)", "1800000000000000000"),
+        ("redis.call('zadd', 'z', 0.1, 'a') return redis.call('zscore', 'z', 'a')", "0.1"),
+        ("math.randomseed(5) return {math.random(1e6), math.random(1e6)}", "[524840 272855]"),
+    ] {
+        assert_eq!(text(&client.call(&["EVAL", script, "0"])), expected, "{script}");
+    }
+    let said = text(&client.call(&["EVAL", "\n\ntable.insert(nil, 1)", "0"]));
+    assert!(said.contains("ERR user_script:3: bad argument"), "{said}");
+}
+
+#[test]
 fn in_a_cluster_a_script_with_a_first_line_stays_in_the_slot_of_its_keys() {
     let node = Node::start(&["--cluster-enabled", "yes"]);
     let mut client = node.client();

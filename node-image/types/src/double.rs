@@ -1,8 +1,6 @@
-//! Doubles that are the same on every node: logarithms, powers, and Redis 8's text in replies.
+//! Doubles that are the same on every node: logarithms and powers.
 
 use std::f64::consts::{LN_2, SQRT_2};
-
-use holdfast_wire::resp::ReplyBuf;
 
 /// The natural logarithm of a positive, normal number.
 ///
@@ -33,34 +31,6 @@ pub(crate) fn power(mut base: f64, mut exponent: u32) -> f64 {
     result
 }
 
-/// Replies with the fewest digits that identify the number.
-pub(crate) fn reply_shortest(reply: &mut ReplyBuf, number: f64) {
-    let text = shortest(number);
-    if reply.is_resp3() {
-        reply.raw(format!(",{text}\r\n").as_bytes());
-    } else {
-        reply.bulk_str(&text);
-    }
-}
-
-fn shortest(number: f64) -> String {
-    if number.is_nan() {
-        return "nan".to_owned();
-    }
-    if number.fract() == 0.0 && number.abs() <= (1u64 << 62) as f64 && number != 0.0 {
-        return (number as i64).to_string();
-    }
-    let scientific = format!("{number:e}");
-    let Some((mantissa, exponent)) = scientific.split_once('e') else { return scientific };
-    let exponent: i32 = exponent.parse().unwrap_or(0);
-    let decimals = mantissa.bytes().filter(u8::is_ascii_digit).count() as i32 - 1 - exponent;
-    if (-7..7).contains(&decimals) || exponent.abs() < 4 {
-        number.to_string()
-    } else {
-        format!("{mantissa}e{exponent:+}")
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -71,15 +41,6 @@ mod tests {
         for number in (1..3000).map(f64::from).flat_map(|n| [n, 1.0 / n, 1.0 - 1e-9 * n, n * 1e15])
         {
             assert!((ln(number) - number.ln()).abs() <= number.ln().abs() * 1e-15, "{number}");
-        }
-    }
-
-    #[test]
-    fn numbers_have_the_notation_of_redis_8() {
-        let texts = "0 -0 3 0.9 -10.5 0.000001 1e-7 0.0012345678 1.2345678e-4 1000000000000000000 \
-                     1e+19 1.23451234567e+4 1.7976931348623157e+308 inf -inf nan";
-        for text in texts.split(' ') {
-            assert_eq!(shortest(text.parse().unwrap()), text);
         }
     }
 }

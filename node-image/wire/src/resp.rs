@@ -5,6 +5,7 @@
 //! that the caller owns. [`Client`] reads replies from a stream that the caller supplies.
 
 mod client;
+pub mod double;
 pub mod reply;
 pub mod request;
 pub mod shared;

@@ -90,7 +90,7 @@ server or module that introduced a command.
 - Where the servers word an error differently, the node uses one of their texts or Redis 7.0's.
 - `XGROUP` stores `ENTRIESREAD` as given, like Valkey. Redis 8.8 caps it at `entries-added`.
 - `RESTORE` refuses a payload with a checksum of zero, like Valkey.
-- Scores and coordinates may be printed with more digits. They parse to the same numbers.
+- Coordinates may be printed with more digits. They parse to the same numbers.
 - Keyspace notifications lack some [classes that Redis 8 added](directives.md#substituted-values).
 
 **Internal** marks a command that only Holdfast's own programs use. It is not covered by the

@@ -13,6 +13,9 @@ use super::{bytes, check_limits_periodically, json_read, located, number};
 /// How deep values may be nested, whatever the options say: the reader and the writer recurse.
 const DEPTH_MAX: i64 = 1000;
 
+/// A table is an array if its metatable has this field, as in Redis 8.
+pub(super) const ARRAY_MARK: &str = "__is_cjson_array";
+
 /// How numbers without a JSON form are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Invalid {
@@ -33,6 +36,7 @@ pub(super) struct Options {
     keep_buffer: bool,
     encode_invalid: Invalid,
     pub(super) decode_invalid: bool,
+    marks_arrays: bool,
 }
 
 const DEFAULTS: Options = Options {
@@ -45,6 +49,7 @@ const DEFAULTS: Options = Options {
     keep_buffer: true,
     encode_invalid: Invalid::Refused,
     decode_invalid: true,
+    marks_arrays: false,
 };
 
 type Shared = Rc<RefCell<Options>>;
@@ -77,7 +82,7 @@ pub(crate) fn table(lua: &Lua) -> mlua::Result<Table> {
             let text = bytes(lua, &args, 1, "decode")?;
             let options = shared.borrow().clone();
             let depth_max = options.decode_max_depth.min(DEPTH_MAX);
-            json_read::read(lua, &text, options.decode_invalid, depth_max)
+            json_read::read(lua, &text, options.decode_invalid, options.marks_arrays, depth_max)
         })?,
     )?;
     integer(lua, &table, &options, "encode_max_depth", i64::from(i32::MAX), |o| {
@@ -89,6 +94,7 @@ pub(crate) fn table(lua: &Lua) -> mlua::Result<Table> {
     integer(lua, &table, &options, "encode_number_precision", 14, |o| &mut o.precision)?;
     flag(lua, &table, &options, "encode_keep_buffer", |o| &mut o.keep_buffer)?;
     flag(lua, &table, &options, "decode_invalid_numbers", |o| &mut o.decode_invalid)?;
+    flag(lua, &table, &options, "decode_array_with_array_mt", |o| &mut o.marks_arrays)?;
     let shared = Rc::clone(&options);
     table.set(
         "encode_invalid_numbers",
@@ -110,6 +116,14 @@ fn one_argument(lua: &Lua, args: &MultiValue, name: &str) -> mlua::Result<()> {
         return Ok(());
     }
     Err(located(lua, &format!("bad argument #1 to '{name}' (expected 1 argument)")))
+}
+
+fn at_most(lua: &Lua, args: &MultiValue, count: usize, name: &str) -> mlua::Result<()> {
+    if args.len() <= count {
+        return Ok(());
+    }
+    let at = count + 1;
+    Err(located(lua, &format!("bad argument #{at} to '{name}' (found too many arguments)")))
 }
 
 fn whole_between(
@@ -148,6 +162,7 @@ fn integer(
     table.set(
         name,
         lua.create_function(move |lua, args: MultiValue| {
+            at_most(lua, &args, 1, name)?;
             let mut options = options.borrow_mut();
             let field = field(&mut options);
             if given(&args, 1) {
@@ -189,6 +204,7 @@ fn flag(
     table.set(
         name,
         lua.create_function(move |lua, args: MultiValue| {
+            at_most(lua, &args, 1, name)?;
             let mut options = options.borrow_mut();
             let field = field(&mut options);
             if given(&args, 1) {
@@ -204,6 +220,7 @@ fn encode_invalid_numbers(
     args: &MultiValue,
     options: &mut Options,
 ) -> mlua::Result<Value> {
+    at_most(lua, args, 1, "encode_invalid_numbers")?;
     if given(args, 1) {
         options.encode_invalid = match args.front() {
             Some(Value::String(keyword)) if is_keyword(keyword, "null") => Invalid::Null,
@@ -224,6 +241,7 @@ fn encode_sparse_array(
     options: &mut Options,
 ) -> mlua::Result<(bool, i64, i64)> {
     const NAME: &str = "encode_sparse_array";
+    at_most(lua, args, 3, NAME)?;
     if given(args, 1) {
         options.sparse_convert = switch(lua, args, 1, NAME)?;
     }
@@ -304,6 +322,9 @@ impl Writer<'_> {
 
     /// The highest index when the table is an array.
     fn array_len(&self, table: &Table) -> mlua::Result<Option<i64>> {
+        if table.metatable().map_or(Ok(false), |meta| meta.raw_get(ARRAY_MARK))? {
+            return Ok(Some(table.raw_len() as i64));
+        }
         let (count, Some(highest)) = super::count_keys(table)? else { return Ok(None) };
         let options = self.options;
         if options.sparse_ratio > 0

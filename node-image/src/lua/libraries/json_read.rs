@@ -2,22 +2,26 @@
 //!
 //! An error names the expected token, the one found, and its 1-based position.
 
-use mlua::{Lua, Value};
+use mlua::{Lua, Table, Value};
 
+use super::cjson::ARRAY_MARK;
 use super::located;
 use crate::lua::bulk;
 
-/// Reads a whole text.
+/// Reads a whole text. With `marks_arrays`, an empty array is encoded as an array again.
 pub(super) fn read(
     lua: &Lua,
     text: &[u8],
     lenient_numbers: bool,
+    marks_arrays: bool,
     depth_max: i64,
 ) -> mlua::Result<Value> {
     if let [0, _, ..] | [_, 0, ..] = text {
         return Err(located(lua, "JSON parser does not support UTF-16 or UTF-32"));
     }
-    let mut reader = Reader { lua, text, at: 0, lenient_numbers, depth: 0, depth_max };
+    let array_mark =
+        marks_arrays.then(|| lua.create_table_from([(ARRAY_MARK, true)])).transpose()?;
+    let mut reader = Reader { lua, text, at: 0, lenient_numbers, array_mark, depth: 0, depth_max };
     let token = reader.token();
     let value = bulk::decode(lua, text, || reader.value(token))?;
     let token = reader.token();
@@ -52,6 +56,8 @@ struct Reader<'a> {
     text: &'a [u8],
     at: usize,
     lenient_numbers: bool,
+    /// The metatable of arrays.
+    array_mark: Option<Table>,
     depth: i64,
     depth_max: i64,
 }
@@ -223,6 +229,9 @@ impl Reader<'_> {
 
     fn array(&mut self) -> mlua::Result<Value> {
         let table = self.lua.create_table()?;
+        if self.array_mark.is_some() {
+            table.set_metatable(self.array_mark.clone())?;
+        }
         let mut token = self.token();
         if matches!(token.kind, Kind::ArrayEnd) {
             return Ok(Value::Table(table));

@@ -156,13 +156,6 @@ impl Extended {
     }
 }
 
-/// The mantissa and the binary exponent that are nearest to `10^power`.
-pub(super) fn power_of_ten(power: i32) -> (u64, i32) {
-    let (wide, exponent) = scaled(1, power);
-    let number = Extended::rounded(wide, exponent);
-    (number.mantissa, number.exponent)
-}
-
 fn split_sign(text: &[u8]) -> (bool, &[u8]) {
     match text {
         [sign @ (b'-' | b'+'), rest @ ..] => (*sign == b'-', rest),

@@ -7,7 +7,6 @@ use super::elements::Element;
 use super::slice::ELEMENTS_MAX;
 use super::{Array, INDEX_MAX};
 use crate::command::{Error, is_keyword};
-use crate::double::reply_shortest;
 use crate::integer::parse_i64;
 use crate::keyspace::Keyspace;
 
@@ -181,7 +180,7 @@ pub(super) fn describe(
     }
     for (name, average) in averages {
         reply.bulk_str(name);
-        reply_shortest(reply, average);
+        reply.double(average);
     }
     Ok(())
 }

@@ -4,7 +4,6 @@ use holdfast_wire::resp::ReplyBuf;
 
 use super::{COMPRESSION_MAX, TDigest};
 use crate::command::{Command, Error, KeyArgs, KeyUse, is_keyword, parse_f64};
-use crate::double::reply_shortest;
 use crate::integer::parse_i64;
 use crate::keyspace::Keyspace;
 use crate::object::Object;
@@ -242,7 +241,7 @@ fn request<'a, T>(
 
 fn reply_each(reply: &mut ReplyBuf, inputs: Vec<f64>, estimate: impl Fn(f64) -> f64) {
     reply.array(inputs.len());
-    inputs.into_iter().for_each(|input| reply_shortest(reply, estimate(input)));
+    inputs.into_iter().for_each(|input| reply.double(estimate(input)));
 }
 
 fn extreme(
@@ -252,7 +251,7 @@ fn extreme(
     pick: fn(&TDigest) -> f64,
 ) -> Result<(), Error> {
     let (digest, _) = request(keys, args, |_| Ok(()))?;
-    reply_shortest(reply, if digest.weight == 0.0 { f64::NAN } else { pick(digest) });
+    reply.double(if digest.weight == 0.0 { f64::NAN } else { pick(digest) });
     Ok(())
 }
 
@@ -334,7 +333,7 @@ fn trimmed_mean(
     if low >= high {
         return Err(refusal("low_cut_percentile should be lower than high_cut_percentile"));
     }
-    reply_shortest(reply, digest.curve().trimmed_mean(low, high));
+    reply.double(digest.curve().trimmed_mean(low, high));
     Ok(())
 }
 

@@ -8,7 +8,6 @@ use super::decay::Dice;
 use super::ranking::Ranking;
 use super::{BUCKETS_MAX, DEPTH_MAX, INCREMENT_MAX, K_MAX, TopK, is_decay};
 use crate::command::{Command, Error, KeyArgs, KeyUse, is_keyword, parse_f64};
-use crate::double::reply_shortest;
 use crate::integer::parse_u64;
 use crate::keyspace::{Keyspace, key_of};
 use crate::pages::Pages;
@@ -213,6 +212,6 @@ fn describe(keys: &mut dyn Keyspace, reply: &mut ReplyBuf, args: &[&[u8]]) -> Re
         reply.integer(value.into());
     }
     reply.simple("decay");
-    reply_shortest(reply, *decay);
+    reply.double(*decay);
     Ok(())
 }

@@ -10,7 +10,6 @@ use super::VectorSet;
 use super::arguments::wrong_arity;
 use super::elements::Element;
 use crate::command::{Error, is_keyword};
-use crate::double::reply_shortest;
 use crate::integer::parse_i64;
 use crate::keyspace::{Keyspace, key_of};
 use crate::random::Random;
@@ -76,7 +75,7 @@ pub(super) fn embedding(keys: &mut dyn Keyspace, reply: &mut ReplyBuf, args: &[&
         reply.array(set.shape.dimensions);
         set.shape.numbers(&stored)
     };
-    numbers.into_iter().for_each(|number| reply_shortest(reply, number.into()));
+    numbers.into_iter().for_each(|number| reply.double(number.into()));
     Ok(())
 }
 
@@ -104,7 +103,7 @@ pub(super) fn links(keys: &mut dyn Keyspace, reply: &mut ReplyBuf, args: &[&[u8]
             reply.bulk(set.name(other));
             if has_scores {
                 let score = 1.0 - set.shape.distance(&own, &set.stored(other)) / 2.0;
-                reply_shortest(reply, score.into());
+                reply.double(score.into());
             }
         }
     }

@@ -9,7 +9,6 @@ use super::filter::Filter;
 use super::read::reply_attributes;
 use super::shape::Stored;
 use crate::command::{Error, is_keyword};
-use crate::double::reply_shortest;
 use crate::integer::parse_u64;
 use crate::keyspace::{Keyspace, SMALL_NEED_BYTES, key_of, out_of_memory};
 
@@ -107,7 +106,7 @@ impl<'a> Options<'a> {
                 reply.array(details);
             }
             if self.has_scores {
-                reply_shortest(reply, 1.0 - f64::from(*distance) / 2.0);
+                reply.double(1.0 - f64::from(*distance) / 2.0);
             }
             if self.has_attributes {
                 reply_attributes(reply, set.elements.get(*id));

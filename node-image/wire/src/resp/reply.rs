@@ -11,6 +11,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::double;
 use super::shared::Shared;
 
 /// A value of at least this size is shared with the store where possible, instead of copied.
@@ -361,12 +362,12 @@ impl ReplyBuf {
         self.header(kind, len as i64);
     }
 
-    /// A floating point number: 17 significant digits, as Redis 7.0 prints them.
+    /// A floating point number: its [shortest](double::shortest) text.
     pub fn double(&mut self, value: f64) {
-        if let (Some(whole), Protocol::Resp2) = (whole_number(value), self.protocol) {
+        if let (Some(whole), Protocol::Resp2) = (double::whole(value), self.protocol) {
             return self.bulk_integer(whole);
         }
-        let text = format_double(value);
+        let text = double::shortest(value);
         match self.protocol {
             Protocol::Resp2 => self.bulk(text.as_bytes()),
             Protocol::Resp3 => self.line(b',', &text),

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use holdfast_wire::resp::format_double;
 use holdfast_wire::resp::value::Value;
 
 use crate::fixtures::{Surface, assert_no_breaks, in_repository, read};
@@ -97,7 +98,15 @@ fn describe_value(client: &mut Client, key: &str, kind: &str) -> Vec<String> {
         "string" => vec![show(&call("GET", ""))],
         "list" => vec![show(&call("LRANGE", "0 -1"))],
         "set" => vec![show_sorted(&call("SMEMBERS", ""), 1)],
-        "zset" => vec![show(&call("ZRANGE", "0 -1 WITHSCORES"))],
+        "zset" => {
+            // The stored descriptions have 17 digits of each score.
+            let mut all = items(&call("ZRANGE", "0 -1 WITHSCORES")).to_vec();
+            for score in all.iter_mut().skip(1).step_by(2) {
+                let text = str::from_utf8(score.as_bytes().unwrap()).unwrap();
+                *score = Value::Bulk(format_double(text.parse().unwrap()).into_bytes());
+            }
+            vec![show(&Value::Array(all))]
+        }
         "hash" => {
             let pairs = call("HGETALL", "");
             let line = |pair: &[Value]| {
