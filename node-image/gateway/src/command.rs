@@ -139,9 +139,10 @@ impl Command {
         }
     }
 
-    /// Whether a sharded cluster accepts this request although its keys are in several slots.
+    /// Whether a gateway with default settings accepts this request with keys in several slots.
     pub fn splits(&self, args: &[&[u8]], keys: &[usize]) -> bool {
-        matches!(self.handling, Handling::Split(split) if split.allows(args, keys))
+        self.effect == Effect::Read
+            && matches!(self.handling, Handling::Split(split) if split.allows(args, keys))
     }
 }
 

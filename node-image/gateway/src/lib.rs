@@ -42,4 +42,3 @@ pub use command::{Command, Describe, Effect};
 pub use gateway::{Gateway, LinkError};
 pub use mutant::Mutant;
 pub use shared::{Settings, Stats};
-pub use split::splits_transaction;

@@ -21,7 +21,8 @@ pub struct Settings {
     pub input_bytes_max: usize,
     /// The memory of all clients. They wait for it, and above it the largest one is closed.
     pub memory_bytes_max: usize,
-    /// A transaction without WATCH is divided by slot, instead of being refused.
+    /// A write with several keys, or a transaction without WATCH, is divided by slot instead of
+    /// being refused.
     pub splits_transactions: bool,
     /// A client is closed instead of getting the error `UNKNOWN` or `CLUSTERDOWN`.
     pub closes_on_failure: bool,

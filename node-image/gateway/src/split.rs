@@ -6,7 +6,7 @@ use std::ops::Range;
 use holdfast_wire::resp::request::{Limits, Parser, Step, encode};
 use holdfast_wire::slot::{Slot, key_slot};
 
-use crate::command::{Describe, Handling, Split, is_keyword};
+use crate::command::{Describe, Handling, Split};
 use crate::merge::{Merge, Replies};
 use crate::reply;
 
@@ -113,29 +113,10 @@ pub(crate) fn command(split: Split, args: &[&[u8]], keys: &[usize]) -> Option<Di
     Some(division)
 }
 
-/// Whether these queued commands are the one transaction that promises no more than MSET does: an
-/// MSET, and then expiry times for its keys. Django's cache sends that for `set_many`.
-pub fn splits_transaction(commands: &[Vec<&[u8]>]) -> bool {
-    let Some((mset, expiries)) = commands.split_first() else { return false };
-    let Some((name, pairs)) = mset.split_first() else { return false };
-    if !is_keyword(name, "mset") || pairs.len() % 2 != 0 {
-        return false;
-    }
-    let keys: std::collections::BTreeSet<_> = pairs.iter().step_by(2).collect();
-    let names = ["expire", "pexpire", "expireat", "pexpireat"];
-    expiries.iter().all(|expiry| {
-        matches!(expiry.as_slice(), [name, key, _]
-            if names.iter().any(|known| is_keyword(name, known)) && keys.contains(key))
-    })
-}
-
-/// Makes a transaction for each slot. Without `splits_any`, [`splits_transaction`] must hold.
-pub(crate) fn transaction(bytes: &[u8], describe: &Describe, splits_any: bool) -> Option<Division> {
+/// Makes a transaction for each slot.
+pub(crate) fn transaction(bytes: &[u8], describe: &Describe) -> Option<Division> {
     let all = requests(bytes);
     let [multi, commands @ .., exec] = all.as_slice() else { return None };
-    if !splits_any && !splits_transaction(commands) {
-        return None;
-    }
     let (mut groups, mut division, mut keys) = (Groups::new(), Division::default(), Vec::new());
     // A command without keys goes with the one before it, or else with the first key.
     let mut slot = commands.iter().find_map(|args| {
@@ -216,22 +197,18 @@ mod tests {
     }
 
     #[test]
-    fn only_an_mset_with_expiry_times_for_its_keys_is_a_transaction_that_splits() {
+    fn a_command_of_a_divided_transaction_is_divided_too_and_gets_one_reply() {
         let describe: Describe = Box::new(|args, keys| {
             keys.extend((1..args.len()).step_by(2));
             let name = String::from_utf8_lossy(args[0]).to_lowercase();
             Ok(Command::new("", &name, Effect::Write, false))
         });
-        let divide =
-            |lines| transaction(&encoded(&format!("MULTI; {lines}; EXEC")), &describe, false);
-        let division = divide("MSET a 1 b 2; EXPIRE b 5; EXPIRE a 6").unwrap();
+        let requests = encoded("MULTI; MSET a 1 b 2; EXPIRE b 5; EXPIRE a 6; EXEC");
+        let division = transaction(&requests, &describe).unwrap();
         let parts = ["MULTI; MSET a 1; EXPIRE a 6; EXEC", "MULTI; MSET b 2; EXPIRE b 5; EXEC"];
         assert_parts(&division, &parts);
         assert_eq!(division.positions, [(0, 0), (1, 0), (1, 1), (0, 1)]);
         let reply = join_nested(b"*4\r\n+OK\r\n+OK\r\n:1\r\n:0\r\n".to_vec(), &division.nested);
         assert_eq!(reply, b"*3\r\n+OK\r\n:1\r\n:0\r\n");
-        for other in ["SET a 1; SET b 2", "MSET a 1 b 2; INCR a", "MSET a 1; EXPIRE b 5"] {
-            assert!(divide(other).is_none(), "{other}");
-        }
     }
 }

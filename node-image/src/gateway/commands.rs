@@ -1,10 +1,10 @@
 //! Gives the gateway the node's command table.
 
-use holdfast_gateway::{Describe, Effect};
+use holdfast_gateway::Describe;
 
 use crate::commands::table;
-use crate::engine::dispatch::spec::{Command, Flags};
 use crate::engine::dispatch::{self, keys};
+use crate::engine::gateway::admission::for_gateway;
 
 pub(super) fn describe() -> Describe {
     let table = table::get();
@@ -19,29 +19,12 @@ pub(super) fn describe() -> Describe {
     })
 }
 
-fn for_gateway(command: &Command) -> holdfast_gateway::Command {
-    let has = |flag| command.flags.has(flag);
-    let only_reports = matches!(command.name, "get" | "list" | "len" | "getuser" | "users");
-    let effect = if command.name == "ft.cursor" {
-        // Sent again, it would skip a page.
-        Effect::Admin
-    } else if has(Flags::READONLY) {
-        Effect::Read
-    } else if has(Flags::WRITE) || has(Flags::MAY_REPLICATE) {
-        Effect::Write
-    } else if has(Flags::ADMIN) && !only_reports {
-        Effect::Admin
-    } else {
-        Effect::Read
-    };
-    holdfast_gateway::Command::new(command.container, command.name, effect, has(Flags::BLOCKING))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::commands::manual;
     use crate::engine::acl::commands::full_name;
+    use crate::engine::dispatch::spec::Command;
 
     #[test]
     fn the_tables_indexes_have_no_gaps() {

@@ -13,8 +13,8 @@ Options:
   --request-timeout SECONDS  How long a request waits for a node that can run it (default 15)
   --drain-delay SECONDS      How long to go on as usual after SIGTERM (default 5)
   --drain-timeout SECONDS    When to exit after SIGTERM, even with clients left (default 25)
-  --split-transactions yes   Divide a transaction without WATCH by slot, instead of refusing it.
-                             It is then atomic only within a slot.
+  --split-transactions yes   Divide MSET, DEL and the like, and a transaction without WATCH, by
+                             slot instead of refusing them. They are then atomic only within a slot.
   --close-on-failure yes     Close a connection instead of answering UNKNOWN or CLUSTERDOWN
 
 The directives are those of the node. control-password-file is required, with the nodes' password.

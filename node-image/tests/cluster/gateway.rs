@@ -80,6 +80,9 @@ impl Drop for Gateway {
     }
 }
 
+/// The gateway's option to divide writes and transactions by slot.
+const SPLIT: [&str; 2] = ["--split-transactions", "yes"];
+
 /// Of three shards, `b` is on the first, `c` on the second and `a` on the third.
 fn three_shards(replicas: usize, extra: &[&str]) -> (Cluster, Gateway) {
     let options = ["--cluster-require-full-coverage", "no", "--enable-debug-command", "yes"];

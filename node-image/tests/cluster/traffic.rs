@@ -37,8 +37,7 @@ fn requests_that_the_gateway_serves_on_several_shards_are_not_recorded() {
     let (cluster, _) = shard(&[]);
     let mut client = cluster.nodes[0].open();
     for requests in [
-        "SET a 1; MSET a 1 b 2; MGET a b; RENAME a {a}2; DEL a b; KEYS *; FLUSHALL",
-        "MULTI; MSET a 1 b 2; EXPIRE a 100; EXPIRE b 100; EXEC",
+        "SET a 1; MSET a 1 {a}2 2; MGET a b; RENAME a {a}2; DEL a {a}2; KEYS *; FLUSHALL",
         "WATCH a; WATCH {a}2; MULTI; INCR a; INCR {a}2; PING; EXEC",
         "EVAL return(redis.call('get','{a}2')) 1 a; EVAL return(1) 0",
         "SORT list BY nosort; SORT {get}list STORE get",
@@ -54,7 +53,7 @@ fn each_kind_of_refused_request_is_counted_without_its_keys() {
     let mut client = cluster.nodes[0].open();
     for requests in [
         "SET a private; RENAME a private; RENAME private a; MSETNX a 1 b 2; BLPOP c d 0.01",
-        "MULTI; SET a 1; INCR b; EXEC; MULTI; FLUSHDB; EXEC",
+        "MULTI; SET a 1; INCR b; EXEC; MULTI; FLUSHDB; EXEC; DEL a b",
         "WATCH a; MULTI; MSET a 1 b 2; EXEC; WATCH a; WATCH b; UNWATCH",
         "EVAL return(1) 2 a b; EVAL return(redis.call('get','b')) 1 a",
         "EVAL return(redis.call('get','b')) 0; EVAL return(redis.call('dbsize')) 0",
@@ -65,12 +64,14 @@ fn each_kind_of_refused_request_is_counted_without_its_keys() {
     assert_eq!(client.call(&["EVAL", "#!lua flags=no-cluster\nreturn 1", "0"]).unwrap(), "1");
     let expected = [
         "BLPOP CrossSlot 1",
+        "DEL CrossSlot 1",
         "EVAL AllShardsInScript 1",
         "EVAL CrossSlot 1",
         "EVAL NoClusterFlag 1",
         "EVAL UndeclaredSlot 2",
         "FLUSHDB AllShardsInTransaction 1",
         "INCR CrossSlotTransaction 1",
+        "MSET CrossSlot 1",
         "MSET CrossSlotTransaction 1",
         "MSETNX CrossSlot 1",
         "RENAME CrossSlot 2",

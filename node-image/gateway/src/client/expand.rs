@@ -26,13 +26,16 @@ impl Client {
         let Some(request) = self.queue.get(index) else { return Route::Divided };
         let bytes = request.body.bytes(&self.input);
         let divided = match request.kind {
-            Kind::Exec => split::transaction(bytes, &cx.describe, cx.settings.splits_transactions)
-                .map(|division| (division, Merge::Positions)),
+            Kind::Exec => split::transaction(bytes, &cx.describe).zip(Some(Merge::Positions)),
             _ => divide_command(cx, bytes),
         };
         let Some((Division { parts, positions, nested }, merge)) = divided else {
             return Route::Answer(refusal(cx, bytes));
         };
+        let is_atomic = request.kind == Kind::Exec || request.effect != Effect::Read;
+        if is_atomic && !cx.settings.splits_transactions {
+            return Route::Answer(needs_consent(cx));
+        }
         // A write should not be applied in part, if that can be foreseen.
         if let Some(part) = parts.iter().find(|part| cx.links.route(part.slot).is_none()) {
             return Route::wait_for(&cx.links, Some(part.slot));
@@ -240,10 +243,12 @@ fn refusal(cx: &mut Shared, bytes: &[u8]) -> Vec<u8> {
             return reply::error(&format!("ERR wrong number of arguments for '{name}' command"));
         }
     }
+    cx.cross_slot_error()
+}
+
+/// The error for what could be divided, but might then be seen or left half done.
+fn needs_consent(cx: &mut Shared) -> Vec<u8> {
     let error = cx.cross_slot_error();
-    if requests.len() == 1 || cx.settings.splits_transactions {
-        return error;
-    }
     let text = String::from_utf8_lossy(reply::text(&error).unwrap_or_default());
     reply::error(&format!("{text} If it need not be atomic, set gateway.splitTransactions."))
 }

@@ -12,7 +12,7 @@ use super::spec::{Command, Flags};
 use super::{Call, exhaustion, keys, large_unit, open_slot, reserve, run, write_timeout_reply};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
-use crate::engine::gateway::admission::with_remedy;
+use crate::engine::gateway::admission::{check_in_script, with_remedy};
 use crate::engine::keyspace::memory::account;
 use crate::engine::replication::receive::memory_limit;
 use crate::engine::standalone;
@@ -107,6 +107,7 @@ fn call_found(
     }
     if client_asks {
         admit(core, rules, command)?;
+        check_in_script(core, rules.client, command, args)?;
     }
     core.current_slot = slot_for(core, rules, command, args)?;
     let id = rules.client;

@@ -1,5 +1,7 @@
 //! The rules for the requests of streams, beyond those for all clients.
 
+use holdfast_gateway::Effect;
+use holdfast_store::glob;
 use holdfast_wire::slot::{SLOTS, Slot};
 
 use super::{Stream, view};
@@ -77,6 +79,59 @@ pub(crate) fn check_keyless(
         "scan" => check_cursor(core, args),
         _ => Ok(()),
     }
+}
+
+/// Refuses a script's command for the whole keyspace, which would cover only this shard. A pattern
+/// with a hash tag needs only the slot of that tag.
+pub(crate) fn check_in_script(
+    core: &Core,
+    id: ClientId,
+    command: &Command,
+    args: &[&[u8]],
+) -> Result<(), CommandError> {
+    let applies = command.keys.is_empty() && core.is_sharded() && core.is_stream(id);
+    if !applies || !for_gateway(command).needs_all_shards() {
+        return Ok(());
+    }
+    let options = args.get(2..).unwrap_or_default().as_chunks().0;
+    let pattern = match command.name {
+        "keys" => args.get(1),
+        "scan" => {
+            options.iter().rfind(|[name, _]| name.eq_ignore_ascii_case(b"match")).map(|[_, it]| it)
+        }
+        _ => None,
+    };
+    let is_here = match pattern.and_then(|pattern| glob::slot_of(pattern)) {
+        Some(slot) => core.routing.serves(slot) && !core.migrations.exports.closes(slot),
+        None => core.routing.has_every_slot() && !core.migrations.exports.closes_any(),
+    };
+    if is_here {
+        return Ok(());
+    }
+    Err(CommandError::text(format!(
+        "CROSSSLOT {} in a script would cover only one shard. Send it by itself, give its pattern \
+         the hash tag of a key that the script declares, or use standalone mode.",
+        command.name.to_uppercase()
+    )))
+}
+
+/// How a gateway treats a command.
+pub(crate) fn for_gateway(command: &Command) -> holdfast_gateway::Command {
+    let has = |flag| command.flags.has(flag);
+    let only_reports = matches!(command.name, "get" | "list" | "len" | "getuser" | "users");
+    let effect = if command.name == "ft.cursor" {
+        // Sent again, it would skip a page.
+        Effect::Admin
+    } else if has(Flags::READONLY) {
+        Effect::Read
+    } else if has(Flags::WRITE) || has(Flags::MAY_REPLICATE) {
+        Effect::Write
+    } else if has(Flags::ADMIN) && !only_reports {
+        Effect::Admin
+    } else {
+        Effect::Read
+    };
+    holdfast_gateway::Command::new(command.container, command.name, effect, has(Flags::BLOCKING))
 }
 
 /// Refuses a PUBLISH that was meant for the owner of slot 0. Subscribers could get it after later

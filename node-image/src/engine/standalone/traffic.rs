@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use holdfast_gateway::{Effect, splits_transaction};
 use holdfast_wire::slot::{Slot, key_slot};
 use holdfast_wire::traffic::{Cause, Finding, Report, TERM_GAP_MS_MAX};
 
@@ -17,6 +16,7 @@ use crate::engine::core::Core;
 use crate::engine::dispatch::context::Origin;
 use crate::engine::dispatch::spec::{Command, Flags, Group};
 use crate::engine::dispatch::{Call, keys};
+use crate::engine::gateway::admission::for_gateway;
 
 const HOSTS_MAX: usize = 64;
 const TERMS_MAX: usize = 64;
@@ -111,12 +111,6 @@ pub(crate) fn on_exec(core: &mut Core, id: ClientId, multi: &Multi) {
         slots.are_several.then_some((*command, Cause::CrossSlotTransaction))
     });
     let Some((command, cause)) = found else { return };
-    if command.name == "mset" && client.watching.is_empty() {
-        let all = multi.queued.iter().map(|(_, args)| args.iter().map(Vec::as_slice).collect());
-        if splits_transaction(&all.collect::<Vec<_>>()) {
-            return;
-        }
-    }
     core.standalone.traffic.note(command, cause, core.now_ms);
 }
 
@@ -209,11 +203,6 @@ impl Traffic {
 fn uses_data(command: &Command) -> bool {
     command.flags.0 & (Flags::READONLY | Flags::WRITE | Flags::PUBSUB).0 != 0
         || !command.keys.is_empty()
-}
-
-/// The effect has no bearing on where a request goes.
-fn for_gateway(command: &Command) -> holdfast_gateway::Command {
-    holdfast_gateway::Command::new(command.container, command.name, Effect::Read, false)
 }
 
 /// Whether the options of SORT name other keys, as cluster mode judges that.

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use holdfast_testkit::{eventually, field, text, until};
 
-use super::{Gateway, block, run, three_shards};
+use super::{Gateway, SPLIT, block, run, three_shards};
 use crate::nodes::Cluster;
 
 const RETURN_ONE: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
 
 #[test]
 fn keys_in_any_slots_work_unless_they_are_needed_atomically() {
-    let (cluster, gateway) = three_shards(0, &[]);
+    let (cluster, gateway) = three_shards(0, &SPLIT);
     let mut client = gateway.open();
     run(
         &mut client,
@@ -45,7 +45,7 @@ fn keys_in_any_slots_work_unless_they_are_needed_atomically() {
 
 #[test]
 fn a_scan_returns_every_key_although_slots_move_meanwhile() {
-    let (cluster, gateway) = three_shards(0, &[]);
+    let (cluster, gateway) = three_shards(0, &SPLIT);
     let mut client = gateway.open();
     let keys: BTreeSet<String> = (0..600).map(|n| format!("key:{n}")).collect();
     let pairs: Vec<String> = keys.iter().map(|key| format!("{key} v")).collect();
@@ -76,10 +76,10 @@ fn a_transaction_keeps_to_one_slot_and_its_watch_holds() {
     assert_eq!(exec(&mut client, &["INCR a", "INCR {a}x", "PING"]), "[1, 1, PONG]");
     assert!(exec(&mut client, &["INCR a", "INCR b"]).starts_with("-CROSSSLOT"));
     assert!(exec(&mut client, &["FLUSHALL"]).starts_with("-CROSSSLOT"));
-    assert_eq!(exec(&mut client, &["MSET b 7 c 8", "EXPIRE c 90", "EXPIRE b 90"]), "[OK, 1, 1]");
+    assert!(exec(&mut client, &["MSET b 7 c 8", "EXPIRE c 90"]).starts_with("-CROSSSLOT"));
     run(
         &mut client,
-        &[("MGET a b c", "[1, 7, 8]"), ("WATCH a b", "-CROSSSLOT*"), ("WATCH a", "OK")],
+        &[("MGET a b c", "[1, (nil), (nil)]"), ("WATCH a b", "-CROSSSLOT*"), ("WATCH a", "OK")],
     );
     assert_eq!(other.text("INCR a"), "2");
     assert_eq!(exec(&mut client, &["INCR a"]), "(nil)");
@@ -154,7 +154,7 @@ fn keyspace_events_follow_their_slots_to_a_shard_that_had_none() {
 #[test]
 fn the_nodes_check_every_user_and_can_disconnect_it() {
     let cluster = Cluster::create(3, 0, &[]);
-    let gateway = Gateway::start(&cluster, &[]);
+    let gateway = Gateway::start(&cluster, &SPLIT);
     let mut admin = gateway.open();
     run(
         &mut admin,

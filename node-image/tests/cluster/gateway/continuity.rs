@@ -6,7 +6,7 @@ use holdfast_testkit::writer::Writer;
 use holdfast_testkit::{Connection, eventually, until};
 use holdfast_wire::resp::request::encode;
 
-use super::{Gateway, block, blocked, run, three_shards};
+use super::{Gateway, SPLIT, block, blocked, run, three_shards};
 use crate::nodes::Cluster;
 use crate::standalone::shard;
 
@@ -175,7 +175,7 @@ fn a_frozen_primary_is_replaced_under_waiting_requests() {
 
 #[test]
 fn commands_for_a_shard_that_is_down_fail_in_time_and_the_others_go_on() {
-    let (mut cluster, gateway) = three_shards(0, &["--request-timeout", "2"]);
+    let (mut cluster, gateway) = three_shards(0, &[SPLIT, ["--request-timeout", "2"]].concat());
     let mut waiting = gateway.open();
     let start = Instant::now();
     cluster.nodes[0].kill();

@@ -7,7 +7,7 @@ use holdfast_testkit::{Connection, eventually};
 use holdfast_wire::resp::request::encode;
 
 use super::continuity::move_slots;
-use super::{run, three_shards};
+use super::{SPLIT, run, three_shards};
 use crate::nodes::Cluster;
 
 fn exec(client: &mut Connection, commands: &str) -> String {
@@ -35,7 +35,7 @@ fn while_moving(cluster: &Cluster, mut step: impl FnMut()) {
 
 #[test]
 fn on_request_a_transaction_without_watch_is_divided_by_slot() {
-    let (_cluster, gateway) = three_shards(0, &["--split-transactions", "yes"]);
+    let (_cluster, gateway) = three_shards(0, &SPLIT);
     let client = &mut gateway.open();
     let commands = "PING; SET a 1 EX 99; MSET b 2 c 3; INCR a; MGET c x a; DEL b c x; LLEN a";
     let reply = exec(client, commands);
@@ -49,8 +49,50 @@ fn on_request_a_transaction_without_watch_is_divided_by_slot() {
 }
 
 #[test]
-fn no_part_of_a_write_runs_if_another_is_denied() {
+fn by_default_no_write_is_divided() {
     let (_cluster, gateway) = three_shards(0, &[]);
+    let client = &mut gateway.open();
+    run(client, &[("MSET a 1 {a}x 1", "OK"), ("SET b 1", "OK")]);
+    let writes =
+        ["MSET a 2 b 2", "MSETEX 2 a 2 b 2 EX 9", "DEL a b", "UNLINK a b", "TS.MADD s 1 1 t 1 1"];
+    for write in writes {
+        for reply in [client.text(write), exec(client, &format!("{write}; EXPIRE a 99"))] {
+            assert!(
+                reply.starts_with("-CROSSSLOT") && reply.contains("splitTransactions"),
+                "{reply}"
+            );
+        }
+    }
+    run(client, &[("MGET a b", "[1, 1]"), ("EXISTS a b c", "2"), ("TOUCH a b", "2")]);
+}
+
+#[test]
+fn a_script_cannot_take_its_shard_for_the_whole_keyspace() {
+    let (cluster, gateway) = three_shards(0, &SPLIT);
+    let client = &mut gateway.open();
+    assert_eq!(client.text("MSET {a}x 1 b 1"), "OK");
+    let eval =
+        |key: &str, call: &str| format!("EVAL return(redis.call(unpack(ARGV))) 1 {key} {call}");
+    let calls =
+        "KEYS *;SCAN 0;DBSIZE;RANDOMKEY;FLUSHDB;FLUSHALL;KEYS {a}*;SCAN 0 MATCH {b}* MATCH *";
+    for call in calls.split(';') {
+        run(client, &[(&eval("b", call), "-CROSSSLOT*")]);
+    }
+    run(
+        client,
+        &[(&eval("a", "KEYS {a}*"), "[{a}x]"), (&eval("a", "SCAN 0 MATCH {a}*"), "[0, [{a}x]]")],
+    );
+    assert_eq!(client.text("DBSIZE"), "2");
+    assert_eq!(
+        cluster.nodes[0].ask(&eval("b", "KEYS *")),
+        "[b]",
+        "a cluster client knows of shards"
+    );
+}
+
+#[test]
+fn no_part_of_a_write_runs_if_another_is_denied() {
+    let (_cluster, gateway) = three_shards(0, &SPLIT);
     let (admin, client) = (&mut gateway.open(), &mut gateway.open());
     assert_eq!(admin.text("ACL SETUSER u on nopass ~* +@all -expire"), "OK");
     run(client, &[("AUTH u x", "OK"), ("MSET a 1 b 1 c 1", "OK")]);

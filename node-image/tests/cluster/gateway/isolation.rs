@@ -5,13 +5,13 @@ use std::io::Write;
 use holdfast_testkit::eventually;
 use holdfast_wire::resp::request::encode;
 
-use super::{run, three_shards};
+use super::{SPLIT, run, three_shards};
 
 const MB: usize = 1 << 20;
 
 #[test]
 fn replies_that_are_not_read_stay_out_of_the_gateway() {
-    let (_cluster, gateway) = three_shards(0, &["--maxmemory", "8mb"]);
+    let (_cluster, gateway) = three_shards(0, &[SPLIT, ["--maxmemory", "8mb"]].concat());
     let (mut slow, mut other) = (gateway.open(), gateway.open());
     assert_eq!(other.text(&format!("SETRANGE a {} x", 20 * MB - 1)), (20 * MB).to_string());
     assert_eq!(other.text(&format!("SETRANGE b {} y", 20 * MB - 1)), (20 * MB).to_string());
@@ -28,7 +28,7 @@ fn replies_that_are_not_read_stay_out_of_the_gateway() {
 
 #[test]
 fn a_pipeline_that_is_written_whole_before_any_read_completes() {
-    let (_cluster, gateway) = three_shards(0, &[]);
+    let (_cluster, gateway) = three_shards(0, &SPLIT);
     let (mut client, value) = (gateway.open(), "v".repeat(8000));
     let requests = (0..2500).flat_map(|n| encode(&["SET", &format!("k{}", n % 50), &value, "GET"]));
     client.write(&requests.collect::<Vec<u8>>()).unwrap();

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_testkit::eventually;
 
-use super::{block, read_unless_closed, run, three_shards};
+use super::{SPLIT, block, read_unless_closed, run, three_shards};
 
 #[test]
 fn a_frozen_shard_delays_neither_a_command_without_data_nor_a_timeout() {
@@ -52,7 +52,8 @@ fn a_blocked_client_of_a_dead_shard_gets_its_own_timeout_or_is_closed() {
 #[test]
 fn an_unknown_outcome_closes_a_blocked_client_and_on_request_any_other() {
     for (closes, request) in [("no", ["BLPOP", "a", "0"]), ("yes", ["DEL", "a", "b"])] {
-        let (mut cluster, gateway) = three_shards(0, &["--close-on-failure", closes]);
+        let (mut cluster, gateway) =
+            three_shards(0, &[SPLIT, ["--close-on-failure", closes]].concat());
         let mut worker = gateway.open();
         assert_eq!(cluster.nodes[2].ask("CLIENT PAUSE 60000 WRITE"), "OK");
         worker.send(&request).unwrap();

@@ -7,7 +7,7 @@ use holdfast_testkit::{Connection, Process, eventually, field};
 use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::encode;
 
-use super::{Gateway, three_shards};
+use super::{Gateway, SPLIT, three_shards};
 use crate::nodes::Cluster;
 
 pub(super) const MIB: usize = 1 << 20;
@@ -69,14 +69,14 @@ fn waves_of_each_kind(gateway: &Gateway, clients: usize, bytes: usize) {
 
 #[test]
 fn clients_wait_for_the_gateways_memory() {
-    let (_cluster, gateway) = three_shards(0, &["--maxmemory", "24mb"]);
+    let (_cluster, gateway) = three_shards(0, &[SPLIT, ["--maxmemory", "24mb"]].concat());
     waves_of_each_kind(&gateway, 16, MIB);
     assert_peak_below(&gateway.process, 48 * MIB);
 }
 
 #[test]
 fn replies_that_nodes_send_while_the_gateway_stalls_close_no_client() {
-    let (cluster, gateway) = three_shards(0, &["--maxmemory", "12mb"]);
+    let (cluster, gateway) = three_shards(0, &[SPLIT, ["--maxmemory", "12mb"]].concat());
     let value = "v".repeat(MIB / 2);
     wave(gateway.port, 1, &[vec!["MSET", "a", &value, "b", &value, "c", &value]], 0);
     let mut clients: Vec<_> = (0..60).map(|_| gateway.open()).collect();
@@ -101,7 +101,7 @@ fn replies_that_nodes_send_while_the_gateway_stalls_close_no_client() {
 #[test]
 #[ignore = "slow"]
 fn a_small_gateway_serves_large_values_and_messages_to_many_clients() {
-    let (_cluster, gateway) = three_shards(0, &["--maxmemory", "64mb"]);
+    let (_cluster, gateway) = three_shards(0, &[SPLIT, ["--maxmemory", "64mb"]].concat());
     for (clients, bytes) in [(300, 300_000), (50, 3 * MIB), (8, 9 * MIB)] {
         waves_of_each_kind(&gateway, clients, bytes);
     }
@@ -119,7 +119,7 @@ fn a_small_gateway_serves_large_values_and_messages_to_many_clients() {
 
 #[test]
 fn what_can_never_fit_the_gateway_gets_an_error_that_says_so() {
-    let (_cluster, gateway) = three_shards(0, &["--maxmemory", "4mb"]);
+    let (_cluster, gateway) = three_shards(0, &[SPLIT, ["--maxmemory", "4mb"]].concat());
     let (mut client, value) = (gateway.open(), "v".repeat(MIB));
     let assert_says = |reply: String, start: &str| {
         assert!(

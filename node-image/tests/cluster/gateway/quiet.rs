@@ -12,7 +12,7 @@ fn a_quiet_gateway_sleeps_with_idle_clients_and_notices_a_stopped_primary() {
     let (cluster, gateway) = three_shards(1, &[]);
     let active = Gateway::start(&cluster, &["--dynamic-hz", "no"]);
     let (mut pooled, mut subscriber) = (gateway.open(), gateway.open());
-    run(&mut pooled, &[("MSET a 1 b 1 c 1", "OK")]);
+    run(&mut pooled, &[("SET a 1", "OK"), ("SET b 1", "OK"), ("SET c 1", "OK")]);
     run(&mut subscriber, &[("SUBSCRIBE news", "[subscribe, news, 1]")]);
     let mut worker = block(&gateway, &cluster.nodes[0], "BLPOP {b}jobs 0");
     until_quiet(&cluster);

@@ -10,7 +10,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConnection, RootCertStore, StreamOwned};
 
-use super::Gateway;
+use super::{Gateway, SPLIT};
 use crate::nodes::{Cluster, free_port};
 
 #[test]
@@ -23,7 +23,7 @@ fn a_clients_certificate_names_its_user_on_every_shard() {
     let tls = [&tls[..], &["--tls-key-file", &key, "--tls-auth-clients-user", "CN"]].concat();
     let (cluster, port) = (Cluster::create(3, 0, &tls), free_port());
     let gateway =
-        Gateway::start(&cluster, &[&tls[..], &["--tls-port", &port.to_string()]].concat());
+        Gateway::start(&cluster, &[&tls[..], &SPLIT, &["--tls-port", &port.to_string()]].concat());
     let rules = ["ACL", "SETUSER", crate::tls::COMMON_NAME, "on", "~a", "~b", "+@all"];
     assert_eq!(gateway.open().call(&rules).unwrap(), "OK");
 

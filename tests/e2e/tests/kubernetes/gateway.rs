@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 const SPEC: &str = "\
 shards: 3
 replicasPerShard: 0
-gateway: {replicas: 1}
+gateway: {replicas: 1, splitTransactions: true}
 tls: {secretName: certificate}
 auth: {users: [{name: app, rules: '+@read +@write ~app:*', passwordSecretRefs: [{name: app}]}]}
 networking: {networkPolicy: {clients: [{podSelector: {matchLabels: {app: shop}}}]}}";

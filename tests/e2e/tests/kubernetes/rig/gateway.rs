@@ -42,7 +42,10 @@ fn processes(world: &World, pods: &[Pod]) -> Vec<(String, u64)> {
 #[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT) and tests/compat/apps/install"]
 fn plain_clients_stay_connected_through_planned_changes_and_writers_through_a_crash() {
     let world = World::on_rig("plain-clients");
-    world.create("cache", "shards: 3\ngateway: {}\nupdate: {maxParallelShards: 3}");
+    world.create(
+        "cache",
+        "shards: 3\ngateway: {splitTransactions: true}\nupdate: {maxParallelShards: 3}",
+    );
     let (url, password) = (gateway_url(&world), world.password("cache"));
     let (nodes, gateways) = (world.pods("cache"), processes(&world, &world.gateways("cache")));
 
@@ -75,7 +78,10 @@ fn plain_clients_stay_connected_through_planned_changes_and_writers_through_a_cr
 #[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT) and tests/compat/apps/install"]
 fn the_caches_of_django_and_rails_work_on_three_shards_and_through_a_forwarded_port() {
     let world = World::on_rig("caches");
-    world.create("cache", "shards: 3\nreplicasPerShard: 0\ngateway: {replicas: 1}");
+    world.create(
+        "cache",
+        "shards: 3\nreplicasPerShard: 0\ngateway: {replicas: 1, splitTransactions: true}",
+    );
     let (url, password) = (gateway_url(&world), world.password("cache"));
     let django = [installed("venv/bin/python"), source("django_cache.py")];
     let rails = ["ruby".into(), format!("-I{}", installed("rails/lib")), source("rails_cache.rb")];
@@ -98,7 +104,8 @@ fn a_server_with_sentinel_grows_into_three_shards_behind_its_gateway() {
     world.create("cache", "mode: Standalone\nshards: 1\ndatabases: 4");
     let nodes = || processes(&world, &world.pods("cache"));
     let (first_nodes, password) = (nodes(), world.password("cache"));
-    world.change("cache", json!({"gateway": {"replicas": 1}, "sentinel": {"enabled": true}}));
+    let gateway = json!({"replicas": 1, "splitTransactions": true});
+    world.change("cache", json!({"gateway": gateway, "sentinel": {"enabled": true}}));
     let clients = PlainClients::start(&format!("{}/1", gateway_url(&world)), "growth");
     follow_a_switchover(&world, &password);
     assert_eq!(nodes(), first_nodes);

@@ -77,7 +77,7 @@ fn the_search_libraries_work_in_standalone_mode_through_an_update_and_a_scale_ou
     replace_every_pod(&world);
     assert_eq!(answers(&url, &["check"]), first);
 
-    world.change("cache", json!({"mode": "Cluster", "shards": 3, "gateway": {"replicas": 1}}));
+    world.change("cache", json!({"mode": "Cluster", "shards": 3, "gateway": {"replicas": 1, "splitTransactions": true}}));
     assert_eq!(answers(&gateway_url(&world), &["check", "--sharded"]), first);
     let mut node = primary_with_keys(&world, 2);
     let setting: (String, u32) =
@@ -90,7 +90,7 @@ fn the_search_libraries_work_in_standalone_mode_through_an_update_and_a_scale_ou
 #[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT) and tests/compat/apps/install"]
 fn the_search_libraries_work_on_three_shards_through_an_update_and_a_scale_out() {
     let world = World::on_rig("search-shards");
-    world.create("cache", "shards: 3\ngateway: {replicas: 1}\nupdate: {maxParallelShards: 3}");
+    world.create("cache", "shards: 3\ngateway: {replicas: 1, splitTransactions: true}\nupdate: {maxParallelShards: 3}");
     let (gateway, service) = (gateway_url(&world), service_url(&world));
     let both = |action| {
         [answers(&gateway, &[action, "--sharded"]), answers(&service, &[action, "--cluster"])]
