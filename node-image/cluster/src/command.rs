@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use crate::config::Ports;
 use crate::transit::{Leaving, TransitChange};
 use holdfast_wire::id::{ClusterId, NodeId};
-use holdfast_wire::slot::{Slot, SlotSet};
+use holdfast_wire::slot::SlotSet;
 
 pub mod parse;
 
@@ -244,12 +244,13 @@ pub struct LinkLine {
 impl SlotChange {}
 
 impl ClusterCommand {
-    /// The slots whose keys the shell must count for [`crate::CommandFacts::keys_in_slots`].
-    pub fn slots_to_count(&self) -> impl Iterator<Item = Slot> + '_ {
-        let slots = match self {
-            Self::SetSlots { slots, change: SlotChange::Node(_) } => Some(slots),
+    /// The slots that the command gives up only if they are empty. The shell counts their keys for
+    /// [`crate::CommandFacts`], and must let no write into them from then until the answer.
+    pub fn slots_to_count(&self) -> Option<SlotSet> {
+        match self {
+            Self::SetSlots { slots, change: SlotChange::Node(_) } => Some(slots.clone()),
+            Self::FlushSlots | Self::Reset { .. } | Self::Replicate(_) => Some(SlotSet::full()),
             _ => None,
-        };
-        slots.into_iter().flat_map(SlotSet::iter)
+        }
     }
 }

@@ -3,7 +3,8 @@
 //! A new config epoch or slot claim must not be announced before it is durable, but heartbeats
 //! never wait. So a claim changes the node's own view at once, while packets carry the previous
 //! state ([`Announced`]) until the claim's ticket is durable. Routing and role changes are held
-//! back too. A crash in between loses only a claim that no other node has seen.
+//! back too, except for the loss of slots. A crash in between loses only a claim that no other node
+//! has seen.
 //!
 //! ```text
 //!   close_gate ─ state changes ─ persist(ticket) ─ ... ─ persisted(ticket) ─ broadcast
@@ -20,6 +21,7 @@ use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::nodes_conf;
 use crate::ready::{LogLevel, Persist};
+use crate::route::SlotMap;
 
 /// How long after a failed write it is tried again.
 const RETRY_MS: u64 = 1000;
@@ -89,6 +91,21 @@ impl Node {
     /// What our packets announce while the gate is closed.
     pub(crate) fn reported(&self) -> Option<&Announced> {
         self.conf.reported.as_ref()
+    }
+
+    /// The published routing, without the slots that this node has lost since. Their new owner
+    /// serves them already, so that news cannot wait for this node's disk.
+    pub(crate) fn routing_without_lost_slots(&self) -> Option<SlotMap> {
+        let lost = self.routing().own_slots.difference(&self.slots.of(self.id()));
+        let mut map = (!lost.is_empty()).then(|| SlotMap::clone(self.routing()))?;
+        map.own_slots = map.own_slots.difference(&lost);
+        map.migrating.retain(|slot, _| !lost.contains(*slot));
+        for slot in lost.iter() {
+            let position = |owner| map.nodes.binary_search_by_key(&owner, |node| node.id).ok();
+            let number = self.slots.owner(slot).and_then(position).map_or(0, |at| at as u16 + 1);
+            map.owners.get_mut(usize::from(slot.0)).into_iter().for_each(|owner| *owner = number);
+        }
+        Some(map)
     }
 
     /// Requests that the current state be persisted.

@@ -369,6 +369,11 @@ impl Node {
                 self.publish_routing();
             }
             self.out.inherited_handoffs = self.take_inherited_handoffs();
+        } else if self.reroute
+            && let Some(map) = self.routing_without_lost_slots()
+        {
+            self.routing = Arc::new(map);
+            self.out.routing = Some(Arc::clone(&self.routing));
         }
         self.publish_commit_rules();
         if self.out.persist.is_some() || self.out.routing.is_some() {

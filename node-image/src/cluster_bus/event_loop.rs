@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
-use holdfast_cluster::{Answer, Event, Millis, Node, Published, Ticket};
+use holdfast_cluster::{Answer, ClusterCommand, Event, Millis, Node, Published, Ticket};
 use mio::net::TcpListener;
 use mio::{Poll, Token};
 
@@ -17,7 +17,6 @@ use super::control::ControlConnections;
 use super::links::{FIRST_TOKEN, Links};
 use super::migration::jobs::Jobs;
 use super::persist::PersistState;
-use super::queries::PendingQuery;
 use crate::disk::ToDisk;
 use crate::disk::nodes_conf::ToNodesConf;
 use crate::messages::bus::{Asker, FromBus, ToBus};
@@ -62,8 +61,8 @@ pub(super) struct Bus {
     pub(super) published: Batches,
     /// The requester of each pending query, by query number.
     pub(super) askers: BTreeMap<u64, Asker>,
-    /// Control port commands that wait for key counts from the command thread.
-    pub(super) questions: BTreeMap<u64, PendingQuery>,
+    /// The unanswered commands for which the command thread counts keys, by query number.
+    pub(super) questions: BTreeMap<u64, ClusterCommand>,
     /// Control connections that may have another request.
     pub(super) to_read: Vec<u64>,
     /// Answers that wait for the disk.

@@ -5,7 +5,6 @@
 
 use holdfast_cluster::command::{ClusterCommand, Reply};
 use holdfast_cluster::{Answer, CommandFacts, Event, Ticket, Token};
-use holdfast_wire::slot::SlotSet;
 
 use super::event_loop::Bus;
 use crate::messages::bus::{Asker, FromBus};
@@ -13,26 +12,15 @@ use crate::messages::reply::CommandError;
 use crate::messages::shared::resharding;
 use crate::messages::{ToCore, WriteReply, cluster_reply, migration};
 
-/// A control port command that waits for the command thread to count keys.
-pub(super) struct PendingQuery {
-    asker: Asker,
-    command: ClusterCommand,
-}
-
 /// The reply to a command whose write failed. Its change may still become durable later.
 const NOT_DURABLE: &str = "ERR the cluster configuration could not be written to disk";
 
 impl Bus {
-    fn next_token(&mut self) -> u64 {
-        self.next_token += 1;
-        self.next_token
-    }
-
     /// Registers the requester and returns the query's number.
     pub(super) fn note(&mut self, asker: Asker) -> Token {
-        let token = self.next_token();
-        self.askers.insert(token, asker);
-        Token(token)
+        self.next_token += 1;
+        self.askers.insert(self.next_token, asker);
+        Token(self.next_token)
     }
 
     pub(super) fn command(&mut self, asker: Asker, command: ClusterCommand, facts: CommandFacts) {
@@ -43,8 +31,17 @@ impl Bus {
         ) {
             resharding::note_manual_command(&self.shared);
         }
+        // The operator makes replicas only of nodes without slots, also while they are busy.
+        let is_exempt = facts.is_replicated
+            || matches!((&asker, &command), (Asker::Control(_), ClusterCommand::Replicate(_)));
         let token = self.note(asker);
-        self.events.push_back(Event::Command { token, command, facts });
+        match command.slots_to_count().filter(|_| !is_exempt) {
+            Some(slots) => {
+                self.questions.insert(token.0, command);
+                self.notify_core(FromBus::CountKeys { question: token.0, slots });
+            }
+            None => self.events.push_back(Event::Command { token, command, facts }),
+        }
     }
 
     /// Runs a command that has no key counts. The command thread supplies them if needed.
@@ -52,22 +49,20 @@ impl Bus {
         // A node that is loading may have keys that it has not counted yet.
         let stats = &self.shared.stats;
         let keys = u64::try_from(stats.loading.get().max(stats.keys.get())).unwrap_or(0);
-        let slots: SlotSet = command.slots_to_count().collect();
-        if slots.is_empty() {
-            return self.command(asker, command, CommandFacts { keys, ..CommandFacts::default() });
-        }
-        let question = self.next_token();
-        self.questions.insert(question, PendingQuery { asker, command });
-        self.notify_core(FromBus::CountKeys { question, slots });
+        self.command(asker, command, CommandFacts { keys, ..CommandFacts::default() });
     }
 
     pub(super) fn keys_counted(&mut self, question: u64, facts: CommandFacts) {
-        if let Some(PendingQuery { asker, command }) = self.questions.remove(&question) {
-            self.command(asker, command, facts);
+        if let Some(command) = self.questions.get(&question).cloned() {
+            self.events.push_back(Event::Command { token: Token(question), command, facts });
         }
     }
 
     pub(super) fn answer_when_durable(&mut self, answer: Answer) {
+        if self.questions.remove(&answer.token.0).is_some() {
+            // The routing without the slots is ahead of this message, even if it is not durable.
+            self.notify_core(FromBus::CountUsed { question: answer.token.0 });
+        }
         if answer.after.is_some_and(|ticket| ticket > self.record.durable()) {
             self.held_answers.push(answer);
         } else {

@@ -280,7 +280,7 @@ pub(super) fn ask_bus(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Comm
         error => CommandError::text(error.to_string()),
     })?;
     refuse_keys_left_behind(ctx.core, &command)?;
-    let mut facts = facts(ctx.core, command.slots_to_count());
+    let mut facts = facts(ctx.core, std::iter::empty());
     facts.door = ctx.door();
     if ctx.origin == Origin::Primary {
         // Nobody waits for the answer.

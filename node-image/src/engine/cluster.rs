@@ -50,8 +50,10 @@ pub(crate) fn on_message(core: &mut Core, message: FromBus) {
         FromBus::HandOver(end) => shutdown::on_switchover(core, end),
         FromBus::CountKeys { question, slots } => {
             let facts = facts(core, slots.iter());
+            core.migrations.exports.counted.insert(question, slots);
             core.to_bus.send(ToBus::KeysCounted { question, facts });
         }
+        FromBus::CountUsed { question } => _ = core.migrations.exports.counted.remove(&question),
         FromBus::Zone { zone, connection } => {
             let result = reconfigure::set_as_one(core, &[(Name::AvailabilityZone, zone)])
                 .map_err(|error| error.to_string());

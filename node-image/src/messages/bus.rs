@@ -157,12 +157,18 @@ pub enum FromBus {
     FlushAll,
     /// The result of the switchover that [`ToBus::Leave`] requested.
     HandOver(SwitchoverResult),
-    /// Count keys for a command of the control port; answered by [`ToBus::KeysCounted`].
+    /// Count keys for a command, and hold writes to the slots until [`FromBus::CountUsed`].
+    /// Answered by [`ToBus::KeysCounted`].
     CountKeys {
         /// The query's number.
         question: u64,
         /// The slots to count.
         slots: SlotSet,
+    },
+    /// The command of that [`FromBus::CountKeys`] has been executed or refused.
+    CountUsed {
+        /// The query's number.
+        question: u64,
     },
     /// Sets `availability-zone`. Answered by [`ToBus::ExternalSet`].
     Zone {

@@ -24,6 +24,7 @@ mod gateway_links;
 mod hot_keys;
 mod ipv6;
 mod leases;
+mod manual_slots;
 mod migration;
 mod migration_failover;
 mod mixed_clusters;

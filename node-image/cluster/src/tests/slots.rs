@@ -47,6 +47,24 @@ fn the_newer_epoch_wins_a_slot_and_the_loser_drops_its_keys() {
 }
 
 #[test]
+fn a_lost_slot_leaves_the_routing_while_an_own_claim_waits_for_the_disk() {
+    let mut net = Net::cluster(3, 0);
+    let (from, new) = (net.id(0), net.id(1));
+    net.hosts[0].disk_ms = 60_000;
+    let [lost, gained] = [(0, 9), (16_000, 16_000)].map(|range| SlotSet::from_ranges(&[range]));
+    let command = ClusterCommand::ClaimSlots { slots: gained, from: net.id(2), epoch_max: 1000 };
+    net.feed(
+        0,
+        Event::Command { token: crate::Token(999), command, facts: CommandFacts::default() },
+    );
+    net.ok(1, ClusterCommand::ClaimSlots { slots: lost.clone(), from, epoch_max: 2000 });
+    net.run_until("its keys are dropped", |net| net.hosts[0].dropped == lost);
+    let routing = net.node(0).routing();
+    assert_eq!(routing.owner(Slot(0)).map(|owner| owner.id), Some(new));
+    assert!(!routing.serves(Slot(0)) && routing.serves(Slot(10)) && !routing.serves(Slot(16_000)));
+}
+
+#[test]
 fn a_claim_on_somebody_elses_slots_is_refused() {
     let mut net = Net::cluster(3, 0);
     let from = net.id(0);

@@ -65,6 +65,11 @@ pub(super) enum JobError {
     LargeValue { slot: Slot, bytes: usize, reason: String, may_pass: bool },
     #[error("failed to transfer the slots: the target did not claim them")]
     NotTaken,
+    #[error(
+        "failed to move slot {0}: another command reassigned it, and its keys were not moved. \
+         Check its owner, and start the migration again"
+    )]
+    Reassigned(Slot),
     #[error("failed to delete {0} local keys that were moved to the target")]
     NotClean(u64),
     #[error("failed to move the slots: this node was failed over")]
@@ -79,6 +84,7 @@ impl JobError {
         match self {
             Self::Peer(PeerError::Refused(..)) | Self::Refused { .. } => false,
             Self::Cancelled | Self::Deaf | Self::NotClean(_) | Self::Replaced => false,
+            Self::Reassigned(_) => false,
             Self::LargeValue { may_pass, .. } => *may_pass,
             Self::Peer(_) | Self::Spoilt(_) | Self::NotTaken => true,
         }
@@ -153,6 +159,7 @@ fn end_past(job: &Job, road: &Channels) -> Result<(), JobError> {
 fn move_all(job: &Job, road: &Channels) -> Result<(), JobError> {
     let mut failing_since: Option<Instant> = None;
     let mut state = StateCopy::default();
+    let mut unmoved = job.slots.difference(&road.shared.bus.routing().slots_of(job.target));
     for attempt in 1.. {
         let slots = job.remaining_slots();
         if slots.is_empty() {
@@ -160,7 +167,10 @@ fn move_all(job: &Job, road: &Channels) -> Result<(), JobError> {
         }
         let before = job.bytes_moved.load(Relaxed);
         let slots = part(job, road, slots);
-        let Err(error) = Transfer::run(job, road, slots, &mut state) else { continue };
+        let Err(error) = Transfer::run(job, road, slots.clone(), &mut state) else {
+            unmoved = unmoved.difference(&slots);
+            continue;
+        };
         if job.is_cancelled() {
             return Err(JobError::Cancelled);
         }
@@ -173,7 +183,10 @@ fn move_all(job: &Job, road: &Channels) -> Result<(), JobError> {
         tracing::warn!("Slot migration {} is restarting: {error}.", job.name);
         std::thread::sleep(POLL_INTERVAL * 5);
     }
-    wait_until_clean(job, road)
+    match unmoved.iter().next() {
+        Some(slot) if !is_replaced(job, road) => Err(JobError::Reassigned(slot)),
+        _ => wait_until_clean(job, road),
+    }
 }
 
 /// Moving all of a node's slots to an empty node looks like a failover to the others, and the new

@@ -112,6 +112,8 @@ pub struct Exports {
     /// Slots closed by a promise that this node made before it restarted. Usually `None`, which is
     /// cheap to test: scanning an empty bit set would cost each command 5% of its time.
     held: Option<SlotSet>,
+    /// Slots that a CLUSTER command may be giving up because it found them empty, by its query.
+    pub(crate) counted: BTreeMap<u64, SlotSet>,
 }
 
 impl Exports {
@@ -123,6 +125,7 @@ impl Exports {
     /// True when commands on that slot must wait.
     pub(crate) fn closes(&self, slot: Slot) -> bool {
         self.holds(slot)
+            || self.is_counted(slot)
             || self.running.values().any(|export| export.is_closed && export.slots.contains(slot))
     }
 
@@ -140,7 +143,9 @@ impl Exports {
     /// True when a write to one of these slots must wait.
     pub(crate) fn stops_any(&self, slots: &SlotSet, now_ms: i64) -> bool {
         let is_slow = |one: &Export| one.slots.intersects(slots) && one.flow.holds_writers(now_ms);
-        self.closed_slots().intersects(slots) || self.running.values().any(is_slow)
+        self.closed_slots().intersects(slots)
+            || self.counted.values().any(|it| it.intersects(slots))
+            || self.running.values().any(is_slow)
     }
 
     fn stops(&self, slot: Slot, writes: bool, now_ms: i64) -> bool {
@@ -148,7 +153,7 @@ impl Exports {
             export.slots.contains(slot)
                 && (export.is_closed || (writes && export.flow.holds_writers(now_ms)))
         };
-        self.holds(slot) || self.running.values().any(stops)
+        self.holds(slot) || writes && self.is_counted(slot) || self.running.values().any(stops)
     }
 
     /// True if a plain command with one key can run without regard to the exports.
@@ -158,7 +163,7 @@ impl Exports {
                 || export.flow.holds_writers(now_ms)
                 || (export.snapshot.is_some() && export.flow.is_full(now_ms)))
         };
-        self.held.is_none() && self.running.values().all(free)
+        self.held.is_none() && self.counted.is_empty() && self.running.values().all(free)
     }
 
     /// True if writing this key would send its old value while the stream is full.
@@ -205,6 +210,10 @@ impl Exports {
         self.held = Some(held).filter(|held| !held.is_empty());
     }
 
+    fn is_counted(&self, slot: Slot) -> bool {
+        self.counted.values().any(|slots| slots.contains(slot))
+    }
+
     fn holds(&self, slot: Slot) -> bool {
         self.held.as_ref().is_some_and(|held| held.contains(slot))
     }
@@ -213,7 +222,7 @@ impl Exports {
 /// True if the command must wait because of a slot export.
 pub(super) fn must_wait(core: &Core, id: ClientId, command: &Command, args: &[&[u8]]) -> bool {
     let exports = &core.migrations.exports;
-    if exports.running.is_empty() && exports.held.is_none() {
+    if exports.running.is_empty() && exports.held.is_none() && exports.counted.is_empty() {
         return false;
     }
     let Some(client) = core.clients.get(id) else { return false };

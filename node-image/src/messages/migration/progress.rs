@@ -112,7 +112,8 @@ impl Job {
         }
     }
 
-    /// The slots that the source has owned throughout. The others are done, even if they are back.
+    /// The slots that the source has owned throughout. The others are not moved again if they
+    /// come back.
     pub(crate) fn remaining_slots(&self) -> SlotSet {
         self.remaining.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
