@@ -11,6 +11,7 @@
 //! Invariants:
 //!
 //! - A cursor is removed with its last page.
+//! - No page follows one that its reader has not reported as delivered, if it has promised to.
 //! - `bytes` is the sum of the cursors' `bytes`.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -28,6 +29,9 @@ use crate::task::Batch;
 pub(crate) const CURSORS_MAX: usize = 1024;
 pub(crate) const BYTES_MAX: usize = 256 << 20;
 const IDLE_MS_MAX: i64 = 300_000;
+
+/// The last argument of a read whose sender reports the delivery of the page.
+pub(crate) const REPORTS_DELIVERY: &[u8] = b"REPORTS-DELIVERY";
 
 /// A page stays short rather than take another batch beside this many bytes.
 const SHORT_PAGE_BYTES: usize = 1 << 20;
@@ -74,6 +78,8 @@ pub(crate) struct Open {
     command: Option<Box<Command>>,
     bytes: usize,
     read_ms: i64,
+    /// The last page may not have reached a client.
+    pub(crate) is_undelivered: bool,
 }
 
 impl Paging {
@@ -158,6 +164,11 @@ impl Cursors {
         count: Option<usize>,
         now_ms: i64,
     ) -> Result<Open, Error> {
+        if self.open.get(&id).is_some_and(|it| it.is_undelivered && it.paging.is_for(index, db)) {
+            return Err(Error::new(
+                "ERR The cursor's previous page may not have reached its client; run the query again",
+            ));
+        }
         let open = self.remove(id, index, db).filter(|open| !open.is_expired(now_ms));
         let mut open = open.ok_or_else(|| {
             Error::text(format!("SEARCH_CURSOR_NOT_FOUND Cursor not found, id: {id}"))
@@ -173,6 +184,10 @@ impl Cursors {
             self.bytes += open.bytes;
             self.open.insert(id, open);
         }
+    }
+
+    pub(crate) fn on_delivered(&mut self, id: u64) {
+        self.open.get_mut(&id).into_iter().for_each(|open| open.is_undelivered = false);
     }
 
     pub(crate) fn delete(&mut self, id: u64, index: &[u8], db: usize) -> Result<Vec<u8>, Error> {
@@ -262,7 +277,15 @@ impl Open {
         rows.shrink_to_fit();
         let own = size_of::<Self>() + rows.capacity() * size_of::<Row>();
         let bytes = own + rows.iter().map(heap_bytes).sum::<usize>();
-        Self { paging, total, rows: rows.into(), command: None, bytes, read_ms: now_ms }
+        Self {
+            paging,
+            total,
+            rows: rows.into(),
+            command: None,
+            bytes,
+            read_ms: now_ms,
+            is_undelivered: false,
+        }
     }
 
     fn continue_with(&mut self, command: &Command, rest: Option<Batch>) {

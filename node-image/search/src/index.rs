@@ -266,6 +266,19 @@ impl Index {
         !self.refused.is_empty()
     }
 
+    /// The keys of these slots that belong into the index, but for which there was no memory.
+    pub(crate) fn missing(
+        &self,
+        source: &Source<'_>,
+        slots: &SlotSet,
+    ) -> impl Iterator<Item = &[u8]> {
+        self.refused.keys().map(|key| &**key).filter(|key| {
+            let stored = || source.store.stored_key(source.db, key);
+            slots.contains(key_slot(key))
+                && stored().is_some_and(|it| !it.is_expired(source.now_ms))
+        })
+    }
+
     pub(crate) fn failures(&self) -> u64 {
         self.failures
     }

@@ -78,6 +78,8 @@ impl SharedCursors {
         let mut open = self.with(|all| all.take(id, index, count, now_ms))?;
         let page = open.fill(|next| fetch(index.0, next));
         let page = page.map(|()| open.page(id, command.settings.protocol));
+        open.is_undelivered =
+            page.is_ok() && command.args.last().is_some_and(|it| it == cursor::REPORTS_DELIVERY);
         self.with(|all| all.put_back(id, open, now_ms));
         page
     }

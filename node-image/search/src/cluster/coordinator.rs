@@ -44,6 +44,11 @@ pub trait Cluster {
     /// Lets this time pass. Returns false if the command cannot wait.
     fn pause(&mut self, ms: u64) -> bool;
 
+    /// Whether the command's client is still connected.
+    fn has_client(&self) -> bool {
+        true
+    }
+
     /// The time since the command began.
     fn elapsed_ms(&self) -> f64;
 

@@ -266,6 +266,26 @@ mod tests {
     }
 
     #[test]
+    fn a_document_without_room_fails_queries_and_is_deleted_with_its_index() {
+        let mut shard = Shard::new(b"");
+        shard.indexes = Indexes::within(|_| false);
+        shard.run_lines(b"FT.CREATE i PREFIX 1 log SCHEMA t TEXT");
+        let text: String = (0..30_000).map(|n| format!("w{n} ")).collect();
+        shard.run_with("HSET log t ?", text.as_bytes());
+        let mut ask = |line: &str| {
+            let limits =
+                Limits { default_dialect: 2, results_max: 9, timeout_ms: 0, bytes_max: 1 << 20 };
+            let args: Vec<_> = line.split(' ').map(str::as_bytes).collect();
+            let state = (shard.indexes.catalog().clone(), shard.cursors.clone());
+            let client = (0, Protocol::Resp2, Box::new(|_: &[u8], _| true) as _);
+            coordinate(&mut Call::new(client, &args, limits, state, 2), &mut shard)
+        };
+        assert!(ask("FT.SEARCH i w1").unwrap_err().0.contains("no memory for the key 'log'"));
+        assert!(ask("FT.INFO i").is_ok() && ask("FT.DROPINDEX i DD").is_ok());
+        assert!(shard.store.stored_key(0, b"log").is_none());
+    }
+
+    #[test]
     fn the_seeds_are_messages_of_this_release() {
         for seed in seeds("search_message") {
             let is_message =

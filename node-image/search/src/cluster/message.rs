@@ -48,6 +48,8 @@ pub(super) enum Ask {
     Run { command: Command, writes: bool },
     /// Run a command for a cursor that the node holds.
     Cursor { command: Command, id: u64, count: Option<usize>, deletes: bool },
+    /// The last page of that cursor is on its way to its client.
+    Delivered { id: u64 },
     /// Queue a command for so many [permits](super::permits), in place of those that it has.
     Permits { command: u64, count: usize },
 }
@@ -125,7 +127,7 @@ impl Request {
 
     /// Whether it is for the node itself, whatever its role and its slots.
     pub fn is_for_cursor(&self) -> bool {
-        matches!(self.ask, Ask::Cursor { .. })
+        matches!(self.ask, Ask::Cursor { .. } | Ask::Delivered { .. })
     }
 
     /// Whether a shard builds rows for it.
@@ -179,6 +181,7 @@ impl Request {
                 out.number(*id);
                 out.number(count.unwrap_or(0) as u64);
             }
+            Ask::Delivered { id } => [10, *id].into_iter().for_each(|number| out.number(number)),
             Ask::Permits { command, count } => {
                 [9, *command, *count as u64].into_iter().for_each(|number| out.number(number));
             }
@@ -223,6 +226,7 @@ impl Request {
                     deletes: kind == 5,
                 },
                 9 => Ask::Permits { command: input.number()?, count: input.size()? },
+                10 => Ask::Delivered { id: input.number()? },
                 _ => return Err(MALFORMED),
             },
         };

@@ -17,6 +17,7 @@ use crate::index::{Index, Source};
 use crate::indexes::Indexes;
 use crate::rows::{Rows, compare_keys};
 use crate::run::Run;
+use crate::schema::shown;
 use crate::task::Task;
 
 /// The keys that one step deletes.
@@ -77,10 +78,20 @@ struct Running {
 struct Deletion {
     visited: Option<Arc<[u8]>>,
     last: Option<Arc<[u8]>>,
+    /// It has passed the keys that the index lacks.
+    has_deleted_missing: bool,
 }
 
 impl Deletion {
-    fn next(&mut self, index: &Index, slots: &SlotSet) -> Option<Vec<Box<[u8]>>> {
+    fn next(
+        &mut self,
+        index: &Index,
+        source: &Source<'_>,
+        slots: &SlotSet,
+    ) -> Option<Vec<Box<[u8]>>> {
+        if !std::mem::replace(&mut self.has_deleted_missing, true) && index.has_refused() {
+            return Some(index.missing(source, slots).map(Box::from).collect());
+        }
         self.last = self.last.take().or_else(|| index.keys().last().cloned());
         let (last, visited) = (self.last.as_ref()?, self.visited.clone());
         let keys = index.keys().after(visited.as_deref()).map(|(key, _)| key);
@@ -177,7 +188,8 @@ impl Job {
         self.state = State::Done;
         match ask {
             _ if self.slots.is_empty() => {}
-            Ask::Agree | Ask::Prepare | Ask::Cursor { .. } | Ask::Permits { .. } => {}
+            Ask::Agree | Ask::Prepare | Ask::Permits { .. } => {}
+            Ask::Cursor { .. } | Ask::Delivered { .. } => {}
             Ask::Propose(change) => {
                 return Ok(Step::Defined(node.indexes.apply(&change, node.store, node.now_ms)));
             }
@@ -240,10 +252,19 @@ impl Running {
                  Drop the index without DD, and delete the remaining keys yourself.",
             ));
         }
-        if let Some(keys) = self.deletion.as_mut().and_then(|it| it.next(&built.index, slots)) {
+        if let Some(keys) =
+            self.deletion.as_mut().and_then(|it| it.next(&built.index, &source, slots))
+        {
             return Ok(Step::Delete(self.index.db, keys));
         }
         if let Some(task) = self.tasks.get(self.rows.len()).filter(|_| !slots.is_empty()) {
+            if !only_reports && let Some(key) = built.index.missing(&source, slots).next() {
+                return Err(Error::text(format!(
+                    "OOM The index has no memory for the key '{}', so a result could be \
+                     incomplete. Add memory, or split or delete that document.",
+                    shown(key)
+                )));
+            }
             let run = self.run.get_or_insert_with(|| Run::new(task.clone()).within(self.bytes_max));
             let Some(rows) = run.step(&built.index, &source, slots)? else {
                 return Ok(Step::Working);
@@ -267,6 +288,10 @@ impl Request {
         now_ms: i64,
         fetch: impl FnMut(&[u8], Command) -> Result<Cursor, Error>,
     ) -> Response {
+        if let Ask::Delivered { id } = self.ask {
+            cursors.with(|all| all.on_delivered(id));
+            return Response(Answer::Reply(Vec::new()));
+        }
         let Ask::Cursor { command, id, count, deletes } = &self.ask else {
             return Response::failed(MALFORMED);
         };

@@ -347,6 +347,10 @@ impl Cluster for Remote {
         !self.is_cancelled() && (self.is_sharded || !asks_replica())
     }
 
+    fn has_client(&self) -> bool {
+        !self.is_cancelled()
+    }
+
     fn elapsed_ms(&self) -> f64 {
         self.began.elapsed().as_secs_f64() * 1000.0
     }

@@ -160,6 +160,10 @@ fn a_long_text_is_indexed_everywhere_or_refused() {
     let document = format!(r#"{{"body":"{long}"}}"#);
     assert_eq!(text(&client.call(&["JSON.SET", "document", "$", &document])), "OK");
     assert!(client.ask("FT.INFO j").contains("OOM Indexing the key needs"));
+    for query in ["FT.SEARCH j 74cbb1", "FT.AGGREGATE j * GROUPBY 0 REDUCE COUNT 0"] {
+        let reply = client.ask(query);
+        assert!(reply.contains("OOM The index has no memory for the key 'document'"), "{reply}");
+    }
     assert_converges(&replica, &node);
     let finds = |node: &Node| node.client().ask("FT.SEARCH i 74cbb1 NOCONTENT");
     assert_eq!([finds(&node), finds(&replica)], ["[1 log:1]"; 2]);

@@ -8,22 +8,24 @@ use crate::cluster::call::may_hold;
 use crate::cluster::message::{Answer, Ask, Request, Response};
 use crate::codec::MALFORMED;
 use crate::command::{Action, Command, Joined};
-use crate::cursor::Cursor;
+use crate::cursor::{Cursor, REPORTS_DELIVERY};
 
 impl Coordinator<'_> {
-    /// A read moves the cursor on, so it is sent only once.
+    /// A read moves the cursor on, so it is sent only once. The holder gives the next page only
+    /// after the report that this one has arrived, so a lost message cannot make a client skip it.
     pub(super) fn use_cursor(
         &mut self,
         id: u64,
         count: Option<usize>,
         deletes: bool,
     ) -> Result<Vec<u8>, Error> {
-        let command = self.call.command.clone();
+        let mut command = self.call.command.clone();
+        command.args.push(REPORTS_DELIVERY.to_vec());
         let ask = |deletes| Ask::Cursor { command: command.clone(), id, count, deletes };
         let wait_ms = if self.timeout_ms == 0 { UNSERVED_MS_MAX } else { self.left_ms() };
         let request = Request::for_node(ask(deletes), wait_ms);
         let (own, nodes) = (self.cluster.own_id(), self.cluster.nodes());
-        let mut answer = self.answer_for_cursor(&request).0;
+        let (mut answer, mut holder) = (self.answer_for_cursor(&request).0, own);
         for (node, _) in nodes.into_iter().filter(|(node, _)| *node != own && may_hold(*node, id)) {
             // Another node with the same tag must not replace the holder's error.
             let is_found = match &answer {
@@ -32,11 +34,19 @@ impl Coordinator<'_> {
             };
             if !is_found {
                 let response = self.cluster.exchange(vec![(node, request.clone())]).pop();
-                answer = response.map_or(answer, |response| response.0);
+                (answer, holder) = (response.map_or(answer, |response| response.0), node);
                 if matches!(answer, Answer::Unavailable(_)) {
-                    // Another read would skip the page that was lost.
+                    // Its rows are of no use without the page that was lost.
                     self.cluster.exchange(vec![(node, Request::for_node(ask(true), 0))]);
                 }
+            }
+        }
+        if matches!(answer, Answer::Reply(_)) && !deletes && self.cluster.has_client() {
+            let report = Request::for_node(Ask::Delivered { id }, wait_ms);
+            if holder == own {
+                self.answer_for_cursor(&report);
+            } else {
+                self.cluster.exchange(vec![(holder, report)]);
             }
         }
         match answer {
@@ -86,23 +96,74 @@ mod tests {
     use holdfast_wire::slot::SlotSet;
 
     use super::*;
-    use crate::cluster::{Call, Cluster, Limits};
+    use crate::cluster::{Call, Cluster, Limits, SharedCursors, serve_cursor};
+    use crate::command::arguments::Reader;
+    use crate::cursor::Paging;
+    use crate::rows::{Row, Rows, Value};
 
-    /// Another node, whose answers are lost.
-    struct Silent(Vec<Ask>);
+    const HOLDER: NodeId = NodeId([0; _]);
+    const ID: u64 = 1 << 20;
 
-    impl Cluster for Silent {
+    /// The way to the node that holds a cursor. It breaks after so many requests or answers.
+    struct Link {
+        holder: SharedCursors,
+        messages_left: usize,
+    }
+
+    fn call(cursors: &SharedCursors) -> Call {
+        let limits = Limits { default_dialect: 1, results_max: 1, timeout_ms: 0, bytes_max: 1 };
+        let client = (0, Protocol::Resp2, Box::new(|_: &[u8], _| true) as _);
+        Call::new(
+            client,
+            &[b"FT.CURSOR", b"READ", b"i"],
+            limits,
+            (Default::default(), cursors.clone()),
+            1,
+        )
+    }
+
+    impl Link {
+        /// The cursor has given the first of its rows, which number from 0.
+        fn new(messages_left: usize) -> Self {
+            let (index, holder) = (Key::new(0, Kind::INDEX, b"i"), SharedCursors::default());
+            let options = &["COUNT", "1"].map(str::as_bytes);
+            let paging =
+                Paging::read(&mut Reader::new("", options), (&index, b"i"), Protocol::Resp2);
+            let row = |n| Row {
+                fields: vec![("n".into(), Value::Number(f64::from(n)))],
+                ..Row::default()
+            };
+            let rows = Rows { total: 9, rows: (0..9).map(row).collect() };
+            let cursor = Cursor { paging: paging.unwrap(), rows, second: None, rest: None };
+            call(&holder).open(cursor, HOLDER, 0).unwrap();
+            Self { holder, messages_left }
+        }
+
+        fn carries(&mut self) -> bool {
+            self.messages_left.checked_sub(1).inspect(|left| self.messages_left = *left).is_some()
+        }
+
+        fn read(&mut self) -> Result<usize, Error> {
+            let page = Coordinator::new(&mut call(&SharedCursors::default()), self)
+                .use_cursor(ID, None, false)?;
+            Ok(str::from_utf8(&page).unwrap().lines().nth_back(1).unwrap().parse().unwrap())
+        }
+    }
+
+    impl Cluster for Link {
         fn own_id(&self) -> NodeId {
             NodeId([1; _])
         }
 
         fn nodes(&self) -> Vec<(NodeId, SlotSet)> {
-            vec![(NodeId([0; _]), SlotSet::full())]
+            vec![(HOLDER, SlotSet::full())]
         }
 
         fn exchange(&mut self, requests: Vec<(NodeId, Request)>) -> Vec<Response> {
-            self.0.extend(requests.into_iter().map(|(_, request)| request.ask));
-            vec![Response::unavailable("no answer")]
+            let request = Request::decode(&requests[0].1.encode()).unwrap();
+            let response =
+                self.carries().then(|| serve_cursor(&request, &mut call(&self.holder), self));
+            vec![response.filter(|_| self.carries()).unwrap_or(Response::unavailable("no answer"))]
         }
 
         fn pause(&mut self, _: u64) -> bool {
@@ -119,16 +180,18 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_whose_page_is_lost_is_deleted() {
-        let limits = Limits { default_dialect: 1, results_max: 1, timeout_ms: 0, bytes_max: 1 };
-        let client = (0, Protocol::Resp2, Box::new(|_: &[u8], _| true) as _);
-        let (mut call, mut cluster) =
-            (Call::new(client, &[], limits, Default::default(), 1), Silent(Vec::new()));
-        let reply = Coordinator::new(&mut call, &mut cluster).use_cursor(1 << 20, None, false);
-        assert!(reply.unwrap_err().0.ends_with("run the query again"));
-        assert!(matches!(
-            cluster.0[..],
-            [Ask::Cursor { deletes: false, .. }, Ask::Cursor { deletes: true, .. }]
-        ));
+    fn no_page_is_skipped_wherever_the_link_breaks() {
+        for messages in 0..=8 {
+            let mut link = Link::new(messages);
+            let mut replies = vec![link.read(), link.read()];
+            link.messages_left = usize::MAX;
+            replies.extend([link.read(), link.read()]);
+            let (pages, errors): (Vec<_>, Vec<_>) = replies.into_iter().partition(Result::is_ok);
+            assert!(pages.iter().flatten().copied().eq(1..=pages.len()), "{messages}: {pages:?}");
+            assert!(messages < 8 || errors.is_empty(), "{errors:?}");
+            assert!(
+                errors.into_iter().all(|it| it.unwrap_err().0.ends_with("run the query again"))
+            );
+        }
     }
 }
