@@ -90,6 +90,8 @@ pub struct Replication {
     pub(crate) failover: Option<failover::Failover>,
     /// An error inside the request that is being replayed, which its reply may not show.
     pub(crate) nested_failure: Option<CommandError>,
+    /// The last replayed command has replied as a JSON write does whose path matches nothing.
+    pub(crate) has_missed: bool,
     /// Offset that the bus waits for.
     watched_offset: Option<u64>,
     reported_ms: i64,
@@ -125,6 +127,7 @@ impl Replication {
             own_keys: local_writes::LocalWrites::default(),
             failover: None,
             nested_failure: None,
+            has_missed: false,
             watched_offset: None,
             reported_ms: 0,
             reported: Fingerprint::default(),

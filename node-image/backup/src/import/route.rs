@@ -148,6 +148,7 @@ impl Router {
             return Ok(false);
         }
         self.recopies.start(at);
+        self.modules.recall(args);
         if let Some(keys) = Keys::of(args) {
             for key in keys.written.iter().filter(|key| slots.contains(key_slot(key))) {
                 let both = [db].into_iter().chain(request::destination_db(args));

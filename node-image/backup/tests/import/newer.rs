@@ -1,12 +1,13 @@
 //! Imitations of Redis 8.12 and Valkey 9.2.
 
 use holdfast_store::rdb::with_right_sum;
-use holdfast_testkit::text;
-use holdfast_wire::backup_agent::{Job, Location};
+use holdfast_testkit::{content, eventually, text};
+use holdfast_wire::backup_agent::{Cutover, Job, Location};
 use holdfast_wire::resp::Value;
 
 use crate::harness::{Import, Source, job_at};
 use crate::redis_modules::{Edit, editing};
+use crate::relay::{Relay, Rules};
 use crate::standby::pair::{Agent, Cluster};
 
 /// The keys `k0` to `k4`.
@@ -63,6 +64,29 @@ fn what_cannot_be_loaded_is_named_before_the_source_forks() {
         let agent = Agent::following(&standby, job_at(editing(source.port, edit)));
         assert!(agent.until_failure("UnsupportedData").contains(key));
         assert_eq!(source.info("sync_full"), "0");
+    }
+}
+
+#[test]
+fn a_json_write_that_means_something_else_here_costs_only_a_copy_of_its_key() {
+    // The first misses, because its parent does not exist. The second is an error.
+    for newer_path in ["$.no.such", "$.a[size]"] {
+        let source = Source::ours(&[]);
+        source.fill("key", 500);
+        assert_eq!(source.ask("JSON.SET document $ {}"), "OK");
+        let rewrite = Some(("$.abcdefg", newer_path));
+        let relay = Relay::start(Rules { backend: source.port, rewrite, ..Rules::default() });
+        let mut import = Import::start(1, job_at(relay.port));
+        import.until_following();
+        assert_eq!(source.ask("JSON.SET document $.abcdefg 1"), "OK");
+        assert_eq!(source.ask("RENAME document renamed"), "OK");
+        eventually("the node objects", || import.agent.log().contains("its key is copied again"));
+        import.until_following();
+        assert_eq!(source.ask("JSON.SET renamed $.abcdefg 2"), "OK");
+        import.cut_over(Cutover::default()).unwrap();
+        assert_eq!(import.content(&[]), content::of(&source.server, &[]));
+        assert_eq!(import.copies(), 1);
+        assert_eq!(import.agent.log().matches("its key is copied again").count(), 1);
     }
 }
 

@@ -149,6 +149,8 @@ pub(crate) fn replay_with(
     run(core, Call { id, db, command, origin, in_exec: false, woken: false }, args, &mut reply);
     core.end_unit();
     resident::after_replay(core);
+    core.replication.has_missed =
+        matches!(reply.as_bytes(), b"$-1\r\n" | b":0\r\n" | b"*0\r\n" | b"$2\r\n[]\r\n");
     match reply.as_bytes() {
         [b'-', text @ ..] => {
             let text = String::from_utf8_lossy(text);

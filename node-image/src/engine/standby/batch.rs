@@ -4,11 +4,14 @@
 //! nothing, and a source's transaction within it is never seen in part. It runs only if the slots
 //! are at the positions that the agent expects, so no retry and no second agent applies it twice.
 //!
+//! A newer Redis can give a JSON path another meaning. If such a write fails or misses, the
+//! positions mark the keys of the whole batch as inexact, and the agent reads those again.
+//!
 //! Besides writes, a batch can have `FLUSHSLOTS bitmap [ALL]`. That deletes the keys of some slots
 //! in the selected database or in all, and is logged as ordinary commands.
 
 use holdfast_store::store::ExpiryRule;
-use holdfast_wire::ledger::{Advance, Note, Positions};
+use holdfast_wire::ledger::{Advance, Note, Positions, SourcePosition};
 use holdfast_wire::resp::request::Parser;
 use holdfast_wire::slot::{Slot, SlotSet};
 
@@ -32,6 +35,10 @@ use crate::messages::reply::CommandError;
 const EXCESS_DIVISOR: usize = 8;
 const STAGED_BYTES_MAX: usize = 4 << 30;
 const KEYS_PER_DEL: usize = 64;
+
+const INEXACT: CommandError = CommandError::new(
+    "TRYAGAIN A JSON write had another effect than at the source, so its key is copied again",
+);
 
 fn check_role(core: &Core) -> Result<(), CommandError> {
     if term(core).is_none() {
@@ -84,7 +91,8 @@ fn check(core: &mut Core, advance: &Advance, bytes: usize) -> Result<(), Command
 }
 
 /// Runs the batch that ends with `rest`. If a request fails, its slot is marked for a new copy, and
-/// the first failure is returned as `Ok`.
+/// the first failure is returned as `Ok`. After marking keys as inexact, it fails although it has
+/// run, so that the agent reads the positions again.
 pub(crate) fn apply(
     core: &mut Core,
     client: ClientId,
@@ -117,7 +125,10 @@ pub(crate) fn apply(
     if parsed.is_err() || at < input.len() {
         run.fail(None, "the batch has an invalid request".to_owned());
     }
-    let Run { unit, mut positions, failed, failure, .. } = run;
+    let Run { unit, mut positions, failed, failure, is_inexact, .. } = run;
+    if is_inexact {
+        mark_inexact(advance, &mut positions);
+    }
     for (slots, position) in advance.to.of(&failed).iter() {
         let time_ms = advance.from.of(slots).iter().map(|(_, old)| old.time_ms).min().unwrap_or(0);
         let mut position = position.clone();
@@ -129,7 +140,26 @@ pub(crate) fn apply(
     (core.unit, note.adds.positions) = (unit, positions);
     ledger::record(core, &note);
     marks::on_routing(core);
-    Ok(failure)
+    if is_inexact && failure.is_none() { Err(INEXACT) } else { Ok(failure) }
+}
+
+/// The slots whose writes in this batch the agent can find again. Only the stream of a source that
+/// is named by its address is read that way.
+fn recallable(advance: &Advance) -> SlotSet {
+    let is_followed =
+        |it: &SourcePosition| it.cluster.contains(':') && it.point.is_some() && !it.is_partial;
+    advance.from.slots_where(is_followed).intersection(&advance.to.slots_where(is_followed))
+}
+
+/// A later write of the batch may have carried the difference to another key, so all are marked.
+fn mark_inexact(advance: &Advance, positions: &mut Positions) {
+    for (slots, from) in advance.from.of(&recallable(advance)).iter() {
+        let start = from.point.as_ref().map(|point| (point.offset, from.db));
+        for (slots, to) in advance.to.of(slots).iter() {
+            let inexact_from = to.inexact_from.into_iter().chain(start).min();
+            positions.set(slots, SourcePosition { inexact_from, ..to.clone() });
+        }
+    }
 }
 
 /// A batch in progress.
@@ -141,13 +171,24 @@ struct Run {
     positions: Positions,
     failed: SlotSet,
     failure: Option<String>,
+    recallable: SlotSet,
+    is_inexact: bool,
 }
 
 impl Run {
     fn new(client: ClientId, advance: &Advance) -> Self {
         let (slots, positions) = (advance.to.slots(), advance.to.clone());
         let (unit, failed) = (Unit::default(), SlotSet::new());
-        Self { client, slots, unit, positions, failed, failure: None }
+        Self {
+            client,
+            slots,
+            unit,
+            positions,
+            failed,
+            failure: None,
+            recallable: recallable(advance),
+            is_inexact: false,
+        }
     }
 
     fn select(&self, clients: &mut Clients, db: usize) {
@@ -189,9 +230,20 @@ impl Run {
                 None => may_swap || is_write && !command.container.is_empty(),
             }
         });
+        let is_json = args
+            .first()
+            .and_then(|name| name.get(..5))
+            .is_some_and(|it| it.eq_ignore_ascii_case(b"json."));
+        let may_differ = is_json && used.is_some_and(|slot| self.recallable.contains(slot));
         match result {
-            Ok(slot) if is_write => self.unit.push(db, slot, args),
+            Ok(slot) if is_write => {
+                self.is_inexact |= may_differ && core.replication.has_missed;
+                self.unit.push(db, slot, args);
+            }
             Ok(_) => {}
+            Err(error) if may_differ && !error.as_str().starts_with("OOM") => {
+                self.is_inexact = true
+            }
             // Several shards of the source bring the same change of a library.
             Err(error) if error.kind() == ReplyKind::NoLibrary => {}
             // No new copy would help if the source's shards disagree about a library.

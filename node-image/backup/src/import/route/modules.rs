@@ -99,11 +99,19 @@ pub(super) struct Modules {
     is_holdfast: bool,
     /// For each of [`FAMILIES`], once the source has used it.
     defaults: [Option<Defaults>; FAMILIES.len()],
+    /// A JSON write may have had another effect on a node. Each further one would interrupt the
+    /// stream, so none is replayed that has a path.
+    doubts_paths: bool,
 }
 
 impl Modules {
     pub(super) fn of(primary: &Primary) -> Self {
-        Self { is_holdfast: primary.is_holdfast, defaults: Default::default() }
+        Self { is_holdfast: primary.is_holdfast, defaults: Default::default(), doubts_paths: false }
+    }
+
+    /// Call for each request after which a node has marked keys as inexact.
+    pub(super) fn recall(&mut self, args: &[&[u8]]) {
+        self.doubts_paths |= json_paths(args).next().is_some();
     }
 
     fn family(&self, args: &[&[u8]]) -> Option<usize> {
@@ -128,10 +136,31 @@ impl Modules {
             // Redis 8.12 has negative increments and CELL_SIZE.
             || is(&["cms.incrby"]) && args.iter().skip(3).step_by(2).any(|it| it.starts_with(b"-"))
             || is(&["cms.initbydim", "cms.initbyprob"]) && args.len() > 4;
+        // Newer versions have more filters, and create missing parents beside those that match.
+        let creates = is(&["json.set", "json.mset", "json.merge"]);
+        let varies = varies
+            || json_paths(args).any(|path| {
+                path.contains(&b'?')
+                    || creates
+                        && (path.iter().any(|it| b"*,:".contains(it))
+                            || path.windows(2).any(|it| it == b".."))
+            });
         uses_clock
+            || self.doubts_paths && json_paths(args).next().is_some()
             || varies && !self.is_holdfast
             || self.family(args).is_some_and(|at| self.defaults[at] == Some(Defaults::Other))
     }
+}
+
+/// The paths of a JSON write, except the root.
+fn json_paths<'a>(args: &'a [&'a [u8]]) -> impl Iterator<Item = &'a [u8]> {
+    let is_json = args
+        .first()
+        .and_then(|name| name.get(..5))
+        .is_some_and(|it| it.eq_ignore_ascii_case(b"json."));
+    let count =
+        if is_json && is_one_of(args, &["json.mset"]) { args.len() } else { usize::from(is_json) };
+    args.iter().copied().skip(2).step_by(3).take(count).filter(|path| !matches!(*path, b"$" | b"."))
 }
 
 /// Whether deleting a path may leave an empty root, which only some versions of Redis then remove.
@@ -245,8 +274,11 @@ mod tests {
 
     #[test]
     fn what_redis_decides_after_it_has_replicated_a_request_is_copied() {
-        let [redis, node] =
-            [false, true].map(|is_holdfast| Modules { is_holdfast, defaults: Default::default() });
+        let [redis, node] = [false, true].map(|is_holdfast| Modules {
+            is_holdfast,
+            defaults: Default::default(),
+            doubts_paths: false,
+        });
         for (line, from_redis, from_node) in [
             ("TS.ADD k * 1", true, true),
             ("TS.ADD k 5 1 LABELS a *", false, false),
@@ -264,6 +296,9 @@ mod tests {
             ("JSON.DEL k $.a", true, false),
             ("JSON.FORGET k $..a", true, false),
             ("JSON.DEL k $.a[0]", false, false),
+            ("JSON.SET k $.a.b *", false, false),
+            ("JSON.MSET k $ 1 k $.*.b 1", true, false),
+            ("JSON.NUMINCRBY k $.a[?(@.b)].c 1", true, false),
             ("JSON.DEL k $", false, false),
             ("CMS.INCRBY k a 1", false, false),
         ] {
@@ -282,7 +317,7 @@ mod tests {
         assert_eq!(judge(same), Defaults::Same);
         assert_eq!(judge("bf-initial-size 100"), Defaults::Unknown);
         let defaults = [Some(judge(&same.replace("0.01", "0.02"))), None, None];
-        let modules = Modules { is_holdfast: false, defaults };
+        let modules = Modules { is_holdfast: false, defaults, doubts_paths: false };
         assert!(is_inexact(&modules, "BF.ADD k a") && !is_inexact(&modules, "CF.ADD k a"));
     }
 }
