@@ -274,7 +274,7 @@ mod tests {
         shard.run_with("HSET log t ?", text.as_bytes());
         let mut ask = |line: &str| {
             let limits =
-                Limits { default_dialect: 2, results_max: 9, timeout_ms: 0, bytes_max: 1 << 20 };
+                Limits { default_dialect: 2, results_max: 99, timeout_ms: 0, bytes_max: 1 << 20 };
             let args: Vec<_> = line.split(' ').map(str::as_bytes).collect();
             let state = (shard.indexes.catalog().clone(), shard.cursors.clone());
             let client = (0, Protocol::Resp2, Box::new(|_: &[u8], _| true) as _);
