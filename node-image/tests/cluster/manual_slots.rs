@@ -1,5 +1,7 @@
 //! Slots that are reassigned by hand while clients write, or while a migration moves them.
 
+use std::time::Duration;
+
 use holdfast_wire::slot::key_slot;
 
 use crate::nodes::{Cluster, until};
@@ -12,11 +14,20 @@ fn a_slot_is_given_up_only_if_no_write_has_been_acknowledged() {
     let cluster = Cluster::create(3, 0, &["--cluster-require-full-coverage", "no"]);
     let (owner, target) = (&cluster.nodes[0], cluster.nodes[1].id());
     let (mut admin, mut writer) = (owner.open(), owner.open());
+    // The write comes a little later each time, until the command wins.
+    let mut delay = Duration::ZERO;
     let mut race = |command: &str, key: &str| {
         admin.send(&command.split(' ').collect::<Vec<_>>()).unwrap();
+        std::thread::sleep(delay);
         let (written, given) = (writer.text(&format!("SET {key} paid")), admin.read().unwrap());
         assert!((written == "OK") != (given == "OK"), "{command}: {given}, and SET: {written}");
-        given == "OK" || writer.text(&format!("DEL {key}")) != "1"
+        if given == "OK" {
+            delay = Duration::ZERO;
+        } else {
+            delay = delay * 2 + Duration::from_micros(20);
+            assert_eq!(writer.text(&format!("DEL {key}")), "1");
+        }
+        given == "OK"
     };
     for key in (0..300).map(|n| format!("order:{n}")).filter(|it| key_slot(it.as_bytes()).0 < SLOT)
     {

@@ -270,7 +270,7 @@ mod tests {
         let mut shard = Shard::new(b"");
         shard.indexes = Indexes::within(|_| false);
         shard.run_lines(b"FT.CREATE i PREFIX 1 log SCHEMA t TEXT");
-        let text: String = (0..30_000).map(|n| format!("w{n} ")).collect();
+        let text = (0..30_000).map(|n| format!("w{n}")).collect::<Vec<_>>().join(" ");
         shard.run_with("HSET log t ?", text.as_bytes());
         let mut ask = |line: &str| {
             let limits =

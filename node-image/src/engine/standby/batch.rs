@@ -242,7 +242,7 @@ impl Run {
             }
             Ok(_) => {}
             Err(error) if may_differ && !error.as_str().starts_with("OOM") => {
-                self.is_inexact = true
+                self.is_inexact = true;
             }
             // Several shards of the source bring the same change of a library.
             Err(error) if error.kind() == ReplyKind::NoLibrary => {}

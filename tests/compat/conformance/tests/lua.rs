@@ -49,8 +49,9 @@ const UNCOMPARED: &str = "collectgarbage gcinfo os.clock string.dump __redis__er
 const STRICTER: &str = "redis.set_repl struct.size load loadstring";
 
 const VALUES: &str = r#"nil; true; false; 0; 1; 2; 3; -1; -2; 7; 0.5; 2.5; -1.5; 19.99; 300; ''; 'a'
-    '2'; '3.5'; '0x10'; 'hello world'; '\255\r\n'; '%d'; '%s %q'; '%5.2f'; '(%a+)'; '%w'; '()l'; '[a-'
-    '%1'; '-ERR x y'; '>I2'; 'bc0'; '<i8d'; '[1,2.5,null,{"a":[]}]'; '\147\1\2\3'; 'return 1'; 'on'
+    '2'; '3.5'; '0x10'; 'hello world'; '\255\r\n'; '%d'; '%s %q'; '%5.2f'; '(%a+)'; '%w'; '()l'
+    '[a-'; '%1'; '-ERR x y'
+    '>I2'; 'bc0'; '<i8d'; '[1,2.5,null,{"a":[]}]'; '\147\1\2\3'; 'return 1'; 'on'
     {}; {1,2,3}; {'b','a'}; {a=1,bc=2,def=3}; {1,nil,3}; {err='E x'}; {{1.5},{x={}}}; cjson.null
     function(...) return ... end; function() error('failed') end"#;
 
@@ -58,7 +59,8 @@ const VALUES: &str = r#"nil; true; false; 0; 1; 2; 3; -1; -2; 7; 0.5; 2.5; -1.5;
 const CONVERSIONS: &str = "return #; return {#, #}; return {double=#}; return {ok=#}; error(#)
     return {err=#}; return {map=#}; return {set=#}; return {map={a=#}, big_number='1'}
     redis.setresp(3) return #; return redis.call('echo', #); return all(pcall(redis.call, #))
-    return all(cmsgpack.unpack(cmsgpack.pack(#))); return all(table.foreach(bit, function() return # end))
+    return all(cmsgpack.unpack(cmsgpack.pack(#)))
+    return all(table.foreach(bit, function() return # end))
     return type(loadstring(#)); return loadstring('return 1', #)()
     math.randomseed(#) return all(math.random(), math.random(1000), math.random(-5, 5))
     local json = cjson.new() json.decode_array_with_array_mt(true) return json.encode(json.decode(#))";

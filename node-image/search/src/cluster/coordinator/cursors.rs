@@ -96,6 +96,7 @@ mod tests {
     use holdfast_wire::slot::SlotSet;
 
     use super::*;
+    use crate::catalog::Catalog;
     use crate::cluster::{Call, Cluster, Limits, SharedCursors, serve_cursor};
     use crate::command::arguments::Reader;
     use crate::cursor::Paging;
@@ -117,7 +118,7 @@ mod tests {
             client,
             &[b"FT.CURSOR", b"READ", b"i"],
             limits,
-            (Default::default(), cursors.clone()),
+            (Catalog::default(), cursors.clone()),
             1,
         )
     }
