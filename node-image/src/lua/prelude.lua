@@ -57,7 +57,7 @@ end
 -- Lua's own counts the results in a C `int`. Where that overflows, which an optimised build takes
 -- for impossible, it writes behind its stack; so it is only asked for a few that are in order, and
 -- for as many as have room there beside its arguments.
-local unpack, tonumber, UNPACKED_MAX = unpack, tonumber, 8000
+local unpack, tonumber, modf, UNPACKED_MAX = unpack, tonumber, math.modf, 8000
 globals.unpack = function(t, first, last)
   local function refuse(place, wanted, got)
     local text = "bad argument #%d to 'unpack' (%s expected, got %s)"
@@ -66,11 +66,12 @@ globals.unpack = function(t, first, last)
   if type(t) ~= "table" then refuse(1, "table", t) end
   local from = first == nil and 1 or tonumber(first) or refuse(2, "number", first)
   local to = last == nil and #t or tonumber(last) or refuse(3, "number", last)
+  local arguments = last ~= nil and 3 or first ~= nil and 2 or 1
+  if arguments > 1 then from, to = modf(from), (modf(to)) end
   if from > to then
     return
   end
   -- Not a number is not below either.
-  local arguments = last ~= nil and 3 or first ~= nil and 2 or 1
   if not (to - from < UNPACKED_MAX - arguments) then
     error("too many results to unpack", 2)
   end
