@@ -172,16 +172,7 @@ enum Command {
     /// Write a support bundle: objects, events, node states and logs, without secrets or data.
     Report(report::Report),
     /// Open an interactive client on a node, or run one command. Redirects are followed.
-    Cli {
-        /// Name of the cluster.
-        name: String,
-        /// Pod to connect to. Defaults to the first shard's primary.
-        #[arg(long)]
-        pod: Option<String>,
-        /// Command to run, for example `-- GET greeting`.
-        #[arg(id = "words", last = true, value_name = "COMMAND")]
-        args: Vec<String>,
-    },
+    Cli(cli::Client),
     /// Pause reconciliation. The operator applies no changes and repairs no failures.
     Pause {
         /// Name of the cluster.
@@ -409,7 +400,7 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
         Command::CheckPlatform(command) => {
             Box::pin(command.run(&session, cli.global.namespace.is_some())).await
         }
-        Command::Cli { name, pod, args } => cli::open(&session, &name, pod.as_deref(), &args).await,
+        Command::Cli(command) => command.run(&session).await,
         Command::Hibernate { name, wait } => {
             operations::hibernate(&session, &name, true, wait.duration()).await
         }

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use holdfast_wire::resp::request::{ProtocolError, encode, split_words};
 use holdfast_wire::resp::{Client, Value};
+use holdfast_wire::shard_commands::reaches_one_shard;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::base::reply_text;
@@ -67,6 +68,11 @@ enum CliError {
     Input(io::Error),
     #[error("gave up after {REDIRECTIONS_MAX} redirections")]
     Astray,
+    #[error(
+        "this command would reach only one shard, so it was not sent; run kubectl holdfast cli \
+         NAME --all-shards -- COMMAND, or use --pod POD instead of --all-shards"
+    )]
+    OneShard,
 }
 
 /// Runs the client when the first argument asks for it.
@@ -137,7 +143,7 @@ fn prompt(nodes: &mut Nodes, as_json: bool) -> Result<bool, CliError> {
         if is(&args, &["quit", "exit"]) {
             return Ok(is_fine || is_typed);
         }
-        match say(nodes, &args, as_json) {
+        match check_reach(nodes, &args).and_then(|()| say(nodes, &args, as_json)) {
             Ok(went_well) => is_fine &= went_well,
             // The next command reconnects to the node or its replacement.
             Err(error) if is_typed => {
@@ -146,6 +152,17 @@ fn prompt(nodes: &mut Nodes, as_json: bool) -> Result<bool, CliError> {
             Err(error) => return Err(error),
         }
     }
+}
+
+/// At the prompt, redirects make the shards look like one server, and change the node in use.
+fn check_reach(nodes: &mut Nodes, args: &[Vec<u8>]) -> Result<(), CliError> {
+    if !reaches_one_shard(args) {
+        return Ok(());
+    }
+    let info = reply_text::raw(&nodes.ask_one(&[b"CLUSTER".to_vec(), b"INFO".to_vec()])?);
+    let info = String::from_utf8_lossy(&info);
+    let size = info.lines().find_map(|line| line.strip_prefix("cluster_size:")?.parse().ok());
+    if size > Some(1_u16) { Err(CliError::OneShard) } else { Ok(()) }
 }
 
 fn is(args: &[Vec<u8>], names: &[&str]) -> bool {

@@ -30,6 +30,7 @@ mod mixed_clusters;
 mod nodes;
 mod open_slots;
 mod passwords;
+mod prompt;
 mod pubsub;
 mod quiet;
 mod random_input;

@@ -23,6 +23,7 @@ pub mod passwords;
 #[deny(clippy::indexing_slicing)]
 pub mod resp;
 pub mod roster;
+pub mod shard_commands;
 pub mod slot;
 pub mod slot_sizes;
 pub mod standby;

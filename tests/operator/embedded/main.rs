@@ -21,6 +21,7 @@ mod memory_limit;
 mod memory_policy;
 mod operator;
 mod plugin_access;
+mod plugin_cli;
 mod plugin_report;
 mod plugin_status;
 mod recreated;
