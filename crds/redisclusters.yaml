@@ -2,12 +2,14 @@
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
   name: redisclusters.holdfast.dev
 spec:
   group: holdfast.dev
   names:
-    categories:
-    - all
     kind: RedisCluster
     plural: redisclusters
     shortNames:

@@ -15,7 +15,7 @@ use super::spec::RedisCluster;
 
 /// The definition, complete.
 pub fn crd() -> CustomResourceDefinition {
-    let mut crd = RedisCluster::crd();
+    let mut crd = kept(RedisCluster::crd());
     for version in &mut crd.spec.versions {
         let Some(root) =
             version.schema.as_mut().and_then(|schema| schema.open_api_v3_schema.as_mut())
@@ -34,6 +34,17 @@ pub fn crd() -> CustomResourceDefinition {
             status.default = Some(JSON(serde_json::json!({ "observedGeneration": -1 })));
         }
     }
+    crd
+}
+
+/// Keeps Helm, Argo CD and Flux from deleting the definition, and with it all of its objects.
+fn kept(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
+    let annotations = [
+        ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false"),
+        ("helm.sh/resource-policy", "keep"),
+        ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
+    ];
+    crd.metadata.annotations = Some(annotations.map(|(k, v)| (k.to_owned(), v.to_owned())).into());
     crd
 }
 
@@ -83,7 +94,7 @@ pub fn crd_yaml() -> Result<String, SerializeError> {
 
 /// The definition of RedisBackup.
 pub fn backup_crd() -> CustomResourceDefinition {
-    let mut crd = super::RedisBackup::crd();
+    let mut crd = kept(super::RedisBackup::crd());
     let schemas = crd.spec.versions.iter_mut().filter_map(|version| version.schema.as_mut());
     for root in schemas.filter_map(|schema| schema.open_api_v3_schema.as_mut()) {
         tidy(root);
@@ -110,7 +121,7 @@ pub fn backup_crd_yaml() -> Result<String, SerializeError> {
 impl super::RedisUser {
     /// The CRD, with its rules.
     pub fn definition() -> CustomResourceDefinition {
-        let mut crd = Self::crd();
+        let mut crd = kept(Self::crd());
         let schemas = crd.spec.versions.iter_mut().filter_map(|version| version.schema.as_mut());
         for root in schemas.filter_map(|schema| schema.open_api_v3_schema.as_mut()) {
             tidy(root);

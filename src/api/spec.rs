@@ -53,7 +53,6 @@ pub use storage::*;
     plural = "redisclusters",
     singular = "rediscluster",
     shortname = "rdc",
-    category = "all",
     namespaced,
     status = "RedisClusterStatus",
     derive = "PartialEq",

@@ -1,7 +1,6 @@
 {{- if eq (include "holdfast.userRoles" .) "true" }}
 {{- $name := printf "%s-%s" (include "holdfast.fullname" .) .Release.Namespace }}
-# Kubernetes adds these rules to its built-in roles. Without them, `kubectl get all` fails for a
-# namespace's users, because RedisClusters are in the category `all`.
+# Kubernetes adds these rules to its built-in roles.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

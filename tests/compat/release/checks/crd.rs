@@ -38,8 +38,13 @@ fn the_crds_accept_and_show_what_they_did() {
         if recording().is_some() {
             write_yaml(&fixture, &today);
         }
-        let ((old_spec, old_schemas), (spec, schemas)) = (split(read_yaml(&fixture)), split(today));
+        let (mut old_spec, old_schemas) = split(read_yaml(&fixture));
+        let (spec, schemas) = split(today);
         let mut breaks = Vec::new();
+        let categories = old_spec["names"].as_object_mut().unwrap().remove("categories");
+        if let Some(old) = categories.filter(|old| !is_within(old, &spec["names"]["categories"])) {
+            breaks.push(format!("{kind} has left a category of {old}"));
+        }
         if !is_within(&old_spec, &spec) {
             breaks
                 .push(format!("names, columns or subresources changed from {old_spec} to {spec}"));

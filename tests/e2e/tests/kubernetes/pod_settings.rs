@@ -91,7 +91,7 @@ fn the_built_in_roles_cover_clusters() {
         let (kind, user) = (format!("--clusterrole={role}"), format!("--user={role}"));
         world.kubectl(&["create", "rolebinding", role, &kind, &user]);
         let user = format!("--as={role}");
-        assert!(world.kubectl(&["get", "all", &user]).contains("rediscluster.holdfast.dev/cache"));
+        assert!(world.kubectl(&["get", "rdc", &user]).contains("cache"));
         for edit in [["scale", "rdc/cache", "--replicas=1"], ["annotate", "rdc/cache", "a-"]] {
             world.kubectl(&["annotate", "rdc/cache", "a=b", "--overwrite"]);
             let done = world.try_kubectl(&[&edit[..], &[&*user]].concat());
