@@ -4,6 +4,7 @@
 mod backup;
 pub(crate) mod consents;
 mod crd;
+mod creation_defaults;
 #[deny(clippy::indexing_slicing)]
 pub mod directives;
 mod durability;
@@ -21,6 +22,7 @@ mod user;
 pub use backup::*;
 pub use consents::UsedConsent;
 pub use crd::{backup_crd, backup_crd_yaml, crd, crd_yaml};
+pub use creation_defaults::CreationDefaults;
 pub use durability::*;
 pub use fleet_update::*;
 pub use rules::{RULES, Rule, Scope as RuleScope, violated_rules};

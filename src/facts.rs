@@ -63,6 +63,8 @@ pub struct Observed {
     pub has_finalizer: bool,
     /// The platform is OpenShift, which assigns the pods' user and group IDs.
     pub is_openshift: bool,
+    /// A LimitRange gives containers a memory limit. It is read only until the cluster has its ID.
+    pub has_limit_range: bool,
     /// The shards' StatefulSets, ordered by name.
     pub stateful_sets: Vec<StatefulSetFact>,
     /// The shards' pods, ordered by name.

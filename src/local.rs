@@ -43,6 +43,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing_subscriber::util::SubscriberInitExt;
 
+use crate::api::CreationDefaults;
 use crate::controller::{self, ControllerError, Namespaces, Options};
 use crate::resources::CertificatePolicy;
 use crate::runtime::lease::LeaseSettings;
@@ -191,6 +192,7 @@ async fn start_operator(
             node_tag: env!("CARGO_PKG_VERSION").to_owned(),
             operator_namespace: None,
             has_dns: false,
+            for_new_clusters: CreationDefaults::current(CreationDefaults::MEMORY_LIMIT),
         },
         lease: LeaseSettings {
             namespace: "default".to_owned(),

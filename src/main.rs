@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
+use holdfast::api::{CreationDefaults, quantity};
 use holdfast::controller::{self, Namespaces, Options};
 use holdfast::resources::CertificatePolicy;
 use holdfast::runtime::lease::LeaseSettings;
@@ -92,6 +93,9 @@ struct RunArgs {
     /// Default node image, as REPOSITORY:TAG.
     #[arg(long, default_value = concat!("holdfast/node:", env!("CARGO_PKG_VERSION")))]
     node_image: String,
+    /// Memory limit of new clusters that set none, as a Kubernetes quantity. Empty for no limit.
+    #[arg(long, value_name = "QUANTITY", default_value = CreationDefaults::MEMORY_LIMIT)]
+    default_memory_limit: String,
     #[command(flatten)]
     fleet: FleetSettings,
     /// Name of the Lease for leader election.
@@ -144,6 +148,8 @@ enum FlagError {
     RetryPeriod,
     #[error("--node-image {0:?} is not of the form REPOSITORY:TAG")]
     NodeImage(String),
+    #[error("--default-memory-limit {0:?} is not a Kubernetes quantity of at least 32Mi")]
+    MemoryLimit(String),
 }
 
 /// Why a command cannot begin its work.
@@ -270,6 +276,10 @@ fn certificate_policy(args: &RunArgs) -> CertificatePolicy {
 
 fn options(args: RunArgs, default_namespace: &str) -> Result<Options, FlagError> {
     let (node_repository, node_tag) = split_image(&args.node_image)?;
+    let limit = args.default_memory_limit;
+    if !limit.is_empty() && quantity::bytes(&limit) < Some(32 << 20) {
+        return Err(FlagError::MemoryLimit(limit));
+    }
     if args.renew_deadline_seconds >= args.lease_duration_seconds {
         return Err(FlagError::RenewDeadline);
     }
@@ -296,7 +306,13 @@ fn options(args: RunArgs, default_namespace: &str) -> Result<Options, FlagError>
     };
     Ok(Options {
         namespaces,
-        defaults: Defaults { node_repository, node_tag, operator_namespace, has_dns: true },
+        defaults: Defaults {
+            node_repository,
+            node_tag,
+            operator_namespace,
+            has_dns: true,
+            for_new_clusters: CreationDefaults::current(&limit),
+        },
         lease,
         node_access: args.node_access,
         openshift: args.openshift,

@@ -14,6 +14,7 @@ mod gateway;
 mod gateway_metrics;
 mod history;
 mod kube;
+mod limit_range;
 mod nodes;
 mod obstacles;
 mod ownership;
@@ -147,6 +148,7 @@ pub(crate) async fn observe(
     if ctx.shelves.take_written(key) {
         history.outdate_unwatched();
     }
+    observed.has_limit_range = Box::pin(limit_range::limits_memory(ctx, key, &object)).await?;
     let passwords = kube::secrets(ctx, key, &object, history).await?;
     let control_password = passwords.of(SecretPurpose::Internal).map(references::control_password);
     for made in SecretPurpose::ALL {

@@ -122,6 +122,7 @@ pub fn report(
         storage: carried.storage,
         healing_since_ms: carried.healing_since_ms,
         arbiters_by_default: carried.arbiters_by_default,
+        defaults: carried.defaults,
         binding: binding(cluster, observed),
         current_epoch: current_epoch(&topology),
         slots: slot_counts(&topology),
@@ -143,22 +144,26 @@ pub fn report(
     autoscaling::write(object, &facts, outcome, &mut status);
     consents::write(object, &facts, &mut status);
     status.operation = operation::operation(&facts, outcome, &standing, &status.target_revision);
-    let conflicts = facts.name_conflicts().filter(|message| is_new(&standing, message));
-    let of_role = facts.standby.as_ref().map(|new| standby::events(&standing, new));
+    let of_facts = role_and_conflict_events(&facts, &standing);
     let incidents = history.write(&mut status);
     keep_volatile_figures(&standing, &mut status);
     let mut events = events::events(&standing, &status, outcome);
-    events.extend(incidents.into_iter().chain(of_role.unwrap_or_default()));
+    events.extend(incidents.into_iter().chain(of_facts));
     events.extend(backup_events(cluster, observed, outcome, [&standing, &status]));
-    events.extend(conflicts.map(|message| events::note(true, "NameConflict", message)));
     events.extend(events::of_deletion(observed, outcome));
     events.extend(placement::majority_event(&standing, &status));
     events::name_pods(&mut events, observed);
     Report { status, events }
 }
 
-fn is_new(standing: &RedisClusterStatus, message: &str) -> bool {
-    standing.conditions.iter().all(|old| old.message != message)
+fn role_and_conflict_events(
+    facts: &Facts<'_, '_>,
+    standing: &RedisClusterStatus,
+) -> Vec<EventNote> {
+    let is_new = |message: &String| standing.conditions.iter().all(|old| old.message != *message);
+    let conflicts = facts.name_conflicts().filter(is_new);
+    let of_role = facts.standby.iter().flat_map(|new| standby::events(standing, new));
+    of_role.chain(conflicts.map(|message| events::note(true, "NameConflict", message))).collect()
 }
 
 fn backup_events(

@@ -12,14 +12,15 @@ use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use crate::api::quantity::{self, Amount, text_of};
 use crate::api::{
     ANNOTATION_APPROVED, ANNOTATION_CHOSEN, ANNOTATION_FAILOVER, ANNOTATION_RESTART,
-    DataLossPolicy, DeletionPolicy, External, Failback, IpFamily, Persistence, PodMonitor,
-    PodTemplate, PrimaryUpdate, PullPolicy, QuorumLoss, RedisCluster, RedisClusterSpec, Resources,
-    Scheduling, SecretKey, SecretPurpose, Storage, Tls, Update, User, violated_rules,
+    CreationDefaults, DataLossPolicy, DeletionPolicy, External, Failback, IpFamily, Persistence,
+    PodMonitor, PodTemplate, PrimaryUpdate, PullPolicy, QuorumLoss, RedisCluster, RedisClusterSpec,
+    Resources, Scheduling, SecretKey, SecretPurpose, Storage, Tls, Update, User, violated_rules,
 };
 
 mod acl;
 mod arbiters;
 mod backup;
+mod creation_defaults;
 mod durability;
 mod fleet_update;
 mod gateway;
@@ -64,6 +65,8 @@ pub struct Defaults {
     pub operator_namespace: Option<String>,
     /// Clients can look up the names of pods.
     pub has_dns: bool,
+    /// The defaults that a cluster keeps from its creation on.
+    pub for_new_clusters: CreationDefaults,
 }
 
 /// A validated spec, with all defaults filled in.
@@ -79,6 +82,8 @@ pub struct ValidatedCluster {
     pub generation: i64,
     /// The cluster ID to assign if the cluster has none yet. It is derived from the UID.
     pub new_cluster_id: ClusterId,
+    /// The defaults with which the spec was filled.
+    pub creation_defaults: CreationDefaults,
     /// Shards.
     pub shards: u16,
     /// Replicas of each primary.
@@ -259,6 +264,7 @@ pub fn validate_partially(
     object: &RedisCluster,
     defaults: &Defaults,
 ) -> (ValidatedCluster, Vec<InvalidSpec>) {
+    let object = &creation_defaults::filled(object, creation_defaults::of(object, defaults));
     let mut faults = Faults::of_rules(object);
     let cluster = filled(object, defaults, &mut faults).with_implied_settings();
     sizes::check_backlog(&cluster, &mut faults);
@@ -275,6 +281,7 @@ fn filled(object: &RedisCluster, defaults: &Defaults, faults: &mut Faults) -> Va
         generation: object.metadata.generation.unwrap_or_default(),
         new_cluster_id: cluster_id_of(&uid),
         uid,
+        creation_defaults: creation_defaults::of(object, defaults).clone(),
         shards: spec.shards,
         replicas_per_shard: u16::from(spec.replicas_per_shard),
         mode: spec.mode.into(),
@@ -291,7 +298,7 @@ fn filled(object: &RedisCluster, defaults: &Defaults, faults: &mut Faults) -> Va
         limits,
         evict_down_to_bytes: sizes::accepted_eviction(object),
         storage: sizes::storage(spec, faults),
-        persistence: spec.persistence,
+        persistence: spec.persistence.into(),
         former_mode: None,
         durability: DurabilitySettings::of(object),
         config: options::check(&spec.config, faults),

@@ -15,6 +15,10 @@ nodeImage:
   # Existing clusters keep their image until `kubectl holdfast restart` or a fleet update.
   tag: ""
 
+# Memory limit of the nodes of new clusters that set none, as a Kubernetes quantity. Empty for no
+# limit. A LimitRange with a default goes first. Existing clusters keep what they have.
+defaultMemoryLimit: 1Gi
+
 fleetUpdates:
   # Move clusters without their own `spec.image` to `nodeImage`, and stop at the first that does not
   # become Ready.

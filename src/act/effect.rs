@@ -242,6 +242,7 @@ pub(super) fn record(status: &mut RedisClusterStatus, carried: &Carried) {
     status.formed = carried.formed;
     status.healing_since_ms = carried.healing_since_ms;
     status.arbiters_by_default = carried.arbiters_by_default;
+    status.defaults.clone_from(&carried.defaults);
     status.storage.clone_from(&carried.storage);
 }
 

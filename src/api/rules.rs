@@ -66,7 +66,8 @@ pub const RULES: &[Rule] = &[
         field_path: Some(".persistence.mode"),
         path: "spec.persistence.mode",
         holds: |new, _| {
-            new.spec.persistence.mode == PersistenceMode::None || new.spec.storage.is_some()
+            new.spec.persistence.mode.unwrap_or_default() == PersistenceMode::None
+                || new.spec.storage.is_some()
         },
     },
     Rule {
@@ -203,29 +204,32 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         scope: Scope::Spec,
-        cel: "!has(self.hibernate) || !self.hibernate || self.persistence.mode != 'none' || \
-              self.durability.mode == 'Sync'",
+        cel: "!has(self.hibernate) || !self.hibernate || self.durability.mode == 'Sync' || \
+              (has(self.persistence.mode) ? self.persistence.mode != 'none' : has(self.storage))",
         message: "hibernation would lose all keys without persistence: set spec.storage, and \
                   spec.persistence.mode to aof or snapshot",
         field_path: Some(".hibernate"),
         path: "spec.hibernate",
         holds: |RedisCluster { spec, .. }, _| {
             !spec.hibernate
-                || spec.persistence.mode != PersistenceMode::None
+                || spec
+                    .persistence
+                    .mode
+                    .map_or(spec.storage.is_some(), |it| it != PersistenceMode::None)
                 || spec.durability.is_sync()
         },
     },
     Rule {
         // Where nodes cannot elect, a crashed primary is back before anybody has replaced it.
         scope: Scope::Spec,
-        cel: "self.persistence.mode != 'snapshot' || self.shards >= 3 || \
-              self.replicasPerShard == 0",
+        cel: "!has(self.persistence.mode) || self.persistence.mode != 'snapshot' || \
+              self.shards >= 3 || self.replicasPerShard == 0",
         message: "snapshot mode with replicas requires at least 3 shards, or a restarted primary \
                   could overwrite newer replicas; use aof",
         field_path: Some(".persistence.mode"),
         path: "spec.persistence.mode",
         holds: |RedisCluster { spec, .. }, _| {
-            spec.persistence.mode != PersistenceMode::Snapshot
+            spec.persistence.mode != Some(PersistenceMode::Snapshot)
                 || spec.shards >= 3
                 || spec.replicas_per_shard == 0
         },
@@ -299,17 +303,17 @@ pub const RULES: &[Rule] = &[
         holds: |new, _| !new.spec.durability.is_sync() || new.spec.storage.is_some(),
     },
     Rule {
-        // The API server fills in `none` and `everysec`, so those cannot count as a conflict.
+        // Stored objects have `none` and `everysec` filled in, so those cannot count as a conflict.
         scope: Scope::Spec,
-        cel: "self.durability.mode != 'Sync' || \
-              self.persistence.mode != 'snapshot' && self.persistence.fsync != 'never'",
+        cel: "self.durability.mode != 'Sync' || self.persistence.fsync != 'never' && \
+              (!has(self.persistence.mode) || self.persistence.mode != 'snapshot')",
         message: "durability.mode Sync writes an append-only file: set spec.persistence to \
                   {mode: aof, fsync: always}, or remove it",
         field_path: Some(".persistence"),
         path: "spec.persistence",
         holds: |RedisCluster { spec, .. }, _| {
             !spec.durability.is_sync()
-                || spec.persistence.mode != PersistenceMode::Snapshot
+                || spec.persistence.mode != Some(PersistenceMode::Snapshot)
                     && spec.persistence.fsync != Fsync::Never
         },
     },

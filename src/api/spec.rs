@@ -1,8 +1,8 @@
 //! The `spec` of a `RedisCluster`: the desired state.
 //!
 //! The doc comments are what `kubectl explain` prints, so each gives the field's unit and default.
-//! Defaults are in the schema, so that `kubectl get -o yaml` shows them. Checks that span fields
-//! are in `rules.rs` and the `validate` module.
+//! Defaults are in the schema, so that `kubectl get -o yaml` shows them, except for those of
+//! `creation_defaults.rs`. Checks that span fields are in `rules.rs` and the `validate` module.
 
 #![expect(clippy::duplicated_attributes, reason = "each printer column has a name and a type")]
 
@@ -167,7 +167,8 @@ pub struct RedisClusterSpec {
     #[serde(default)]
     pub image: Image,
     /// CPU and memory of the node container. A change resizes the pods in place where Kubernetes
-    /// allows that, and otherwise triggers a rolling restart.
+    /// allows that, and otherwise triggers a rolling restart. `status.defaults` has the default
+    /// memory limit.
     #[serde(default)]
     pub resources: Resources,
     /// The `maxmemory` of each node: a size such as `3Gi` or `512mb`, a percentage of
@@ -181,9 +182,9 @@ pub struct RedisClusterSpec {
     /// be added later, but not removed once every pod has its volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<Storage>,
-    /// How nodes persist their data to the volume. Off by default.
+    /// How nodes persist their data to the volume.
     #[serde(default)]
-    pub persistence: Persistence,
+    pub persistence: PersistenceSpec,
     /// Whether a failover can lose acknowledged writes.
     #[serde(default)]
     pub durability: super::Durability,

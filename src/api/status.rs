@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::StorageStatus;
+use super::{CreationDefaults, StorageStatus};
 
 /// The observed state of the cluster.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
@@ -54,6 +54,9 @@ pub struct RedisClusterStatus {
     /// arbiters existed, so that an upgrade of the operator adds no pods.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub arbiters_by_default: bool,
+    /// The defaults that were in force when the cluster was created. An upgrade keeps them.
+    #[serde(skip_serializing_if = "CreationDefaults::is_empty")]
+    pub defaults: CreationDefaults,
     /// The default node image, pinned when the cluster was created or last restarted. It supplies
     /// whatever `spec.image` omits. Upgrading the operator does not change it; `kubectl holdfast
     /// restart` and a fleet update do.
@@ -175,6 +178,8 @@ pub struct Carried {
     pub healing_since_ms: Option<i64>,
     /// See [`RedisClusterStatus::arbiters_by_default`].
     pub arbiters_by_default: bool,
+    /// See [`RedisClusterStatus::defaults`].
+    pub defaults: CreationDefaults,
 }
 
 impl Carried {
@@ -194,6 +199,7 @@ impl Carried {
             storage: status.storage.clone(),
             healing_since_ms: status.healing_since_ms,
             arbiters_by_default: status.arbiters_by_default,
+            defaults: status.defaults.clone(),
         }
     }
 }

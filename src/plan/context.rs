@@ -12,7 +12,7 @@ use super::storage::{Change, stateful_sets::former_pods};
 use super::tls::Transition;
 use super::topology::{Member, Topology, shards_to_keep};
 use super::waiting::WaitingFor;
-use crate::api::Carried;
+use crate::api::{Carried, CreationDefaults};
 use crate::facts::{NodeView, Observed, PodFact, StatefulSetFact, VolumeFact};
 use crate::resources::{Object, TEMPLATE_VERSION, arbiter_objects, arbiter_revision, revision};
 use crate::validate::ValidatedCluster;
@@ -245,5 +245,19 @@ pub(super) fn decide_identity(cluster: &ValidatedCluster, observed: &Observed) -
         healing_since_ms: Some(observed.created_at_ms),
         // A cluster whose status was lost may be from before arbiters, or may have them already.
         arbiters_by_default: observed.stateful_sets.is_empty() || observed.arbiter_set().is_some(),
+        defaults: creation_defaults(cluster, observed),
     })
+}
+
+/// The operator's memory limit is only for a cluster that starts empty, in a namespace without a
+/// default of its own. One that finds StatefulSets or volumes may have any amount of data.
+fn creation_defaults(cluster: &ValidatedCluster, observed: &Observed) -> CreationDefaults {
+    let mut defaults = cluster.creation_defaults.clone();
+    let set = observed.stateful_sets.iter().find(|set| !set.deleting);
+    let has_data = observed.volumes.iter().any(|claim| !claim.deleting);
+    defaults.memory_limit = defaults.memory_limit.and_then(|limit| match set {
+        Some(set) => set.memory.limit.clone(),
+        None => (!has_data && !observed.has_limit_range).then_some(limit),
+    });
+    defaults
 }

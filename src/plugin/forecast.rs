@@ -202,7 +202,13 @@ fn partially_validated(object: &RedisCluster) -> (ValidatedCluster, Vec<InvalidS
     let (node_repository, node_tag) = (String::new(), String::new());
     validate_partially(
         object,
-        &Defaults { node_repository, node_tag, operator_namespace: None, has_dns: true },
+        &Defaults {
+            node_repository,
+            node_tag,
+            operator_namespace: None,
+            has_dns: true,
+            for_new_clusters: crate::api::CreationDefaults::default(),
+        },
     )
 }
 

@@ -4,6 +4,7 @@ use holdfast_wire::state::VolumeState;
 
 use super::conditions::{Facts, Judgement, no};
 use crate::api::quantity::in_mebibytes;
+use crate::api::{DataLossPolicy, PersistenceMode};
 use crate::facts::ObstacleKind;
 use crate::plan::convergence::{DISK_REMEDY, disk_fault};
 use crate::plan::{Step, WaitingFor};
@@ -37,6 +38,15 @@ impl Facts<'_, '_> {
             return (false, "MaxMemoryCapped", message);
         }
         (true, "MaxMemorySet", format!("maxmemory is {size}"))
+    }
+
+    /// Also while a new mode has yet to reach every pod.
+    pub(super) fn has_volumes_without_keys(&self) -> bool {
+        let cluster = &self.memory.cluster;
+        let modes = [Some(cluster.persistence.mode), cluster.former_mode];
+        cluster.storage.is_some()
+            && cluster.data_loss_policy == DataLossPolicy::Block
+            && modes.contains(&Some(PersistenceMode::None))
     }
 
     pub(super) fn disk_pressure(&self) -> Judgement {

@@ -319,6 +319,12 @@ impl<'f, 'a> Facts<'f, 'a> {
             );
             return (true, "ClaimTerminating", message);
         }
+        if self.has_volumes_without_keys() {
+            let message = "the volumes hold no keys, which a restart of a shard's pods would lose; \
+                           set spec.persistence.mode to aof, or accept that by setting \
+                           spec.dataLossPolicy to ReassignEmpty";
+            return yes("VolumesHoldNoKeys", message);
+        }
         no("NoRisk", "no risk of data loss was detected")
     }
 

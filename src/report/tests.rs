@@ -29,6 +29,7 @@ impl Fixture {
             node_tag: "1".into(),
             operator_namespace: None,
             has_dns: true,
+            for_new_clusters: crate::api::CreationDefaults::default(),
         };
         validate(&self.object, &defaults).unwrap()
     }

@@ -17,6 +17,7 @@ pub(crate) fn cluster(spec: Value) -> ValidatedCluster {
         node_tag: "0.1.0".into(),
         operator_namespace: Some("ops".into()),
         has_dns: true,
+        for_new_clusters: crate::api::CreationDefaults::default(),
     };
     validate(&object, &defaults).unwrap()
 }

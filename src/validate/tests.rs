@@ -18,6 +18,7 @@ fn defaults() -> Defaults {
         node_tag: "0.1.0".into(),
         operator_namespace: Some("ops".into()),
         has_dns: true,
+        for_new_clusters: crate::api::CreationDefaults::default(),
     }
 }
 

@@ -95,6 +95,10 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [list, watch, patch, delete]
+# Listed once for a new cluster: their default memory limit goes before the operator's.
+- apiGroups: [""]
+  resources: [limitranges]
+  verbs: [list]
 # Read by name, never listed; the users Secret is updated when the users change.
 - apiGroups: [""]
   resources: [secrets]

@@ -44,6 +44,9 @@ checkov.io/skip1: CKV_K8S_38=an operator works through the API server
 {{- end }}
 {{- end }}
 - --node-image={{ include "holdfast.nodeImage" . }}
+{{- if hasKey .Values "defaultMemoryLimit" }}
+- --default-memory-limit={{ .Values.defaultMemoryLimit }}
+{{- end }}
 - --lease-name={{ include "holdfast.fullname" . }}
 - --lease-namespace={{ .Release.Namespace }}
 - --lease-duration-seconds={{ .Values.leaderElection.leaseDurationSeconds }}

@@ -9,6 +9,7 @@ use crate::plan::SetPatch;
 use crate::plan::hibernation::pod_that_must_save;
 use crate::resources::persistence::mode_in;
 use crate::runtime::OperatorContext;
+use crate::validate::validate_partially;
 
 /// The least time that a hibernating primary gets for its last snapshot.
 const HIBERNATION_SECONDS: u64 = 3600;
@@ -39,7 +40,7 @@ pub(super) async fn delete_pod(
 ) -> Result<(), ActError> {
     let pod = observation.observed.pods.iter().find(|pod| pod.uid == uid);
     // A pod keeps the ConfigMap's mode until it is replaced.
-    let desired = observation.object.spec.persistence.mode;
+    let desired = validate_partially(&observation.object, &ctx.defaults).0.persistence.mode;
     let former = observation.observed.config_map().and_then(|map| mode_in(&map.live, desired));
     let mode = former.filter(|mode| *mode == PersistenceMode::Snapshot).unwrap_or(desired);
     let seconds = pod.and_then(|it| extended(mode, it.grace_seconds, it.view.state()?.used_bytes));

@@ -11,13 +11,14 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use crate::api::quantity;
 
 /// The fields of the spec whose types are large and defined by Kubernetes.
-const FIELDS: [&str; 8] = [
+const FIELDS: [&str; 9] = [
     "affinity",
     "containerSecurityContext",
     "env",
     "envFrom",
     "initContainers",
     "securityContext",
+    "topologySpreadConstraints",
     "volumeMounts",
     "volumes",
 ];

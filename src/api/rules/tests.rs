@@ -42,7 +42,11 @@ fn a_name_is_one_that_a_service_can_have() {
 
 #[test]
 fn hibernation_needs_persistence() {
-    let mut spec = json!({"shards": 1, "storage": {"size": "1Gi"}, "hibernate": true});
+    let mut spec = json!({"shards": 1, "hibernate": true});
+    assert_eq!(violated(spec.clone(), None), ["spec.hibernate"]);
+    spec["storage"] = json!({"size": "1Gi"});
+    assert!(violated(spec.clone(), None).is_empty());
+    spec["persistence"] = json!({"mode": "none"});
     assert_eq!(violated(spec.clone(), None), ["spec.hibernate"]);
     spec["persistence"] = json!({"mode": "aof"});
     assert!(violated(spec, None).is_empty());

@@ -67,20 +67,36 @@ pub enum RetentionPolicy {
 /// How nodes persist their data.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-pub struct Persistence {
-    /// `none` persists no keys. `aof` logs every write to an append-only file. `snapshot` saves all
-    /// keys on shutdown, and after 1 minute with 10000 changes, 5 minutes with 100, or 1 hour with
-    /// one; if all pods of a shard crash, later writes are lost. `aof` and `snapshot` require
-    /// `storage`. A change reaches one pod at a time, by a rolling restart. Defaults to `none`.
-    #[serde(default)]
-    pub mode: PersistenceMode,
+pub struct PersistenceSpec {
+    /// What is written. The schema has the type's description.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mode: Option<PersistenceMode>,
     /// When the append-only file is synced to disk: `always`, `everysec`, or `never`, which leaves
     /// it to the kernel (`no` in redis.conf). Applied without a restart. Defaults to `everysec`.
     #[serde(default)]
     pub fsync: Fsync,
 }
 
-/// How nodes persist their data.
+/// The persistence in force.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Persistence {
+    /// What is written.
+    pub mode: PersistenceMode,
+    /// When the append-only file is synced.
+    pub fsync: Fsync,
+}
+
+impl From<PersistenceSpec> for Persistence {
+    fn from(PersistenceSpec { mode, fsync }: PersistenceSpec) -> Self {
+        Self { mode: mode.unwrap_or_default(), fsync }
+    }
+}
+
+/// `none` persists no keys. `aof` logs every write to an append-only file. `snapshot` saves all
+/// keys on shutdown, and after 1 minute with 10000 changes, 5 minutes with 100, or 1 hour with one;
+/// if all pods of a shard crash, later writes are lost. `aof` and `snapshot` require `storage`. A
+/// change reaches one pod at a time, by a rolling restart. With `storage`, it defaults to
+/// `status.defaults.persistenceMode`, which is `aof` in new clusters, and otherwise to `none`.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum PersistenceMode {

@@ -21,6 +21,7 @@ fn validated(config: &Value) -> Result<ValidatedCluster, String> {
         node_tag: "1".into(),
         operator_namespace: None,
         has_dns: true,
+        for_new_clusters: crate::api::CreationDefaults::default(),
     };
     validate(&serde_json::from_value(object).unwrap(), &defaults)
         .map_err(|faults| faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))

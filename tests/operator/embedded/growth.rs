@@ -94,7 +94,13 @@ fn cost(shards: u16) -> Duration {
     let mut object: RedisCluster =
         serde_json::from_value(json!({"metadata": metadata, "spec": spec})).unwrap();
     let (node_repository, node_tag) = ("node".into(), "1".into());
-    let defaults = Defaults { node_repository, node_tag, operator_namespace: None, has_dns: true };
+    let defaults = Defaults {
+        node_repository,
+        node_tag,
+        operator_namespace: None,
+        has_dns: true,
+        for_new_clusters: holdfast::api::CreationDefaults::default(),
+    };
     let (spec, mut observed) = (validate(&object, &defaults).unwrap(), Observed::default());
     while !observed.carried.formed {
         for step in plan(&spec, &observed).steps {

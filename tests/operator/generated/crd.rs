@@ -81,6 +81,7 @@ fn defaults() -> Defaults {
         node_tag: "1".into(),
         operator_namespace: None,
         has_dns: true,
+        for_new_clusters: holdfast::api::CreationDefaults::current("1Gi"),
     }
 }
 

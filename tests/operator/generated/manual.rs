@@ -65,6 +65,7 @@ pub fn check(manifest: &str) -> Result<(), String> {
         node_tag: "1".into(),
         operator_namespace: None,
         has_dns: true,
+        for_new_clusters: holdfast::api::CreationDefaults::current("1Gi"),
     };
     validate(&object, &defaults).map(drop).map_err(|faults| format!("{faults:?}"))
 }

@@ -43,8 +43,13 @@ impl Clusters {
 
     fn decide(&mut self, object: &RedisCluster, phase: &str) -> RedisClusterStatus {
         let (node_repository, node_tag) = ("n".to_owned(), self.tag.to_owned());
-        let defaults =
-            Defaults { node_repository, node_tag, operator_namespace: None, has_dns: true };
+        let defaults = Defaults {
+            node_repository,
+            node_tag,
+            operator_namespace: None,
+            has_dns: true,
+            for_new_clusters: holdfast::api::CreationDefaults::default(),
+        };
         let status = RedisClusterStatus { phase: phase.into(), ..object.status.clone().unwrap() };
         let mut report = Report { status, events: Vec::new() };
         let observed = Observed { at_ms: self.seconds * 1000, ..Observed::default() };

@@ -6,6 +6,7 @@
 mod backups;
 mod balance;
 mod crash_points;
+mod creation_defaults;
 mod databases;
 mod durability;
 mod fleet_update;

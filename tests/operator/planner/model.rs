@@ -29,7 +29,7 @@ mod users;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use holdfast::api::{Carried, RedisCluster};
+use holdfast::api::{Carried, CreationDefaults, RedisCluster};
 use holdfast::facts::{ContainerFact, EndedContainer, Incarnation, NodeView, PodFact};
 use holdfast::resources::pod_name;
 use holdfast::validate::{Defaults, InvalidSpec, ValidatedCluster, validate_partially};
@@ -239,6 +239,8 @@ impl World {
             // What the planner's object reads back.
             "status": {
                 "shards": self.pods.keys().filter(|pod| pod.ends_with("-0")).count(),
+                "clusterId": self.carried.cluster_id.as_deref().unwrap_or_default(),
+                "defaults": self.carried.defaults,
                 "nodeImage": self.carried.node_image.as_deref().unwrap_or_default(),
                 "backup": self.agent.status.backup,
                 "bootstrap": self.agent.status.bootstrap,
@@ -267,6 +269,7 @@ impl World {
             node_tag: self.operators_tag.clone(),
             operator_namespace: None,
             has_dns: true,
+            for_new_clusters: self.new_defaults.clone(),
         };
         validate_partially(&self.object(), &defaults)
     }

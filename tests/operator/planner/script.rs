@@ -151,6 +151,7 @@ fn perform(world: &mut World, command: &str) -> String {
         }
         "certificate" => world.lacks_certificate = rest == "missing",
         "limit-range" => world.default_limit = Some(rest.to_owned()),
+        "former-defaults" => world.new_defaults = holdfast::api::CreationDefaults::default(),
         "can-resize" => world.resizes.kubernetes = Resizing::Works,
         "pod-quota" => world.pod_quota = rest.parse().unwrap(),
         "keep-apart" => world.keeps_apart = true,

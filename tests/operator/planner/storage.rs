@@ -14,14 +14,14 @@ fn durable(storage: Value) -> Value {
     json!({"shards": 2, "storage": storage, "persistence": {"mode": "aof"}})
 }
 
-fn with_keys(spec: Value) -> World {
+pub(crate) fn with_keys(spec: Value) -> World {
     let mut world = World::new(spec);
     converge(&mut world);
     world.write();
     world
 }
 
-fn step(world: &mut World) -> Plan {
+pub(crate) fn step(world: &mut World) -> Plan {
     let plan = plan_of(world);
     plan.steps.iter().for_each(|step| drop(world.carry_out(step)));
     world.tick();
@@ -30,7 +30,7 @@ fn step(world: &mut World) -> Plan {
 }
 
 /// Reconciles until nothing is left to do or to wait for, or for a minute. Returns the last plan.
-fn run(world: &mut World, check: impl Fn(&World)) -> Plan {
+pub(crate) fn run(world: &mut World, check: impl Fn(&World)) -> Plan {
     for _ in 0..120 {
         if step(world) == Plan::default() {
             break;
@@ -40,7 +40,7 @@ fn run(world: &mut World, check: impl Fn(&World)) -> Plan {
     plan_of(world)
 }
 
-fn converge(world: &mut World) {
+pub(crate) fn converge(world: &mut World) {
     assert_eq!(say(&run(world, |_| {})), say(&Plan::default()));
 }
 
@@ -56,7 +56,7 @@ fn roll(world: &mut World) -> Plan {
     plan
 }
 
-fn waits_for(plan: &Plan, reason: WaitingFor, text: &str) -> bool {
+pub(crate) fn waits_for(plan: &Plan, reason: WaitingFor, text: &str) -> bool {
     let mut waits = plan.waiting_on.iter();
     plan.steps.is_empty() && waits.any(|wait| wait.reason == reason && wait.message.contains(text))
 }
@@ -72,7 +72,7 @@ fn assert_claims(world: &mut World, size: &str, class: &str) {
     }
 }
 
-fn uids(world: &World) -> Vec<String> {
+pub(crate) fn uids(world: &World) -> Vec<String> {
     let claims = world.volumes.values().map(|(uid, _)| uid.clone());
     claims.chain(world.pods.values().map(|pod| pod.uid.clone())).collect()
 }
@@ -122,6 +122,7 @@ fn a_shard_without_a_replica_is_blocked_until_it_has_one() {
         spec["shards"] = json!(1);
         spec["replicasPerShard"] = json!(0);
         spec["update"] = json!({"noReplica": "Proceed"});
+        spec["persistence"] = json!({"mode": "none"});
         let mut world = with_keys(spec);
         let (before, size) = (uids(&world), if mode == "aof" { "2Gi" } else { "1Gi" });
         world.spec["storage"] = json!({"size": size});

@@ -51,12 +51,15 @@ fn clusters(folder: &Path) -> BTreeMap<String, ValidatedCluster> {
         node_tag: "recorded".into(),
         operator_namespace: Some("holdfast-system".into()),
         has_dns: true,
+        for_new_clusters: holdfast::api::CreationDefaults::current("1Gi"),
     };
     let mut found = BTreeMap::new();
     for file in entries(folder) {
         let object = admit(&file);
         if object["kind"] == "RedisCluster" {
-            let object: RedisCluster = serde_json::from_value(object).unwrap();
+            let mut object: RedisCluster = serde_json::from_value(object).unwrap();
+            // It exists already, so the defaults of new clusters do not apply.
+            object.status.get_or_insert_default().cluster_id = "recorded".into();
             let cluster = validate(&object, &defaults)
                 .unwrap_or_else(|errors| panic!("{}: {errors:?}", file.display()));
             found.insert(name(&file).to_owned(), cluster);

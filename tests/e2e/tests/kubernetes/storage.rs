@@ -93,7 +93,7 @@ fn storage_waits_for_a_replica_and_the_persistence_mode_rolls_out() {
     let world = World::new("storage-mode");
     world.create("cache", "shards: 1\nreplicasPerShard: 0\nupdate: {noReplica: Proceed}");
     let load = Load::start(&world, "cache", 1);
-    world.edit("cache", json!({"storage": {"size": "1Gi"}}));
+    world.edit("cache", json!({"storage": {"size": "1Gi"}, "persistence": {"mode": "none"}}));
     world.wait_for_condition("cache", "UpdateBlocked", "True NoReplica");
     world.change("cache", json!({"replicasPerShard": 1}));
 

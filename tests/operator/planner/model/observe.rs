@@ -67,6 +67,7 @@ impl World {
             deleting_for_ms: 0,
             has_finalizer: self.has_finalizer,
             is_openshift: self.is_openshift,
+            has_limit_range: self.default_limit.is_some(),
             stateful_sets: self.set_facts(),
             pods: names.iter().map(|name| self.pod_fact(name)).collect(),
             backups: self.backup_facts(),
