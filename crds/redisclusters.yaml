@@ -1009,6 +1009,11 @@ spec:
                     enum:
                     - none (set spec.durability instead)
                     x-kubernetes-preserve-unknown-fields: true
+                  holdfast-last-copy-timeout:
+                    description: Not allowed.
+                    enum:
+                    - none (set spec.podTemplate.terminationGracePeriodSeconds instead)
+                    x-kubernetes-preserve-unknown-fields: true
                   holdfast-lease-ms:
                     description: Not allowed.
                     enum:

@@ -7,6 +7,7 @@ mod allocator;
 mod check;
 mod clusters;
 mod connections;
+mod deleted;
 pub(crate) mod fleet_update;
 mod orphaned_users;
 mod platform;

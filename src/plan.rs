@@ -3,7 +3,8 @@
 //! The same input gives the same plan: there is no clock, client, log or randomness. The steps of
 //! one plan are independent, so each is correct even if the others fail or never run. A step that
 //! needs the effect of another is planned only after an observation shows that effect. This makes a
-//! crash between any two steps harmless.
+//! crash between any two steps harmless. No step gives up the last copy of a shard
+//! (`plan/last_copy.rs`).
 
 mod adoption;
 pub(crate) mod arbiters;
@@ -25,6 +26,7 @@ pub(crate) mod gateway;
 pub(crate) mod hibernation;
 mod indexes;
 mod join;
+mod last_copy;
 mod liveness;
 mod lost_node;
 pub(crate) mod memory;
@@ -53,6 +55,7 @@ mod step;
 pub(crate) mod storage;
 mod switchover;
 mod target;
+mod terminating;
 pub(crate) mod tls;
 pub(crate) mod topology;
 pub(crate) mod users;
@@ -139,6 +142,7 @@ const CONCERNS: &[Concern] = &[
     // Keep every shard serving.
     Always(failover::failover),
     Always(presence::presence),
+    Always(terminating::terminating),
     Always(lost_node::replace_lost_pods),
     // The Kubernetes objects.
     Always(volumes::grow),
@@ -178,11 +182,15 @@ const CONCERNS: &[Concern] = &[
 
 /// What to do next for this cluster.
 pub fn plan(spec: &ValidatedCluster, observed: &Observed) -> Plan {
-    match version_gate::judge(spec, observed) {
+    let mut plan = match version_gate::judge(spec, observed) {
         Gate::Open | Gate::Unknown => plan_ungated(spec, observed),
         Gate::Correcting => version_gate::correct(spec, observed),
         Gate::Closed { .. } => version_gate::hold(spec, observed),
+    };
+    if !observed.deleting || deletion::is_blocked(spec, observed) {
+        last_copy::enforce(spec, observed, &mut plan);
     }
+    plan
 }
 
 fn plan_ungated(spec: &ValidatedCluster, observed: &Observed) -> Plan {
@@ -217,7 +225,7 @@ fn approach(target: &Target, observed: &Observed, plan: &mut Plan) {
     if standby::unrecorded_term(cluster, &context.cluster_id.to_string(), observed).is_some()
         || hibernation::takes_over(&context, plan)
     {
-        return;
+        return terminating::terminating(&context, plan);
     }
     plan.waiting_on.extend_from_slice(&target.waiting_on);
     context.tls = tls::transition(&context, plan);

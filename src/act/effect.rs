@@ -117,6 +117,7 @@ pub(crate) fn node_commands(step: &Step) -> Vec<NodeCommand> {
             let (id, epoch) = (node_id.to_string(), config_epoch.to_string());
             on.iter().map(|at| command(at, &["HOLDFAST", "DEAD", &id, boot_id, &epoch])).collect()
         }
+        Step::Release { on } => vec![command(on, &["HOLDFAST", "RELEASE"])],
         Step::SetZone { on, zone } => vec![command(on, &["HOLDFAST", "ZONE", zone])],
         Step::TellExternal { on, address } => vec![external(on, address)],
         Step::MigrateSlots { source, target, slots } => {

@@ -7,6 +7,7 @@
 
 mod backup;
 mod last_save;
+mod owners;
 pub(super) mod users;
 
 use std::time::Duration;
@@ -23,12 +24,13 @@ use super::{ActError, Effect};
 use crate::api::{FIELD_MANAGER, LABEL_ROLE, RedisCluster, RedisClusterStatus, SecretPurpose};
 use crate::observe::{Observation, connection};
 use crate::plan::{MetadataPatch, Resize, ResizeStage, Step};
-use crate::resources::{Connection, Kind, Object, owners, ownership_patch, secret};
+use crate::resources::{Connection, Kind, Object, secret};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::entry::Cacheable;
 use crate::runtime::cache::{Cache, ClusterKey};
 use crate::validate::validate;
 use last_save::delete_pod;
+use owners::{attach, owner};
 
 /// Longest wait for one answer of the API server.
 const API_DEADLINE: Duration = Duration::from_secs(5);
@@ -54,12 +56,14 @@ pub(super) async fn perform(
 ) -> Result<(), ActError> {
     let (key, cluster, what) = (&observation.key, &observation.object, || step.to_string());
     let delete = |kind, name, uid| delete(ctx, key, kind, name, uid, &what);
-    let password = observation.control_password.as_deref();
     match step {
         Step::Record(carried) => write_status(ctx, observation, &recorded(cluster, carried)).await,
         Step::Apply(object) => apply_rendered(ctx, key, object, &what).await,
         Step::ApplyConnection(secret) => apply_connection(ctx, key, secret, &what).await,
         Step::LabelRole { pod, uid, role } => label(ctx, key, pod, uid, role, &what).await,
+        Step::AttachPod { name, uid, set, set_uid } => {
+            attach(ctx, key, (name, uid), (set, set_uid), &what).await
+        }
         Step::PatchMetadata(patch) => patch_child(ctx, key, patch, &what).await.map(drop),
         Step::Resize(change) => resize(ctx, key, change, &what).await,
         Step::RefreshMounts { pod, uid, attempt } => {
@@ -67,10 +71,7 @@ pub(super) async fn perform(
         }
         Step::CreateSecret(purpose) => create_secret(ctx, observation, key, *purpose, &what).await,
         Step::SetOwner { kind, name, uid, is_owned } => {
-            let owners = is_owned.then(|| owners(&key.name, &cluster.uid().unwrap_or_default()));
-            let mut patch = serde_json::json!({"metadata": ownership_patch(owners)});
-            patch["metadata"]["uid"] = uid.as_str().into();
-            patch_rendered(ctx, key, *kind, name, patch, &what).await
+            patch_rendered(ctx, key, *kind, name, owner(cluster, uid, *is_owned), &what).await
         }
         Step::GrowVolume { name, uid, size } => grow(ctx, key, name, uid, size, &what).await,
         Step::PatchStatefulSet(patch) => {
@@ -94,7 +95,7 @@ pub(super) async fn perform(
         Step::ForceDeletePod { name, uid, .. } => delete(Deleted::Pod(Some(0)), name, uid).await,
         Step::DeleteVolume { name, uid } => delete(Deleted::Volume, name, uid).await,
         Step::Backup(step) => backup::perform(ctx, observation, step).await,
-        Step::User(step) => users::perform(ctx, key, password, step).await,
+        Step::User(step) => users::perform(ctx, key, password(observation), step).await,
         Step::Adopt { .. }
         | Step::Meet { .. }
         | Step::Forget { .. }
@@ -110,12 +111,17 @@ pub(super) async fn perform(
         | Step::Replicate { .. }
         | Step::Failover { .. }
         | Step::DeclareDead { .. }
+        | Step::Release { .. }
         | Step::SetZone { .. }
         | Step::TellExternal { .. }
         | Step::MigrateSlots { .. }
         | Step::RepairSlots { .. }
         | Step::CancelMigrations { .. } => Err(ActError::Unreachable { what: what() }),
     }
+}
+
+fn password(observation: &Observation) -> Option<&str> {
+    observation.control_password.as_deref()
 }
 
 pub(super) async fn write_status(

@@ -29,6 +29,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::act::PublishState;
 use crate::api::RedisCluster;
 use crate::conditions::ConditionType;
+use crate::controller::deleted;
 use crate::controller::fleet_update::SharedFleet;
 use crate::controller::reconcile::{ReconcileError, Reconciled, reconcile_once};
 use crate::observe::{ClusterHistory, is_urgent};
@@ -120,8 +121,9 @@ async fn reconcile_loop(
     turns: Arc<Turns>,
 ) -> ClusterKey {
     let (mut published, mut backoff) = (PublishState::default(), Backoff::default());
-    let (mut is_at_rest, mut writers_wait) = (false, false);
+    let (mut is_at_rest, mut writers_wait, mut uid) = (false, false, None);
     loop {
+        deleted::release_nodes(&ctx, &key, &mut uid).await;
         let triage = || async { writers_wait || is_urgent(&ctx, &key, &history).await };
         let turn = turns.take(&bell, is_at_rest, triage).await;
         // This reconcile covers all events so far.
@@ -151,6 +153,7 @@ async fn reconcile_loop(
         // Only a cutover or a promotion polls this often.
         writers_wait = wait < SOON;
     }
+    deleted::release_nodes(&ctx, &key, &mut uid).await;
     forget(&ctx, &key);
     key
 }

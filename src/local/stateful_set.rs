@@ -99,7 +99,9 @@ fn reconcile(store: &mut ApiStore, set: &Value, context: &Context<'_>) -> Result
             }
             Ok(pod) => {
                 tend(store, set, &pod, &target, context)?;
-                if ordered && !is_ready(&pod) {
+                // Kubernetes tries to create a pod that it does not own, and stops at the error.
+                let is_foreign = object::is_terminating(&pod) && !is_owned(&pod, set);
+                if is_foreign || ordered && !is_ready(&pod) {
                     break;
                 }
             }
@@ -150,13 +152,12 @@ pub(super) fn owner_reference(set: &Value) -> Value {
 }
 
 pub(super) fn owned(store: &ApiStore, set: &Value) -> Vec<Arc<Value>> {
-    let uid = object::uid(set);
-    let is_owner = |reference: &Value| text(reference, &["uid"]) == uid;
-    store
-        .all(&pods())
-        .filter(|pod| items(pod, &["metadata", "ownerReferences"]).iter().any(is_owner))
-        .cloned()
-        .collect()
+    store.all(&pods()).filter(|pod| is_owned(pod, set)).cloned().collect()
+}
+
+fn is_owned(pod: &Value, set: &Value) -> bool {
+    let is_owner = |reference: &Value| text(reference, &["uid"]) == object::uid(set);
+    items(pod, &["metadata", "ownerReferences"]).iter().any(is_owner)
 }
 
 fn ordinal_of(pod: &Value, set: &str) -> Option<i64> {

@@ -20,7 +20,7 @@ const TIMEOUT_MS: i64 = 5 * 60_000;
 
 /// Returns true if the deletion proceeds, false if the cluster must keep running despite it.
 pub(super) fn delete(cluster: &ValidatedCluster, observed: &Observed, plan: &mut Plan) -> bool {
-    if cluster.deletion_policy == DeletionPolicy::Protect && observed.has_finalizer {
+    if is_blocked(cluster, observed) {
         let message = "deletion is blocked because spec.deletionPolicy is Protect; set it to \
                        Delete to delete the cluster and its pods";
         plan.wait(WaitingFor::Protected, &cluster.name, message.to_owned());
@@ -62,6 +62,10 @@ pub(super) fn delete(cluster: &ValidatedCluster, observed: &Observed, plan: &mut
         plan.wait(WaitingFor::Deletion, &cluster.name, message);
     }
     true
+}
+
+pub(super) fn is_blocked(cluster: &ValidatedCluster, observed: &Observed) -> bool {
+    cluster.deletion_policy == DeletionPolicy::Protect && observed.has_finalizer
 }
 
 /// Deletes pods whose StatefulSet was about to be recreated. Returns true while there may be any.

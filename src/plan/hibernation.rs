@@ -127,11 +127,12 @@ pub(super) fn begin(context: &Context<'_>, plan: &mut Plan) {
 }
 
 /// Whether scaling down would delete claims: an edit or a webhook has changed the policy, or
-/// Kubernetes keeps a deleted claim only for the pod that uses it.
+/// Kubernetes keeps a deleted claim only for the pod that uses it. `last_copy.rs` would stop only
+/// the last step, and leave the cluster without replicas.
 fn deletes_claims(context: &Context<'_>, plan: &mut Plan) -> bool {
     let observed = context.observed;
     let mut running = observed.pods.iter().filter(|pod| !pod.deleting);
-    if let Some(pod) = running.find(|pod| observed.claim_of(pod).is_some_and(|it| it.deleting)) {
+    if let Some(pod) = running.find(|pod| super::last_copy::loses_volume(observed, pod)) {
         let message = "hibernation would destroy its volume, whose claim is being deleted. Undo \
                        spec.hibernate, and delete such pods one at a time, each while another pod \
                        of its shard is in sync";

@@ -21,8 +21,3 @@ pub(super) fn former_mode(
     let desired = revision(cluster, observed.carried.cluster_id.as_ref()?.parse().ok()?);
     observed.pods.iter().any(|pod| pod.revision != desired).then_some(mode)
 }
-
-/// Whether the outdated pods persist nothing, although the spec asks for it.
-pub(super) fn is_being_enabled(cluster: &ValidatedCluster) -> bool {
-    cluster.former_mode == Some(PersistenceMode::None)
-}

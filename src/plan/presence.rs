@@ -106,6 +106,10 @@ fn pod_presence(pod: &PodFact, plan: &mut Plan) {
         NodeView::Answered { state, .. } if state.boot == BootState::Loading => {
             (WaitingFor::Loading, "the node is loading its data".to_owned())
         }
+        NodeView::Answered { state, .. } if state.awaits_successor => {
+            let why = "the node is stopping, and stays until another pod has the shard's data";
+            (WaitingFor::Deletion, why.to_owned())
+        }
         NodeView::Answered { .. } if pod.deleting => {
             (WaitingFor::Deletion, "the pod is terminating".to_owned())
         }

@@ -6,7 +6,7 @@
 //!
 //! Three exceptions let a reverted mistake heal without manual steps:
 //!
-//! - A pod whose node cannot start may always be replaced, because it has nothing to lose.
+//! - A pod whose node cannot start may be replaced at any time.
 //! - So may a replica that has never caught up with a serving primary.
 //! - A pod that is unready only because of a sidecar does not block the update, and goes first.
 //!
@@ -24,7 +24,7 @@ use super::step::{FailoverMode, Step};
 use super::storage::claims;
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
-use super::{Context, Plan, databases, indexes, switchover};
+use super::{Context, Plan, databases, indexes, last_copy, switchover};
 use crate::api::{ANNOTATION_APPROVED, NoReplica};
 use crate::facts::{CertificateFact, PodFact};
 use crate::resources::shard_name;
@@ -57,9 +57,7 @@ pub(super) fn rollout(context: &Context<'_>, plan: &mut Plan) {
     }
     let may_go = |pod: &PodFact| resize::why_limit_stays(context, pod).is_none();
     let revised = || outdated.iter().filter(|pod| pod.revision != context.revision && may_go(pod));
-    // A deleted claim goes with its pod, and may hold writes. `claims::repair` decides that.
-    let is_stuck = |pod: &PodFact| cannot_start(pod) && !claims::has_lost_claim(context, pod);
-    let stuck: Vec<_> = revised().filter(|pod| is_stuck(pod)).collect();
+    let stuck: Vec<_> = revised().filter(|pod| cannot_start(pod)).collect();
     if !stuck.is_empty() {
         let why = "its revision is outdated and it cannot start";
         plan.steps.extend(stuck.into_iter().map(|pod| delete(pod, why)));
@@ -120,10 +118,10 @@ fn replace_next(context: &Context<'_>, outdated: &[&PodFact], plan: &mut Plan) {
             break;
         }
         match next {
-            Some(pod) if is_replica(pod) => match claims::why_claim_stays(context, pod, leader) {
-                None => deletions.push(claims::replace(context, pod)),
-                Some(why) => plan.wait(WaitingFor::Update, &pod.name, why.to_owned()),
-            },
+            Some(pod) if is_replica(pod) => {
+                let step = claims::replace(context, pod);
+                deletions.extend(last_copy::permits(context, &step, plan).then_some(step));
+            }
             Some(pod) if !may_switch_over => {
                 let message = "the update waits until the updated replicas fit within maxmemory";
                 plan.wait(WaitingFor::Update, &pod.name, message.to_owned());
@@ -314,12 +312,12 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
         plan.wait(WaitingFor::Update, &shard_name(&context.cluster.name, shard), message);
         return true;
     }
-    if let Some(message) = claims::needs_replica(context, leader) {
-        plan.wait(WaitingFor::NoReplica, &shard_name(&context.cluster.name, shard), message);
+    let step = claims::replace(context, leader.pod);
+    if !last_copy::permits(context, &step, plan) {
         return false;
     }
     if context.cluster.update.no_replica == NoReplica::Proceed {
-        plan.steps.push(claims::replace(context, leader.pod));
+        plan.steps.push(step);
         return true;
     }
     let cause = resize::failure(context, leader.pod).map(|why| format!(" ({why})"));

@@ -175,6 +175,8 @@ pub enum Step {
         /// Why, in a sentence for an event.
         why: String,
     },
+    /// Make a StatefulSet the owner of a pod that a deleted one has left.
+    AttachPod { name: String, uid: String, set: String, set_uid: String },
     /// Set a pod's `holdfast.dev/role` label, which users and autoscalers select on.
     LabelRole {
         pod: String,
@@ -300,6 +302,8 @@ pub enum Step {
         /// The evidence, as a sentence for an event.
         evidence: String,
     },
+    /// `HOLDFAST RELEASE`: a terminating node stops waiting for another copy of its shard.
+    Release { on: Address },
     /// `HOLDFAST ZONE`: the zone that the node reports to clients.
     SetZone {
         on: Address,

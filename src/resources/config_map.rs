@@ -136,6 +136,7 @@ fn in_use(cluster: &ValidatedCluster) -> String {
         line("tls-read-port", &TLS_READ_PORT.to_string());
     }
     sentinel_directives(cluster, &mut line);
+    last_copy_directive(cluster, &mut line);
     if let Some(count) = cluster.databases {
         line(&format!("{}cluster-databases", holdfast_directives::IF_KNOWN), &count.to_string());
     }
@@ -190,6 +191,18 @@ fn agent_directives(cluster: &ValidatedCluster, line: &mut impl FnMut(&str, &str
     }
     if let Some(term) = cluster.standby.term() {
         line(&format!("{prefix}holdfast-standby"), &quoted(term));
+    }
+}
+
+/// How long a terminating pod waits for another copy. The rest of its grace period is for the
+/// switchover and the exit. Without replicas, no other copy would come.
+fn last_copy_directive(cluster: &ValidatedCluster, line: &mut impl FnMut(&str, &str)) {
+    const EXIT_SECONDS: u64 = 15;
+    if cluster.replicas_per_shard > 0 {
+        let grace = cluster.pod_template.termination_grace_period_seconds;
+        let grace = grace.map_or(super::GRACE_SECONDS, u64::from);
+        let name = format!("{}holdfast-last-copy-timeout", holdfast_directives::IF_KNOWN);
+        line(&name, &(grace - EXIT_SECONDS.min(grace / 2)).to_string());
     }
 }
 

@@ -177,6 +177,16 @@ impl Links {
         self.in_time(at, command).await
     }
 
+    /// Sends a command on each open connection of a cluster, and ignores the replies.
+    pub(crate) async fn notify_all(&self, cluster: &ClusterKey, cmd: &Cmd) {
+        let of_cluster = |(at, link): (&Endpoint, &Link)| {
+            (at.cluster == *cluster).then(|| (at.clone(), link.connection.clone()))
+        };
+        let open: Vec<_> = self.lock().iter().filter_map(of_cluster).collect();
+        let sent = open.iter().map(|(at, connection)| self.in_time(at, send(connection, at, cmd)));
+        futures::future::join_all(sent).await;
+    }
+
     async fn in_time(
         &self,
         at: &Endpoint,

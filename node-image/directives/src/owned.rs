@@ -66,6 +66,9 @@ const OWNED: &[(&str, &[Name])] = {
         ("a terminating pod must hand over its writes first", &[
             N::ShutdownTimeout, N::ShutdownOnSigterm, N::ShutdownOnSigint,
         ]),
+        ("set spec.podTemplate.terminationGracePeriodSeconds instead", &[
+            N::HoldfastLastCopyTimeout,
+        ]),
         ("a replica must keep the same keys as its primary", &[
             N::ReplicaReadOnly, N::ReplicaIgnoreMaxmemory,
         ]),

@@ -3,16 +3,14 @@
 //! Each row defines a [`Name`] for code and a [`Directive`] for the file, CONFIG and the reference
 //! page: name, alias, type, default, when a change takes effect, and a description. A Redis
 //! directive without effect here is accepted only if ignoring it breaks no guarantee. Its
-//! description starts with "Ignored".
-//!
-//! The previous release does not know a new directive: see the operator's `api/directives.rs`.
+//! description starts with "Ignored". The previous release does not know a new directive: see the
+//! operator's `api/directives.rs`.
 
 use super::Kind as K;
 use super::When::{Asked, Live, Protected, Start};
+pub use super::directive::Directive;
 use super::directive::directives;
 use super::kinds::{self, ANY, I32, I64, PORT, SIZE};
-
-pub use super::directive::Directive;
 
 /// A directive by its name or alias, in any case.
 pub fn find(name: &str) -> Option<&'static Directive> {
@@ -196,6 +194,8 @@ directives! {
         "Ignored: hash tables grow one bucket at a time and never rehash.";
     ShutdownTimeout "shutdown-timeout" "" ANY, "10", Live,
         "Seconds that a shutdown waits for replicas to catch up.";
+    HoldfastLastCopyTimeout "holdfast-last-copy-timeout" "" ANY, "0", Live,
+        "In cluster mode, seconds for which SIGTERM is delayed while no other node has the shard's data. A node that saves a snapshot at its exit does not wait.";
     ShutdownOnSigterm "shutdown-on-sigterm" "" K::Checked(kinds::shutdown_options), "default", Live,
         "SHUTDOWN options to use on SIGTERM.";
     ShutdownOnSigint "shutdown-on-sigint" "" K::Checked(kinds::shutdown_options), "default", Live,

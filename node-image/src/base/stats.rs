@@ -170,6 +170,10 @@ pub struct Stats {
     pub synced_replicas: Gauge,
     /// 1 from a shutdown signal until the shutdown is cancelled.
     pub shutdown_asked: Gauge,
+    /// 1 while SIGTERM waits for another copy of the shard.
+    pub awaits_successor: Gauge,
+    /// Until when it does not, by the steady clock.
+    pub released_until_ms: Gauge,
     /// 1 when this replica's link to its primary is up.
     pub link_up: Gauge,
     /// Bytes behind the primary.

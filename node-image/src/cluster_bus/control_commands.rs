@@ -18,6 +18,9 @@ use crate::messages::bus::{Asker, FromBus};
 use crate::messages::reply::CommandError;
 use crate::messages::shared::top;
 
+/// How long `HOLDFAST RELEASE` holds. It can precede SIGTERM, or a deletion can orphan the pod.
+const RELEASE_MS: i64 = 60_000;
+
 impl Bus {
     pub(super) fn on_control(&mut self, token: Token, readable: bool, writable: bool) {
         if let Some(connection) = self.controls.on_socket(token, readable, writable) {
@@ -69,6 +72,11 @@ impl Bus {
             ControlCommand::Dead { node, boot_id, config_epoch } => {
                 let token = self.note(asker);
                 self.events.push_back(Event::Dead { token, node, boot_id, config_epoch });
+            }
+            ControlCommand::Release => {
+                let until_ms = self.shared.clock.now_ms() as i64 + RELEASE_MS;
+                self.shared.stats.released_until_ms.set(until_ms);
+                self.reply(asker, Ok(Box::new(ReplyBuf::ok)));
             }
             ControlCommand::Zone(zone) => self.notify_core(FromBus::Zone { zone, connection }),
             ControlCommand::Standby(request) => {

@@ -65,6 +65,7 @@ impl Bus {
         }
         state.owes_file = shared.stats.owes_file.get() != 0;
         state.owes_snapshot = shared.stats.owes_snapshot.get() != 0;
+        state.awaits_successor = shared.stats.awaits_successor.get() != 0;
         state.fence_token = self.controls.fence();
         let users = shared.users.load();
         state.users_revision.clone_from(&users.revision);

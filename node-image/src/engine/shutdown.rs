@@ -9,12 +9,14 @@
 //! ```
 //!
 //! A replica, a node without slots and a primary without a suitable replica go straight to the
-//! flush. From then on a replica applies no more of the stream, and begins no election.
+//! flush. From then on a replica applies no more of the stream, and begins no election. But first,
+//! SIGTERM can wait for another copy of the shard (`shutdown/last_copy.rs`).
 //!
 //! Before the flush, SHUTDOWN ABORT cancels the shutdown, except during a switchover. A failed
 //! snapshot cancels it too, unless the slots have already moved. On a second signal, the signal
 //! thread exits the process at once.
 
+mod last_copy;
 mod options;
 
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
@@ -90,6 +92,11 @@ pub struct Shutdown {
     signalled: Option<ShutdownOptions>,
     /// When to handle it.
     signal_due_ms: i64,
+    /// Until when it may wait for another copy of the shard.
+    waits_until_ms: i64,
+    /// Clients have had their time to follow a switchover. Two stopping nodes would otherwise pass
+    /// the slots back and forth.
+    has_redirected: bool,
     /// A SHUTDOWN received in this turn.
     requested: Option<ShutdownOptions>,
     /// Clients that sent SHUTDOWN. They get a reply only if the shutdown is cancelled.
@@ -145,6 +152,7 @@ pub(crate) fn on_signal(core: &mut Core, is_interrupt: bool) {
     let lingers = core.standalone.relayed() > 0 && !how.now;
     core.shutdown.signal_due_ms = if lingers { core.now_ms + REDIRECT_MS } else { 0 };
     core.shutdown.signalled = Some(how);
+    last_copy::start(core, how, is_interrupt);
 }
 
 /// Handles SHUTDOWN. On exit the connection closes without a reply. If the shutdown is cancelled,
@@ -166,8 +174,10 @@ fn obey(core: &mut Core) {
         }
     }
     if !core.cron_paused
+        && core.shutdown.signalled.is_some()
         && core.now_ms >= core.shutdown.signal_due_ms
         && !observers::is_taking_over(core)
+        && (core.shutdown.is_under_way() || !last_copy::delays_signal(core))
         && let Some(how) = core.shutdown.signalled.take()
         && !core.shutdown.is_under_way()
     {
@@ -193,6 +203,7 @@ pub(crate) fn abort(core: &mut Core) -> Result<(), CommandError> {
         }
         _ => return Err(CommandError::new("ERR No shutdown in progress.")),
     }
+    core.shared.stats.awaits_successor.set(0);
     tracing::warn!("Shutdown manually aborted.");
     Ok(())
 }
@@ -220,14 +231,14 @@ fn begin(core: &mut Core, how: ShutdownOptions) {
         // Partly loaded data must not overwrite the complete snapshot.
         core.shutdown.how.snapshot = Snapshot::Skip;
     }
-    let owns_slots = core.is_cluster() && !core.routing.slots_of(core.routing.my_id).is_empty();
+    core.shared.stats.awaits_successor.set(0);
     let has_successor = core.shared.stats.synced_replicas.get() > 0;
     let was = core.shared.boot();
     core.shutdown.was = Some(was);
     core.shared.set_boot(BootState::Leaving);
     // After a disk failure, switch over despite `now`: replicas have the writes that the disk lost.
     let is_switchover = !how.now || core.persistence.has_failed();
-    if owns_slots && has_successor && is_switchover && was == BootState::Ready {
+    if owns_slots(core) && has_successor && is_switchover && was == BootState::Ready {
         core.to_bus.send(ToBus::Leave { deadline_ms: SWITCHOVER_MS });
         let until_ms = core.now_ms + SWITCHOVER_MS as i64 + GRACE_MS;
         core.shutdown.phase = Phase::SwitchingOver { until_ms };
@@ -242,6 +253,10 @@ fn begin(core: &mut Core, how: ShutdownOptions) {
     replication::ask_for_acks(core);
     let until_ms = core.now_ms.saturating_add(timeout_ms);
     core.shutdown.phase = Phase::AwaitingReplicas { until_ms, offset };
+}
+
+fn owns_slots(core: &Core) -> bool {
+    core.is_cluster() && !core.routing.slots_of(core.routing.my_id).is_empty()
 }
 
 /// Makes the current shutdown irrevocable and stops all writes on top of the unlogged changes.
@@ -269,11 +284,15 @@ pub(crate) fn on_switchover(core: &mut Core, end: SwitchoverResult) {
         SwitchoverResult::Done if core.persistence.has_failed() => flush(core),
         SwitchoverResult::Done => {
             tracing::info!("Switchover complete; redirecting clients to the new primary.");
-            core.shutdown.phase = Phase::Redirecting { until_ms: core.now_ms + REDIRECT_MS };
+            let is_again = std::mem::replace(&mut core.shutdown.has_redirected, true);
+            let until_ms = core.now_ms + if is_again { 0 } else { REDIRECT_MS };
+            core.shutdown.phase = Phase::Redirecting { until_ms };
         }
         SwitchoverResult::Failed => {
-            tracing::warn!("No replica took over in time; shutting down anyway.");
-            flush(core);
+            if !last_copy::resumes(core, last_copy::RETRY_MS) {
+                tracing::warn!("No replica took over in time; shutting down anyway.");
+                flush(core);
+            }
         }
     }
 }
@@ -319,7 +338,8 @@ pub(crate) fn on_turn(core: &mut Core) {
         Phase::Redirecting { until_ms } => {
             let nobody = !core.clients.iter().any(|client| client.kind == ClientKind::Normal);
             // In standalone mode the clients were disconnected, and are about to come back.
-            if nobody && !core.standalone.is_on() || core.now_ms >= *until_ms {
+            let is_over = nobody && !core.standalone.is_on() || core.now_ms >= *until_ms;
+            if is_over && !last_copy::resumes(core, 0) {
                 flush(core);
             }
         }

@@ -1,4 +1,4 @@
-//! On SIGTERM a primary switches over before it exits. Other nodes exit immediately.
+//! On SIGTERM a primary switches over before it exits, and the last copy of a shard can wait.
 
 use std::time::Duration;
 
@@ -100,4 +100,73 @@ fn a_replica_that_is_terminated_within_a_switchover_does_not_exit_as_the_primary
     assert_eq!(cluster.nodes[at].exit_code(), Some(0));
     assert!(cluster.nodes[at].log().contains("Switchover complete"), "{}", cluster.nodes[at].log());
     until("the shard accepts writes", || (cluster.nodes[0].ask("SET b 1") == "OK").then_some(()));
+}
+
+const WAITING: [&str; 4] = ["--save", "", "--holdfast-last-copy-timeout", "600"];
+
+/// A cluster with the key `b` on its first node, and the index of that node's replica.
+fn with_a_key() -> (Cluster, usize) {
+    let cluster = Cluster::create(3, 1, &WAITING);
+    let id = cluster.nodes[0].id();
+    let replica = cluster.nodes.iter().position(|node| node.state().primary_id == id).unwrap();
+    assert_eq!(cluster.nodes[0].ask("SET b kept"), "OK");
+    until("the replica has it", || (cluster.nodes[replica].state().keys == 1).then_some(()));
+    cluster.until_it_can_take_over(replica);
+    (cluster, replica)
+}
+
+fn until_it_waits(node: &Server) {
+    until("it waits for another copy", || node.state().awaits_successor.then_some(()));
+}
+
+#[test]
+fn a_primary_with_the_last_copy_serves_until_a_replica_has_synced_and_taken_over() {
+    let (mut cluster, replica) = with_a_key();
+    cluster.nodes[replica].kill();
+    cluster.nodes[0].signal("TERM");
+    until_it_waits(&cluster.nodes[0]);
+    assert_eq!(cluster.nodes[0].ask("APPEND b !"), "5");
+    cluster.nodes[replica].restart();
+    assert_eq!(cluster.nodes[0].exit_code(), Some(0));
+    assert_eq!(cluster.nodes[replica].ask("GET b"), "kept!");
+}
+
+#[test]
+fn one_of_two_copies_that_are_terminated_together_stays() {
+    let (mut cluster, replica) = with_a_key();
+    // With a client, a former primary redirects for long enough to be switched back to.
+    let _clients = [0, replica].map(|at| cluster.nodes[at].open());
+    cluster.nodes[0].signal("TERM");
+    until("the switchover", || cluster.nodes[replica].state().primary_id.is_empty().then_some(()));
+    cluster.nodes[replica].signal("TERM");
+    let left = until("one has exited", || {
+        let gone = [0, replica].into_iter().find(|at| !cluster.nodes[*at].is_running())?;
+        Some(replica - gone)
+    });
+    until_it_waits(&cluster.nodes[left]);
+    until("it serves", || (cluster.nodes[left].ask("GET b") == "kept").then_some(()));
+    assert_eq!(cluster.nodes[left].command("HOLDFAST RELEASE"), "OK");
+    assert_eq!(cluster.nodes[left].exit_code(), Some(0));
+}
+
+#[test]
+fn a_replica_that_has_lost_its_primary_stays_to_be_elected() {
+    let (mut cluster, replica) = with_a_key();
+    cluster.nodes[1..3].iter().for_each(|voter| voter.signal("STOP"));
+    cluster.nodes[0].kill();
+    until("its link is down", || (!cluster.nodes[replica].state().link_up).then_some(()));
+    cluster.nodes[replica].signal("TERM");
+    until_it_waits(&cluster.nodes[replica]);
+    cluster.nodes[1..3].iter().for_each(|voter| voter.signal("CONT"));
+    until("it serves", || (cluster.nodes[replica].ask("GET b") == "kept").then_some(()));
+}
+
+#[test]
+fn the_wait_for_another_copy_ends_at_its_timeout_and_does_not_apply_to_sigint() {
+    let mut cluster = Cluster::create(3, 0, &WAITING);
+    cluster.nodes[0].signal("INT");
+    assert_eq!(cluster.nodes[0].exit_code(), Some(0));
+    let mut cluster = Cluster::create(3, 0, &["--save", "", "--holdfast-last-copy-timeout", "1"]);
+    let (code, took) = cluster.nodes[0].terminate();
+    assert!(code == Some(0) && took >= Duration::from_millis(900), "{code:?} after {took:?}");
 }

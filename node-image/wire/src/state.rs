@@ -63,6 +63,8 @@ pub struct NodeState {
     pub owes_file: bool,
     /// The node persists by snapshots only, and has none of its present data set yet.
     pub owes_snapshot: bool,
+    /// It has received SIGTERM, and stays because it knows of no other copy of its shard.
+    pub awaits_successor: bool,
     /// Offset of the effect log, bytes: written (primary) or applied (replica).
     pub offset: u64,
     /// For a replica: bytes behind what the primary last announced.

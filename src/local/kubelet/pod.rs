@@ -14,6 +14,7 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use holdfast_api_store::object::{self, integer, items};
 use holdfast_api_store::{Context, DeleteOptions, Target};
 use rustix::process::{Pid, Signal, kill_process};
@@ -244,7 +245,9 @@ impl PodWorker {
         let mut mounted = Vec::new();
         loop {
             if *stopped.borrow() {
-                return (true, end(child, STOP_GRACE).await);
+                // On SIGTERM, a node would wait for a successor.
+                let how = if container["name"] == "node" { Signal::INT } else { Signal::TERM };
+                return (true, end_by(child, how, STOP_GRACE).await);
             }
             let due = probes.due();
             let wake = tokio::select! {
@@ -302,12 +305,17 @@ impl PodWorker {
             return end(child, grace).await;
         }
         signal(child, Signal::TERM);
-        let deadline = Instant::now() + grace;
+        let mut deadline = Instant::now() + grace;
         let mut changes = self.kubelet.api.changes();
+        let mut stopped = self.kubelet.stopped.clone();
+        let mut is_stopping = false;
         loop {
             tokio::select! {
                 status = child.wait() => return status.ok(),
                 () = sleep_until(deadline) => return end(child, Duration::ZERO).await,
+                () = stopped.wait_for(|is_stopped| *is_stopped).map(drop), if !is_stopping => {
+                    (is_stopping, deadline) = (true, deadline.min(Instant::now() + STOP_GRACE));
+                }
                 _ = changes.changed() => if self.grace().is_zero() {
                     return end(child, Duration::ZERO).await;
                 }
@@ -408,8 +416,12 @@ fn signal(child: &Child, signal: Signal) {
 
 /// Sends SIGTERM, then SIGKILL after the grace period.
 async fn end(child: &mut Child, grace: Duration) -> Option<ExitStatus> {
+    end_by(child, Signal::TERM, grace).await
+}
+
+async fn end_by(child: &mut Child, first: Signal, grace: Duration) -> Option<ExitStatus> {
     if !grace.is_zero() {
-        signal(child, Signal::TERM);
+        signal(child, first);
         if let Ok(status) = timeout(grace, child.wait()).await {
             return status.ok();
         }

@@ -94,6 +94,8 @@ impl Step {
                      {evidence}"
                 )
             }
+            Self::AttachPod { name, set, .. } => write!(f, "give pod {name} to StatefulSet {set}"),
+            Self::Release { on } => write!(f, "let {on} exit without a successor"),
             Self::SetZone { on, zone } => write!(f, "set the zone of {on} to {zone}"),
             Self::TellExternal { on, address } => match address.as_str() {
                 "" => write!(f, "clear the external address of {on}"),

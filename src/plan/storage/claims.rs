@@ -6,11 +6,10 @@
 //! The StatefulSet then creates both again, and the new node does a full sync.
 //!
 //! A claim is deleted only if it never had a volume, or if another pod serves its shard and has
-//! the data on its own volume (S1).
+//! the data on its own volume (`last_copy.rs`).
 
 use super::set_of;
 use super::stateful_sets::first_without_claim;
-use crate::api::PersistenceMode;
 use crate::facts::{Observed, PodFact, VolumeFact};
 use crate::plan::resize;
 use crate::plan::rollout::{cannot_start, delete, has_never_caught_up};
@@ -55,45 +54,11 @@ pub(in crate::plan) fn replace(context: &Context<'_>, pod: &PodFact) -> Step {
     }
 }
 
-/// Why the replica's claim must stay for now: it may be the shard's only copy on disk.
-pub(in crate::plan) fn why_claim_stays(
-    context: &Context<'_>,
-    replica: &PodFact,
-    primary: &Member<'_>,
-) -> Option<&'static str> {
-    claim_to_delete(context, replica)?;
-    let why = "its volume is replaced once the primary has written the data to its own volume";
-    (!has_data_on_disk(context, primary)).then_some(why)
-}
-
 /// Whether the primary's files would outlive its pod. A primary that has yet to get its first
 /// volume passes: the shard is no worse off than before, and a wrong volume must be correctable.
 pub(in crate::plan) fn has_data_on_disk(context: &Context<'_>, primary: &Member<'_>) -> bool {
     let claim = context.observed.claim_of(primary.pod);
     primary.pod.has_empty_dir || primary.is_durable() && claim.is_some_and(|claim| !claim.deleting)
-}
-
-/// Why a primary without a replica may not restart, although `update.noReplica` is `Proceed`.
-pub(in crate::plan) fn needs_replica(
-    context: &Context<'_>,
-    primary: &Member<'_>,
-) -> Option<String> {
-    let change = &context.storage;
-    let what = if change.remaining > 0 && change.lacks_new_volume(context.observed, primary.pod) {
-        "a new volume is filled from another copy"
-    } else if crate::plan::persistence::is_being_enabled(context.cluster) {
-        "the keys are not on disk yet and a restart would lose them"
-    } else {
-        return None;
-    };
-    // The API refuses replicas in such a cluster.
-    let cluster = context.cluster;
-    let needs_aof = cluster.persistence.mode == PersistenceMode::Snapshot && cluster.shards < 3;
-    let mode = if needs_aof { "spec.persistence.mode to aof and " } else { "" };
-    Some(format!(
-        "the primary has no replica, but {what}; set {mode}spec.replicasPerShard to 1 until the \
-         change is complete"
-    ))
 }
 
 /// Replaces what cannot wait for a healthy cluster, because it is why the cluster is not healthy.

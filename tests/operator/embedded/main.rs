@@ -16,6 +16,7 @@ mod foreign_objects;
 mod gateway;
 mod growth;
 mod kept_volumes;
+mod last_copy;
 mod manual_reshard;
 mod memory_limit;
 mod memory_policy;

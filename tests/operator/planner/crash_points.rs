@@ -26,6 +26,7 @@ mod resize;
 mod scenarios;
 mod search;
 mod standby;
+mod termination;
 mod users;
 
 use std::collections::HashMap;
@@ -53,6 +54,7 @@ fn scenarios() -> impl Iterator<Item = &'static Scenario> {
     [scenarios::SCENARIOS, adoption::SCENARIOS, standby::SCENARIOS, resize::SCENARIOS]
         .into_iter()
         .flatten()
+        .chain(termination::SCENARIOS)
         .chain(users::SCENARIOS)
         .chain(fleet_update::SCENARIOS)
 }

@@ -14,6 +14,7 @@ mod gateway;
 mod hazards;
 mod healing;
 mod integrations;
+mod last_copy;
 mod model;
 #[cfg(feature = "local")]
 mod mutation;

@@ -23,6 +23,7 @@ mod resize;
 mod search;
 mod sizes;
 mod standby;
+mod termination;
 mod tls;
 mod users;
 
@@ -164,6 +165,9 @@ pub(crate) struct World {
     pub(crate) zones: BTreeMap<String, String>,
     /// Tag of the node image that the operator comes with.
     pub(crate) operators_tag: String,
+    /// What the operator gives new clusters.
+    pub(crate) new_defaults: CreationDefaults,
+    pub(crate) termination: termination::Termination,
     /// Processes whose pod objects are gone already, with the ticks until SIGTERM reaches them.
     pub(crate) lingering: Vec<(NodeId, u8)>,
     /// Descriptions of violated invariants.
@@ -219,6 +223,8 @@ impl World {
             pod_quota: usize::MAX,
             zones: BTreeMap::new(),
             operators_tag: "1".into(),
+            new_defaults: CreationDefaults::current(""),
+            termination: termination::Termination::default(),
             lingering: Vec::new(),
             violations: Vec::new(),
             counter: 0,
@@ -317,8 +323,8 @@ impl World {
         for name in names {
             let pod = &self.pods[&name];
             let is_wanted = wanted.contains(&name) || self.is_overlooked(pod);
-            if (!is_wanted || pod.deleting) && !self.hangs(&name) {
-                let has_empty_dir = pod.has_empty_dir();
+            let has_empty_dir = pod.has_empty_dir();
+            if (!is_wanted || pod.deleting) && !self.hangs(&name) && !self.delays_exit(&name) {
                 self.end_container(&name);
                 self.depart(&name);
                 let pod = self.pods.remove(&name);

@@ -173,7 +173,7 @@ fn a_volume_with_keys_is_not_blank_although_it_has_lost_its_slots() {
 
 /// Few cases by default; `PROPTEST_CASES` asks for more. Each failure found becomes its own
 /// scenario, so no seeds are kept.
-fn config() -> ProptestConfig {
+pub(crate) fn config() -> ProptestConfig {
     let cases = if std::env::var_os("PROPTEST_CASES").is_some() {
         ProptestConfig::default().cases
     } else {

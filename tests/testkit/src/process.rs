@@ -108,11 +108,12 @@ impl Process {
         }
     }
 
-    /// Sends `STOP`, `CONT` or `TERM`.
+    /// Sends `STOP`, `CONT`, `INT` or `TERM`.
     pub fn signal(&self, name: &str) {
         let signal = match name {
             "STOP" => Signal::STOP,
             "CONT" => Signal::CONT,
+            "INT" => Signal::INT,
             "TERM" => Signal::TERM,
             _ => panic!("unknown signal {name}"),
         };

@@ -53,6 +53,8 @@ pub(crate) enum ControlCommand {
     },
     /// `HOLDFAST SEAL term` and `HOLDFAST PROMOTE term`.
     Standby(StandbyRequest),
+    /// `HOLDFAST RELEASE`: SIGTERM need not wait for another copy of the shard.
+    Release,
     /// `HOLDFAST ZONE name`: sets `availability-zone`.
     Zone(String),
     /// `HOLDFAST EXTERNAL host:port own-port`: the node's address for external clients, and the
@@ -102,6 +104,8 @@ impl ControlCommand {
             | Self::Traffic
             | Self::Top(_)
             | Self::Fence(_)
+            // No later operator can take back the deletion that it reports.
+            | Self::Release
             | Self::Migration(migration::MigrationCommand::List) => false,
             Self::Dead { .. }
             | Self::External { .. }
@@ -203,6 +207,7 @@ fn holdfast<'a>(args: &[&'a [u8]]) -> Result<ControlRequest<'a>, CommandError> {
         (b"accept-loss", []) => {
             Ok(ControlRequest::Command(ControlCommand::Cluster(ClusterCommand::AcceptLoss)))
         }
+        (b"release", []) => Ok(ControlRequest::Command(ControlCommand::Release)),
         (b"voters", ids) => voters(ids).map(ControlRequest::Command),
         (b"zone", [zone]) => Ok(ControlRequest::Command(ControlCommand::Zone(
             String::from_utf8_lossy(zone).into_owned(),

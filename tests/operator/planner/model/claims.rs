@@ -38,11 +38,14 @@ impl World {
         Ok(())
     }
 
-    /// The controller fails to add a claim to a running pod, and skips the higher ordinals.
+    /// The controller fails at a pod that lacks its claim or is another's, and skips higher ones.
     pub(super) fn is_skipped(&self, set: &Set, ordinal: u16) -> bool {
-        let is_in_the_way =
-            |pod: &Pod| pod.shard == set.shard && pod.ordinal < ordinal && pod.has_empty_dir();
-        !set.volume_size.is_empty() && self.pods.values().any(is_in_the_way)
+        let mut lower =
+            self.pods.values().filter(|it| it.shard == set.shard && it.ordinal < ordinal);
+        lower.any(|pod| {
+            !set.volume_size.is_empty() && pod.has_empty_dir()
+                || self.termination.detached.contains(&pod.uid)
+        })
     }
 
     /// Whether Kubernetes leaves the pod running, although no StatefulSet wants it.

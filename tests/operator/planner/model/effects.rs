@@ -77,6 +77,8 @@ impl World {
                 self.volume_sizes.insert(name.clone(), size.clone());
             }
             Step::DeleteVolume { name, uid } => self.delete_volume(name, uid)?,
+            Step::AttachPod { uid, .. } => _ = self.termination.detached.remove(uid),
+            Step::Release { on } => self.release(on)?,
             Step::AcceptLoss { on } => self.accept_loss(self.at(on)?)?,
             _ => self.check_in_sync(step).and_then(|()| self.carry_out_on_node(step))?,
         }

@@ -211,6 +211,7 @@ impl World {
             copy_is_of_this_life: node.primary.filter(|_| node.has_copy).map(|_| node.had_stream),
             owes_file: node.owes_file,
             owes_snapshot: node.owes_snapshot,
+            awaits_successor: self.termination.waiting.contains(&node.pod_uid),
             offset: node.offset,
             current_epoch: self.highest_epoch(),
             config_epoch: node.config_epoch,
