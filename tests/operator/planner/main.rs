@@ -6,6 +6,7 @@
 mod backups;
 mod balance;
 mod crash_points;
+mod creation_defaults;
 mod databases;
 mod durability;
 mod fleet_update;
@@ -13,6 +14,7 @@ mod gateway;
 mod hazards;
 mod healing;
 mod integrations;
+mod last_copy;
 mod model;
 #[cfg(feature = "local")]
 mod mutation;
