@@ -50,7 +50,7 @@ pub enum DurabilityMode {
 pub struct DurabilityStatus {
     /// The mode in force. During a change, it is the weaker of the two.
     pub mode: DurabilityMode,
-    /// No failover loses a write that was acknowledged after this time, in RFC 3339 format. It
+    /// The mode's guarantee covers the writes acknowledged after this time, in RFC 3339 format. It
     /// starts again after a data loss. Absent while there is no such guarantee.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub since: String,

@@ -4,7 +4,7 @@
 //!   on     arbiters, and for Sync the files ──> the mode, with 1 copy ──> the desired minCopies
 //!   off    async ──> the sets are dissolved ──> the spec's own persistence and arbiters
 //!   up     the files ──> sync
-//!   down   replicated ──> every node has applied it ──> the spec's own persistence
+//!   down   replicated ──> the spec's own persistence
 //! ```
 //!
 //! The ConfigMap holds the stage, so a silent node never switches the mode off. The nodes keep the
@@ -114,16 +114,11 @@ fn current_stage(cluster: &ValidatedCluster, observed: &Observed) -> DurabilityS
 
 /// Whether a node may still rely on `appendfsync always`, so that the ConfigMap must keep it.
 fn may_be_sync(observed: &Observed, [current, next]: [DurabilityStage; 2]) -> bool {
-    let is_behind = |pod: &PodFact| match pod.view.state() {
-        Some(state) => state.durability.is_configured && !state.durability.is_in_memory,
-        None => !pod.container.running_id.is_empty(),
-    };
-    let has_files = directive(observed, "appendfsync").as_deref() == Some("always");
     match (current, next) {
-        (_, Off) => false,
         (On { is_sync: true, .. }, _) | (_, On { is_sync: true, .. }) => true,
-        (_, Disabling) => has_files,
-        (_, On { .. }) => has_files && observed.pods.iter().any(is_behind),
+        (_, Disabling) => directive(observed, "appendfsync").as_deref() == Some("always"),
+        // A node takes `replicated` and the spec's own persistence from one file, or neither.
+        (_, On { .. } | Off) => false,
     }
 }
 

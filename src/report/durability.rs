@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use super::conditions::{Facts, Judgement, no};
 use super::date;
 use crate::api::{DurabilityMode, DurabilityStatus, LastServed, OutageStatus};
+use crate::facts::PodFact;
 use crate::plan::arbiters::Voting;
 use crate::plan::convergence::lack_of_copies;
 use crate::plan::durability::outage::{Outage, outages};
@@ -96,6 +97,15 @@ impl<'f, 'a> Facts<'f, 'a> {
         status
     }
 
+    /// A primary whose in-sync copies are all on its Kubernetes node, unless every pod is.
+    fn primary_beside_its_replicas(&self) -> Option<&'f Member<'a>> {
+        self.topology.owners().find(|primary| {
+            let is_apart = |pod: &PodFact| pod.machine != primary.pod.machine;
+            let mut copies = self.topology.replicas_of(primary.id).filter(|one| one.is_synced());
+            !copies.any(|copy| is_apart(copy.pod)) && self.observed.all_pods().any(is_apart)
+        })
+    }
+
     pub(super) fn durable(&self) -> Judgement {
         let settings = &self.cluster.durability;
         if let Some(outage) = self.outages().first() {
@@ -139,13 +149,21 @@ impl<'f, 'a> Facts<'f, 'a> {
             );
             return (false, "SingleCopy", message);
         }
+        if let Some(primary) = self.primary_beside_its_replicas().filter(|_| !is_sync) {
+            let message = format!(
+                "{} and its in-sync replicas share the Kubernetes node {}, whose failure would lose \
+                 writes; see spec.scheduling.spread",
+                primary.pod.name, primary.pod.machine
+            );
+            return (false, "SharedNode", message);
+        }
         match self.cluster.min_copies_warning() {
             Some(warning) => (true, "NoSpareCopy", warning),
             None if is_sync => {
                 (true, "WritesDurable", "no failover loses an acknowledged write".to_owned())
             }
             None => {
-                let message = "no single failure loses an acknowledged write";
+                let message = "no failure of one pod loses an acknowledged write";
                 (true, "WritesReplicated", message.to_owned())
             }
         }

@@ -231,12 +231,17 @@ impl IncidentLog {
     }
 
     pub(super) fn data_lost(&self) -> Judgement {
-        let open = self.unacknowledged(&self.data_losses, "");
-        match open {
-            Some(message) if message.contains(MAY_BE_LOST) => (true, "WritesMayBeLost", message),
-            Some(message) => (true, "KeysLost", message),
+        let is_certain = |one: &Incident| !one.message.ends_with(MAY_BE_LOST);
+        let mut open = self.data_losses.recent.iter().filter(|one| self.is_open(one));
+        let reason = if open.any(is_certain) { "KeysLost" } else { "WritesMayBeLost" };
+        match self.unacknowledged(&self.data_losses, "") {
+            Some(message) => (true, reason, message),
             None => no("NoLossRecorded", "no unacknowledged data loss"),
         }
+    }
+
+    fn is_open(&self, incident: &Incident) -> bool {
+        incident.at.parse().ok() > self.acknowledged_until
     }
 
     pub(super) fn oom_killed(&self) -> Judgement {
@@ -248,8 +253,8 @@ impl IncidentLog {
     }
 
     fn unacknowledged(&self, incidents: &Incidents, remedy: &str) -> Option<String> {
-        let Incident { at, message, .. } = incidents.recent.last()?;
-        (at.parse().ok() > self.acknowledged_until).then(|| {
+        let last @ Incident { at, message, .. } = incidents.recent.last()?;
+        self.is_open(last).then(|| {
             format!(
                 "at {at}, {message}. {remedy}To clear this: kubectl annotate --overwrite \
                  rediscluster {} {ANNOTATION_ACKNOWLEDGED}={at}",

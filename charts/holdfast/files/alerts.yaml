@@ -61,7 +61,7 @@ groups:
         expr: holdfast_condition{condition="DataLost"} == 1
         labels: {severity: critical}
         annotations:
-          summary: "A shard of {{ $labels.namespace }}/{{ $labels.name }} came back with fewer keys than it had."
+          summary: "A shard of {{ $labels.namespace }}/{{ $labels.name }} has lost keys, or may have lost acknowledged writes."
           description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. The DataLost condition names the shard and the command that acknowledges the loss."
       - alert: HoldfastContainerOOMKilled
         expr: holdfast_condition{condition="OOMKilled"} == 1

@@ -3,11 +3,13 @@
 //! | The best copy that responds | What it waits for |
 //! |---|---|
 //! | In the set, without a quorum | Proof that a silent primary is dead |
-//! | Outside the set | The same for every silent member, and a minute for their files |
+//! | Outside the set, or a primary whose arbiters are gone | The same for every silent member, and a minute for their files |
 //! | Empty | The same for every node of the shard, and `dataLossPolicy: ReassignEmpty` |
 //!
 //! A member that is only cut off may have every write, so silence never ends the wait. The nodes
 //! record that writes may have been lost, and `report/incidents.rs` reports that.
+
+use holdfast_wire::voters::ARBITERS;
 
 use super::outage::Outage;
 use crate::api::{DataLossPolicy, PersistenceMode, QuorumLoss};
@@ -46,7 +48,9 @@ pub(super) fn recover(
 fn is_due(context: &Context<'_>, outage: &Outage<'_, '_>, candidate: &Member<'_>) -> bool {
     let members = context.topology.shard_members(outage.shard);
     let set = newest_set(&members);
-    let is_member = set.is_some_and(|set| candidate.is_in(set));
+    // The lost voters may have elected another member in place of a primary.
+    let is_member = set.is_some_and(|set| candidate.is_in(set))
+        && (outage.has_voters || candidate.primary_id.is_some());
     let may_be_better = |node: &&ReportedNode| {
         let is_listed = set.is_none_or(|set| set.members.contains(&node.id.to_string()));
         node.shard == Some(outage.shard)
@@ -73,9 +77,12 @@ fn is_allowed(context: &Context<'_>, outage: &Outage<'_, '_>, candidate: &Member
             && context.whole_shard_answers(outage.shard)
             && orphaned_data::holder(&context.topology, Some(outage.shard)).is_none()
     } else {
-        // A primary without voters would gain nothing: it could not get its lease.
+        // A primary waits for voters that may return. New arbiters instead wait for it to go on.
+        let has_new_arbiters =
+            context.voting.voters.has_arbiters() && context.voting.arbiters.len() == ARBITERS;
         outage.has_voters
-            || candidate.primary_id.is_some() && cluster.quorum_loss == QuorumLoss::Auto
+            || (candidate.primary_id.is_some() || has_new_arbiters)
+                && cluster.quorum_loss == QuorumLoss::Auto
     }
 }
 

@@ -140,6 +140,27 @@ fn members_take_over_without_voters_on_proof_of_death_unless_that_is_left_to_a_u
 }
 
 #[test]
+fn a_primary_that_loses_its_replica_together_with_the_arbiters_goes_on() {
+    let mut spec = spec();
+    spec["shards"] = json!(1);
+    let mut world = created(spec);
+    world.kill("cache-0-1", true);
+    world.arbiters.pods.clear();
+    assert!(run(&mut world, 200).contains("NodeAbandoned"));
+    assert_eq!((condition(&world, "Durable"), losses(&world)), ("False SingleCopy".into(), 1));
+}
+
+#[test]
+fn copies_on_one_kubernetes_node_are_not_called_safe() {
+    let mut world = created(spec());
+    for pod in ["cache-0-0", "cache-0-1"] {
+        world.pods.get_mut(pod).unwrap().machine = "shared".to_owned();
+    }
+    run(&mut world, 1);
+    assert_eq!(condition(&world, "Durable"), "False SharedNode");
+}
+
+#[test]
 fn a_shard_that_restarts_empty_follows_the_data_loss_policy() {
     let mut spec = spec();
     spec["dataLossPolicy"] = json!("Block");

@@ -139,7 +139,8 @@ impl World {
             configured.extend(written.map(|copies| (*id, copies)));
         }
         let mut modes = alive.iter().filter_map(|id| configured.get(id)).chain(&written);
-        let is_sync = modes.any(|(_, is_in_memory)| !is_in_memory);
+        let is_sync = modes.any(|(_, is_in_memory)| !is_in_memory)
+            && written.is_none_or(|(_, is_in_memory)| !is_in_memory);
         let lacks = |line| self.has_directive(line) == Some(false);
         if is_sync && (lacks("appendonly yes") || lacks("appendfsync always")) {
             self.violations.push("a node would reject its configuration".to_owned());

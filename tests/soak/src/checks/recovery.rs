@@ -65,7 +65,9 @@ pub(crate) fn wait(cluster: &Cluster<'_>, spec: &Value, rules: Guarantee) -> Ver
 fn missing_condition(object: &Value, spec: &Value) -> Option<String> {
     let mut needed = vec!["Ready", "Available", "ConfigApplied", "CredentialsApplied"];
     let has_promise = edits::is_sync(spec) || edits::is_durable(spec) && edits::replicas(spec) > 0;
-    needed.extend(has_promise.then_some("Durable"));
+    // The scheduler of the rig only prefers to keep the copies apart.
+    let is_placed = condition(object, "Durable")["reason"] != "SharedNode";
+    needed.extend((has_promise && is_placed).then_some("Durable"));
     needed.extend(spec["tls"].is_object().then_some("TLSReady"));
     needed.extend((spec["backup"]["continuous"] == true).then_some("ContinuousArchiving"));
     let kind = needed.into_iter().find(|kind| condition(object, kind)["status"] != "True")?;
