@@ -80,7 +80,7 @@ spec:
                       Kubernetes node crashes or is cut off. With more than 32 shards, they keep the traffic
                       between nodes low. There are none with 3 to 32 shards, or without replicas.
                       Defaults to `status.arbitersByDefault`, which is true for new clusters.
-                      `durability.mode: Sync` enables them.
+                      `durability.mode` can enable them.
                     type: boolean
                   resources:
                     description: |-
@@ -1817,9 +1817,9 @@ spec:
                 properties:
                   minCopies:
                     description: |-
-                      The in-sync copies, including the primary, that a shard needs to accept writes in `Sync`
-                      mode. At most `replicasPerShard` + 1; with that value, writes fail whenever a pod is down.
-                      Applied without a restart. Defaults to 1 with up to one replica, and to 2 with more.
+                      The in-sync copies, including the primary, that a shard needs to accept writes, except in
+                      `Async` mode. At most `replicasPerShard` + 1; with that value, writes fail whenever a pod is
+                      down. Applied without a restart. Defaults to 1 with up to one replica, and to 2 with more.
                     format: int32
                     maximum: 6.0
                     minimum: 1.0
@@ -1827,13 +1827,13 @@ spec:
                   mode:
                     default: Async
                     description: |-
-                      With `Async`, a failover can lose the latest writes. With `Sync`, a write is acknowledged
-                      once every in-sync copy has it on disk, and only such a copy can become primary. `Sync`
-                      requires `storage`. It overrides `persistence` with `mode: aof` and `fsync: always`, and
-                      enables the arbiters. A change restarts no pod if `persistence.mode` is `aof`, and otherwise
-                      triggers a rolling restart. Defaults to `Async`.
+                      With `Async`, a failover can lose the latest writes. Otherwise a write is acknowledged once
+                      every in-sync copy has it: in memory with `Replicated`, and on disk with `Sync`. Both enable
+                      the arbiters. `Sync` requires `storage`, and overrides `persistence` with `mode: aof` and
+                      `fsync: always`, which restarts the pods if they had none. Defaults to `Async`.
                     enum:
                     - Async
+                    - Replicated
                     - Sync
                     type: string
                 type: object
@@ -2018,8 +2018,8 @@ spec:
                     type: object
                   splitTransactions:
                     description: |-
-                      Divides a transaction without WATCH by slot, instead of refusing it. It is then atomic only
-                      within a slot. A change replaces the gateway's pods. Defaults to false.
+                      Divides MSET, DEL and transactions without WATCH by slot, instead of refusing them. They are
+                      then atomic only within a slot. A change replaces the gateway's pods. Defaults to false.
                     type: boolean
                 type: object
               hibernate:
@@ -5802,8 +5802,8 @@ spec:
               message: "durability.mode Sync writes an append-only file: set spec.persistence to {mode: aof, fsync: always}, or remove it"
               rule: self.durability.mode != 'Sync' || self.persistence.fsync != 'never' && (!has(self.persistence.mode) || self.persistence.mode != 'snapshot')
             - fieldPath: .arbiters.enabled
-              message: "durability.mode Sync needs arbiters with fewer than 3 shards: remove spec.arbiters.enabled, or set it to true"
-              rule: self.durability.mode != 'Sync' || self.shards >= 3 || self.replicasPerShard == 0 || !has(self.arbiters.enabled) || self.arbiters.enabled
+              message: "this durability.mode needs arbiters with fewer than 3 shards: remove spec.arbiters.enabled, or set it to true"
+              rule: self.durability.mode == 'Async' || self.shards >= 3 || self.replicasPerShard == 0 || !has(self.arbiters.enabled) || self.arbiters.enabled
             - fieldPath: .durability.minCopies
               message: "durability.minCopies must be from 1 to replicasPerShard + 1: change it, or raise spec.replicasPerShard"
               rule: "!has(self.durability.minCopies) || self.durability.minCopies <= self.replicasPerShard + 1"
@@ -6115,9 +6115,10 @@ spec:
                     type: integer
                   mode:
                     default: Async
-                    description: The mode in force. It is `Async` while `Sync` is being switched on or off.
+                    description: The mode in force. During a change, it is the weaker of the two.
                     enum:
                     - Async
+                    - Replicated
                     - Sync
                     type: string
                   outages:
@@ -6147,8 +6148,8 @@ spec:
                     type: array
                   since:
                     description: |-
-                      No failover loses a write that was acknowledged after this time, in RFC 3339 format. It
-                      starts again after an accepted data loss. Absent while there is no such guarantee.
+                      The mode's guarantee covers the writes acknowledged after this time, in RFC 3339 format. It
+                      starts again after a data loss. Absent while there is no such guarantee.
                     type: string
                 type: object
               endpoints:
@@ -6301,6 +6302,9 @@ spec:
                       description: Number of keys. Small changes do not update the status.
                       format: int64
                       type: integer
+                    lossId:
+                      description: Identifies the shard's last possible loss of writes.
+                      type: string
                     offset:
                       default: 0
                       description: Replication offset. A change in this field alone does not update the status.

@@ -43,8 +43,8 @@ pub struct Gateway {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = 500))]
     pub drain_seconds: Option<u32>,
-    /// Divides a transaction without WATCH by slot, instead of refusing it. It is then atomic only
-    /// within a slot. A change replaces the gateway's pods. Defaults to false.
+    /// Divides MSET, DEL and transactions without WATCH by slot, instead of refusing them. They are
+    /// then atomic only within a slot. A change replaces the gateway's pods. Defaults to false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub split_transactions: Option<bool>,
     /// Closes a connection instead of answering UNKNOWN or CLUSTERDOWN, on which the workers of job

@@ -154,7 +154,7 @@ fn a_primary_that_loses_its_replica_together_with_the_arbiters_goes_on() {
 fn copies_on_one_kubernetes_node_are_not_called_safe() {
     let mut world = created(spec());
     for pod in ["cache-0-0", "cache-0-1"] {
-        world.pods.get_mut(pod).unwrap().machine = "shared".to_owned();
+        world.pods.get_mut(pod).unwrap().kube_node = "shared".to_owned();
     }
     run(&mut world, 1);
     assert_eq!(condition(&world, "Durable"), "False SharedNode");
