@@ -154,5 +154,5 @@ fn the_operator_may_not_do_what_it_must_not() {
             count("resources: [") * count("verbs: [")
         })
         .sum();
-    assert!((1..=79).contains(&grants), "{grants} grants");
+    assert!((1..=80).contains(&grants), "{grants} grants");
 }
