@@ -24,6 +24,20 @@ fn a_script_is_one_transaction_of_its_single_effects_in_the_log() {
 }
 
 #[test]
+fn small_scripts_leak_no_memory() {
+    let node = Node::start(&[]);
+    let mut client = node.client();
+    for _ in 0..10_000 {
+        client.call(&["EVAL", "return redis.call('incr', KEYS[1])", "1", "count"]);
+    }
+    assert_eq!(text(&client.call(&["GET", "count"])), "10000");
+    let memory = text(&client.call(&["INFO", "memory"]));
+    let bytes: usize = holdfast_testkit::field(&memory, "used_memory_lua").parse().unwrap();
+    // Twice a fresh state is about 150 kB, and one stack slot for each run would add 160 kB.
+    assert!(bytes < 200 << 10, "{bytes}");
+}
+
+#[test]
 fn numbers_and_seeded_random_numbers_are_those_of_redis() {
     let node = Node::start(&[]);
     let mut client = node.client();

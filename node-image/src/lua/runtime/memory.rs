@@ -8,11 +8,6 @@ use crate::lua::bulk;
 const RUNS_PER_COLLECTION: u32 = 50;
 const SMALL_STATE_BYTES: usize = 4 * 1024 * 1024;
 
-/// A state of this size takes microseconds to collect, so that is done once a third of it is new.
-/// At Lua's own pace, `used_memory_lua` of a fresh state would swing between 70 and 150 kB.
-const TINY_STATE_BYTES: usize = 128 * 1024;
-const RUNS_PER_TINY_CHECK: u32 = 16;
-
 /// The size of an incremental collection. One step covers about 2 kB.
 const COLLECTION_STEPS: usize = 50;
 
@@ -74,11 +69,6 @@ impl Engine {
     /// Collects the garbage of small scripts periodically, not only when memory has doubled.
     pub(super) fn collect_a_part(&self) -> mlua::Result<()> {
         self.runs.set(self.runs.get().wrapping_add(1));
-        if self.runs.get().is_multiple_of(RUNS_PER_TINY_CHECK)
-            && (self.collected_bytes.get() / 3 * 4..TINY_STATE_BYTES).contains(&self.used_bytes())
-        {
-            return self.collect();
-        }
         if self.runs.get().is_multiple_of(RUNS_PER_COLLECTION)
             && self.lua.used_memory() > SMALL_STATE_BYTES
         {
