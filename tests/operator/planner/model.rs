@@ -252,6 +252,7 @@ impl World {
                 "bootstrap": self.agent.status.bootstrap,
                 "standby": self.agent.status.standby,
                 "durability": self.agent.status.durability,
+                "lastServed": self.agent.status.last_served,
                 "usedConsents": self.agent.status.used_consents,
                 "restart": self.carried.restart,
                 "templateVersion": self.carried.template_version.unwrap_or_default(),
