@@ -142,8 +142,12 @@ pub(crate) fn is_sync(spec: &Value) -> bool {
     spec["durability"]["mode"] == "Sync"
 }
 
+pub(crate) fn durability(spec: &Value) -> &str {
+    spec["durability"]["mode"].as_str().unwrap_or("Async")
+}
+
 pub(crate) fn is_durable(spec: &Value) -> bool {
-    spec["durability"]["mode"] != "Async"
+    durability(spec) != "Async"
 }
 
 pub(crate) fn has_aof(spec: &Value) -> bool {

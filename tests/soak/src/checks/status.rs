@@ -35,7 +35,7 @@ pub(crate) fn matches_spec(cluster: &Cluster<'_>, spec: &Value) -> Verdict {
         require(pod.claim.is_some() == spec["storage"].is_object(), "has no volume")?;
         for (directive, value) in [
             ("appendonly", if edits::has_aof(spec) { "yes" } else { "no" }),
-            ("holdfast-durability", &text(&spec["durability"]["mode"]).to_lowercase()),
+            ("holdfast-durability", &edits::durability(spec).to_lowercase()),
             ("maxmemory-policy", text(&spec["config"]["maxmemory-policy"])),
             ("io-threads", &spec["config"]["io-threads"].to_string()),
         ] {
