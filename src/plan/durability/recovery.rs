@@ -3,7 +3,7 @@
 //! | The best copy that responds | What it waits for |
 //! |---|---|
 //! | In the set, without a quorum | Proof that a silent primary is dead |
-//! | Outside the set, or a primary whose arbiters are gone | The same for every silent member, and a minute for their files |
+//! | Outside the set, or a primary without voters | The same for every member, and their files |
 //! | Empty | The same for every node of the shard, and `dataLossPolicy: ReassignEmpty` |
 //!
 //! A member that is only cut off may have every write, so silence never ends the wait. The nodes

@@ -104,8 +104,8 @@ impl Node {
     /// Gives a replica's copy an ID while it streams, and discards the ID before a full sync.
     pub(super) fn maintain_copy(&mut self) {
         let needs_full_sync = self.facts().commit.needs_full_sync;
-        let is_needed =
-            self.is_member() && !self.config().is(Mutant::LeavesUnasked) || self.leads_recovery();
+        let is_needed = self.is_member() && !self.config().is(Mutant::LeavesUnasked)
+            || self.is_best_remaining();
         if self.record().is_none()
             || self.in_sync.copy.is_some_and(|copy| copy.shard != self.shard())
             || needs_full_sync && self.in_sync.is_loaded && !is_needed
@@ -113,7 +113,7 @@ impl Node {
             self.set_copy(None);
         } else if let Some(copy) = self.in_sync.copy {
             self.follow_mode(copy);
-        } else if self.is_in_sync() || self.leads_recovery() {
+        } else if self.is_in_sync() || self.is_best_remaining() {
             self.new_copy();
         }
     }

@@ -80,7 +80,7 @@ impl Node {
     /// the first one, unless its primary takes part in the switchover.
     pub(crate) fn reason_not_to_promote(&self, is_switchover: bool) -> Option<&'static str> {
         let may = match self.record() {
-            Some(_) => self.is_member() && self.can_hold_writes() || self.leads_recovery(),
+            Some(_) => self.is_member() && self.can_hold_writes() || self.is_best_remaining(),
             None => !self.config().durability.is_durable() || is_switchover,
         };
         (!may).then_some("this replica is not in the in-sync set and may lack acknowledged writes")

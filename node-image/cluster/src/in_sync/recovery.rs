@@ -43,14 +43,14 @@ impl Node {
         if listed.is_some_and(|member| self.copy_id() == Some(member.copy)) {
             return None;
         }
-        let may_lead = match self.primary() {
+        let has_data = match self.primary() {
             None => !self.lost_data(),
             Some(_) => self.copy().is_some() && !self.config().replica_no_failover,
         };
         // The log of any other node may end in the uncommitted writes of an earlier primary.
         let is_comparable = listed.is_some() || self.has_streamed();
         let length = if is_comparable { self.own_offset().saturating_add(2) } else { 1 };
-        Some(if may_lead && self.can_hold_writes() { length } else { 0 })
+        Some(if has_data && self.can_hold_writes() { length } else { 0 })
     }
 
     /// True if this node is no member, and knows that no other node is.
@@ -73,25 +73,25 @@ impl Node {
 
     /// True if no member is left, and this node has the best data that is. Of equal logs, that of
     /// the recorded primary is the best, because it needs no election.
-    pub(super) fn leads_recovery(&self) -> bool {
+    pub(super) fn is_best_remaining(&self) -> bool {
         let Some(record) = self.record().filter(|record| self.has_lost_all_members(record)) else {
             return false;
         };
         let Some(own) = self.recovery_rank().filter(|rank| *rank > 0) else { return false };
-        let order = |id: NodeId, rank: u64| (rank, id == record.primary, id);
+        let merit = |id: NodeId, rank: u64| (rank, id == record.primary, id);
         let mut others = self.peers.iter().filter(|(id, peer)| {
             record.member(**id).is_some() || peer.well() && peer.shard == Some(self.shard())
         });
         self.config().is(Mutant::RecoversWithoutMembers)
             || others.all(|(id, _)| {
                 let rank = self.in_sync.recovery.ranks.get(id);
-                rank.is_some_and(|rank| order(*id, *rank) < order(self.id(), own))
+                rank.is_some_and(|rank| merit(*id, *rank) < merit(self.id(), own))
             })
     }
 
     /// The record with which this node would end the outage, if it may propose one.
     pub(super) fn recovered_record(&self, record: &Record) -> Option<Record> {
-        let may = self.leads_recovery() && (self.is_primary() || self.has_won());
+        let may = self.is_best_remaining() && (self.is_primary() || self.has_won());
         let copy = self.copy_id().filter(|_| may)?;
         // One copy can be the best more than once.
         let loss_id = copy.wrapping_add(record.version.1);

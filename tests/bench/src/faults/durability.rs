@@ -7,9 +7,10 @@
 //!
 //! All subjects run the same seeded episodes. Sync must lose no acknowledged write, and all its
 //! histories must be linearizable. So must Replicated, with and without files, except that it may
-//! record a loss when a fault hits every copy of a shard. The others are controls: they must lose writes, which shows that
-//! the harness can see a loss. Each job reuses its cluster, so an episode also meets the state that
-//! earlier ones left. SIGKILL spares the page cache, so a missing fsync is not detected here.
+//! record a loss when a fault hits every copy of a shard. The others are controls: they must lose
+//! writes, which shows that the harness can see a loss. Each job reuses its cluster, so an episode
+//! also meets the state that earlier ones left. SIGKILL spares the page cache, so a missing fsync
+//! is not detected here.
 //!
 //! With `--gateways`, all clients go through gateways, which also meet faults of their own.
 

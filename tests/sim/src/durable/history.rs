@@ -58,7 +58,7 @@ pub(super) struct Reply {
 /// Everything that was ever written.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// Each element has the bitmask of the hosts that have ever held it, as their mode defines that.
+    /// Each element has the bitmask of the hosts that have ever held it, in memory or on disk.
     lists: Tree<u32>,
     /// Each entry has the resulting list of every sample slot, and the offset of its last change.
     logs: Tree<[(Tip, u64); SAMPLES.len()]>,
