@@ -482,7 +482,16 @@ fn edge_values_of_numbers_are_answered_as_redis_does() {
     // Later releases corrected the lag of a consumer group.
     let (groups, others): (Vec<_>, Vec<_>) =
         variants(CALLS).into_iter().partition(|call| call.starts_with("XGROUP"));
+    // They also print a large score with fewer digits.
+    let shows_large_score = |call: &String| {
+        let is_large =
+            |arg: &str| arg.parse::<f64>().is_ok_and(|it| (1e17..1e99).contains(&it.abs()));
+        (call.starts_with("ZUNION ") || call.starts_with('Z') && call.contains("INCR"))
+            && call.split(' ').any(is_large)
+    };
+    let (scores, others): (Vec<_>, Vec<_>) = others.into_iter().partition(shows_large_score);
     let mut found = differences(Dialect::Redis7, &others, QUERIES);
+    found.extend(differences(Dialect::Redis8, &scores, &["ZRANGE zs 0 -1 WITHSCORES"]));
     found.extend(differences(Dialect::Redis8, &groups, &["XINFO GROUPS x", "XPENDING x g"]));
     assert!(found.is_empty(), "{} differ\n{}", found.len(), found.join("\n"));
 }
