@@ -65,6 +65,7 @@ fn in_sync_frame(said: &Said) -> Vec<u8> {
     let slots = SlotSet::from_ranges(&[(said.slots.0 % 16384, 16383)]);
     let handoff = Handoff { target: other, shard: ShardId(other.0), slots: slots.clone() };
     let record = |more: u64| Record {
+        loss_id: more,
         version: (said.counts.0.into(), u64::from(said.counts.1) + more),
         is_active: bit(0),
         primary: other,
@@ -78,7 +79,9 @@ fn in_sync_frame(said: &Said) -> Vec<u8> {
     let accepted = bit(2).then(|| (promised, record(1)));
     let register = Register { record: record(0), promised, accepted };
     let shard = ShardId(id(said.message_flags).0);
-    let (is_reply, resigns, extent) = (bit(3), bit(4), in_sync::LogExtent::default());
+    let recovery_rank = bit(4).then_some(u64::from(bit(3)));
+    let extent = in_sync::LogExtent { recovery_rank, ..in_sync::LogExtent::default() };
+    let (is_reply, resigns) = (bit(3), bit(4));
     in_sync::encode(&in_sync::Packet { sender, shard, is_reply, resigns, register, extent })
 }
 
