@@ -40,7 +40,7 @@ def headline(page: Page) -> str:
             lost("`Async`"),
             f"{lost('Valkey')} (Valkey)",
         ),
-        ("The same in durable mode", lost("`Sync`"), "Not measured"),
+        ("The same in `Sync` mode", lost("`Sync`"), "Not measured"),
         (
             "Median time without writes after a primary is killed / partitioned, on loopback",
             gaps("Holdfast"),
